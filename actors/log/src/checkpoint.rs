@@ -5,6 +5,7 @@
 //! log-start-offset-checkpoint         2                    entries
 //! replication-offset-checkpoint       orders 0 1741        topic, partition, offset
 //! cleaner-offset-checkpoint           orders 1 12
+//! lost-records-checkpoint
 //! partition.metadata                  version: 0
 //!                                     topic_id: p1r7PTP2R3uSNnJnWw7BBQ
 //! ```
@@ -29,6 +30,8 @@ pub(crate) const LOG_START: &str = "log-start-offset-checkpoint";
 pub(crate) const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
 /// Keys were compacted up to here.
 pub(crate) const CLEANED_TO: &str = "cleaner-offset-checkpoint";
+/// Records from this offset on were on disk, and are lost. Ours alone: Kafka has no such file.
+pub(crate) const LOST_RECORDS: &str = "lost-records-checkpoint";
 pub(crate) const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 

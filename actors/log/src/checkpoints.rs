@@ -12,14 +12,22 @@ use std::sync::Mutex;
 use odeon_kernel::disk::SharedDisk;
 use odeon_model::{Offset, TopicPartition};
 
-use crate::checkpoint::{self, CLEANED_TO, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
+use crate::checkpoint::{
+    self, CLEANED_TO, HIGH_WATERMARK, LOG_START, LOST_RECORDS, RECOVERY_POINT,
+};
 use crate::error::{LogError, Result};
 use crate::files::lock;
 
 /// Offsets by partition, in the order of the file.
 pub(crate) type Table = BTreeMap<TopicPartition, Offset>;
 
-const ALL: [&str; 4] = [RECOVERY_POINT, LOG_START, HIGH_WATERMARK, CLEANED_TO];
+const ALL: [&str; 5] = [
+    RECOVERY_POINT,
+    LOG_START,
+    HIGH_WATERMARK,
+    CLEANED_TO,
+    LOST_RECORDS,
+];
 
 /// The checkpoint files of a directory.
 #[derive(Debug)]
@@ -43,10 +51,15 @@ impl Checkpoints {
         let mut sound = true;
         let mut written = lock(&self.written);
         for name in ALL {
-            let table = match checkpoint::read_offsets(&self.disk, &self.dir.join(name)) {
+            let path = self.dir.join(name);
+            if name == RECOVERY_POINT && !self.disk.exists(&path) {
+                // Not the same as an empty one, which the first start writes.
+                continue;
+            }
+            let table = match checkpoint::read_offsets(&self.disk, &path) {
                 Err(LogError::Corrupt { path, detail }) => {
                     tracing::warn!(path = %path.display(), detail, "starting without it");
-                    sound &= name == CLEANED_TO;
+                    sound &= [CLEANED_TO, LOST_RECORDS].contains(&name);
                     continue;
                 }
                 other => other?,
@@ -54,6 +67,18 @@ impl Checkpoints {
             written.insert(name, table);
         }
         Ok(sound)
+    }
+
+    /// Whether there are recovery points at all. Without their file nobody knows what a directory held.
+    pub(crate) fn has_recovery_points(&self) -> bool {
+        lock(&self.written).contains_key(RECOVERY_POINT)
+    }
+
+    /// The partitions that a file names.
+    pub(crate) fn partitions(&self, name: &'static str) -> Vec<TopicPartition> {
+        let written = lock(&self.written);
+        let known = written.get(name).into_iter().flat_map(Table::keys);
+        known.cloned().collect()
     }
 
     /// What the file says of a partition.

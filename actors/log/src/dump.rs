@@ -21,7 +21,8 @@ use odeon_records::BatchHeader;
 
 use crate::aborted::AbortedTxn;
 use crate::checkpoint::{
-    self, CLEANED_TO, HIGH_WATERMARK, LEADER_EPOCHS, LOG_START, PARTITION_METADATA, RECOVERY_POINT,
+    self, CLEANED_TO, HIGH_WATERMARK, LEADER_EPOCHS, LOG_START, LOST_RECORDS, PARTITION_METADATA,
+    RECOVERY_POINT,
 };
 use crate::epoch_cache::{EpochCache, EpochEntry};
 use crate::error::{At, LogError, Result};
@@ -138,7 +139,7 @@ impl Kind {
         match plain {
             LEADER_EPOCHS => return Some(Self::Epochs),
             PARTITION_METADATA => return Some(Self::Metadata),
-            RECOVERY_POINT | LOG_START | HIGH_WATERMARK | CLEANED_TO => {
+            RECOVERY_POINT | LOG_START | HIGH_WATERMARK | CLEANED_TO | LOST_RECORDS => {
                 return Some(Self::Offsets);
             }
             _ => {}

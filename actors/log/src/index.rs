@@ -336,14 +336,16 @@ impl<E: Entry> IndexFile<E> {
 
     /// How many entries, from the first on, satisfy `holds`.
     fn count_where(&self, holds: impl Fn(&E) -> bool) -> Result<u64> {
-        let stored = self.stored()?;
-        {
+        self.stored()?;
+        let stored = {
+            // Both at once: a flush moves what is pending to the file.
             let state = read(&self.state);
+            let stored = state.stored.unwrap_or(0);
             if state.pending.first().is_some_and(&holds) {
-                let stored_now = state.stored.unwrap_or(stored);
-                return Ok(stored_now + state.pending.partition_point(&holds) as u64);
+                return Ok(stored + state.pending.partition_point(&holds) as u64);
             }
-        }
+            stored
+        };
         if stored == 0 {
             return Ok(0);
         }

@@ -60,6 +60,7 @@ pub use manager::{Adopted, Adoption, LoadSummary, LogManager, ManagerConfig, Mov
 pub use manager::{claim as claim_directory, join as join_directory};
 pub use meta::MetaProperties;
 pub use part::{LogPart, PART_BYTES_MAX};
+pub use positions::LogPlace;
 pub use producer_state::{BatchMeta, ProducerEntry, ProducerStates};
 pub use reader::{LogRead, LogReader, SegmentInfo};
 pub use recovery::RecoveryReport;

@@ -33,6 +33,7 @@ mod dir;
 mod failed;
 mod homes;
 mod loading;
+mod losses;
 mod moving;
 mod retiring;
 

@@ -306,7 +306,8 @@ impl LogReader {
             for segment in segments.iter().skip(first) {
                 let is_before = |txn: &AbortedTxn| txn.last_offset < range.start;
                 let visit = |txn: &AbortedTxn| {
-                    if txn.first_offset < range.end {
+                    // One that ended before would hide what its producer has committed since.
+                    if !is_before(txn) && txn.first_offset < range.end {
                         found.push(*txn);
                     }
                     // Whatever ends later begins there or behind.

@@ -6,6 +6,7 @@
 //! point are known to be on disk and are trusted.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use odeon_model::{LeaderEpoch, Offset};
@@ -19,7 +20,7 @@ use crate::files::remove_if_there;
 use crate::names::{INDEX, LOG, SNAPSHOT, SWAP, TIME_INDEX, TXN_INDEX, file_name, parse_offset};
 use crate::producer_state::ProducerStates;
 use crate::scan::scan;
-use crate::segment::{Place, Segment};
+use crate::segment::{Place, Segment, relative};
 use crate::shared::Unsynced;
 use crate::unstable::Undecided;
 
@@ -43,6 +44,8 @@ pub(crate) struct Known {
     /// From so many bytes on that may not be on disk, their sync is left to whoever writes the log next;
     /// `None` if they must be on disk when the log is loaded.
     pub(crate) sync_later_bytes: Option<u64>,
+    /// Segments may begin behind gaps: those of Apache Kafka do where it compacted.
+    pub(crate) may_have_gaps: bool,
 }
 
 /// What recovery had to do to a log.
@@ -92,6 +95,7 @@ pub(crate) fn load(place: &Place, config: &LogConfig, known: Known) -> Result<Re
         epochs,
         report: RecoveryReport::default(),
         remake_txns_from: None,
+        may_have_gaps: known.may_have_gaps,
     };
     let recovery_point = known.recovery_point.unwrap_or(0);
     let mut clean = known.clean;
@@ -185,6 +189,7 @@ struct Loading<'a> {
     report: RecoveryReport,
     /// The transaction indexes from this segment on are not as they should be.
     remake_txns_from: Option<Offset>,
+    may_have_gaps: bool,
 }
 
 impl Loading<'_> {
@@ -240,7 +245,6 @@ impl Loading<'_> {
         let bases: Vec<Offset> = self.segments.iter().map(|s| s.base_offset).collect();
         let mut end = 0;
         let mut keep = self.segments.len();
-        // Only compaction leaves gaps; otherwise one means that a segment lost its end.
         let mut compacted = false;
         for (at, segment) in self.segments.clone().iter().enumerate() {
             let next_base = bases.get(at + 1).copied();
@@ -255,8 +259,8 @@ impl Loading<'_> {
                 end = next;
                 continue;
             }
-            let fits =
-                at == 0 || segment.base_offset == end || (compacted && segment.base_offset > end);
+            let base = segment.base_offset;
+            let fits = at == 0 || base == end || (compacted && self.is_gap(end..base));
             if !fits {
                 let path = segment.log.path();
                 tracing::error!(path = %path.display(), end, "does not continue the segment before it");
@@ -304,6 +308,13 @@ impl Loading<'_> {
             tracing::error!(path = %folder.display(), end, recovery_point, "synced records are lost");
         }
         Ok(end)
+    }
+
+    /// Whether compaction may have left this between two segments. Our own begin behind no gap but one that is
+    /// too wide for a segment: any other means that the first of them lost its end.
+    fn is_gap(&self, between: Range<Offset>) -> bool {
+        let is_too_wide = relative(between.end, between.start).is_none();
+        !between.is_empty() && (self.may_have_gaps || is_too_wide)
     }
 
     fn file_len(&self, segment: &Segment) -> Result<u64> {

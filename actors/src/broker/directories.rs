@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use odeon_kernel::Waiter;
-use odeon_model::{TopicPartition, Uuid};
+use odeon_metadata::directory;
+use odeon_model::{BrokerEpoch, TopicPartition, Uuid};
 
 use super::actor::BrokerArguments;
 use crate::controller::AssignDirectories;
@@ -73,4 +74,30 @@ async fn tell_once(arguments: &BrokerArguments, news: &[(TopicPartition, Uuid)])
             RETRY
         }
     }
+}
+
+/// Tells which replicas lack records that they had on disk, as if their directories were lost: nobody counts on
+/// them until a leader has filled them. Where they are is news again then. False if the controller did not listen.
+pub(super) async fn tell_losses(arguments: &BrokerArguments, broker_epoch: BrokerEpoch) -> bool {
+    let losses = arguments.logs.losses();
+    if losses.is_empty() {
+        return true;
+    }
+    let lost = losses.iter();
+    let lost = lost.map(|(name, topic_id)| (*topic_id, name.partition, directory::LOST));
+    let request = AssignDirectories {
+        broker_id: arguments.node_id,
+        broker_epoch,
+        replicas: lost.collect(),
+    };
+    if let Err(refusal) = arguments.controller.assign_directories(request).await {
+        tracing::debug!(%refusal, "the loss of records was not noted");
+        return false;
+    }
+    let replicas = losses.len();
+    tracing::warn!(replicas, "they lost records: others lead that have them");
+    let logs = arguments.logs.clone();
+    let told = move || logs.losses_told(&losses);
+    arguments.blocking.run(told).await;
+    true
 }

@@ -11,6 +11,7 @@ use odeon_log::LogManager;
 use odeon_model::{BrokerEpoch, ErrorCode, Uuid};
 
 use super::actor::{BrokerArguments, BrokerStatus};
+use super::directories::tell_losses;
 use crate::controller::{BrokerHeartbeat, BrokerRegistration};
 use crate::settings::liveness;
 
@@ -87,6 +88,10 @@ impl Session {
         };
         match arguments.controller.register_broker(registration).await {
             Ok(epoch) => {
+                // Before the first heartbeat, which lets this broker lead.
+                if !tell_losses(arguments, epoch).await {
+                    return false;
+                }
                 self.broker_epoch = epoch;
                 tracing::info!(broker_epoch = epoch, "registered");
                 true

@@ -5,7 +5,8 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use odeon_kernel::sim::DiskOp;
-use odeon_kernel::{TaskGuard, spawn};
+use odeon_kernel::{Disk, TaskGuard, spawn};
+use odeon_metadata::NO_LEADER;
 use odeon_model::{ErrorCode, TopicPartition};
 use odeon_tests::cluster::TestTopic;
 use odeon_tests::cluster::ops::Trouble;
@@ -223,6 +224,55 @@ fn a_cluster_whose_power_goes_as_a_whole_keeps_what_it_acknowledged() {
                 }
             }
         }
+        cluster.shutdown().await;
+    });
+}
+
+#[test]
+fn a_node_whose_disk_lost_synced_records_leaves_the_lead_to_one_that_has_them() {
+    const FILE: &str = "/data/orders-0/00000000000000000000.log";
+    threads(async {
+        let cluster = TestCluster::start(3).await;
+        let settings = [("min.insync.replicas", "2")];
+        let orders = cluster.create_topic_with("orders", 1, 2, &settings).await;
+        let mut values: Vec<String> = (0..10).map(|n| format!("{n}")).collect();
+        for value in &values {
+            orders.produce(0, value).await;
+        }
+        let short = orders.leader(0).await;
+        let image = cluster.image(short).expect("it runs");
+        let epoch = image.broker(short).expect("it is registered").epoch;
+        let replicas = &image.partition("orders", 0).expect("it is there").replicas;
+        let mut others = replicas.iter().copied().filter(|id| *id != short);
+        let whole = others.next().expect("there are two");
+        // Recovery relies on all of it from now on.
+        cluster.with_node(short, |node| node.handle().logs.checkpoint());
+        cluster.kill(whole);
+        cluster
+            .until("one is in sync", |image| {
+                let partition = image.partition("orders", 0);
+                partition.is_some_and(|partition| partition.isr == [short])
+            })
+            .await;
+        cluster.power_cut_losing_all(short);
+        let (disk, file) = (cluster.disk(short), Path::new(FILE));
+        let last = disk.read(file).unwrap().len() as u64 - 1;
+        disk.corrupt(file, last, 1).unwrap();
+        cluster.restart(short).await;
+        cluster
+            .until("it serves", |image| {
+                let broker = image.broker(short);
+                broker.is_some_and(|broker| broker.is_active() && broker.epoch > epoch)
+            })
+            .await;
+        let (leader, _) = cluster.leader_of("orders", 0).expect("it is there");
+        assert_eq!(leader, NO_LEADER, "it came back first");
+        cluster.restart(whole).await;
+        assert_eq!(orders.leader(0).await, whole);
+        // By both: the other one is filled.
+        orders.produce(0, "after").await;
+        values.push("after".to_owned());
+        assert_eq!(orders.fetch(0, 0).await, values);
         cluster.shutdown().await;
     });
 }

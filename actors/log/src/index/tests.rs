@@ -1,3 +1,5 @@
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use odeon_kernel::RealDisk;
 use odeon_kernel::disk::SharedDisk;
 
@@ -80,4 +82,35 @@ fn truncation_cuts_memory_and_file() {
     assert_eq!(index(dir.path()).last().unwrap(), Some(entry(99)));
     made.truncate(|_| false).unwrap();
     assert_eq!(made.last().unwrap(), None);
+}
+
+#[test]
+fn a_scan_begins_where_it_shall_while_entries_go_from_memory_to_the_file() {
+    const ENTRIES: u32 = 40_000;
+    let dir = tempfile::tempdir().unwrap();
+    let made = index(dir.path());
+    made.create().unwrap();
+    made.push(entry(1)).unwrap();
+    let newest = AtomicU32::new(1);
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for n in 2..=ENTRIES {
+                made.push(entry(n)).unwrap();
+                newest.store(n, Ordering::Release);
+                if n % 4 == 0 {
+                    made.flush().unwrap();
+                }
+            }
+        });
+        while !writer.is_finished() {
+            let wanted = entry(newest.load(Ordering::Acquire));
+            let is_before = |e: &OffsetEntry| e.relative_offset < wanted.relative_offset;
+            let mut first = None;
+            let shown = made.scan(false, is_before, |e| {
+                first = Some(*e);
+                true
+            });
+            assert_eq!((shown.unwrap(), first), (Some(true), Some(wanted)));
+        }
+    });
 }

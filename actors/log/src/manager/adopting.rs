@@ -241,6 +241,7 @@ impl LogManager {
             log_start: Some(report.log_start),
             high_watermark: Some(report.log_end),
             sync_later_bytes: None,
+            may_have_gaps: true,
         };
         let place = self.place(folder.to_owned());
         let recovered = load(&place, &self.defaults, known)?;

@@ -74,6 +74,7 @@ impl LogManager {
         let settled = self.gather.settle(dir.tree.as_deref());
         let copies = loaded?;
         settled.at("syncing", root)?;
+        self.note_losses(dir, summary)?;
         // Before anyone appends: no entry may claim more than was found.
         self.checkpoint_dir(dir)?;
         Ok(copies)
@@ -178,6 +179,8 @@ impl LogManager {
             log_start: checkpoints.get(LOG_START, partition),
             high_watermark: checkpoints.get(HIGH_WATERMARK, partition),
             sync_later_bytes: Some(self.sync_later_bytes),
+            // What was taken over from Apache Kafka lies below the recovery points, if these are known.
+            may_have_gaps: !checkpoints.has_recovery_points(),
         };
         let recovered = load(&place, &self.defaults, known)?;
         let report = recovered.report;

@@ -30,7 +30,7 @@ use crate::writer::LogWriter;
 
 mod copying;
 
-use copying::{copy, is_beginning_of, sync};
+use copying::{begin_anew, copy, is_beginning_of, sync};
 
 /// Bytes that are copied while the writer is held up.
 const HELD_UP_BYTES: usize = 1 << 20;
@@ -179,6 +179,8 @@ impl LogManager {
             if futures.get(partition).is_some_and(same) {
                 futures.remove(partition);
             }
+        } else if done.is_err() {
+            begin_anew(&mut writer);
         }
         done
     }

@@ -190,6 +190,16 @@ fn lost_synced_records_are_reported() {
     let bytes = read_file(&path);
     write_file(&path, &bytes[..bytes.len() - size - 1]);
     assert!(bed.load().recovered[0].1.lost_synced);
+    // A second start finds nothing wrong, and tells it all the same.
+    assert!(bed.load().recovered.iter().all(|log| !log.1.lost_synced));
+    let losses = vec![(partition(), TOPIC_ID)];
+    assert_eq!(bed.manager().losses(), losses);
+    let manager = bed.manager();
+    manager.homes_told(&manager.new_homes());
+    manager.losses_told(&losses);
+    assert_eq!(manager.new_homes().len(), 1, "it is told again where it is");
+    bed.crash();
+    assert!(bed.manager().losses().is_empty());
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! Logs that move to another directory while they are used.
 
+use std::io;
 use std::sync::Mutex;
 
 use odeon_kernel::sim::DiskOp;
 
 use super::*;
+use crate::names::{FUTURE_DIR, LOG, file_name};
 
 const RECORDS: i64 = 120;
 
@@ -238,4 +240,61 @@ fn a_power_cut_at_any_operation_of_a_move_loses_nothing_and_the_move_goes_on() {
         }
     }
     assert!(resumed > 20, "{resumed}");
+}
+
+#[test]
+fn a_move_that_met_damage_goes_on_once_that_is_cut_off() {
+    let (two, log, mut writer) = Two::filled();
+    two.begin();
+    two.step();
+    // The second batch of the next step: by then the first one is staged.
+    let copied = two.manager.moves()[0].future.view().log_end();
+    let second = (copied.unsigned_abs() / 2 + 1) * idempotent(0, 0, 2).size_bytes() as u64;
+    let path = log.folder().join(file_name(0, LOG));
+    two.disk.corrupt(&path, second + 70, 1).unwrap();
+    for _ in 0..2 {
+        let failed = two.manager.advance_move(&partition(), 500);
+        assert!(
+            matches!(failed, Err(LogError::Corrupt { .. })),
+            "{failed:?}"
+        );
+    }
+    let end = writer.truncate_to(log.damage().unwrap()).unwrap();
+    assert_eq!(end, copied);
+    for n in end / 2..RECORDS / 2 {
+        append(&mut writer, idempotent(0, (n * 2) as i32, 2));
+    }
+    two.finish();
+    check(&log, RECORDS);
+}
+
+#[test]
+fn a_move_whose_first_sync_lacked_descriptors_syncs_all_before_it_is_done() {
+    const EMFILE: i32 = 24;
+    let (two, log, writer) = Two::filled();
+    two.disk.set_hook(Arc::new(|op: DiskOp, path: &Path| {
+        let is_copy = path.to_string_lossy().ends_with(FUTURE_DIR);
+        match op == DiskOp::SyncDir && is_copy {
+            true => Err(io::Error::from_raw_os_error(EMFILE)),
+            false => Ok(()),
+        }
+    }));
+    two.begin();
+    let failed = loop {
+        match two.manager.advance_move(&partition(), 500) {
+            Ok(step) => assert!(matches!(step, MoveStep::Copied(_)), "{step:?}"),
+            Err(error) => break error,
+        }
+    };
+    assert!(failed.is_out_of_descriptors(), "{failed}");
+    two.disk.clear_faults();
+    two.finish();
+    drop((writer, log));
+    let Two { disk, manager } = two;
+    drop(manager);
+    disk.power_cut_losing_all();
+    let two = Two::on(disk).unwrap();
+    let log = two.manager.get(&partition()).unwrap();
+    assert_eq!(log.directory().path(), Path::new("/b"));
+    check(&log, RECORDS);
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use odeon_kernel::Disk;
 use odeon_kernel::sim::{DiskFault, DiskOp, IgnoredSync};
 
 use super::*;
@@ -260,5 +261,48 @@ fn a_log_whose_maker_died_before_any_sync_is_durable_with_its_first_one() {
         bed.load();
         let log = bed.manager().get(&partition()).expect("the log is there");
         assert_eq!((log.topic_id(), log.view().log_end()), (TOPIC_ID, 1));
+    }
+}
+
+/// A batch as a follower gets it: of ten offsets, of which compaction has left `records`.
+fn ten_offsets(base: i64, records: usize) -> PreparedBatch {
+    let mut builder = BatchBuilder::new().last_offset_delta(9);
+    for _ in 0..records {
+        builder.push(1_000, None, Some(b"value"), &[]).unwrap();
+    }
+    let mut batch = PreparedBatch::from_trusted(Bytes::from(builder.build().unwrap())).unwrap();
+    batch.set_base_offset(base);
+    batch.set_leader_epoch(1);
+    batch
+}
+
+#[test]
+fn a_lost_tail_of_a_compacted_log_is_no_gap_unless_the_log_may_be_of_apache_kafka() {
+    for is_known in [true, false] {
+        let mut bed = Bed::simulated();
+        // The first start notes that the directory holds nothing.
+        bed.load();
+        let log = bed.create(LogConfig::default());
+        let mut writer = log.take_lease(lease(1)).unwrap();
+        writer.stage(ten_offsets(0, 1), Origin::Replica).unwrap();
+        writer.write().unwrap();
+        sync(&mut writer);
+        writer.stage(ten_offsets(10, 10), Origin::Replica).unwrap();
+        writer.write().unwrap();
+        assert!(writer.roll().unwrap());
+        drop((log, writer));
+        bed.manager = None;
+        let sim = bed.sim.clone().unwrap();
+        sim.sync_dir(&bed.folder()).unwrap();
+        sim.power_cut_losing_all();
+        if !is_known {
+            let points = bed.dir.path().join(crate::checkpoint::RECOVERY_POINT);
+            sim.remove_file(&points).unwrap();
+        }
+        bed.load();
+        let log = bed.manager().get(&partition()).unwrap();
+        let end = if is_known { 10 } else { 20 };
+        assert_eq!(log.view().log_end(), end);
+        assert_eq!(read_from(&log.reader(), 0), [(0, 1)]);
     }
 }

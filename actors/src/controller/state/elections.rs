@@ -259,11 +259,14 @@ impl Decisions {
             }
             BrokerChange::Leaves { id, loss } => (id, loss),
             BrokerChange::LosesDirectories(id, lost) => {
-                let directory = current.directory(id)?;
-                if !lost.contains(&directory) {
+                let home = current.directory(id)?;
+                // What is in a failed directory may be back with it; lost records are not.
+                let all_but = (home == directory::LOST).then_some(&[] as &[Uuid]);
+                if !lost.contains(&home) || all_but.is_some() && is_last(current, id) {
                     return None;
                 }
-                (id, Loss::default())
+                let unsynced = false;
+                (id, Loss { unsynced, all_but })
             }
         };
         let is_lost = self.is_lost(image, &topic.name, current.directory(removed), loss);
@@ -368,12 +371,21 @@ fn unchanged(alteration: &PartitionAlteration) -> PartitionChangeRecord {
     }
 }
 
-/// Whether a replica can lead: its broker serves, and the directory that it is in works.
+/// Whether a replica can lead: its broker serves, and the directory that it is in works. One that lost records
+/// can once a leader has filled it, or where nobody else is known to have more.
 fn may_lead(image: &MetadataImage, partition: &PartitionImage, id: NodeId) -> bool {
     let home = partition.directory(id).unwrap_or(directory::UNASSIGNED);
+    let is_trusted = partition.isr.contains(&id) || partition.elr.contains(&id);
+    let is_whole = home == directory::LOST && (is_trusted || is_last(partition, id));
     image
         .broker(id)
-        .is_some_and(|broker| broker.is_active() && broker.is_online(home))
+        .is_some_and(|broker| broker.is_active() && (broker.is_online(home) || is_whole))
+}
+
+/// Whether nobody else is in sync or eligible.
+fn is_last(partition: &PartitionImage, id: NodeId) -> bool {
+    let mut trusted = partition.isr.iter().chain(&partition.elr);
+    trusted.all(|trusted| *trusted == id)
 }
 
 /// Refuses an alteration that starts from something else than what is, or asks for what cannot be.

@@ -171,9 +171,12 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
             (true, None) => &current.isr,
             _ => &self.target_isr,
         };
-        let holds_all = |id: NodeId| isr.contains(&id) || elr.contains(&id);
         let is_replica = |id: NodeId| self.assignment.contains(id);
-        let valid = |id: NodeId| holds_all(id) && is_replica(id) && (self.may_lead)(id);
+        let is_able = |id: &NodeId| is_replica(*id) && (self.may_lead)(*id);
+        // As long as one in sync can lead, it acknowledges by itself to who settles for that.
+        let elr: &[NodeId] = if isr.iter().any(is_able) { &[] } else { elr };
+        let holds_all = |id: NodeId| isr.contains(&id) || elr.contains(&id);
+        let valid = |id: NodeId| holds_all(id) && is_able(&id);
         if self.reach == Reach::Preferred
             && let Some(preferred) = self.assignment.ids().next().filter(|id| valid(*id))
         {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use odeon_metadata::{QUOTA_KINDS, QuotaEntity};
 use odeon_model::ErrorCode;
-use odeon_model::config::{find_quota, validate_quota};
+use odeon_model::config::{MAX_VALUE_BYTES, find_quota, validate_quota};
 use odeon_schema::metadata::ClientQuotaRecord;
 use odeon_schema::metadata::client_quota_record::EntityData;
 
@@ -77,6 +77,12 @@ fn check_entity(entity: &QuotaEntity) -> Result<bool, Refusal> {
         }
         if name.as_deref() == Some("") {
             return invalid(format!("The name of the {kind} is empty"));
+        }
+        if name
+            .as_ref()
+            .is_some_and(|name| name.len() > MAX_VALUE_BYTES)
+        {
+            return invalid(format!("The name of the {kind} is too long"));
         }
     }
     if entity.windows(2).any(|pair| pair[0].0 == pair[1].0) {

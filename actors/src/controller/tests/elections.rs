@@ -49,8 +49,12 @@ fn a_leader_shrinks_and_grows_its_isr() {
 
 #[test]
 fn a_leader_that_cannot_go_on_gives_way_or_gets_a_new_epoch() {
-    let mut cluster = Cluster::of(3);
+    let settings = ControllerSettings::new(Arc::default()).with_own_features();
+    let mut cluster = Cluster::with_settings(settings);
+    (1..=3).for_each(|id| cluster.start(id));
     cluster.create_on("t", &[1, 2]);
+    // Who leaves such an ISR could lead again, but not while another one can.
+    cluster.set(ConfigResource::topic("t"), "min.insync.replicas", "2");
     let mut resign = |leader, isr: &[NodeId]| {
         let mut request = shrink(&cluster, leader, isr);
         request.partitions[0].resigns = true;
@@ -263,4 +267,28 @@ fn replicas_that_leave_a_small_isr_stay_eligible_to_lead() {
         assert_eq!((partition.leader, &partition.isr), (leader, &isr), "{id}");
     }
     assert_eq!(cluster.image.partition("t", 0).unwrap().elr, [1]);
+}
+
+#[test]
+fn a_preferred_leader_that_is_not_in_sync_does_not_replace_one_that_is() {
+    let settings = ControllerSettings::new(Arc::default()).with_own_features();
+    let mut cluster = Cluster::with_settings(settings);
+    (1..=3).for_each(|id| cluster.start(id));
+    cluster.create_on("t", &[1, 2, 3]);
+    cluster.set(ConfigResource::topic("t"), "min.insync.replicas", "2");
+    for id in [3, 1] {
+        cluster.decide(|d, draft, _| d.fence_dead_broker(draft, id, Uuid([id as u8; 16])));
+    }
+    // It is back, and lacks what broker 2 has acknowledged alone, to producers with `acks=1`.
+    let beat = cluster.beat(1);
+    cluster.heartbeat(beat).unwrap();
+    let before = cluster.image.partition("t", 0).unwrap().clone();
+    assert_eq!(
+        (before.leader, &before.isr[..], &before.elr[..]),
+        (2, &[2][..], &[1][..])
+    );
+    let wanted = Some(vec![("t".to_owned(), 0)]);
+    let results = cluster.decide(|d, draft, _| d.elect_leaders(draft, Election::Preferred, wanted));
+    assert_eq!(results[0].error, ErrorCode::PreferredLeaderNotAvailable);
+    assert_eq!(*cluster.image.partition("t", 0).unwrap(), before);
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use odeon_metadata::LeaderRecoveryState;
+use odeon_metadata::{LeaderRecoveryState, directory};
 use proptest::prelude::*;
 
 use super::*;
@@ -297,6 +297,49 @@ fn who_leads_again_alone_leaves_nobody_eligible_where_one_replica_is_enough() {
     steps.into_iter().for_each(|step| model.run(step));
     assert_eq!(model.partition().isr, [1]);
     assert!(model.partition().elr.is_empty(), "{:?}", model.partition());
+}
+
+#[test]
+fn a_replica_that_lost_records_leads_only_where_nobody_else_may_have_them() {
+    let settings = ControllerSettings::new(Arc::default()).with_own_features();
+    let mut cluster = Cluster::with_settings(settings);
+    for id in [1, 2] {
+        cluster.start(id);
+    }
+    cluster.create_on("both", &[1, 2]);
+    cluster.create_on("alone", &[1]);
+    cluster.set(ConfigResource::topic("both"), "min.insync.replicas", "2");
+    for id in [2, 1] {
+        let incarnation = Uuid([id as u8; 16]);
+        cluster.decide(|d, draft, _| d.fence_dead_broker(draft, id, incarnation));
+        cluster.register(id, id as u8 + 10).unwrap();
+    }
+    assert_eq!(cluster.image.partition("both", 0).unwrap().elr, [2, 1]);
+    let tell = |cluster: &mut Cluster, home: Uuid| {
+        let of = |topic| (cluster.image.topic(topic).unwrap().id, 0, home);
+        let request = AssignDirectories {
+            broker_id: 1,
+            broker_epoch: cluster.image.broker(1).unwrap().epoch,
+            replicas: vec![of("both"), of("alone")],
+        };
+        let told = cluster.decide(|d, draft, _| d.assign_directories(draft, &request));
+        told.unwrap();
+    };
+    let home = cluster.image.partition("both", 0).unwrap().directory(1);
+    tell(&mut cluster, directory::LOST);
+    let beat = cluster.beat(1);
+    cluster.heartbeat(beat).unwrap();
+    assert_eq!(cluster.partition("alone").0, 1);
+    assert_eq!(cluster.partition("both").0, NO_LEADER, "it came back first");
+    // Where it is counts only once there is a leader that fills it.
+    tell(&mut cluster, home.unwrap());
+    assert_eq!(cluster.partition("both").0, NO_LEADER);
+    let beat = cluster.beat(2);
+    cluster.heartbeat(beat).unwrap();
+    assert_eq!(cluster.partition("both").0, 2);
+    tell(&mut cluster, home.unwrap());
+    let both = cluster.image.partition("both", 0).unwrap();
+    assert_eq!((both.directory(1), both.isr.clone()), (home, vec![2]));
 }
 
 proptest! {

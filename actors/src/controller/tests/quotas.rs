@@ -108,3 +108,19 @@ fn each_entity_is_refused_for_itself_and_then_nothing_of_it_is_done() {
         [ErrorCode::InvalidRequest]
     );
 }
+
+#[test]
+fn a_name_that_no_record_can_hold_is_refused() {
+    let mut cluster = Cluster::of(1);
+    // Three bytes each: what a client's broken text becomes.
+    let name = "\u{fffd}".repeat(10_923);
+    let long = alteration(
+        &format!("user={name}"),
+        &[("producer_byte_rate", Some(1.0))],
+    );
+    assert_eq!(
+        cluster.alter_quotas(vec![long]),
+        [ErrorCode::InvalidRequest]
+    );
+    assert_eq!(cluster.quotas(), 0);
+}

@@ -6,7 +6,7 @@ use odeon_records::{PreparedBatch, check_crc, split_batches};
 
 use crate::error::{LogError, Result};
 use crate::files::{lock, read, write};
-use crate::log::Log;
+use crate::log::{Lease, Log};
 use crate::shared::{Core, Shared, Unsynced};
 use crate::writer::{LogWriter, Origin};
 
@@ -55,6 +55,20 @@ pub(super) fn copy(
     }
     writer.write()?;
     Ok(bytes)
+}
+
+/// Takes back what a failed step has staged or began to sync. The next one would stumble over the first, and
+/// take the second for done.
+pub(super) fn begin_anew(writer: &mut LogWriter) {
+    let held = writer.lease();
+    let newer = Lease {
+        incarnation: held.incarnation + 1,
+        ..held
+    };
+    // A copy that is closed refuses, and the next step as well.
+    if let Ok(newer) = writer.log().take_lease(newer) {
+        *writer = newer;
+    }
 }
 
 /// Makes all that was copied durable.
