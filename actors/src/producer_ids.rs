@@ -1,10 +1,10 @@
 //! Who writes, and the producer ids that this node may hand out.
 
-use odeon_model::{ProducerEpoch, ProducerId};
+use odeon_model::{ErrorCode, ProducerEpoch, ProducerId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
-use crate::controller::{ControllerHandle, ProducerIdBlock, Refusal};
+use crate::controller::{ControllerHandle, ProducerIdBlock};
 
 /// One incarnation of a producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -36,12 +36,19 @@ impl ProducerIds {
     /// The next id, from a new block when the last one is used up. Cancel safe.
     ///
     /// # Errors
-    /// The controller's refusal.
-    pub async fn next(&self, controller: &ControllerHandle) -> Result<ProducerId, Refusal> {
+    /// `COORDINATOR_LOAD_IN_PROGRESS` if the controller gives none, whatever it says: producers ask again
+    /// then, and take its own codes for the end.
+    pub async fn next(&self, controller: &ControllerHandle) -> Result<ProducerId, ErrorCode> {
         let mut left = self.left.lock().await;
         let block = match left.take().filter(|block| block.len > 0) {
             Some(block) => block,
-            None => controller.allocate_producer_ids().await?,
+            None => match controller.allocate_producer_ids().await {
+                Ok(block) => block,
+                Err(refusal) => {
+                    tracing::warn!(code = ?refusal.code, "there are no producer ids");
+                    return Err(ErrorCode::CoordinatorLoadInProgress);
+                }
+            },
         };
         *left = Some(ProducerIdBlock {
             first: block.first + 1,

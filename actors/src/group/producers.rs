@@ -158,13 +158,16 @@ impl Known {
     }
 }
 
-/// A transaction's offsets; none where something else was written since, which counts then.
-type Pending = BTreeMap<(Arc<str>, PartitionId), Option<CommittedOffset>>;
+/// A transaction's offsets, each with its number among all that were written in transactions; none where
+/// something counts that was written behind it.
+type Pending = BTreeMap<(Arc<str>, PartitionId), Option<(u64, CommittedOffset)>>;
 
 /// A group's offsets in open transactions, by producer.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Undecided {
     by_producer: BTreeMap<ProducerId, Pending>,
+    /// How many were written.
+    written: u64,
 }
 
 impl Undecided {
@@ -185,15 +188,21 @@ impl Undecided {
         partition: PartitionId,
         value: CommittedOffset,
     ) {
+        self.written += 1;
         let offsets = self.by_producer.entry(producer).or_default();
-        offsets.insert((topic.into(), partition), Some(value));
+        offsets.insert((topic.into(), partition), Some((self.written, value)));
     }
 
     /// An offset was committed or deleted outside of transactions.
     pub(crate) fn outdate(&mut self, topic: &str, partition: PartitionId) {
+        self.outdate_before(topic, partition, u64::MAX);
+    }
+
+    fn outdate_before(&mut self, topic: &str, partition: PartitionId, end: u64) {
         let all = self.by_producer.values_mut().flatten();
         for ((of, index), value) in all {
-            if (&**of, *index) == (topic, partition) {
+            let is_older = value.as_ref().is_some_and(|(number, _)| *number < end);
+            if is_older && (&**of, *index) == (topic, partition) {
                 *value = None;
             }
         }
@@ -204,8 +213,22 @@ impl Undecided {
         self.by_producer.values().flat_map(BTreeMap::keys)
     }
 
-    /// The offsets of a transaction that has ended.
-    pub(crate) fn take(&mut self, producer: ProducerId) -> Pending {
-        self.by_producer.remove(&producer).unwrap_or_default()
+    /// Ends a transaction; the offsets that count from now on, none of one that was aborted. Of two
+    /// transactions' offsets the one written last counts, whichever ends first: it is also the one that
+    /// compaction keeps.
+    pub(crate) fn end(
+        &mut self,
+        producer: ProducerId,
+        commit: bool,
+    ) -> Vec<((Arc<str>, PartitionId), CommittedOffset)> {
+        let pending = self.by_producer.remove(&producer).unwrap_or_default();
+        let mut counting = Vec::new();
+        for (of, value) in pending {
+            if let (true, Some((number, value))) = (commit, value) {
+                self.outdate_before(&of.0, of.1, number);
+                counting.push((of, value));
+            }
+        }
+        counting
     }
 }

@@ -33,10 +33,7 @@ impl Surroundings for ClusterSurroundings {
             controller,
             ..
         } = self.clone();
-        Box::pin(async move {
-            let next = producer_ids.next(&controller).await;
-            next.map_err(|refusal| refusal.code)
-        })
+        Box::pin(async move { producer_ids.next(&controller).await })
     }
 
     fn write_markers(&self, ending: Ending, coordinator_epoch: LeaderEpoch) -> Pending<()> {

@@ -1,5 +1,5 @@
-//! Offsets that are committed in transactions: pending until the marker, and then set in the order
-//! of the markers, unless something was committed or deleted behind them.
+//! Offsets that are committed in transactions: pending until the marker, and set then, unless something
+//! that was written behind them counts already.
 
 use bytes::Bytes;
 use odeon_model::ErrorCode;
@@ -122,10 +122,8 @@ impl Groups {
             let Some(group) = self.groups.get_mut(&id) else {
                 continue;
             };
-            for ((topic, partition), value) in group.undecided.take(producer.id) {
-                if commit && value.is_some() {
-                    group.offsets.set(&topic, partition, value);
-                }
+            for ((topic, partition), value) in group.undecided.end(producer.id, commit) {
+                group.offsets.set(&topic, partition, Some(value));
             }
             self.forget_if_gone(&id);
         }

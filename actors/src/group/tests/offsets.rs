@@ -7,6 +7,9 @@ use crate::group::GroupState;
 use crate::group::message::{
     CommitPartition, CommitRequest, FetchRequest, OffsetDeleteRequest, TopicPartitions,
 };
+use crate::producer_ids::Producer;
+use crate::transaction::markers::Marker;
+use crate::transaction::message::TransactionVersion;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 
@@ -341,4 +344,32 @@ fn a_deletion_heard_of_late_spares_the_offsets_in_a_topic_of_the_same_name() {
     let gone = ["t".to_owned()];
     bench.act(|groups, now, effects| groups.topics_deleted(now, &gone, effects));
     assert_eq!(bench.fetch("t"), 5);
+}
+
+#[test]
+fn of_two_transactions_offsets_the_one_written_last_counts_whichever_ends_first() {
+    for (commits, offset) in [(true, 150), (false, 100)] {
+        let mut bench = Bench::new();
+        for (id, offset) in [(1, 100), (2, 150)] {
+            let producer = Producer::new(id, 0);
+            let guard = bench.groups.begin_offsets(producer).unwrap();
+            let request = commit("t", "", -1, offset);
+            let committed = bench.act(|groups, now, effects| {
+                groups.commit_in_transaction(now, &request, (producer, guard), effects)
+            });
+            assert_eq!(committed.unwrap()[0].partitions[0].1, ErrorCode::None);
+        }
+        for (id, commit) in [(2, commits), (1, true)] {
+            let marker = Marker {
+                producer: Producer::new(id, 0),
+                commit,
+                coordinator_epoch: 0,
+                version: TransactionVersion::Classic,
+                partitions: Vec::new(),
+            };
+            let ended = bench.act(|groups, now, fx| groups.end_transaction(now, &marker, fx));
+            assert_eq!(ended, Ok(()));
+        }
+        assert_eq!(bench.fetch("t"), offset);
+    }
 }

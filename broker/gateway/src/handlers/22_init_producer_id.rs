@@ -82,7 +82,6 @@ async fn allocate(context: &RequestContext) -> Result<Producer, ErrorCode> {
     if !may_write {
         return Err(ErrorCode::ClusterAuthorizationFailed);
     }
-    let next = node.producer_ids.next(&node.controller).await;
-    let id = next.map_err(|refusal| refusal.code)?;
+    let id = node.producer_ids.next(&node.controller).await?;
     Ok(Producer::new(id, 0))
 }
