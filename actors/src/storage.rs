@@ -10,16 +10,18 @@
 //! due. A closed segment asks for a checkpoint as soon as it is on disk: after a crash it is not read again.
 //! What a leader must do to its log is a message to that leader.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_kernel::{Blocking, SharedClock, TaskGuard, Waiter};
 use odeon_log::{Log, LogManager};
-use odeon_model::Offset;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::partition::RoutingTable;
+
+mod scrubbing;
+
+use scrubbing::Scrubbing;
 
 /// The actor. See the module.
 #[derive(Debug)]
@@ -75,10 +77,7 @@ impl StorageArguments {
 #[derive(Debug)]
 pub struct StorageState {
     arguments: StorageArguments,
-    /// The logs that are still to be scrubbed in this round.
-    scrubbing: VecDeque<Log>,
-    /// Up to where the first of them is.
-    scrubbed_to: Offset,
+    scrubbing: Scrubbing,
     /// Comes back when the next deleted log is due.
     returns: Option<TaskGuard<()>>,
     _timers: [TaskGuard<()>; 5],
@@ -88,43 +87,21 @@ pub struct StorageState {
 const SCRUB_INTERVAL: Duration = Duration::from_secs(1);
 /// Between checkpoints that closed segments ask for.
 const CHECKPOINT_PAUSE: Duration = Duration::from_secs(1);
-/// Logs that are looked at in one go, most of which may hold nothing.
-const SCRUBBED_AT_ONCE: usize = 64;
 /// For how long deleted files are removed at once.
 const DELETIONS_AT_ONCE: Duration = Duration::from_millis(50);
 
 impl StorageState {
-    /// Compares the next bytes with their checksums: the logs one after the other, over and over.
+    /// Compares the next bytes with their checksums.
     async fn scrub(&mut self) {
-        let mut left = self.arguments.scrub_bytes;
-        for _ in 0..SCRUBBED_AT_ONCE {
-            if left == 0 {
-                return;
-            }
-            if self.scrubbing.is_empty() {
-                self.scrubbing = self.arguments.logs.logs().into();
-                self.scrubbed_to = 0;
-            }
-            let Some(log) = self.scrubbing.front().cloned() else {
-                return;
-            };
-            let (log_start, log_end) = (log.view().log_start(), log.view().log_end());
-            let (reader, from) = (log.reader(), self.scrubbed_to.clamp(log_start, log_end));
-            let verify = move || reader.verify(from, left);
-            let verified = self.arguments.blocking.run(verify).await;
-            match verified {
-                Ok(verified) if verified.damage.is_none() && verified.bytes > 0 => {
-                    left = left.saturating_sub(verified.bytes);
-                    self.scrubbed_to = verified.next;
-                    continue;
-                }
-                Ok(verified) if verified.damage.is_some() => self.tell_of_damage(&log),
-                // At its end, or closed, or its directory is offline.
-                _ => {}
-            }
-            self.scrubbing.pop_front();
-            self.scrubbed_to = 0;
+        let step_bytes = self.arguments.scrub_bytes;
+        if !self.scrubbing.is_due(&self.arguments.logs, step_bytes) {
+            return;
         }
+        let mut scrubbing = std::mem::take(&mut self.scrubbing);
+        let step = move || (scrubbing.step(step_bytes), scrubbing);
+        let (damaged, scrubbing) = self.arguments.blocking.run(step).await;
+        self.scrubbing = scrubbing;
+        damaged.iter().for_each(|log| self.tell_of_damage(log));
     }
 
     /// Removes the folders that are due, and arranges to come back for the next one.
@@ -224,8 +201,7 @@ impl Actor for Storage {
         ];
         Ok(StorageState {
             arguments,
-            scrubbing: VecDeque::new(),
-            scrubbed_to: 0,
+            scrubbing: Scrubbing::default(),
             returns: None,
             _timers: timers,
         })

@@ -3,8 +3,9 @@ use std::path::{Path, PathBuf};
 use odeon_kernel::sim::{SimClock, SimDisk};
 use odeon_kernel::supervisor::{ChildSpec, Restart, Supervisor, SupervisorOptions};
 use odeon_kernel::{Disk, Rng, Slot};
-use odeon_log::{LogConfig, ManagerConfig};
+use odeon_log::{Lease, LogConfig, ManagerConfig, Origin};
 use odeon_model::{TopicPartition, Uuid};
+use odeon_records::{BatchBuilder, PreparedBatch};
 
 use super::*;
 
@@ -68,4 +69,43 @@ async fn a_deleted_log_goes_when_its_delay_has_passed() {
         clock.sleep(Duration::from_secs(wait_s)).await;
         assert_eq!(left(), wanted, "at {:?}", clock.monotonic());
     }
+}
+
+#[test]
+fn a_node_that_holds_little_scrubs_it_once_a_minute_and_finds_its_damage() {
+    const STEP_BYTES: usize = 1 << 20;
+    let clock: SharedClock = Arc::new(SimClock::default());
+    let disk = SimDisk::new(clock.clone());
+    let logs = manager(&disk, &clock);
+    let log = logs.create(
+        &TopicPartition::new("t", 0),
+        Uuid::ONE,
+        LogConfig::default(),
+    );
+    let lease = Lease {
+        leader_epoch: 0,
+        incarnation: 1,
+    };
+    let mut writer = log.unwrap().take_lease(lease).unwrap();
+    let mut batch = BatchBuilder::new();
+    batch.push(1, None, Some(&[7; 100]), &[]).unwrap();
+    let batch = PreparedBatch::from_trusted(batch.build().unwrap().into()).unwrap();
+    writer.stage(batch, Origin::Client).unwrap();
+    writer.write().unwrap();
+    let synced = writer.sync_job().unwrap().unwrap().run();
+    writer.complete_sync(synced).unwrap();
+
+    let mut scrubbing = Scrubbing::default();
+    assert!(!scrubbing.is_due(&logs, 0));
+    let mut steps = Vec::new();
+    for second in 0..130 {
+        if second == 100 {
+            let file = Path::new(DIR).join("t-0/00000000000000000000.log");
+            disk.corrupt(&file, 100, 1).unwrap();
+        }
+        if scrubbing.is_due(&logs, STEP_BYTES) {
+            steps.push((second, scrubbing.step(STEP_BYTES).len()));
+        }
+    }
+    assert_eq!(steps, [(0, 0), (64, 0), (128, 1)]);
 }
