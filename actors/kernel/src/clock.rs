@@ -40,7 +40,8 @@ pub async fn timeout<F: Future>(
     tokio::select! {
         biased;
         output = work => Ok(output),
-        () = clock.sleep(limit) => Err(Elapsed),
+        // Made only when it is polled: what is ready needs no timer.
+        () = async { clock.sleep(limit).await } => Err(Elapsed),
     }
 }
 

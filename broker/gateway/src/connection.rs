@@ -186,9 +186,10 @@ impl<W: Outlet> Connection<W> {
     fn take(&mut self, arrival: Arrival) {
         let arrived = self.gateway.node.clock.monotonic();
         self.active_at = arrived;
-        if let Some(answered_at) = self.answered_at.filter(|_| self.started.is_empty()) {
-            let pause = arrived.saturating_sub(answered_at);
-            self.session.turnaround.note(pause);
+        if let Some(api) = arrival.api() {
+            let answered_at = self.answered_at.filter(|_| self.started.is_empty());
+            let pause = answered_at.map(|answered_at| arrived.saturating_sub(answered_at));
+            self.session.turnaround.note(api, pause);
         }
         let (gateway, peer) = (&self.gateway, &self.peer);
         let request = match arrival {

@@ -82,9 +82,8 @@ impl Request {
         arrived: Duration,
         state: &mut ConnectionState,
     ) -> Option<Self> {
-        let key = i16::from_be_bytes(*frame.bytes.first_chunk()?);
+        let api = frame.api()?;
         let version = i16::from_be_bytes(*frame.bytes.get(2..)?.first_chunk()?);
-        let api = ApiKey::from_code(key)?;
         let served = versions_of(api)?;
         let unsupported = !served.contains(&version);
         if unsupported && api != ApiKey::ApiVersions {

@@ -16,6 +16,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use odeon_kernel::SharedClock;
 use odeon_kernel::budget::{ByteBudget, Permit};
 use odeon_kernel::clock::{Elapsed, timeout};
+use odeon_protocol::ApiKey;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
 /// A frame up to this size is read into one right-sized buffer; a larger one grows by this much.
@@ -51,6 +52,13 @@ pub struct Frame {
     pub bytes: Bytes,
     /// The budget these bytes are charged to.
     pub permit: Permit,
+}
+
+impl Frame {
+    /// The API that is called, if there is such a one.
+    pub(crate) fn api(&self) -> Option<ApiKey> {
+        ApiKey::from_code(i16::from_be_bytes(*self.bytes.first_chunk()?))
+    }
 }
 
 /// Bytes of a frame that give `permit` back once nobody holds any of them.

@@ -110,6 +110,7 @@ pub mod write_txn_markers;
 pub mod configs;
 pub mod groups;
 pub mod lookup;
+mod nearer;
 mod read;
 pub mod transactions;
 pub mod unverified;

@@ -79,6 +79,16 @@ pub(crate) enum Arrival {
     Value(LocalRequest, Permit),
 }
 
+impl Arrival {
+    /// What is asked for, if there is such an API.
+    pub(crate) fn api(&self) -> Option<ApiKey> {
+        match self {
+            Self::Frame(frame) => frame.api(),
+            Self::Value(request, _) => Some(request.api),
+        }
+    }
+}
+
 /// What a request's handler is to be given.
 #[derive(Debug)]
 pub(crate) enum Body {

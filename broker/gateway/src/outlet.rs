@@ -6,12 +6,10 @@
 
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
-use std::pin::pin;
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use futures_util::FutureExt;
 use odeon_kernel::SharedClock;
 use odeon_kernel::clock::timeout;
 use odeon_log::{LogPart, PART_BYTES_MAX};
@@ -126,15 +124,8 @@ async fn write_segments<W: AsyncWrite + Unpin>(
             .take(BATCH)
             .map(|s| IoSlice::new(s))
             .collect();
-        let mut writing = pin!(write.write_vectored(&slices));
-        // Mostly there is room, and no timer is needed.
-        let mut written = match writing.as_mut().now_or_never() {
-            Some(written) => written?,
-            None => {
-                let written = timeout(&**clock, idle, writing).await;
-                written.map_err(|_| io::ErrorKind::TimedOut)??
-            }
-        };
+        let written = timeout(&**clock, idle, write.write_vectored(&slices)).await;
+        let mut written = written.map_err(|_| io::ErrorKind::TimedOut)??;
         if written == 0 && slices.iter().any(|slice| !slice.is_empty()) {
             return Err(io::ErrorKind::WriteZero.into());
         }

@@ -8,7 +8,7 @@
 //! answered without one, and names its partitions with every fetch.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dashmap::DashMap;
 use odeon_kernel::Rng;
@@ -25,6 +25,8 @@ pub const INITIAL_EPOCH: i32 = 0;
 pub const FINAL_EPOCH: i32 = -1;
 /// A session that was not used for this long may be evicted, `min.incremental.fetch.session.eviction.ms`.
 const EVICTION_MS: i64 = 120_000;
+/// How often a full cache is searched for sessions that may go: clients that are refused ask with each fetch.
+const SEARCH_MS: i64 = 1_000;
 
 /// The partitions that all sessions of a node may remember, some 100 MiB.
 pub const PARTITIONS_MAX: usize = 250_000;
@@ -89,13 +91,13 @@ pub struct FetchSessions {
     partitions: AtomicUsize,
     sessions: DashMap<i32, Arc<Mutex<Session>>>,
     count: AtomicUsize,
+    /// The partitions of the session for which there was no room last, and when that was found out.
+    refused: Mutex<(usize, i64)>,
     rng: Rng,
 }
 
-fn lock(session: &Mutex<Session>) -> std::sync::MutexGuard<'_, Session> {
-    session
-        .lock()
-        .unwrap_or_else(std::sync::PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl FetchSessions {
@@ -107,6 +109,7 @@ impl FetchSessions {
             partitions: AtomicUsize::new(0),
             sessions: DashMap::new(),
             count: AtomicUsize::new(0),
+            refused: Mutex::new((0, 0)),
             rng,
         }
     }
@@ -297,6 +300,10 @@ impl FetchSessions {
         if fits(count, held) {
             return true;
         }
+        let (refused, at_ms) = *lock(&self.refused);
+        if partitions <= refused && (at_ms..at_ms.saturating_add(SEARCH_MS)).contains(&now_ms) {
+            return false;
+        }
         let ranked = self.sessions.iter().map(|entry| {
             let session = lock(entry.value());
             let stale = now_ms.saturating_sub(session.last_used_ms) > EVICTION_MS;
@@ -314,6 +321,7 @@ impl FetchSessions {
             evicted += 1;
         }
         if !fits(count, held) {
+            *lock(&self.refused) = (partitions, now_ms);
             return false;
         }
         for (_, _, id) in ranked.into_iter().take(evicted) {

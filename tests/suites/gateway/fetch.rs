@@ -351,3 +351,50 @@ async fn many_large_records_of_several_partitions_come_whole_and_in_order() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fetch_that_wants_many_bytes_does_not_wait_for_what_cannot_come() {
+    let large = "x".repeat(10_000);
+    let value = [&*large];
+    let batches = vec![(0, &value[..]); 30];
+    let (node, id) = node_with(1, &batches).await;
+    let mut connection = node.connect().await;
+    // Whole batches are a little less than what it asks for, and more than that never fits.
+    let mut request = by_id(id, &[(0, 0)]);
+    request.topics[0].partitions[0].partition_max_bytes = 100_000;
+    (request.min_bytes, request.max_wait_ms) = (100_000, 600_000);
+    assert_eq!(values(only(&connection.call(17, &request).await)).len(), 9);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fetch_that_waits_for_many_bytes_gets_them_together_and_late_ones_in_time() {
+    let value = "x".repeat(10_000);
+    let (node, id) = node_with(2, &[(0, &[&*value])]).await;
+    let mut connection = node.connect().await;
+    let mut request = by_id(id, &[(0, 0), (1, 0)]);
+    (request.min_bytes, request.max_wait_ms) = (50_000, 600_000);
+    connection.send(17, &request).await;
+    for partition in [1, 0, 1, 0] {
+        let produced = node.produce("t", partition, batch(1, &[&*value])).await;
+        assert_eq!(produced.error_code, 0);
+    }
+    let count = |answer: &FetchResponse| -> usize {
+        let partitions = answer.responses[0].partitions.iter();
+        partitions.map(|partition| values(partition).len()).sum()
+    };
+    let (_, answer) = connection.answer::<FetchRequest>(17).await;
+    assert_eq!(count(&answer), 5);
+
+    // What came too late to be enough is there when the time is over.
+    (request.min_bytes, request.max_wait_ms) = (500_000, 1_000);
+    let clock = SystemClock::new();
+    let begin = clock.monotonic();
+    connection.send(17, &request).await;
+    let produced = node.produce("t", 1, batch(1, &[&*value])).await;
+    assert_eq!(produced.error_code, 0);
+    let is_in_time = clock.monotonic() - begin < Duration::from_secs(1);
+    let (_, answer) = connection.answer::<FetchRequest>(17).await;
+    assert!(count(&answer) >= 5 + usize::from(is_in_time));
+    node.stop().await;
+}

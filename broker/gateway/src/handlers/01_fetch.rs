@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use odeon_actors::partition::PartitionView;
 use odeon_kernel::signal::Waiter;
+use odeon_log::LogPlace;
 use odeon_metadata::MetadataImage;
 use odeon_model::{ErrorCode, NodeId};
 use odeon_protocol::messages::fetch_response::{
@@ -37,13 +38,17 @@ use odeon_protocol::messages::fetch_response::{
 use odeon_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::lookup;
-use super::read::{Admitted, Limits, Read, admit, carried, holds, limits, read_records, told};
+use super::nearer::{nearer, selects_by_rack};
+use super::read::{Admitted, Limits, Read, admit, carried, end, holds, limits, read_records, told};
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 use crate::session::{Plan, SessionRequest, Told, TopicRef, Wanted};
 
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 4..=18;
+
+/// Less is read again sooner than it is found out whether that is worthwhile.
+const COMPARED_BYTES: usize = 16 << 10;
 
 /// Answers a fetch, waiting until there is enough, something went wrong, or the time is over.
 pub async fn handle(context: &RequestContext, mut request: FetchRequest) -> FetchResponse {
@@ -181,38 +186,64 @@ impl Reading {
 
     async fn until_enough(&mut self, context: &RequestContext, max_wait: Duration) {
         let mut deadline = context.node().clock.sleep(max_wait);
+        // Registered before reading, so that nothing that is written meanwhile is missed.
+        let mut waiter = Waiter::with_capacity(self.parts.len());
+        for view in self.parts.iter().flat_map(|part| &part.view) {
+            waiter.register(&view.signal);
+        }
         loop {
-            // Registered before reading, so that nothing that is written meanwhile is missed.
-            let views: Vec<_> = self
-                .parts
-                .iter()
-                .filter_map(|part| part.view.as_ref().ok().cloned())
-                .collect();
-            let mut waiter = Waiter::with_capacity(views.len());
-            for view in &views {
-                waiter.register(&view.signal);
-            }
             let (bytes, urgent) = self.read_all(context).await;
-            if urgent
-                || bytes >= self.limits.min_bytes
-                || max_wait.is_zero()
-                || self.parts.is_empty()
-            {
+            let missing = self.limits.min_bytes.saturating_sub(bytes);
+            if urgent || missing == 0 || max_wait.is_zero() || self.parts.is_empty() {
                 return;
             }
-            tokio::select! {
-                biased;
-                () = waiter.wait() => {}
-                () = &mut deadline => return,
+            let seen = self.seen(missing);
+            let mut is_woken = false;
+            while !is_woken || !self.may_suffice(&seen, missing) {
+                tokio::select! {
+                    biased;
+                    () = waiter.wait() => is_woken = true,
+                    () = &mut deadline => {
+                        if is_woken {
+                            self.read_all(context).await;
+                        }
+                        return;
+                    }
+                }
             }
         }
+    }
+
+    /// Where everything that was read ends; nothing, where it is as cheap to read again as to compare.
+    fn seen(&self, missing: usize) -> Vec<Option<LogPlace>> {
+        let parts = self.parts.iter().filter(|_| missing >= COMPARED_BYTES);
+        parts
+            .map(|part| end(part.view.as_ref().ok()?, part.read.offsets, self.limits))
+            .collect()
+    }
+
+    /// Whether reading again may bring what is missing. Reading everything with each record that is written
+    /// would cost more than all the rest, where a client waits for many.
+    fn may_suffice(&self, seen: &[Option<LogPlace>], missing: usize) -> bool {
+        let mut grown = 0;
+        for (part, seen) in self.parts.iter().zip(seen) {
+            let Ok(view) = &part.view else { return true };
+            let now = end(view, told(view), self.limits);
+            let bytes = seen.zip(now).and_then(|(seen, now)| seen.bytes_to(now));
+            let is_there = view.log_start_offset() <= part.wanted.fetch_offset;
+            match bytes.filter(|_| is_there && !view.is_closed()) {
+                Some(bytes) => grown += bytes,
+                None => return true,
+            }
+        }
+        seen.is_empty() || grown >= missing as u64
     }
 
     /// Reads every partition; returns the bytes read and whether the answer must go at once.
     async fn read_all(&mut self, context: &RequestContext) -> (usize, bool) {
         let mut total = 0;
         let mut urgent = false;
-        let mut is_full = false;
+        let (mut is_full, mut has_more) = (false, false);
         let (last, first) = self.parts.split_at_mut(self.first);
         for part in first.iter_mut().chain(last) {
             let left = self.limits.max_bytes.saturating_sub(total);
@@ -244,8 +275,10 @@ impl Reading {
             // batches that are small enough.
             let fills = usize::try_from(part.wanted.max_bytes).is_ok_and(|most| left <= most);
             is_full |= self.limits.is_shortened && part.read.has_more && fills;
+            has_more |= part.read.has_more;
         }
-        (total, urgent || is_full)
+        // What did not fit does not become more by waiting.
+        (total, urgent || has_more && total > 0)
     }
 
     fn answer(self, context: &RequestContext) -> FetchResponse {
@@ -323,36 +356,6 @@ fn find(
     };
     lookup::check_epoch(wanted.current_leader_epoch, view.leader_epoch)?;
     Ok((view, follows))
-}
-
-/// Whether clients are sent to the replica in their rack: `replica.selector.class`.
-fn selects_by_rack(context: &RequestContext) -> bool {
-    let class = &context.node().config.replication.replica_selector_class;
-    let class = class.as_deref();
-    class.is_some_and(|class| class.ends_with("RackAwareReplicaSelector"))
-}
-
-/// The in-sync replica in the client's rack that it should read from, -1 for the leader itself. All
-/// of them hold what readers may see.
-fn nearer(
-    context: &RequestContext,
-    image: &MetadataImage,
-    view: &PartitionView,
-    rack: &str,
-) -> NodeId {
-    let own = context.node().node_id;
-    let Some(partition) = image.partition_by_id(view.topic_id, view.partition) else {
-        return -1;
-    };
-    let is_near = |id: &NodeId| {
-        image
-            .broker(*id)
-            .is_some_and(|broker| broker.is_active() && broker.rack.as_deref() == Some(rack))
-    };
-    if partition.leader != own || is_near(&own) {
-        return -1;
-    }
-    partition.isr.iter().copied().find(is_near).unwrap_or(-1)
 }
 
 fn partition_data(

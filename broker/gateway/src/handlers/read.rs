@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use odeon_actors::partition::PartitionView;
-use odeon_log::{AbortedTxn, LogPart, LogRead};
+use odeon_log::{AbortedTxn, LogPart, LogPlace, LogRead};
 use odeon_model::ErrorCode;
 use odeon_protocol::messages::FetchRequest;
 use odeon_protocol::messages::fetch_response::AbortedTransaction;
@@ -111,6 +111,19 @@ pub(super) fn told(view: &PartitionView) -> Told {
     }
 }
 
+/// How far the client may read.
+fn bound(offsets: Told, limits: Limits) -> i64 {
+    match limits.committed {
+        true => offsets.last_stable_offset,
+        false => offsets.high_watermark,
+    }
+}
+
+/// Where that is in the log, if it is remembered.
+pub(super) fn end(view: &PartitionView, offsets: Told, limits: Limits) -> Option<LogPlace> {
+    view.reader.place(bound(offsets, limits))
+}
+
 pub(super) fn admit(
     view: &PartitionView,
     wanted: &Wanted,
@@ -149,11 +162,7 @@ pub(super) fn admit(
     {
         return refuse(ErrorCode::OffsetOutOfRange);
     }
-    let bound = if limits.committed {
-        offsets.last_stable_offset
-    } else {
-        offsets.high_watermark
-    };
+    let bound = bound(offsets, limits);
     let max_bytes = left_bytes.min(usize::try_from(wanted.max_bytes).unwrap_or(0));
     if wanted.fetch_offset >= bound || (max_bytes == 0 && !first) {
         return Admitted::Answered(Read {

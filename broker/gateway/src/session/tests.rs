@@ -179,6 +179,23 @@ fn a_full_cache_gives_way_to_larger_sessions_and_drops_stale_ones() {
 }
 
 #[test]
+fn a_full_cache_is_searched_once_a_second_however_many_clients_are_refused() {
+    let cache = sessions(1);
+    let ask = |now_ms| {
+        let plan = cache.plan_of(request(0, 0, vec![wanted("a", 0)]), now_ms);
+        plan.unwrap().session_id != 0
+    };
+    assert!(ask(0));
+    let refused_ms = EVICTION_MS - 100;
+    assert!(!ask(refused_ms));
+    assert!(
+        !ask(refused_ms + SEARCH_MS - 1),
+        "the old session is stale by now"
+    );
+    assert!(ask(refused_ms + SEARCH_MS));
+}
+
+#[test]
 fn forgotten_partitions_are_not_read_and_an_empty_session_ends() {
     let cache = sessions(10);
     let plan = cache

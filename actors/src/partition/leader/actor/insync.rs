@@ -157,8 +157,8 @@ impl Leading {
             Err(_) if !is_awaited => {}
             Err(code) => {
                 tracing::debug!(?code, "the ISR is not altered");
+                // If the metadata is ahead, the broker tells, in order with the settings that it goes by.
                 self.decide.isr_failed(code);
-                self.take_over_metadata();
                 self.publish();
                 self.look_later(myself, RETRY);
             }
