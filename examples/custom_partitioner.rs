@@ -15,15 +15,16 @@ use odeon::Node;
 use odeon_client::partitioner::{Partitioner, partition_for_key};
 use odeon_client::{Client, ProducerConfig, Record, Topic};
 
-/// The other orders of a customer stay together, on the partitions that are left.
+/// The other orders of a customer stay together, on the partitions that are left, if any are.
 fn choose(order: &Record, topic: &Topic) -> Option<i32> {
-    if order.headers.iter().any(|header| header.key == "urgent") {
+    let is_urgent = order.headers.iter().any(|header| header.key == "urgent");
+    let others = topic.partitions.len().saturating_sub(1);
+    if is_urgent || others == 0 {
         return Some(0);
     }
-    let others = u32::try_from(topic.partitions.len()).ok()? - 1;
     // Whatever this leaves open is decided as without it.
     let customer = order.key.as_ref()?;
-    Some(1 + partition_for_key(customer, others))
+    Some(1 + partition_for_key(customer, u32::try_from(others).ok()?))
 }
 
 #[tokio::main]

@@ -45,14 +45,19 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let config = TransactionalConfig::new("copier-1");
     let mut producer = client.transactional_producer(config).await?;
 
-    let mut attempt = 0;
+    let (mut attempt, mut has_failed) = (0, false);
     while attempt < 2 {
+        // This also brings the last one to its end, whatever became of it: only then it is known what is committed.
+        let transaction = producer.begin().await?;
+        if has_failed {
+            consumer.seek_to_committed().await?;
+            has_failed = false;
+        }
         let records = consumer.poll(WAIT).await?;
         if records.is_empty() {
             continue;
         }
         attempt += 1;
-        let transaction = producer.begin().await?;
         for record in &records {
             let order = String::from_utf8_lossy(record.value.as_deref().unwrap_or_default());
             let copy = Record::to("invoices").value(order.to_uppercase());
@@ -60,8 +65,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
         if attempt == 1 {
             println!("attempt 1 fails with {} records written", records.len());
-            transaction.abort().await?;
-            consumer.seek_to_committed().await?;
+            has_failed = true;
             continue;
         }
         let (group, positions) = (consumer.group_metadata()?, consumer.positions());

@@ -290,20 +290,6 @@ impl Client {
         }
     }
 
-    /// A topic as the cluster has it now, asked for once.
-    pub(crate) async fn ask_topic(
-        &self,
-        name: &str,
-        auto_create: bool,
-    ) -> Result<Arc<Topic>, ClientError> {
-        let (cluster, errors) = self.refresh(Some(&[name]), auto_create).await?;
-        cluster.topic(name).cloned().ok_or_else(|| {
-            let code = errors.get(name).copied();
-            let code = code.unwrap_or(ErrorCode::UnknownTopicOrPartition);
-            ClientError::refused(format!("topic '{name}'"), code.code(), None)
-        })
-    }
-
     /// Whether the cluster was asked for a topic lately.
     pub(crate) fn knows(&self, topic: &str) -> bool {
         self.known_topic(topic).is_some()

@@ -45,6 +45,8 @@ impl CommittedOffset {
 
 /// Offsets by partition.
 pub(crate) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
+/// What a coordinator says of each partition: its offset, if it has one, or why that cannot be told.
+pub(crate) type Answers = BTreeMap<TopicPartition, Result<Option<CommittedOffset>, ClientError>>;
 
 /// In whose name offsets are committed.
 #[derive(Debug, Clone)]
@@ -94,7 +96,25 @@ pub(crate) async fn fetch(
     let response = coordinator
         .call_patiently::<OffsetFetchRequest>(LAST_VERSION_WITH_NAMES, request, first_error)
         .await?;
-    read(response, || format!("read the offsets of group '{group}'"))
+    let answers = read(response, &group)?.into_iter();
+    let known = answers.filter_map(|(partition, answer)| {
+        let committed = answer.transpose()?;
+        Some(committed.map(|committed| (partition, committed)))
+    });
+    known.collect()
+}
+
+/// As [`fetch`], asked once: nobody waits for a transaction who can do something else meanwhile.
+pub(crate) async fn fetch_now(
+    coordinator: &mut Coordinator,
+    partitions: &[TopicPartition],
+) -> Result<Answers, ClientError> {
+    let group = Arc::clone(&coordinator.key);
+    let request = |version| fetch_request(&group, Some(partitions), version);
+    let response = coordinator
+        .call_now::<OffsetFetchRequest>(LAST_VERSION_WITH_NAMES, request, first_error)
+        .await?;
+    read(response, &group)
 }
 
 fn first_error(response: &OffsetFetchResponse) -> i16 {
@@ -155,26 +175,22 @@ fn fetch_request(
     }
 }
 
-fn read(
-    response: OffsetFetchResponse,
-    what: impl Fn() -> String + Copy,
-) -> Result<Offsets, ClientError> {
+fn read(response: OffsetFetchResponse, group: &str) -> Result<Answers, ClientError> {
+    let what = || format!("read the offsets of group '{group}'");
     check(what, response.error_code, None)?;
-    for group in &response.groups {
-        check(what, group.error_code, None)?;
+    for answer in &response.groups {
+        check(what, answer.error_code, None)?;
     }
-    let mut offsets = Offsets::new();
+    let mut answers = Answers::new();
     let mut add = |topic: &str, index, offset, leader_epoch, metadata: Option<String>, code| {
-        check(|| format!("{} ({topic}-{index})", what()), code, None)?;
-        if offset >= 0 {
-            let committed = CommittedOffset {
-                offset,
-                leader_epoch,
-                metadata: metadata.unwrap_or_default(),
-            };
-            offsets.insert(TopicPartition::new(topic, index), committed);
-        }
-        Ok::<_, ClientError>(())
+        let committed = CommittedOffset {
+            offset,
+            leader_epoch,
+            metadata: metadata.unwrap_or_default(),
+        };
+        let answer = check(|| format!("{} ({topic}-{index})", what()), code, None);
+        let answer = answer.map(|()| Some(committed).filter(|one| one.offset >= 0));
+        answers.insert(TopicPartition::new(topic, index), answer);
     };
     for topic in response.groups.into_iter().flat_map(|group| group.topics) {
         for one in topic.partitions {
@@ -187,7 +203,7 @@ fn read(
                 epoch,
                 one.metadata,
                 one.error_code,
-            )?;
+            );
         }
     }
     for topic in response.topics {
@@ -201,10 +217,10 @@ fn read(
                 epoch,
                 one.metadata,
                 one.error_code,
-            )?;
+            );
         }
     }
-    Ok(offsets)
+    Ok(answers)
 }
 
 /// Commits offsets; all of them, or the first partition's error.

@@ -379,7 +379,12 @@ impl Connection {
             return Err(failure.clone());
         }
         let queued = self.inner.outgoing.send(outgoing);
-        queued.map_err(|_| self.inner.link.failure())
+        queued.map_err(|_| {
+            // As when the runtime has ended that it was made in: from now on the pool makes a new one.
+            let link = &self.inner.link;
+            link.fail("its tasks have ended");
+            link.failure()
+        })
     }
 
     async fn wait_for<T>(

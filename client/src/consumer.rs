@@ -39,8 +39,8 @@ const LONG: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
 struct Position {
-    /// Where it began; exactly so once that is found.
-    start: Start,
+    /// Where it began; exactly so once that is found. `None` is where its group has got to, until that is known.
+    start: Option<Start>,
     /// Where the next poll goes on; `None` until it is found.
     next: Option<Offset>,
     /// The leader's epoch of the record before it; -1 when that is not known.
@@ -55,11 +55,11 @@ struct Position {
 }
 
 impl Position {
-    fn new(start: Start) -> Self {
+    fn new(start: Option<Start>) -> Self {
         Self {
             next: match start {
-                Start::At(offset) => Some(offset),
-                Start::Find(_) => None,
+                Some(Start::At(offset)) => Some(offset),
+                Some(Start::Find(_)) | None => None,
             },
             start,
             epoch: -1,
@@ -76,7 +76,7 @@ impl Position {
         *self = Self {
             in_flight: self.in_flight,
             is_paused: self.is_paused,
-            ..Self::new(start)
+            ..Self::new(Some(start))
         };
     }
 
@@ -191,7 +191,7 @@ impl Consumer {
         }
         self.buffered.clear();
         let partitions = partitions.into_iter();
-        let positions = partitions.map(|(partition, start)| (partition, Position::new(start)));
+        let positions = partitions.map(|(one, start)| (one, Position::new(Some(start))));
         self.positions = positions.collect();
     }
 
@@ -294,3 +294,6 @@ impl Consumer {
         Ok(next_try.min(self.fetch().await?))
     }
 }
+
+#[cfg(test)]
+mod tests;

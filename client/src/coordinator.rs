@@ -121,6 +121,31 @@ impl Coordinator {
             .await
     }
 
+    /// Asks the coordinator once, and looks once for where it is. What it refuses is the caller's to judge, also what
+    /// passes by itself.
+    pub(crate) async fn call_now<R: Request>(
+        &mut self,
+        newest: i16,
+        request: impl Fn(i16) -> R,
+        code: impl Fn(&R::Response) -> i16,
+    ) -> Result<R::Response, ClientError> {
+        let is_known = self.address().is_some();
+        if !is_known {
+            let found = self.ask_where().await?;
+            *self.address() = Some(found);
+        }
+        let timeout = self.client.config().request_timeout;
+        let answer = self.call_once(newest, timeout, request).await;
+        let may_have_moved = match &answer {
+            Ok(answer) => is_about_coordinator(ErrorCode::from_code(code(answer))),
+            Err(_) => true,
+        };
+        if may_have_moved {
+            self.forget();
+        }
+        answer
+    }
+
     async fn call_while<R: Request>(
         &mut self,
         newest: i16,

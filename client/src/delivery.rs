@@ -108,7 +108,9 @@ impl actix::Message for Batch {
 #[cfg(feature = "actix")]
 impl Recipient for actix::Recipient<Batch> {
     fn deliver(&self, batch: Batch) -> impl Future<Output = bool> + Send + 'static {
-        let request = self.send(batch);
+        // By a way of its own: one that has filled the mailbox sends the next batch only when its answer is waited for,
+        // and one that comes later might overtake it.
+        let request = self.clone().send(batch);
         async move { request.await.is_ok() }
     }
 }
@@ -417,3 +419,6 @@ impl Courier {
         self.late
     }
 }
+
+#[cfg(all(test, feature = "actix"))]
+mod tests;

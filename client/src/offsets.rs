@@ -139,14 +139,15 @@ impl Client {
         failure.map(|()| last)
     }
 
-    /// The leader of a partition. Where the topic is not known, the cluster is asked once.
+    /// The leader of a partition. Where the topic is not known, the cluster is asked once, and another broker each
+    /// time: a leader that is cut off from the others names itself for ever.
     pub(crate) async fn leader_now(
         &self,
         partition: &TopicPartition,
     ) -> Result<NodeId, ClientError> {
         let topic = match self.known_topic(&partition.topic) {
             Some(topic) => topic,
-            None => Box::pin(self.ask_topic(&partition.topic, false)).await?,
+            None => Box::pin(self.ask_topic_elsewhere(&partition.topic)).await?,
         };
         self.leader_in(&topic, partition)
     }

@@ -54,18 +54,31 @@ type Choose = dyn Fn(&Record, &Topic) -> Option<PartitionId> + Send + Sync;
 /// A choice of partitions of the user's own, for records that name none (`partitioner.class`).
 ///
 /// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), odeon_client::ClientError> {
+/// # let broker = odeon_testing::broker();
+/// # let client = odeon_client::Client::connect(broker.bootstrap()).await?;
 /// use odeon_client::ProducerConfig;
 /// use odeon_client::partitioner::{Partitioner, partition_for_key};
 ///
-/// // What is urgent has the first partition for itself.
+/// // What is urgent has the first partition for itself, where there are others.
 /// let config = ProducerConfig {
-///     partitioner: Some(Partitioner::new(|record, topic| match &record.key {
-///         Some(key) if key.starts_with(b"urgent") => Some(0),
-///         Some(key) => Some(1 + partition_for_key(key, topic.partitions.len() as u32 - 1)),
-///         None => None,
+///     partitioner: Some(Partitioner::new(|record, topic| {
+///         let others = topic.partitions.len().saturating_sub(1) as u32;
+///         match &record.key {
+///             Some(key) if others == 0 || key.starts_with(b"urgent") => Some(0),
+///             Some(key) => Some(1 + partition_for_key(key, others)),
+///             None => None,
+///         }
 ///     })),
 ///     ..ProducerConfig::default()
 /// };
+/// # // This topic has none.
+/// # let producer = client.producer(config)?;
+/// # let order = odeon_client::Record::to("orders").key("42").value("paid");
+/// # assert_eq!(producer.send(order).await?.partition, 0);
+/// # Ok(())
+/// # }
 /// ```
 #[derive(Clone)]
 pub struct Partitioner(Arc<Choose>);

@@ -12,21 +12,24 @@ use odeon_protocol::messages::{MetadataRequest, MetadataResponse};
 use super::Client;
 use crate::error::check;
 use crate::retry::to_the_end;
-use crate::{ClientError, Cluster};
+use crate::{ClientError, Cluster, Topic};
 
 /// How long a broker may take for an answer that others have as well.
 const ELSEWHERE: Duration = Duration::from_secs(2);
 
+/// The cluster with what was asked for, and the errors of single topics.
+type Learned = (Arc<Cluster>, HashMap<String, ErrorCode>);
+
 impl Client {
     /// Asks the cluster for its brokers and for some topics, or all of them with `None`, and keeps
-    /// the answer. Also returns the errors of single topics.
+    /// the answer.
     ///
     /// Cancel safe.
     pub(crate) async fn refresh(
         &self,
         topics: Option<&[&str]>,
         auto_create: bool,
-    ) -> Result<(Arc<Cluster>, HashMap<String, ErrorCode>), ClientError> {
+    ) -> Result<Learned, ClientError> {
         let wanted = topics.map(named);
         self.ask_for(wanted, auto_create).await
     }
@@ -44,10 +47,7 @@ impl Client {
 
     /// As [`Client::refresh`], from another broker each time, if some are known: the one that is asked mostly may be
     /// silent, or cut off from the others and say what was.
-    pub(crate) async fn refresh_elsewhere(
-        &self,
-        topics: &[&str],
-    ) -> Result<Arc<Cluster>, ClientError> {
+    pub(crate) async fn refresh_elsewhere(&self, topics: &[&str]) -> Result<Learned, ClientError> {
         let cluster = self.cluster();
         let index = self.rng().below(cluster.brokers.len().max(1) as u64);
         let index = usize::try_from(index).unwrap_or(0);
@@ -59,17 +59,31 @@ impl Client {
             };
             let answer = clock::timeout(&**self.clock(), ELSEWHERE, asked).await;
             if let Ok(Ok(response)) = answer {
-                return Ok(self.learn(response, false)?.0);
+                return self.learn(response, false);
             }
         }
-        Ok(self.refresh(Some(topics), false).await?.0)
+        self.refresh(Some(topics), false).await
+    }
+
+    /// A topic as the cluster has it now, asked for once.
+    pub(crate) async fn ask_topic(
+        &self,
+        name: &str,
+        auto_create: bool,
+    ) -> Result<Arc<Topic>, ClientError> {
+        found(self.refresh(Some(&[name]), auto_create).await?, name)
+    }
+
+    /// As [`Client::ask_topic`], from another broker each time: see [`Client::refresh_elsewhere`].
+    pub(crate) async fn ask_topic_elsewhere(&self, name: &str) -> Result<Arc<Topic>, ClientError> {
+        found(self.refresh_elsewhere(&[name]).await?, name)
     }
 
     async fn ask_for(
         &self,
         topics: Option<Vec<MetadataRequestTopic>>,
         auto_create: bool,
-    ) -> Result<(Arc<Cluster>, HashMap<String, ErrorCode>), ClientError> {
+    ) -> Result<Learned, ClientError> {
         let (client, all) = (self.clone(), topics.is_none());
         let asked = async move {
             let response = client.call_any(&request(topics, auto_create)).await?;
@@ -78,11 +92,7 @@ impl Client {
         to_the_end(asked).await
     }
 
-    fn learn(
-        &self,
-        response: MetadataResponse,
-        all: bool,
-    ) -> Result<(Arc<Cluster>, HashMap<String, ErrorCode>), ClientError> {
+    fn learn(&self, response: MetadataResponse, all: bool) -> Result<Learned, ClientError> {
         check(|| "ask for metadata".to_owned(), response.error_code, None)?;
         let now = self.clock().monotonic();
         let mut current = self.lock();
@@ -90,6 +100,15 @@ impl Client {
         *current = Arc::new(cluster);
         Ok((Arc::clone(&current), errors))
     }
+}
+
+/// One of the topics that were asked for, or why it is not there.
+fn found((cluster, errors): Learned, name: &str) -> Result<Arc<Topic>, ClientError> {
+    cluster.topic(name).cloned().ok_or_else(|| {
+        let code = errors.get(name).copied();
+        let code = code.unwrap_or(ErrorCode::UnknownTopicOrPartition);
+        ClientError::refused(format!("topic '{name}'"), code.code(), None)
+    })
 }
 
 fn named(topics: &[&str]) -> Vec<MetadataRequestTopic> {

@@ -181,3 +181,12 @@ async fn nobody_at_the_address_is_an_error_that_names_it() {
         "{error}"
     );
 }
+
+#[test]
+fn a_client_goes_on_when_the_runtime_that_it_was_made_in_has_ended() {
+    let broker = odeon_testing::broker();
+    let runtime = || tokio::runtime::Runtime::new().unwrap();
+    let connected = runtime().block_on(crate::Client::connect(broker.bootstrap()));
+    let client = connected.unwrap();
+    runtime().block_on(client.admin().cluster()).unwrap();
+}

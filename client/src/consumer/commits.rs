@@ -1,14 +1,16 @@
 //! Where a consumer and its group have got to.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use odeon_kernel::TaskGuard;
+use odeon_kernel::{TaskGuard, clock};
 use odeon_model::{Offset, TopicPartition};
 
 use super::group::Ties;
-use super::{Consumer, Position, Start};
+use super::{Consumer, Start, TROUBLE};
 use crate::ClientError;
 use crate::committed::{self, CommittedOffset, GroupMetadata, Offsets};
+use crate::retry::to_the_end;
 
 impl Consumer {
     /// The offset of the next record of a partition to be polled, once it is known.
@@ -133,9 +135,14 @@ impl Consumer {
     /// [`Transaction::send_offsets`]: crate::Transaction::send_offsets
     ///
     /// # Errors
-    /// The consumer is in no group.
+    /// The consumer is in no group, or in one that commits by itself, which would go past records of transactions that
+    /// are aborted: its `auto_commit_interval` is to be none.
     pub fn group_metadata(&self) -> Result<GroupMetadata, ClientError> {
         let group = self.group.as_ref().ok_or_else(no_group)?;
+        if group.config.auto_commit_interval.is_some() {
+            let message = "transactions commit these offsets: auto_commit_interval is to be none";
+            return Err(ClientError::InvalidConfig(message.to_owned()));
+        }
         Ok(GroupMetadata {
             coordinator: group.ties.coordinator.clone(),
             committer: group.ties.committer(),
@@ -143,7 +150,8 @@ impl Consumer {
     }
 
     /// Goes back to the offsets that the group has committed, and where it has none, to where this
-    /// consumer began: what was read since comes again, as it has to after an aborted transaction.
+    /// consumer began: what was read since comes again, as it has to after an aborted transaction. Begin the next
+    /// one before: that brings the last one to its end, and only then it is known what is committed.
     ///
     /// Cancel safe: the consumer stays where it is.
     ///
@@ -155,7 +163,8 @@ impl Consumer {
         let known = committed::fetch(&mut group.ties.coordinator, Some(&partitions)).await?;
         for partition in &partitions {
             let committed = known.get(partition).map(|one| Start::At(one.offset));
-            let began = self.positions.get(partition).map(|position| position.start);
+            let began = self.positions.get(partition);
+            let began = began.and_then(|position| position.start);
             if let Some(start) = committed.or(began) {
                 self.seek(partition, start);
             }
@@ -163,27 +172,62 @@ impl Consumer {
         Ok(())
     }
 
-    /// Where partitions begin that the group has just given to this consumer.
-    pub(super) async fn starts(
+    /// Asks once where the group has got to in partitions that it has given to this consumer. What cannot be told
+    /// yet, as a transaction is about to commit it, is put off: the others go on meanwhile.
+    pub(super) async fn find_committed(
         &mut self,
-        partitions: &[TopicPartition],
-    ) -> Result<Vec<(TopicPartition, Position)>, ClientError> {
-        if partitions.is_empty() {
-            return Ok(Vec::new());
+        wanted: &[TopicPartition],
+    ) -> Result<(), ClientError> {
+        if wanted.is_empty() {
+            return Ok(());
         }
-        let group = self.group.as_mut().ok_or_else(no_group)?;
-        let known = committed::fetch(&mut group.ties.coordinator, Some(partitions)).await?;
-        let start = |partition: &TopicPartition| {
-            let position = match known.get(partition) {
-                Some(committed) => Position {
-                    epoch: committed.leader_epoch,
-                    ..Position::new(Start::At(committed.offset))
-                },
-                None => Position::new(self.config.reset.start(partition)?),
+        let group = self.group.as_ref().ok_or_else(no_group)?;
+        let (mut coordinator, asked) = (group.ties.coordinator.clone(), wanted.to_vec());
+        let what = format!("offsets of group '{}'", coordinator.key);
+        let asked = async move { committed::fetch_now(&mut coordinator, &asked).await };
+        // One that does not answer shall not have the poll give up what others say.
+        let (clock, limit) = (Arc::clone(self.client.clock()), TROUBLE / 2);
+        let in_time = clock::timeout(&*clock, limit, to_the_end(asked)).await;
+        let answers = in_time.unwrap_or_else(|_| {
+            let timeout_ms = limit.as_millis();
+            Err(ClientError::Timeout { what, timeout_ms })
+        });
+        let mut failure = Ok(());
+        for partition in wanted {
+            let answer = match &answers {
+                Ok(answers) => answers.get(partition).cloned().unwrap_or(Ok(None)),
+                Err(error) => Err(error.clone()),
             };
-            Ok((partition.clone(), position))
+            match answer.and_then(|committed| self.begin(partition, committed)) {
+                Ok(()) => {}
+                Err(error) if error.is_retriable() => {
+                    self.note_missing(partition, &error);
+                    self.postpone(partition);
+                }
+                Err(error) => {
+                    self.put_off(partition, self.client.config().retry_backoff_max);
+                    failure = Err(error);
+                }
+            }
+        }
+        failure
+    }
+
+    /// Has a partition begin where the group has got to; where it has not begun, as this consumer is told to.
+    fn begin(
+        &mut self,
+        partition: &TopicPartition,
+        committed: Option<CommittedOffset>,
+    ) -> Result<(), ClientError> {
+        let start = match &committed {
+            Some(committed) => Start::At(committed.offset),
+            None => self.config.reset.start(partition)?,
         };
-        partitions.iter().map(start).collect()
+        if let Some(position) = self.positions.get_mut(partition) {
+            position.restart(start);
+            position.epoch = committed.map_or(-1, |committed| committed.leader_epoch);
+        }
+        Ok(())
     }
 }
 

@@ -112,7 +112,7 @@ impl Consumer {
     }
 
     /// Not to be fetched for a moment.
-    fn postpone(&mut self, partition: &TopicPartition) -> Duration {
+    pub(super) fn postpone(&mut self, partition: &TopicPartition) -> Duration {
         let pause = self.client.backoff().next(self.client.rng());
         self.put_off(partition, pause)
     }

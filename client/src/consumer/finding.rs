@@ -1,4 +1,4 @@
-//! Where partitions begin that are read from a place or a time on.
+//! Where partitions begin: where their group has got to, or at a place or a time that their leaders find.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,30 +10,32 @@ use crate::offsets::{Found, Wanted};
 use crate::{ClientError, OffsetSpec};
 
 impl Consumer {
-    /// Finds offsets, as far as the partitions' leaders answer. Returns how long to wait at most before the
-    /// others are to be asked again.
+    /// Finds offsets, as far as the group's coordinator and the partitions' leaders answer. Returns how long to wait
+    /// at most before the others are to be asked again.
     pub(super) async fn find_positions(&mut self) -> Result<Duration, ClientError> {
         loop {
             let now = self.client.clock().monotonic();
             let mut again = LONG;
-            let mut wanted = Wanted::new();
-            for (partition, position) in &self.positions {
-                let (None, Start::Find(spec)) = (position.next, position.start) else {
-                    continue;
-                };
+            let (mut of_group, mut wanted) = (Vec::new(), Wanted::new());
+            let unknown = self.positions.iter().filter(|(_, one)| one.next.is_none());
+            for (partition, position) in unknown {
                 if position.not_before > now {
                     again = again.min(position.not_before.saturating_sub(now));
-                } else {
+                } else if let Some(Start::Find(spec)) = position.start {
                     wanted.insert(partition.clone(), spec);
+                } else {
+                    of_group.push(partition.clone());
                 }
             }
-            if wanted.is_empty() {
+            if of_group.is_empty() && wanted.is_empty() {
                 return Ok(again);
             }
             // What is known need not wait for it.
             self.fetch().await?;
             // Seldom: a poll shall not carry its future about.
-            Box::pin(self.find(&wanted)).await?;
+            let committed = Box::pin(self.find_committed(&of_group)).await;
+            let found = Box::pin(self.find(&wanted)).await;
+            committed.and(found)?;
         }
     }
 
@@ -71,18 +73,18 @@ impl Consumer {
             };
             match offset {
                 Some(found) => {
-                    position.start = Start::At(found.offset);
+                    position.start = Some(Start::At(found.offset));
                     position.next = Some(found.offset);
                 }
                 // A time behind the last record: one more round finds the end.
-                None => position.start = Start::Find(OffsetSpec::Latest),
+                None => position.start = Some(Start::Find(OffsetSpec::Latest)),
             }
         }
         failure
     }
 
     /// Says it once.
-    fn note_missing(&self, partition: &TopicPartition, error: &ClientError) {
+    pub(super) fn note_missing(&self, partition: &TopicPartition, error: &ClientError) {
         let position = self.positions.get(partition);
         if position.is_some_and(|position| position.not_before.is_zero()) {
             tracing::warn!(%partition, %error, "not read until it can be");

@@ -6,7 +6,7 @@ use odeon_kernel::{TaskGuard, clock};
 use odeon_model::TopicPartition;
 
 use super::group::Group;
-use super::{Consumer, GroupConfig, Rebalance, TROUBLE};
+use super::{Consumer, GroupConfig, Position, Rebalance, TROUBLE};
 use crate::ClientError;
 use crate::committed::Offsets;
 use crate::retry::Deadline;
@@ -206,12 +206,13 @@ impl Consumer {
             .await;
             let is_new = |one: &&TopicPartition| !self.positions.contains_key(*one);
             let new: Vec<_> = partitions.iter().filter(is_new).cloned().collect();
-            let starts = self.starts(&new).await?;
             let Some(group) = &self.group else { break };
             let (group_id, is_given) = (&group.config.group_id, share.partitions.is_some());
             if group.settle(share) {
                 self.is_unsettled = false;
-                self.positions.extend(starts);
+                // Where they begin may take long to find out. What stays does not wait for that.
+                let begun = new.iter().map(|one| (one.clone(), Position::new(None)));
+                self.positions.extend(begun);
                 if is_given {
                     let partitions = self.positions.len();
                     tracing::info!(group = group_id, partitions, "has its partitions");

@@ -256,7 +256,7 @@ impl Sender {
         odeon_kernel::spawn(async move {
             let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
             let found = match client.refresh_elsewhere(&names).await {
-                Ok(cluster) => names.iter().all(|name| cluster.topic(name).is_some()),
+                Ok((cluster, _)) => names.iter().all(|name| cluster.topic(name).is_some()),
                 Err(error) => {
                     tracing::debug!(%error, "no metadata");
                     false

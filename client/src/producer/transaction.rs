@@ -303,7 +303,8 @@ impl Drop for Doubt<'_> {
 /// dropped is aborted when its producer begins the next.
 ///
 /// A copy that neither loses nor doubles a record commits the offsets it has read up to together with what
-/// it has written; `examples/transactional_copy.rs` is one that runs:
+/// it has written. After an error, or a call that was dropped, it begins the next transaction, goes back, and polls,
+/// in this order; `examples/transactional_copy.rs` is one that runs:
 ///
 /// ```
 /// # use std::time::Duration;
@@ -314,11 +315,18 @@ impl Drop for Doubt<'_> {
 /// # let client = Client::connect(broker.bootstrap()).await?;
 /// # client.topic("orders", true).await?;
 /// # let mut producer = client.transactional_producer(TransactionalConfig::new("copier-1")).await?;
-/// # let mut consumer = client.consumer(Default::default());
-/// # consumer.subscribe(GroupConfig::new("copiers", vec!["orders".to_owned()]));
-/// let records = consumer.poll(Duration::from_secs(1)).await?;
-/// let transaction = producer.begin().await?;
-/// for record in records {
+/// # let has_failed = false;
+/// let mut consumer = client.consumer(Default::default());
+/// consumer.subscribe(GroupConfig {
+///     auto_commit_interval: None, // the transactions do that
+///     ..GroupConfig::new("copiers", vec!["orders".to_owned()])
+/// });
+/// // Again and again:
+/// let transaction = producer.begin().await?; // brings the last one to its end, whatever became of it
+/// if has_failed {
+///     consumer.seek_to_committed().await?;
+/// }
+/// for record in consumer.poll(Duration::from_secs(1)).await? {
 ///     transaction.enqueue(Record::to("copy").value(record.value.unwrap_or_default())).await?;
 /// }
 /// transaction.send_offsets(&consumer.group_metadata()?, consumer.positions()).await?;
@@ -351,8 +359,8 @@ impl Transaction<'_> {
         self.owner.surely(self.owner.enqueue(record)).await
     }
 
-    /// Commits offsets of a consumer's group with the transaction, each that of the next record to read.
-    /// The group must not commit them by itself: `auto_commit_interval` is to be none.
+    /// Commits offsets of a consumer's group with the transaction, each that of the next record to read. The group
+    /// must not commit them by itself: see [`Consumer::group_metadata`](crate::Consumer::group_metadata).
     ///
     /// # Errors
     /// As [`Transaction::send`]; also when the consumer has lost its partitions to others.

@@ -12,6 +12,7 @@ use odeon_protocol::messages::update_features_request::FeatureUpdateKey;
 use super::*;
 
 const PARTITIONS: i32 = 3;
+const MOMENT: Duration = Duration::from_millis(100);
 
 /// Runs a test with each version of transactions; on somebody else's cluster, with the one it has.
 async fn with_each_version(test: impl AsyncFn(&Client)) {
@@ -254,6 +255,7 @@ fn copier(client: &Client, group: &str, topic: &str, protocol: GroupProtocol) ->
     let mut consumer = client.consumer(from_the_start());
     consumer.subscribe(GroupConfig {
         protocol,
+        heartbeat_interval: MOMENT,
         auto_commit_interval: None,
         ..GroupConfig::new(group, vec![topic.to_owned()])
     });
@@ -374,4 +376,67 @@ async fn what_is_committed_behind_a_transactions_offset_counts() {
         assert_eq!(consumer.position(&partition), Some(2));
     })
     .await;
+}
+
+/// Polls until the group has settled with so many partitions for a consumer.
+async fn assigned(consumer: &mut Consumer, count: usize) -> Vec<TopicPartition> {
+    let shared = async {
+        while !consumer.is_assigned() || consumer.assignment().len() != count {
+            consumer.poll(MOMENT).await.unwrap();
+        }
+    };
+    let shared = tokio::time::timeout(PATIENCE, shared).await;
+    shared.expect("the group shares its topic");
+    consumer.assignment()
+}
+
+/// The offset of the next record of a partition.
+async fn next_of(consumer: &mut Consumer, partition: &TopicPartition) -> i64 {
+    loop {
+        let records = next(consumer).await;
+        if records[0].partition == *partition {
+            return records[0].offset;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_transaction_holds_up_no_partition_but_those_of_its_offsets() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    for protocol in PROTOCOLS {
+        let (topic, group) = (topic(&client, 2).await, fresh("group"));
+        let new = || copier(&client, &group, &topic, protocol);
+        let (mut leaves, mut stays) = (new(), new());
+        let (gone, kept) = tokio::join!(assigned(&mut leaves, 1), assigned(&mut stays, 1));
+        let (gone, kept) = (&gone[0], &kept[0]);
+        let source = client.producer(Default::default()).unwrap();
+        for _ in 0..2 {
+            let record = record(&topic, gone.partition, "x");
+            source.send(record).await.unwrap();
+        }
+        let config = TransactionalConfig {
+            timeout: 10 * PATIENCE,
+            ..TransactionalConfig::new(fresh("id"))
+        };
+        let producer = client.transactional_producer(config).await;
+        let mut producer = producer.unwrap();
+        let open = loop {
+            let transaction = producer.begin().await.unwrap();
+            let member = leaves.group_metadata().unwrap();
+            let sent = transaction.send_offsets(&member, [(gone.clone(), 1)]);
+            // The member may not have heard yet that the group has moved on.
+            if sent.await.is_ok() {
+                break transaction;
+            }
+        };
+        leaves.close().await.unwrap();
+        assigned(&mut stays, 2).await;
+        let record = record(&topic, kept.partition, "x");
+        source.send(record).await.unwrap();
+        assert_eq!(next_of(&mut stays, kept).await, 0);
+        assert_eq!(stays.position(gone), None, "nobody can say yet");
+        open.commit().await.unwrap();
+        assert_eq!(next_of(&mut stays, gone).await, 1);
+    }
 }

@@ -60,7 +60,7 @@ async fn count(client: &Client, names: &[&str]) -> Result<Shared, ClientError> {
     loop {
         let cluster = match names.iter().all(|name| client.knows(name)) {
             true => client.cluster(),
-            false => client.refresh_elsewhere(names).await?,
+            false => client.refresh_elsewhere(names).await?.0,
         };
         let shared = counted(&cluster, names);
         let missing = shared.iter().filter(|(_, count)| **count == 0);
