@@ -51,7 +51,7 @@ const ROWS: [Row; 4] = [
 /// Measures both and prints a table: medians, and the extremes around them.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let jars = kafka_jars(&sh::target().join("compat"))?;
-    let odeon = odeon("release")?;
+    let odeon = odeon("dist")?;
     let home = fresh(&sh::target().join("groups"))?;
     let measure = |make| measure(&home, &jars, &make, arguments.rounds);
     let kafka = measure(Make::Kafka(jars.clone()))?;

@@ -47,7 +47,7 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// The same without starting anything.
+    /// The same without starting anything; the directories are ready.
     pub(crate) fn prepare(home: &Path, make: &Make, count: usize) -> Result<Self> {
         // Never one that was there: for minutes after thousands of files are removed, a file system
         // without a journal is slow to make new ones.
@@ -62,6 +62,16 @@ impl Nodes {
             fs::write(path, own + &voters + &replicas(count))?;
         }
         fs::write(folder.join("start"), script(make))?;
+        if let Make::Kafka(jars) = make {
+            // Ours sets its directory up by itself.
+            for id in 1..=count {
+                let mut format = Command::new("sh");
+                let tool = format!("{} kafka.tools.StorageTool", java(jars));
+                let arguments = format!("format -t {CLUSTER_ID} -c {id}.properties > {id}.format");
+                format.args(["-c", &format!("{tool} {arguments}")]);
+                sh::run(format.current_dir(&folder))?;
+            }
+        }
         let addresses = ports.iter().map(|[port, ..]| format!("127.0.0.1:{port}"));
         Ok(Self {
             addresses: addresses.collect::<Vec<_>>().join(","),
@@ -168,27 +178,25 @@ fn replicas(count: usize) -> String {
     )
 }
 
-/// Sets a node's directory up if it is new, starts it in the background, and waits for its word.
+/// Java with Kafka's classes and the settings of its own scripts.
+fn java(jars: &Path) -> String {
+    let log4j = sh::root().join("tests/compat/lib/log4j2-server.xml");
+    format!(
+        "java -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 \
+         -XX:+ExplicitGCInvokesConcurrent '-Dlog4j2.configurationFile={}' -cp '{}/*'",
+        log4j.display(),
+        jars.display()
+    )
+}
+
+/// Starts a node in the background, and waits for its word.
 fn script(make: &Make) -> String {
-    let (set_up, start, ready) = match make {
-        Make::Kafka(jars) => {
-            let log4j = sh::root().join("tests/compat/lib/log4j2-server.xml");
-            let java = format!(
-                "java -XX:+UseG1GC '-Dlog4j2.configurationFile={}' -cp '{}/*'",
-                log4j.display(),
-                jars.display()
-            );
-            (
-                format!(
-                    "{java} kafka.tools.StorageTool format -t {CLUSTER_ID} -c $1.properties > $1.format"
-                ),
-                format!("{java} -Xms1g -Xmx1g kafka.Kafka $1.properties"),
-                "Kafka Server started",
-            )
-        }
-        // It sets its directory up by itself.
+    let (start, ready) = match make {
+        Make::Kafka(jars) => (
+            format!("{} -Xms1g -Xmx1g kafka.Kafka $1.properties", java(jars)),
+            "Kafka Server started",
+        ),
         Make::Odeon(binary) => (
-            "true".to_owned(),
             format!(
                 "'{}' start --config $1.properties --console off --json",
                 binary.display()
@@ -198,7 +206,6 @@ fn script(make: &Make) -> String {
     };
     format!(
         "set -e\n\
-         [ -d data-$1 ] || {set_up}\n\
          : > $1.log\n\
          ulimit -n $(cat /proc/sys/fs/nr_open) 2> /dev/null || ulimit -n $(ulimit -Hn)\n\
          setsid {start} > $1.log 2>&1 < /dev/null &\n\

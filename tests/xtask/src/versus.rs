@@ -2,8 +2,8 @@
 //! client, as a table of ratios; `--gate` judges them.
 //!
 //! How it keeps from fooling itself: both run all the while and are loaded one after the other, five
-//! times, in alternating order; Kafka's compiler is warm first; before each produce run a file larger
-//! than the run is written and removed, so that neither pays for memory the host has taken back;
+//! times, in alternating order; Kafka's compiler is warm first; the page cache grows into memory that
+//! was held for it, so that neither pays for what the host has taken back (`memory.rs`);
 //! and what others took of the processors meanwhile stands beside the figures.
 
 use std::fs::{self, File};
@@ -23,6 +23,7 @@ mod curves;
 mod gate;
 mod idle;
 mod load;
+mod memory;
 mod ops;
 pub(crate) mod profile;
 mod progress;
@@ -34,6 +35,7 @@ mod stats;
 mod table;
 
 pub(crate) use load::PAGE_CACHE;
+use memory::WarmMemory;
 use progress::Progress;
 use rows::Row;
 pub(crate) use stats::Spread;
@@ -85,6 +87,7 @@ struct Bench {
     pairs: usize,
     seconds: f64,
     progress: Progress,
+    warm: WarmMemory,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
@@ -196,7 +199,7 @@ fn picture(bench: &Bench, name: &str, figures: &serde_json::Value) -> Result<()>
 fn prepare(pairs: usize, seconds: f64, minutes: f64) -> Result<Bench> {
     let home = sh::target().join("versus");
     let jars = kafka_jars(&sh::target().join("compat"))?;
-    let odeon = odeon("release")?;
+    let odeon = odeon("dist")?;
     let mut cargo = Command::new("cargo");
     cargo
         .args(["build", "--release", "--target-dir"])
@@ -210,6 +213,7 @@ fn prepare(pairs: usize, seconds: f64, minutes: f64) -> Result<Bench> {
         pairs,
         seconds,
         progress: Progress::start(minutes),
+        warm: WarmMemory::default(),
     })
 }
 

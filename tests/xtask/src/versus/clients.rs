@@ -182,7 +182,6 @@ fn measure_row(bench: &Bench, nodes: &Nodes, make: &Make, row: &Row) -> Result<V
             let client = (round + turn) % CLIENTS.len();
             if !is_read {
                 load::create(bench, nodes, make, &topic, 1)?;
-                load::warm_memory(bench)?;
             }
             let mut command = command(bench, nodes, client, row.load, &topic);
             if !is_read {
@@ -193,7 +192,7 @@ fn measure_row(bench: &Bench, nodes: &Nodes, make: &Make, row: &Row) -> Result<V
                 "latency" => command.args(["--warm", LATENCY_S[0], "--seconds", LATENCY_S[1]]),
                 _ => &mut command,
             };
-            figures[client] = Some(load::figures(&mut command)?);
+            figures[client] = Some(bench.warm.during(|| load::figures(&mut command))?);
             if !is_read {
                 load::topic(bench, nodes, &["delete", &topic])?;
             }

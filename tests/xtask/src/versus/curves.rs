@@ -31,7 +31,7 @@ struct Point {
     cpu_us: f64,
     rate: f64,
     p99_ms: f64,
-    resident_mb: f64,
+    peak_mb: f64,
 }
 
 /// A curve of both.
@@ -127,7 +127,7 @@ impl Rival<'_> {
             cpu_us: median(|one| one.broker_cpu_s * 1e6 / one.figures.records as f64),
             rate: median(|one| one.figures.records as f64 / one.figures.seconds),
             p99_ms: median(|one| one.figures.p99_ms.unwrap_or(f64::NAN)),
-            resident_mb: median(|one| one.resident_mb),
+            peak_mb: median(|one| one.peak_mb),
         })
     }
 
@@ -161,7 +161,7 @@ fn line(name: &str, count: u32, [kafka, odeon]: &[Option<Point>; 2]) -> String {
         format!("{odeon}, {kafka}")
     };
     let (cpu, rate) = (cell(|one| one.cpu_us), cell(|one| one.rate));
-    let (p99, memory) = (cell(|one| one.p99_ms), cell(|one| one.resident_mb));
+    let (p99, memory) = (cell(|one| one.p99_ms), cell(|one| one.peak_mb));
     format!("| {count} {name} | {cpu} | {rate} | {p99} | {memory} |")
 }
 

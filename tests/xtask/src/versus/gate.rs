@@ -16,7 +16,7 @@ pub(crate) enum Metric {
     Start,
     /// Of the brokers, in seconds a GB of payload.
     Cpu,
-    /// Resident after the run.
+    /// The most that was resident during the run.
     Memory,
 }
 
@@ -39,7 +39,7 @@ impl Metric {
             Self::P999 => sample.figures.p999_ms,
             Self::Start => sample.figures.start_p99_ms,
             Self::Cpu => Some(sample.cpu_s_gb()),
-            Self::Memory => Some(sample.resident_mb),
+            Self::Memory => Some(sample.peak_mb),
         }
     }
 
@@ -68,7 +68,7 @@ pub(crate) enum Limit {
 const NOT_BELOW: f64 = 0.95;
 const NEVER: f64 = 0.85;
 
-/// Of one node after any load, in MB.
+/// Of one node under any load, in MB.
 const LOADED_MB: f64 = 80.0;
 
 /// Says of each demand whether it holds, and how many do not.
@@ -130,7 +130,7 @@ pub(crate) fn judge(lines: &[Line]) -> usize {
     let single = lines.iter().filter(|line| line.nodes == 1);
     let loaded = single
         .flat_map(|line| &line.pairs)
-        .map(|[_, odeon]| odeon.resident_mb);
+        .map(|[_, odeon]| odeon.peak_mb);
     if let Some(loaded) = Spread::of(loaded) {
         let most = loaded.most;
         say(

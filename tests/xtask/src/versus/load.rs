@@ -1,7 +1,5 @@
 //! One run of the load program against one cluster, and what it cost there.
 
-use std::fs::{self, File};
-use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -9,7 +7,7 @@ use serde::Deserialize;
 
 use super::Bench;
 use super::profile::Recorder;
-use super::stats::{cpu_s, machine_s, resident_mb};
+use super::stats::{cpu_s, forget_peak, machine_s, peak_mb};
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
@@ -34,7 +32,8 @@ pub(crate) struct Figures {
 pub(crate) struct Sample {
     pub(crate) figures: Figures,
     pub(crate) broker_cpu_s: f64,
-    pub(crate) resident_mb: f64,
+    /// The most memory the brokers had meanwhile.
+    pub(crate) peak_mb: f64,
     /// Processors that neither the brokers nor the client used.
     pub(crate) others_cores: f64,
 }
@@ -55,6 +54,7 @@ pub(crate) fn run(nodes: &Nodes, load: &mut Command, record: Option<&Path>) -> R
     let pids = nodes.pids();
     let recorder = record.map(|file| Recorder::start(file, &pids));
     let recorder = recorder.transpose()?;
+    forget_peak(&pids);
     let (broker, machine) = (cpu_s(&pids), machine_s());
     let figures = figures(load);
     let broker_cpu_s = cpu_s(&pids) - broker;
@@ -66,7 +66,7 @@ pub(crate) fn run(nodes: &Nodes, load: &mut Command, record: Option<&Path>) -> R
     let others = machine - broker_cpu_s - figures.client_cpu_s;
     Ok(Sample {
         broker_cpu_s,
-        resident_mb: resident_mb(&pids),
+        peak_mb: peak_mb(&pids),
         others_cores: (others / figures.seconds).max(0.0),
         figures,
     })
@@ -150,18 +150,3 @@ pub(crate) fn create(
 
 /// What creates thousands of partitions takes its time in Apache Kafka.
 pub(crate) const TIMEOUT_S: &str = "300";
-
-/// More than a run writes.
-const WARM_BYTES: u64 = 2_000_000_000;
-
-/// Writes and removes a file: its memory is free, and the host has not taken it back yet.
-pub(crate) fn warm_memory(bench: &Bench) -> Result<()> {
-    let path = bench.home.join("warm");
-    let mut file = File::create(&path)?;
-    let piece = vec![0; 1 << 20];
-    for _ in 0..WARM_BYTES.div_ceil(1 << 20) {
-        file.write_all(&piece)?;
-    }
-    drop(file);
-    Ok(fs::remove_file(path)?)
-}

@@ -6,7 +6,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::Bench;
-use super::load::{self, Sample, warm_memory};
+use super::load::{self, Sample};
+use super::memory::evict;
 use super::profile::recording;
 use super::rows::{Batches, Durability, Load, Row};
 use crate::nodes::{Make, Nodes};
@@ -57,17 +58,21 @@ impl<'a> Rival<'a> {
         let durability = durability(&self.make, row);
         create.extend(durability.iter().flat_map(|config| ["--config", *config]));
         load::topic(self.bench, &self.nodes, &create)?;
-        if load.produce().is_some() {
-            warm_memory(self.bench)?;
-        }
         let mut samples = Vec::new();
         for name in load.names() {
             let mut command = load::command(self.bench, &self.nodes, name, &topic);
             if *name != "consume" {
                 tell(&mut command, load, self.bench.seconds, rate);
+            } else if let Load::ProduceConsumeCold(_) = load {
+                evict(&self.nodes.folders(&topic)?)?;
             }
             let record = record.map(|start| recording(start, name));
-            samples.push(load::run(&self.nodes, &mut command, record.as_deref())?);
+            let mut run = || load::run(&self.nodes, &mut command, record.as_deref());
+            let fills_cache = *name == "produce" || matches!(load, Load::ProduceConsumeCold(_));
+            samples.push(match fills_cache {
+                true => self.bench.warm.during(run)?,
+                false => run()?,
+            });
         }
         load::topic(self.bench, &self.nodes, &["delete", &topic])?;
         self.await_gone(&topic)?;

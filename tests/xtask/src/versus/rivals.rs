@@ -8,6 +8,12 @@ use super::stats::Spread;
 use super::table::{self, Line};
 use crate::sh::Result;
 
+/// Kafka is warm when so many runs were no better than the best before them.
+const WARM_RUNS: usize = 3;
+/// By how much a run has to be better.
+const BETTER: f64 = 1.05;
+const WARM_RUNS_LIMIT: usize = 30;
+
 /// The two, Kafka first, and what was measured so far.
 #[derive(Debug)]
 struct Rivals<'a> {
@@ -49,6 +55,9 @@ impl Rivals<'_> {
             if let Some(load) = row.load.produce()
                 && !produce.contains(&load)
             {
+                if produce.is_empty() {
+                    self.warm_kafka(row, load)?;
+                }
                 produce.push(load);
                 for rival in &mut self.both {
                     rival.run(row, &Load::ProduceConsume(load), None, None)?;
@@ -59,6 +68,24 @@ impl Rivals<'_> {
         if let Some(row) = latency {
             for rival in &mut self.both {
                 rival.run(row, &row.load, None, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Loads Kafka until it gets no faster: three nodes need minutes of two processors to compile.
+    fn warm_kafka(&mut self, row: &Row, load: Produce) -> Result<()> {
+        let mut best = 0.0;
+        let mut since_best = 0;
+        for _ in 0..WARM_RUNS_LIMIT {
+            let samples = self.both[0].run(row, &Load::Produce(load), None, None)?;
+            let rate = samples[0].rate_mb_s();
+            since_best += 1;
+            if rate > best * BETTER {
+                (best, since_best) = (rate, 0);
+            }
+            if since_best == WARM_RUNS {
+                break;
             }
         }
         Ok(())
@@ -84,7 +111,10 @@ impl Rivals<'_> {
             let samples = pairs.iter();
             let samples = samples.map(|[kafka, odeon]| [kafka[at].clone(), odeon[at].clone()]);
             self.lines.push(Line {
-                name: format!("{kind}, {}", row.name),
+                name: match rate {
+                    Some(rate) => format!("{kind}, {} ({rate:.0} records/s)", row.name),
+                    None => format!("{kind}, {}", row.name),
+                },
                 nodes: row.nodes,
                 load: row.load,
                 has_rate: *has_rate,
@@ -105,7 +135,11 @@ impl Rivals<'_> {
             let rates = line.pairs.iter().map(|[kafka, _]| rate(kafka));
             return Ok(Spread::of(rates).map_or(0.0, |spread| spread.median));
         }
-        let samples = self.both[0].run(row, &Load::Produce(produce), None, None)?;
-        Ok(rate(&samples[0]))
+        let runs = (0..self.pairs).map(|_| {
+            let samples = self.both[0].run(row, &Load::Produce(produce), None, None)?;
+            Ok(rate(&samples[0]))
+        });
+        let rates = runs.collect::<Result<Vec<f64>>>()?;
+        Ok(Spread::of(rates).map_or(0.0, |spread| spread.median))
     }
 }

@@ -31,6 +31,8 @@ pub(crate) enum Load {
     Produce(Produce),
     /// The same, then all of it read by one consumer.
     ProduceConsume(Produce),
+    /// The same with nothing of it left in the page cache.
+    ProduceConsumeCold(Produce),
     /// At half the rate that Kafka reached in the row with the same producers.
     AtHalf(Produce),
     /// 1,000 records of 100 bytes a second through one partition, from producer to consumer.
@@ -60,9 +62,10 @@ impl Load {
     /// Its producers, if it is about them.
     pub(crate) fn produce(&self) -> Option<Produce> {
         match self {
-            Self::Produce(produce) | Self::ProduceConsume(produce) | Self::AtHalf(produce) => {
-                Some(*produce)
-            }
+            Self::Produce(produce)
+            | Self::ProduceConsume(produce)
+            | Self::ProduceConsumeCold(produce)
+            | Self::AtHalf(produce) => Some(*produce),
             Self::Latency => None,
         }
     }
@@ -79,7 +82,9 @@ impl Load {
     /// suffices where nothing is paced.
     pub(crate) fn seconds(&self, flood: f64) -> [f64; 2] {
         match self {
-            Self::Produce(_) | Self::ProduceConsume(_) => [0.0, flood],
+            Self::Produce(_) | Self::ProduceConsume(_) | Self::ProduceConsumeCold(_) => {
+                [0.0, flood]
+            }
             // What a rate shows takes longer than what a flood shows.
             Self::AtHalf(_) => [2.0, flood * 4.0],
             // Its p99 is of 200 records: collections of garbage come every few seconds.
@@ -91,7 +96,7 @@ impl Load {
     pub(crate) fn names(&self) -> &'static [&'static str] {
         match self {
             Self::Produce(_) | Self::AtHalf(_) => &["produce"],
-            Self::ProduceConsume(_) => &["produce", "consume"],
+            Self::ProduceConsume(_) | Self::ProduceConsumeCold(_) => &["produce", "consume"],
             Self::Latency => &["latency"],
         }
     }
@@ -100,7 +105,9 @@ impl Load {
     pub(crate) fn lines(&self) -> &'static [(&'static str, bool)] {
         match self {
             Self::Produce(_) => &[("produce", true)],
-            Self::ProduceConsume(_) => &[("produce", true), ("consume", true)],
+            Self::ProduceConsume(_) | Self::ProduceConsumeCold(_) => {
+                &[("produce", true), ("consume", true)]
+            }
             Self::AtHalf(_) => &[("produce", false)],
             Self::Latency => &[("end to end", false)],
         }
@@ -275,6 +282,11 @@ const ROWS: &[Row] = &[
         Disk,
     ),
     // Only shown: the rest of the matrix.
+    row(
+        "1 KiB, 64K, 12 partitions, cold",
+        Load::ProduceConsumeCold(WIDE_KIB),
+        &[],
+    ),
     row("100 B, acks=1", Write(Produce { acks: "1", ..ONE }), &[]),
     row("1 KiB, acks=1", Write(Produce { acks: "1", ..KIB }), &[]),
     row(

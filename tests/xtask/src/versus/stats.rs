@@ -72,6 +72,19 @@ pub(crate) fn resident_mb(pids: &[u32]) -> f64 {
     resident.sum::<u64>() as f64 * 1024.0 / 1e6
 }
 
+/// The most memory that processes had resident since `forget_peak`, in 10^6 bytes.
+pub(crate) fn peak_mb(pids: &[u32]) -> f64 {
+    let peak = pids.iter().filter_map(|pid| sh::status_kib(*pid, "VmHWM:"));
+    peak.sum::<u64>() as f64 * 1024.0 / 1e6
+}
+
+/// Has peaks count from now on; where the kernel does not do that, they count from a process's start.
+pub(crate) fn forget_peak(pids: &[u32]) {
+    for pid in pids {
+        let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
+    }
+}
+
 /// What the whole machine has spent so far, idling and waiting left out.
 pub(crate) fn machine_s() -> f64 {
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
