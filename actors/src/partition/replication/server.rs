@@ -18,8 +18,7 @@ use super::Key;
 use super::session::{Follower, Next};
 use super::subscription::{Queue, Subscription};
 use super::wire::{
-    Answer, FETCH, Fetch, MAX_HEAD_BYTES, MAX_PARTS, Outcome, PART_HEAD_BYTES, PROGRESS, Part,
-    Progress, REPLY_BYTES,
+    Answer, FETCH, Fetch, MAX_HEAD_BYTES, MAX_PARTS, Outcome, PROGRESS, Part, Progress, REPLY_BYTES,
 };
 use crate::partition::leader::Report;
 use crate::partition::view::PartitionView;
@@ -250,10 +249,8 @@ impl ReplicaServer {
                 () = &mut deadline => break parts,
             }
         };
-        let taken: usize = parts.iter().map(Part::size_bytes).sum();
-        let most = MAX_PARTS.min(parts.len() + REPLY_BYTES.saturating_sub(taken) / PART_HEAD_BYTES);
         for key in unmentioned {
-            match parts.len() < most {
+            match parts.len() < MAX_PARTS {
                 true => parts.extend(session.mention(key)),
                 false => session.ring(key),
             }
@@ -268,16 +265,15 @@ impl ReplicaServer {
         let mut left = REPLY_BYTES;
         // What rings meanwhile is for the next answer.
         for _ in 0..session.queue.len() {
-            if left <= PART_HEAD_BYTES || parts.len() == MAX_PARTS {
+            if left == 0 || parts.len() == MAX_PARTS {
                 break;
             }
             let Some(key) = session.queue.next() else {
                 break;
             };
-            let records_bytes = left - PART_HEAD_BYTES;
-            let part = self.part(session, key, records_bytes, parts.is_empty(), unmentioned);
+            let part = self.part(session, key, left, parts.is_empty(), unmentioned);
             if let Some(part) = part.await {
-                left = left.saturating_sub(part.size_bytes());
+                left = left.saturating_sub(part.records.len());
                 parts.push(part);
             }
         }
@@ -369,12 +365,12 @@ impl ReplicaServer {
             return Ok(None);
         }
         let has = follower.at.has_bytes as usize;
-        if records.len() <= left && has == 0 {
+        if records.len() <= REPLY_BYTES && has == 0 {
             return Ok(Some((records, false)));
         }
         let rest = records.slice(has.min(records.len())..);
-        let is_piece = rest.len() > left;
-        let piece = rest.slice(..rest.len().min(left));
+        let is_piece = rest.len() > REPLY_BYTES;
+        let piece = rest.slice(..rest.len().min(REPLY_BYTES));
         Ok(Some((piece, is_piece)))
     }
 }

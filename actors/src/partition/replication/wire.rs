@@ -5,7 +5,7 @@
 //! ```
 
 use bytes::{BufMut, Bytes, BytesMut};
-use odeon_mesh::{CodecError, MAX_MESSAGE_BYTES, decode, encode};
+use odeon_mesh::{CodecError, decode, encode};
 use odeon_model::{BrokerEpoch, LeaderEpoch, Offset, PartitionId, TopicId};
 use serde::{Deserialize, Serialize};
 
@@ -19,12 +19,10 @@ pub(super) const PROGRESS: &str = "replica-progress";
 pub(super) const MAX_HEAD_BYTES: usize = 640 * 1024;
 /// Positions in one request, so that it stays below [`MAX_HEAD_BYTES`].
 pub(super) const MAX_CHANGES: usize = 3_000;
+/// Bytes of records in one answer; a batch that is larger comes in pieces.
+pub(super) const REPLY_BYTES: usize = 256 * 1024;
 /// Parts in one answer.
 pub(super) const MAX_PARTS: usize = 2_000;
-/// What the head of one part takes at most.
-pub(super) const PART_HEAD_BYTES: usize = MAX_HEAD_BYTES / MAX_PARTS;
-/// What the parts of one answer take at most, so that it is a message; a batch that is larger comes in pieces.
-pub(super) const REPLY_BYTES: usize = MAX_MESSAGE_BYTES - 1024;
 
 /// Where a follower is. Partitions that are not named are where they were.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,13 +139,6 @@ pub(crate) struct Part {
     pub records: Bytes,
     /// Whether `records` are a piece of one batch that is not its last.
     pub is_piece: bool,
-}
-
-impl Part {
-    /// What it takes of an answer at most.
-    pub(super) fn size_bytes(&self) -> usize {
-        PART_HEAD_BYTES + self.records.len()
-    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
