@@ -67,6 +67,8 @@ pub(crate) trait Source {
     fn byte(&mut self) -> Result<u8, Fault>;
     /// Passes over `count` bytes.
     fn skip(&mut self, count: usize) -> Result<(), Fault>;
+    /// The next bytes, as far as they are in memory.
+    fn at_hand(&self) -> &[u8];
     /// Bytes passed so far.
     fn position(&self) -> u64;
     /// Whether no byte is left.
@@ -74,15 +76,6 @@ pub(crate) trait Source {
     /// Why the last [`Fault::Source`] happened.
     fn failure(&mut self) -> Option<RecordsError> {
         None
-    }
-
-    /// The next record.
-    #[inline(always)]
-    fn record(&mut self, limits: &Limits) -> Result<RecordShape, Fault>
-    where
-        Self: Sized,
-    {
-        walk_record(self, limits)
     }
 
     /// The next 32-bit varint.
@@ -134,62 +127,6 @@ impl<'a> SliceSource<'a> {
     pub(crate) fn left(&self) -> usize {
         self.bytes.len() - self.position
     }
-
-    // What is not usual is apart, so that the usual way keeps the registers to itself.
-    #[inline(never)]
-    fn any_record(&mut self, limits: &Limits) -> Result<RecordShape, Fault> {
-        walk_record(self, limits)
-    }
-
-    #[inline(never)]
-    fn tail(&mut self, end: u64, limits: &Limits) -> Result<(), Fault> {
-        walk_tail(self, end, limits)
-    }
-
-    /// The next record up to its headers, if its numbers are as small as they usually are. `None` says
-    /// nothing about it, and passes over nothing.
-    #[inline(always)]
-    fn usual_head(&mut self, limits: &Limits) -> Option<(RecordShape, u64)> {
-        let left = self.bytes.get(self.position..)?;
-        let head = left.first_chunk::<HEAD_BYTES>()?;
-        let mut at = 0;
-        let length = small_number(head, &mut at)?;
-        let end = at + (length >> 1) as usize;
-        at += 1;
-        let timestamp_delta = small_number(head, &mut at)?;
-        let offset_delta = small_number(head, &mut at)?;
-        let key_length = small_number(head, &mut at)?;
-        // In zigzag, what is odd is negative.
-        let has_key = key_length & 1 == 0;
-        let value_length = if has_key {
-            at += (key_length >> 1) as usize;
-            let head = left.get(at..)?.first_chunk::<4>()?;
-            let mut size = 0;
-            let value_length = small_number(head, &mut size)?;
-            at += size;
-            value_length
-        } else {
-            small_number(head, &mut at)?
-        };
-        if value_length & 1 == 0 {
-            at += (value_length >> 1) as usize;
-        }
-        if length & 1 != 0
-            || at > end
-            || at > left.len()
-            || (length >> 1) as usize > limits.max_record_bytes
-        {
-            return None;
-        }
-        let shape = RecordShape {
-            timestamp_delta: i64::from(unzigzag32(timestamp_delta)),
-            offset_delta: unzigzag32(offset_delta),
-            has_key,
-        };
-        let end = (self.position + end) as u64;
-        self.position += at;
-        Some((shape, end))
-    }
 }
 
 impl Source for SliceSource<'_> {
@@ -218,40 +155,60 @@ impl Source for SliceSource<'_> {
         Ok(self.position == self.bytes.len())
     }
 
-    #[inline(always)]
-    fn record(&mut self, limits: &Limits) -> Result<RecordShape, Fault> {
-        let Some((shape, end)) = self.usual_head(limits) else {
-            return self.any_record(limits);
-        };
-        if self.bytes.get(self.position) == Some(&0) && self.position as u64 + 1 == end {
-            self.position += 1;
-        } else {
-            self.tail(end, limits)?;
-        }
-        Ok(shape)
+    fn at_hand(&self) -> &[u8] {
+        &self.bytes[self.position..]
     }
 }
 
-/// What stands before a value without a key, each number of up to three bytes.
-const HEAD_BYTES: usize = 16;
-
-/// A varint of up to three bytes, still in zigzag.
+/// The first record and what follows it, if all of it is there, in order, and has numbers as small as they
+/// usually are. `None` says nothing about it.
 #[inline(always)]
-fn small_number<const N: usize>(head: &[u8; N], at: &mut usize) -> Option<u32> {
-    // It never goes round: that only spares checks.
-    let byte = |behind: usize| u32::from(head[(*at + behind) % N]);
-    let (raw, size) = match byte(0) {
-        low if low < 0x80 => (low, 1),
-        low => match byte(1) {
-            high if high < 0x80 => (low & 0x7f | high << 7, 2),
-            middle => match byte(2) {
-                high if high < 0x80 => (low & 0x7f | (middle & 0x7f) << 7 | high << 14, 3),
-                _ => return None,
-            },
-        },
+fn usual_record<'a>(bytes: &'a [u8], limits: &Limits) -> Option<(RecordShape, &'a [u8])> {
+    let (length, rest) = small_number(bytes)?;
+    // In zigzag, what is odd is negative.
+    if length & 1 != 0 || (length >> 1) as usize > limits.max_record_bytes {
+        return None;
+    }
+    // Where the next one begins depends on nothing else: the processor works on several at once.
+    let (record, behind) = rest.split_at_checked((length >> 1) as usize)?;
+    let (_attributes, rest) = record.split_first()?;
+    let (timestamp_delta, rest) = small_number(rest)?;
+    let (offset_delta, rest) = small_number(rest)?;
+    let (has_key, rest) = small_field(rest)?;
+    let (_, headers) = small_field(rest)?;
+    let shape = RecordShape {
+        timestamp_delta: i64::from(unzigzag32(timestamp_delta)),
+        offset_delta: unzigzag32(offset_delta),
+        has_key,
     };
-    *at += size;
-    Some(raw)
+    (headers == [0] || are_headers(headers, limits)).then_some((shape, behind))
+}
+
+/// A varint of up to three bytes, still in zigzag, and what follows it.
+#[inline(always)]
+fn small_number(bytes: &[u8]) -> Option<(u32, &[u8])> {
+    let low = |byte: u8| u32::from(byte & 0x7f);
+    match *bytes {
+        [a @ ..0x80, ref rest @ ..] => Some((low(a), rest)),
+        [a, b @ ..0x80, ref rest @ ..] => Some((low(a) | low(b) << 7, rest)),
+        [a, b, c @ ..0x80, ref rest @ ..] => Some((low(a) | low(b) << 7 | low(c) << 14, rest)),
+        _ => None,
+    }
+}
+
+/// Whether a key or a value is not null, and what follows it.
+#[inline(always)]
+fn small_field(bytes: &[u8]) -> Option<(bool, &[u8])> {
+    match small_number(bytes)? {
+        (length, rest) if length & 1 == 0 => Some((true, rest.get((length >> 1) as usize..)?)),
+        (_, rest) => Some((false, rest)),
+    }
+}
+
+// Apart, so that the usual way keeps the registers to itself.
+#[inline(never)]
+fn are_headers(bytes: &[u8], limits: &Limits) -> bool {
+    walk_tail(&mut SliceSource::new(bytes), bytes.len() as u64, limits).is_ok()
 }
 
 /// A source of bytes that are decompressed as the walk comes to them.
@@ -316,6 +273,10 @@ impl Source for WindowSource<'_> {
         Ok(self.start == self.end && !self.refill()?)
     }
 
+    fn at_hand(&self) -> &[u8] {
+        &self.window.bytes()[self.start..self.end]
+    }
+
     fn failure(&mut self) -> Option<RecordsError> {
         self.failure.take()
     }
@@ -342,17 +303,32 @@ pub(crate) fn walk<S: Source, E: From<RecordsError>>(
     limits: &Limits,
     mut visit: impl FnMut(usize, RecordShape) -> Result<(), E>,
 ) -> Result<(), E> {
+    let mut rest = source.at_hand();
     for index in 0..count {
-        match source.record(limits) {
-            Ok(shape) => visit(index, shape)?,
-            Err(fault) => return Err(explain(source.failure(), fault, limits).into()),
-        }
+        let shape;
+        (shape, rest) = match usual_record(rest, limits) {
+            Some(usual) => usual,
+            None => {
+                let left = rest.len();
+                match catch_up(source, left).and_then(|()| walk_record(source, limits)) {
+                    Ok(shape) => (shape, source.at_hand()),
+                    Err(fault) => return Err(explain(source.failure(), fault, limits).into()),
+                }
+            }
+        };
+        visit(index, shape)?;
     }
-    match source.at_end() {
+    let left = rest.len();
+    match catch_up(source, left).and_then(|()| source.at_end()) {
         Ok(true) => Ok(()),
         Ok(false) => Err(BYTES_LEFT.into()),
         Err(fault) => Err(explain(source.failure(), fault, limits).into()),
     }
+}
+
+/// Passes over what is at hand, but for the last `left` bytes.
+fn catch_up(source: &mut impl Source, left: usize) -> Result<(), Fault> {
+    source.skip(source.at_hand().len() - left)
 }
 
 #[cold]
@@ -360,8 +336,9 @@ fn explain(failure: Option<RecordsError>, fault: Fault, limits: &Limits) -> Reco
     failure.unwrap_or_else(|| fault.into_error(limits))
 }
 
-// Inlined with its helpers, so that a source's position stays in a register.
-#[inline(always)]
+/// Any record: one across two pieces, one with large numbers, a broken one.
+#[cold]
+#[inline(never)]
 fn walk_record<S: Source>(source: &mut S, limits: &Limits) -> Result<RecordShape, Fault> {
     let (shape, end) = walk_head(source, limits)?;
     walk_tail(source, end, limits)?;

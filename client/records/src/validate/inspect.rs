@@ -103,7 +103,7 @@ impl<'a> Inspector<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn see(&mut self, index: usize, shape: RecordShape) -> Result<(), ValidationError> {
         let timestamp = self.base_timestamp.wrapping_add(shape.timestamp_delta);
         let in_range = timestamp >= self.earliest && timestamp <= self.latest;
@@ -112,7 +112,7 @@ impl<'a> Inspector<'a> {
             || self.stamped.is_some()
             || !(in_range || timestamp == NO_TIMESTAMP)
         {
-            self.doubt(index, shape, timestamp)?;
+            self.doubt(index, shape.offset_delta, shape.has_key, timestamp)?;
         }
         if timestamp > self.found.max_timestamp {
             self.found = Findings {
@@ -128,19 +128,20 @@ impl<'a> Inspector<'a> {
     fn doubt(
         &mut self,
         index: usize,
-        shape: RecordShape,
+        offset_delta: i32,
+        has_key: bool,
         timestamp: i64,
     ) -> Result<(), ValidationError> {
-        if shape.offset_delta as usize != index {
+        if offset_delta as usize != index {
             // Whatever follows is at the wrong place too: not worth a list.
-            let message = format!("record {index} has the offset delta {}", shape.offset_delta);
+            let message = format!("record {index} has the offset delta {offset_delta}");
             let record_errors = vec![(index as i32, message.clone())];
             return Err(ValidationError {
                 record_errors,
                 ..ValidationError::invalid(message)
             });
         }
-        if self.rules.compacted && !shape.has_key {
+        if self.rules.compacted && !has_key {
             self.note(index, || {
                 "a record of a compacted topic needs a key".to_owned()
             });
