@@ -1,4 +1,5 @@
-//! Buffers of large reads, used again: neither cleared nor given back to the allocator in between.
+//! Buffers of large reads from files and sockets, used again: neither cleared nor given back to the allocator
+//! in between, which would give their pages back to the kernel and fault them in again.
 
 use std::sync::Mutex;
 
@@ -11,7 +12,7 @@ const SMALLEST_BYTES: usize = 32 << 10;
 /// A larger one is rare.
 const LARGEST_BYTES: usize = 1 << 20;
 /// Kept for reads to come, in all.
-const IDLE_BYTES: usize = 4 << 20;
+const IDLE_BYTES: usize = 8 << 20;
 
 static IDLE: Mutex<Idle> = Mutex::new(Idle {
     buffers: Vec::new(),
@@ -26,7 +27,7 @@ struct Idle {
 
 /// Bytes to read into. It may hold what an earlier read left there.
 #[derive(Debug)]
-pub(crate) struct Buffer {
+pub struct Buffer {
     bytes: Vec<u8>,
     /// How much of it is asked for.
     len: usize,
@@ -34,7 +35,7 @@ pub(crate) struct Buffer {
 
 impl Buffer {
     /// Of this length.
-    pub(crate) fn of(len: usize) -> Self {
+    pub fn of(len: usize) -> Self {
         if !(SMALLEST_BYTES..=LARGEST_BYTES).contains(&len) {
             return Self {
                 bytes: vec![0; len],
@@ -46,18 +47,13 @@ impl Buffer {
         Self { bytes, len }
     }
 
-    /// To fill it.
-    pub(crate) fn as_mut(&mut self) -> &mut [u8] {
-        self.bytes.get_mut(..self.len).unwrap_or_default()
-    }
-
     /// Forgets all behind `len`.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.len = self.len.min(len);
     }
 
     /// What is in it, for others; the buffer comes back when the last of them is done.
-    pub(crate) fn freeze(self) -> Bytes {
+    pub fn freeze(self) -> Bytes {
         Bytes::from_owner(self)
     }
 }
@@ -65,6 +61,12 @@ impl Buffer {
 impl AsRef<[u8]> for Buffer {
     fn as_ref(&self) -> &[u8] {
         self.bytes.get(..self.len).unwrap_or_default()
+    }
+}
+
+impl AsMut<[u8]> for Buffer {
+    fn as_mut(&mut self) -> &mut [u8] {
+        self.bytes.get_mut(..self.len).unwrap_or_default()
     }
 }
 
@@ -83,15 +85,17 @@ impl Idle {
             .buffers
             .iter()
             .rposition(|buffer| buffer.len() == size)?;
-        let buffer = self.buffers.swap_remove(at);
+        let buffer = self.buffers.remove(at);
         self.bytes -= buffer.len();
         Some(buffer)
     }
 
+    /// The oldest make room: their size may not be asked for any more.
     fn put(&mut self, buffer: Vec<u8>) {
-        if self.bytes + buffer.len() <= IDLE_BYTES {
-            self.bytes += buffer.len();
-            self.buffers.push(buffer);
+        self.bytes += buffer.len();
+        self.buffers.push(buffer);
+        while self.bytes > IDLE_BYTES {
+            self.bytes -= self.buffers.remove(0).len();
         }
     }
 }
@@ -128,6 +132,7 @@ mod tests {
             buffers: Vec::new(),
             bytes: 0,
         };
+        idle.put(vec![0; SMALLEST_BYTES]);
         for _ in 0..100 {
             idle.put(vec![0; LARGEST_BYTES]);
             assert!(idle.bytes <= IDLE_BYTES);

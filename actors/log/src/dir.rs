@@ -13,6 +13,7 @@ use crate::checkpoints::Checkpoints;
 use crate::error::{LogError, Result};
 use crate::files::lock;
 use crate::room::Room;
+use crate::sync::SyncScope;
 
 /// Syncs that run on a directory beside each other: more only queue in the file system's journal.
 const SYNCS_AT_ONCE: usize = 4;
@@ -28,6 +29,8 @@ pub struct DirState {
     pub(crate) room: Room,
     logs: AtomicIsize,
     sync_slots: ByteBudget,
+    /// One, and apart: a closed segment keeps a disk busy by itself, and no acknowledgement waits for its turn.
+    closed_slot: ByteBudget,
     sealed: Signal,
     pub(crate) checkpoints: Checkpoints,
     /// The logs are being closed: no compaction replaces segments any more.
@@ -49,6 +52,7 @@ impl DirState {
             room: Room::default(),
             logs: AtomicIsize::new(0),
             sync_slots: ByteBudget::new(SYNCS_AT_ONCE as u64),
+            closed_slot: ByteBudget::new(1),
             sealed: Signal::new(),
             swaps_are_over: Mutex::new(false),
             grown: Mutex::default(),
@@ -67,8 +71,11 @@ impl DirState {
 
     /// Where a [`SyncJob`](crate::SyncJob) waits for its turn: each takes 1 while it runs. Take the
     /// job when its turn has come, and it covers what was written meanwhile.
-    pub fn sync_slots(&self) -> &ByteBudget {
-        &self.sync_slots
+    pub fn sync_slots(&self, scope: SyncScope) -> &ByteBudget {
+        match scope {
+            SyncScope::All => &self.sync_slots,
+            SyncScope::Closed => &self.closed_slot,
+        }
     }
 
     /// Rings when a closed segment is on disk: a checkpoint spares the next recovery from reading it.

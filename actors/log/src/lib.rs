@@ -49,6 +49,7 @@ mod write;
 mod writer;
 
 pub use aborted::AbortedTxn;
+pub use buffers::Buffer;
 pub use compaction::{Cleaned, Cleaning, CleaningLimits, CleaningStep, Dirt};
 pub use config::{LogConfig, SyncMode};
 pub use dir::DirState;
@@ -66,7 +67,7 @@ pub use reader::{LogRead, LogReader, SegmentInfo};
 pub use recovery::RecoveryReport;
 pub use retention::Retained;
 pub use source::{LogSource, SourceLock, SourceReport};
-pub use sync::{SyncDone, SyncJob};
+pub use sync::{SyncDone, SyncJob, SyncScope};
 pub use timestamps::FoundTimestamp;
 pub use verify::Verified;
 pub use write::Written;

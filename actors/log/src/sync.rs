@@ -15,6 +15,16 @@ use crate::segment::Segment;
 use crate::shared::{Shared, Unsynced};
 use crate::writer::LogWriter;
 
+/// How much of a log a sync is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SyncScope {
+    /// All that was written.
+    All,
+    /// All before the active segment. Appends to a file wait while a sync finds blocks for it, behind a large
+    /// segment for seconds; to this one they do not.
+    Closed,
+}
+
 /// What one sync covers. Blocking work: run it on a thread of its own.
 #[derive(Debug)]
 #[must_use = "a sync that does not run makes nothing durable, and no other can start"]
@@ -37,7 +47,7 @@ pub struct SyncDone {
 }
 
 impl SyncJob {
-    /// The log end when the job was taken: what will be durable.
+    /// Up to where the log will be durable.
     pub fn target(&self) -> Offset {
         self.target
     }
@@ -124,15 +134,30 @@ impl LogWriter {
     /// # Errors
     /// `Fenced`, `Closed`, `Offline`.
     pub fn sync_job(&mut self) -> Result<Option<SyncJob>> {
+        self.sync_job_of(SyncScope::All)
+    }
+
+    /// As [`LogWriter::sync_job`]; what is not in `scope` is left to a later job.
+    ///
+    /// # Errors
+    /// `Fenced`, `Closed`, `Offline`.
+    pub fn sync_job_of(&mut self, scope: SyncScope) -> Result<Option<SyncJob>> {
         let mut core = self.core()?;
         if core.syncing.is_some() || core.unsynced.is_empty() {
             return Ok(None);
         }
-        let work = std::mem::take(&mut core.unsynced);
+        let mut work = std::mem::take(&mut core.unsynced);
+        let mut target = self.shared.view.log_end();
+        if scope == SyncScope::Closed
+            && let Some(active) = self.shared.segments().last()
+        {
+            let is_active = |segment: &mut Arc<Segment>| Arc::ptr_eq(segment, active);
+            core.unsynced.segments = work.segments.extract_if(.., is_active).collect();
+            target = target.min(active.base_offset);
+        }
         core.tickets += 1;
         let ticket = core.tickets;
         core.syncing = Some((ticket, work.clone()));
-        let target = self.shared.view.log_end();
         Ok(Some(SyncJob {
             shared: self.shared.clone(),
             ticket,

@@ -5,19 +5,39 @@ use std::time::Duration;
 
 use odeon_kernel::budget::Permit;
 use odeon_kernel::{Blocking, SharedClock, spawn};
-use odeon_log::{LogError, LogWriter, Retained, SyncDone};
+use odeon_log::{LogError, LogWriter, Retained, SyncDone, SyncScope};
 use odeon_model::Offset;
+use odeon_model::config::{Durability, TopicConfig};
 use ractor::{ActorRef, Message};
 
 /// How often a log that settles for the page cache goes to disk between its rolls: less than Kafka's
 /// interval of retention checks, with which its owner looks at it. Each time appends are held up.
 pub(super) const LAZY: Duration = Duration::from_secs(240);
 
+/// A `flush.ms` of more than ten years is never.
+pub(super) const NEVER_MS: i64 = 10 * 365 * 24 * 60 * 60 * 1000;
+
+/// What goes to disk when a segment was closed: no more than that, unless the topic may want a sync meanwhile.
+pub(super) fn after_roll(config: &TopicConfig) -> SyncScope {
+    let never_flushes = config.flush_messages == i64::MAX && config.flush_ms >= NEVER_MS;
+    match config.durability == Durability::PageCache && never_flushes {
+        true => SyncScope::Closed,
+        false => SyncScope::All,
+    }
+}
+
+/// A sync's right to run.
+#[derive(Debug)]
+pub(super) struct Turn {
+    scope: SyncScope,
+    slot: Permit,
+}
+
 /// What becomes of an actor's log beside the actor's own work.
 #[derive(Debug)]
 pub(super) enum SyncNews {
     /// It is the turn of the sync that waits.
-    Turn(Permit),
+    Turn(Turn),
     /// The sync ended.
     Done(SyncDone),
     /// The upkeep ended.
@@ -57,21 +77,22 @@ where
 /// As [`LogWriter::sync_job`].
 pub(super) fn begin<M>(
     writer: &mut LogWriter,
+    scope: SyncScope,
     blocking: Blocking,
     to: &ActorRef<M>,
 ) -> Result<bool, LogError>
 where
     M: Message + From<SyncNews>,
 {
-    let slots = writer.log().directory().sync_slots().clone();
+    let slots = writer.log().directory().sync_slots(scope).clone();
     if let Some(slot) = slots.try_acquire(1) {
-        return run(writer, slot, blocking, to);
+        return run(writer, Turn { scope, slot }, blocking, to);
     }
     let to = to.clone();
     spawn(async move {
         let slot = slots.acquire(1).await;
         // Who has ended gives the slot back by dropping it.
-        let _ = to.cast(SyncNews::Turn(slot).into());
+        let _ = to.cast(SyncNews::Turn(Turn { scope, slot }).into());
     });
     Ok(true)
 }
@@ -82,14 +103,14 @@ where
 /// As [`LogWriter::sync_job`].
 pub(super) fn run<M>(
     writer: &mut LogWriter,
-    slot: Permit,
+    Turn { scope, slot }: Turn,
     blocking: Blocking,
     to: &ActorRef<M>,
 ) -> Result<bool, LogError>
 where
     M: Message + From<SyncNews>,
 {
-    let Some(job) = writer.sync_job()? else {
+    let Some(job) = writer.sync_job_of(scope)? else {
         return Ok(false);
     };
     let to = to.clone();

@@ -12,10 +12,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use odeon_kernel::SharedClock;
 use odeon_kernel::budget::{ByteBudget, Permit};
 use odeon_kernel::clock::{Elapsed, timeout};
+use odeon_log::Buffer;
 use odeon_protocol::ApiKey;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
@@ -23,6 +24,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 const STEP_BYTES: usize = 1 << 20;
 /// The same once half of the node's budget is taken: those who send nothing never get the rest.
 const SCARCE_STEP_BYTES: usize = 16 << 10;
+/// A larger frame gets a buffer that was used before; smaller ones the allocator keeps at hand by itself.
+const RECYCLED_BYTES: usize = 128 << 10;
 /// What is read at once with a frame's length: a small request, and perhaps those behind it.
 const AHEAD_BYTES: usize = 4 << 10;
 
@@ -134,17 +137,20 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         };
         let mut permit = admit(budget, size.min(first)).await;
         let begun = self.take(size);
+        if size > RECYCLED_BYTES && size <= first {
+            let mut buffer = Buffer::of(size);
+            let mut room = buffer.as_mut();
+            room.put_slice(&begun);
+            self.fill(room).await?;
+            let bytes = buffer.freeze();
+            return Ok(Frame { bytes, permit });
+        }
         let mut bytes = BytesMut::with_capacity(size.min(first));
         bytes.extend_from_slice(&begun);
         let mut target = size.min(first);
         loop {
-            while bytes.len() < target {
-                let mut limited = (&mut self.reader).take((target - bytes.len()) as u64);
-                let read = timeout(&*self.clock, STALL, limited.read_buf(&mut bytes)).await;
-                if read.map_err(stalled)?? == 0 {
-                    return Err(FrameError::Io(io::ErrorKind::UnexpectedEof.into()));
-                }
-            }
+            let missing = target - bytes.len();
+            self.fill((&mut bytes).limit(missing)).await?;
             if target == size {
                 let bytes = bytes.freeze();
                 return Ok(Frame { bytes, permit });
@@ -154,6 +160,17 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             bytes.reserve(step);
             target += step;
         }
+    }
+
+    /// Reads until there is no room left.
+    async fn fill(&mut self, mut room: impl BufMut) -> io::Result<()> {
+        while room.has_remaining_mut() {
+            let read = timeout(&*self.clock, STALL, self.reader.read_buf(&mut room)).await;
+            if read.map_err(stalled)?? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(())
     }
 
     /// The announced length, if it is allowed.
@@ -252,7 +269,19 @@ mod tests {
 
     #[tokio::test]
     async fn frames_are_found_however_their_bytes_arrive() {
-        let sizes = [0, 3, 4_092, 4_093, 0, 70_000, 1, 3 << 20, 5];
+        let sizes = [
+            0,
+            3,
+            4_092,
+            4_093,
+            0,
+            70_000,
+            200_001,
+            150_002,
+            1,
+            3 << 20,
+            5,
+        ];
         let bodies = sizes.map(|size| vec![size as u8; size]);
         let sent = bodies.iter().flat_map(|body| {
             let length = (body.len() as u32).to_be_bytes();

@@ -142,7 +142,7 @@ async fn the_page_cache_is_flushed_after_so_many_records_or_so_much_time() {
     }
     assert_eq!(on_disk(&node, "never"), 0);
 
-    // A segment that is closed is synced in any case, and what is written by then with it.
+    // A segment that is closed is synced in any case, and the active one is left alone.
     let small = [cached, ("segment.bytes", "1048576")];
     node.create_topic("closed", 1, &small).await;
     let value = "x".repeat(600_000);
@@ -150,7 +150,7 @@ async fn the_page_cache_is_flushed_after_so_many_records_or_so_much_time() {
         let answer = node.produce("closed", 0, batch(1_000, &[&value])).await;
         assert_eq!(answer.error_code, 0);
     }
-    until_on_disk(&node, "closed", 2).await;
+    until_on_disk(&node, "closed", 1).await;
 }
 
 async fn until_on_disk(node: &TestNode, topic: &str, end: i64) {

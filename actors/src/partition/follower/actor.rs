@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use odeon_kernel::budget::Permit;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{Blocking, SharedClock, Watch, spawn};
-use odeon_log::{Lease, Log, LogError, LogWriter, Origin, SyncDone};
+use odeon_log::{Lease, Log, LogError, LogWriter, Origin, SyncDone, SyncScope};
 use odeon_metadata::MetadataImage;
 use odeon_model::config::{Durability, TopicConfig};
 use odeon_model::{LeaderEpoch, NodeId};
@@ -21,7 +20,7 @@ use crate::partition::newest::Settings;
 use crate::partition::replication::Key;
 use crate::partition::replication::fetcher::FetcherHandle;
 use crate::partition::replication::wire::{Outcome, Part, Position};
-use crate::partition::syncing::{self, SyncNews};
+use crate::partition::syncing::{self, SyncNews, Turn};
 use crate::partition::view::PartitionView;
 use crate::settings::log_config;
 
@@ -138,7 +137,7 @@ impl Actor for PartitionFollower {
         match message {
             FollowerMsg::Fetched(part) => following.fetched(&myself, *part).await?,
             FollowerMsg::Report(fetcher) => following.introduce_to(&fetcher),
-            FollowerMsg::Sync(SyncNews::Turn(slot)) => following.run_sync(&myself, slot)?,
+            FollowerMsg::Sync(SyncNews::Turn(turn)) => following.run_sync(&myself, turn)?,
             FollowerMsg::Sync(SyncNews::Done(done)) => following.synced(&myself, done)?,
             FollowerMsg::Sync(SyncNews::Kept(kept)) => {
                 following.is_kept = false;
@@ -384,23 +383,27 @@ impl Following {
     fn sync(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
         let is_durable = self.arguments.config.durability == Durability::Fsync;
         match is_durable || self.writer.has_closed()? {
-            true => self.start_sync(myself),
+            true => self.start_sync(myself, syncing::after_roll(&self.arguments.config)),
             false => Ok(()),
         }
     }
 
     /// Starts a sync, unless one is under way or there is nothing to sync.
-    fn start_sync(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
+    fn start_sync(
+        &mut self,
+        myself: &ActorRef<FollowerMsg>,
+        scope: SyncScope,
+    ) -> Result<(), LogError> {
         if self.is_syncing || !self.writer.needs_sync()? {
             return Ok(());
         }
         self.flushed_at = self.arguments.clock.monotonic();
-        self.is_syncing = syncing::begin(&mut self.writer, self.arguments.blocking, myself)?;
+        self.is_syncing = syncing::begin(&mut self.writer, scope, self.arguments.blocking, myself)?;
         Ok(())
     }
 
-    fn run_sync(&mut self, myself: &ActorRef<FollowerMsg>, slot: Permit) -> Result<(), LogError> {
-        self.is_syncing = syncing::run(&mut self.writer, slot, self.arguments.blocking, myself)?;
+    fn run_sync(&mut self, myself: &ActorRef<FollowerMsg>, turn: Turn) -> Result<(), LogError> {
+        self.is_syncing = syncing::run(&mut self.writer, turn, self.arguments.blocking, myself)?;
         Ok(())
     }
 
@@ -423,7 +426,7 @@ impl Following {
         }
         let is_lazy = self.arguments.config.durability == Durability::PageCache;
         if is_lazy && now - self.flushed_at >= syncing::LAZY {
-            self.start_sync(myself)?;
+            self.start_sync(myself, SyncScope::All)?;
         }
         self.sync(myself)
     }

@@ -204,10 +204,8 @@ impl Actor for PartitionLeader {
         leading.take_over_metadata();
         leading.publish_replicas();
         leading.publish();
-        if leading.writer.has_closed()? {
-            // A recovery's.
-            leading.start_sync(&myself)?;
-        }
+        // A recovery's.
+        leading.sync_closed(&myself)?;
         leading.sync(&myself);
         leading.look_at_isr(&myself);
         Ok(leading)
@@ -229,7 +227,7 @@ impl Actor for PartitionLeader {
                 state.append(&myself, *batch, acks, origin, reply);
             }
             LeaderMsg::Flush => state.flush(&myself)?,
-            LeaderMsg::Sync(SyncNews::Turn(slot)) => state.run_sync(&myself, slot)?,
+            LeaderMsg::Sync(SyncNews::Turn(turn)) => state.run_sync(&myself, turn)?,
             LeaderMsg::Sync(SyncNews::Done(done)) => state.synced(&myself, done)?,
             LeaderMsg::Sync(SyncNews::Kept(kept)) => state.kept(&myself, kept)?,
             LeaderMsg::FlushDue => state.flush_due(&myself)?,

@@ -2,36 +2,45 @@
 
 use std::time::Duration;
 
-use odeon_kernel::budget::Permit;
 use odeon_kernel::spawn;
-use odeon_log::{LogError, SyncDone};
+use odeon_log::{LogError, SyncDone, SyncScope};
 use odeon_model::config::Durability;
 use ractor::ActorRef;
 
 use super::{LeaderMsg, Leading, refusal};
-use crate::partition::syncing;
-
-/// A `flush.ms` of more than ten years is never.
-const NEVER_MS: i64 = 10 * 365 * 24 * 60 * 60 * 1000;
+use crate::partition::syncing::{self, NEVER_MS, Turn};
 
 impl Leading {
     /// Starts a sync if this topic's settings ask for one and none runs.
     pub(super) fn sync(&mut self, myself: &ActorRef<LeaderMsg>) {
         if self.decide.wants_sync()
-            && let Err(error) = self.start_sync(myself)
+            && let Err(error) = self.start_sync(myself, SyncScope::All)
         {
             tracing::error!(%error, "a sync could not start");
             myself.stop(Some("its log failed".into()));
         }
     }
 
+    /// Starts a sync if a segment was closed and none runs.
+    pub(super) fn sync_closed(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
+        if self.writer.has_closed()? {
+            self.start_sync(myself, syncing::after_roll(&self.arguments.config))?;
+        }
+        Ok(())
+    }
+
     /// Starts a sync, unless one is under way or there is nothing to sync.
-    pub(super) fn start_sync(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
+    pub(super) fn start_sync(
+        &mut self,
+        myself: &ActorRef<LeaderMsg>,
+        scope: SyncScope,
+    ) -> Result<(), LogError> {
         if self.decide.is_syncing() || !self.writer.needs_sync()? {
             return Ok(());
         }
         self.flushed_at = self.arguments.clock.monotonic();
-        let is_under_way = syncing::begin(&mut self.writer, self.arguments.blocking, myself)?;
+        let is_under_way =
+            syncing::begin(&mut self.writer, scope, self.arguments.blocking, myself)?;
         self.decide.set_syncing(is_under_way);
         Ok(())
     }
@@ -40,9 +49,9 @@ impl Leading {
     pub(super) fn run_sync(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
-        slot: Permit,
+        turn: Turn,
     ) -> Result<(), LogError> {
-        let runs = syncing::run(&mut self.writer, slot, self.arguments.blocking, myself)?;
+        let runs = syncing::run(&mut self.writer, turn, self.arguments.blocking, myself)?;
         self.decide.set_syncing(runs);
         Ok(())
     }
@@ -87,6 +96,6 @@ impl Leading {
     /// `flush.ms` is over.
     pub(super) fn flush_due(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
         self.flush_arranged = false;
-        self.start_sync(myself)
+        self.start_sync(myself, SyncScope::All)
     }
 }

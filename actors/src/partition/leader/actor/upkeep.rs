@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use odeon_kernel::spawn;
-use odeon_log::{LogError, Retained};
+use odeon_log::{LogError, Retained, SyncScope};
 use odeon_model::config::Durability;
 use ractor::ActorRef;
 
@@ -24,10 +24,10 @@ impl Leading {
                 syncing::keep(&mut self.writer, &clock, high_watermark, blocking, myself)?;
         }
         let is_lazy = self.arguments.config.durability == Durability::PageCache;
-        if self.writer.has_closed()? || is_lazy && now - self.flushed_at >= LAZY {
-            self.start_sync(myself)?;
+        if is_lazy && now - self.flushed_at >= LAZY {
+            self.start_sync(myself, SyncScope::All)?;
         }
-        Ok(())
+        self.sync_closed(myself)
     }
 
     /// The upkeep of the log ended.

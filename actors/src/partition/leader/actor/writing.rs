@@ -79,9 +79,7 @@ impl Leading {
             tracing::info!(partition = %self.arguments.log.partition(), "there is room again");
         }
         self.is_written(written.log_end, unwritten);
-        if self.writer.has_closed()? {
-            self.start_sync(myself)?;
-        }
+        self.sync_closed(myself)?;
         self.sync(myself);
         self.arrange_flush(myself);
         self.arrange_look(myself);
