@@ -420,5 +420,6 @@ impl Courier {
     }
 }
 
-#[cfg(all(test, feature = "actix"))]
+#[cfg(test)]
+#[cfg(feature = "actix")]
 mod tests;
