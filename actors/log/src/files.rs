@@ -4,7 +4,7 @@
 //! were not used for long (second chance), so that the number of descriptors follows the setting and
 //! not the number of segments. A handle in use outlives its eviction, its renaming and its removal.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -90,7 +90,10 @@ impl FileCache {
             self.shrink(&mut queue, self.capacity, Some(slot));
         }
         if queue.len() > self.capacity.saturating_mul(4) {
-            queue.retain(|slot| slot.strong_count() > 0);
+            // Down to the open ones, each once, or the next file to be opened would have to look again.
+            let mut seen = HashSet::new();
+            let is_open = |slot: &Weak<FileSlot>| slot.upgrade().is_some_and(|slot| slot.is_open());
+            queue.retain(|slot| is_open(slot) && seen.insert(slot.as_ptr()));
         }
     }
 
@@ -198,6 +201,11 @@ impl FileSlot {
         self.forget(&mut lock(&self.handle));
     }
 
+    /// Also true while somebody may be opening it, who is not waited for.
+    fn is_open(&self) -> bool {
+        !self.handle.try_lock().is_ok_and(|handle| handle.is_none())
+    }
+
     /// As [`FileSlot::close`]; false if somebody is opening it.
     fn try_close(&self) -> bool {
         match self.handle.try_lock() {
@@ -266,6 +274,23 @@ mod tests {
     use odeon_kernel::RealDisk;
 
     use super::*;
+
+    #[test]
+    fn files_that_their_owners_close_are_forgotten_and_open_ones_are_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk: SharedDisk = Arc::new(RealDisk);
+        let (cache, folder) = (FileCache::new(8), Folder::new(dir.path().to_owned()));
+        let slot = |number: u32| FileSlot::new(&folder, number.to_string(), &disk, &cache);
+        let slots: Vec<_> = (0..100).map(slot).collect();
+        slots[0].create().unwrap();
+        // As a stop goes through all logs, and then the same file again and again.
+        for slot in slots[1..].iter().chain([&slots[1]; 100]) {
+            slot.create().unwrap();
+            slot.close();
+            assert!(lock(&cache.queue).len() <= 32);
+        }
+        assert_eq!(cache.close_idle(), 1);
+    }
 
     #[test]
     fn open_files_stay_below_the_bound_and_reopen_on_demand() {

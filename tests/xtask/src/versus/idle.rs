@@ -74,6 +74,9 @@ fn one(bench: &Bench, make: &Make, lines: &mut Vec<Line>) -> Result<()> {
         each(before, after, CONNECTIONS),
     );
     connections.end()?;
+    // Anew: their memory goes back when it likes, and would be taken off what comes next.
+    ops::stop(&nodes)?;
+    ops::start(bench, &nodes, "idle", 1)?;
     before = rest(&nodes);
 
     Idle::start(bench, &nodes, "--groups", GROUPS)?.end()?;
