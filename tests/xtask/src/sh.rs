@@ -59,7 +59,12 @@ pub(crate) fn need(program: &str) -> Result<()> {
 
 /// What the kernel says of a process's memory, in KiB: a line of its `status`.
 pub(crate) fn status_kib(process: u32, name: &str) -> Option<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+    proc_kib(&format!("{process}/status"), name)
+}
+
+/// The same of any file below `/proc`.
+pub(crate) fn proc_kib(file: &str, name: &str) -> Option<u64> {
+    let all = std::fs::read_to_string(format!("/proc/{file}")).ok()?;
+    let line = all.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()
 }

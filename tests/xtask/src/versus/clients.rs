@@ -192,7 +192,10 @@ fn measure_row(bench: &Bench, nodes: &Nodes, make: &Make, row: &Row) -> Result<V
                 "latency" => command.args(["--warm", LATENCY_S[0], "--seconds", LATENCY_S[1]]),
                 _ => &mut command,
             };
-            figures[client] = Some(bench.warm.during(|| load::figures(&mut command))?);
+            figures[client] = Some(match row.load {
+                "produce" => bench.warm.during(|| load::figures(&mut command))?,
+                _ => load::figures(&mut command)?,
+            });
             if !is_read {
                 load::topic(bench, nodes, &["delete", &topic])?;
             }

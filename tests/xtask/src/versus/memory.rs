@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use memmap2::MmapMut;
 
-use crate::sh::Result;
+use crate::sh::{self, Result};
 
 /// More than a run writes; a quarter of the machine's memory where that is less.
 const HELD_BYTES: usize = 4 << 30;
@@ -69,10 +69,7 @@ fn touched_piece() -> Result<MmapMut> {
 
 /// 0 where the kernel does not tell.
 fn meminfo_bytes(name: &str) -> usize {
-    let all = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let line = all.lines().find_map(|line| line.strip_prefix(name));
-    let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<usize>().ok());
-    kib.unwrap_or(0) * 1024
+    sh::proc_kib("meminfo", name).unwrap_or(0) as usize * 1024
 }
 
 /// Writes the segments in these folders to the disk, and drops them from the page cache.
