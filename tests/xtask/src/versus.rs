@@ -3,7 +3,7 @@
 //!
 //! How it keeps from fooling itself: both run all the while and are loaded one after the other, five
 //! times, in alternating order; Kafka's compiler is warm first; the page cache grows into memory that
-//! was held for it, so that neither pays for what the host has taken back (`memory.rs`);
+//! is kept for it, so that neither pays for what the host has taken back (`memory.rs`);
 //! and what others took of the processors meanwhile stands beside the figures.
 
 use std::fs::{self, File};
@@ -87,7 +87,7 @@ struct Bench {
     pairs: usize,
     seconds: f64,
     progress: Progress,
-    warm: WarmMemory,
+    _warm: WarmMemory,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
@@ -213,7 +213,7 @@ fn prepare(pairs: usize, seconds: f64, minutes: f64) -> Result<Bench> {
         pairs,
         seconds,
         progress: Progress::start(minutes),
-        warm: WarmMemory::default(),
+        _warm: WarmMemory::keep()?,
     })
 }
 

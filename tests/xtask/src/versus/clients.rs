@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::gate::verdict;
 use super::load::{self, Figures};
+use super::memory::warm_step;
 use super::stats::{Spread, short};
 use super::{Bench, ops};
 use crate::nodes::{Make, Nodes};
@@ -192,10 +193,10 @@ fn measure_row(bench: &Bench, nodes: &Nodes, make: &Make, row: &Row) -> Result<V
                 "latency" => command.args(["--warm", LATENCY_S[0], "--seconds", LATENCY_S[1]]),
                 _ => &mut command,
             };
-            figures[client] = Some(match row.load {
-                "produce" => bench.warm.during(|| load::figures(&mut command))?,
-                _ => load::figures(&mut command)?,
-            });
+            if row.load == "produce" {
+                warm_step(&bench.home)?;
+            }
+            figures[client] = Some(load::figures(&mut command)?);
             if !is_read {
                 load::topic(bench, nodes, &["delete", &topic])?;
             }

@@ -1,75 +1,63 @@
 //! The state of the page cache that a run finds: warm memory to write to, or a topic that is not in it.
 //!
 //! A virtual machine may give free memory back to its host every few seconds. Whoever touches it next pays for
-//! getting it again, four times what the write itself costs, and that would be counted as a broker's time.
-//! Memory that is freed just before a run can be gone in the middle of it. So it is held, and freed piece by
-//! piece, a little ahead of the page cache.
+//! getting it again, six times what the write itself costs, and that would be counted as a broker's time.
+//! Memory that is freed just before a run can be gone in the middle of it, or go to the client's queue.
+//! But only whole blocks are given back, and Linux hands out broken blocks first: so one page of each is held.
 
 use std::fs::{self, File};
-use std::path::PathBuf;
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Mutex, PoisonError};
-use std::thread;
-use std::time::Duration;
+use std::io::Write;
+use std::path::{Path, PathBuf};
 
-use memmap2::MmapMut;
+use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
 
 use crate::sh::{self, Result};
 
-/// More than a run writes; a quarter of the machine's memory where that is less.
-const HELD_BYTES: usize = 4 << 30;
-const PIECE_BYTES: usize = 16 << 20;
-/// More than is written between two looks.
-const AHEAD_BYTES: usize = 128 << 20;
-const LOOK_PAUSE: Duration = Duration::from_millis(25);
-const PAGE_BYTES: usize = 4 << 10;
+/// More than both clusters, a client and a run's records take; a third of what is available where that is less.
+const KEPT_BYTES: u64 = 8 << 30;
+/// The least that goes back to a host.
+const BLOCK_BYTES: u64 = 2 << 20;
+const PAGE_BYTES: u64 = 4 << 10;
+/// What is written ahead of each run.
+const STEP_BYTES: u64 = 1 << 30;
+/// As the largest batches, so that it takes the pages that they will take.
+const WRITE_BYTES: usize = 1 << 20;
 
-/// Memory that the host has given, kept for the next run.
-#[derive(Debug, Default)]
+/// Free memory that the host has given, and does not get back as long as this lives.
+#[derive(Debug)]
 pub(super) struct WarmMemory {
-    pieces: Mutex<Vec<MmapMut>>,
+    _held_pages: File,
 }
 
 impl WarmMemory {
-    /// Does `run`, while the page cache grows into warm memory.
-    pub(super) fn during<T>(&self, run: impl FnOnce() -> Result<T>) -> Result<T> {
-        let mut pieces = self.pieces.lock().unwrap_or_else(PoisonError::into_inner);
-        let pieces = &mut *pieces;
-        let held = HELD_BYTES.min(meminfo_bytes("MemTotal:") / 4) / PIECE_BYTES;
-        while pieces.len() < held {
-            pieces.push(touched_piece()?);
+    /// Touches the memory, and frees all but a page of each block. Takes up to half a minute.
+    pub(super) fn keep() -> Result<Self> {
+        let available_bytes = sh::proc_kib("meminfo", "MemAvailable:").unwrap_or(0) * 1024;
+        let size_bytes = KEPT_BYTES.min(available_bytes / 3);
+        let file = File::from(memfd_create("warm", MemfdFlags::CLOEXEC)?);
+        fill(&file, size_bytes)?;
+        let free = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        for block in (0..size_bytes).step_by(BLOCK_BYTES as usize) {
+            fallocate(&file, free, block + PAGE_BYTES, BLOCK_BYTES - PAGE_BYTES)?;
         }
-        let cached = meminfo_bytes("Cached:");
-        let mut free = move || {
-            let grown = meminfo_bytes("Cached:").saturating_sub(cached);
-            pieces.truncate(held.saturating_sub((grown + AHEAD_BYTES) / PIECE_BYTES));
-        };
-        free();
-        thread::scope(|scope| {
-            let (_running, ended) = mpsc::channel::<()>();
-            scope.spawn(move || {
-                while ended.recv_timeout(LOOK_PAUSE) == Err(RecvTimeoutError::Timeout) {
-                    free();
-                }
-            });
-            run()
-        })
+        Ok(Self { _held_pages: file })
     }
 }
 
-fn touched_piece() -> Result<MmapMut> {
-    let mut piece = MmapMut::map_anon(PIECE_BYTES)?;
-    // Huge pages are freed in no time; without them the table shows more of "others".
-    let _ = piece.advise(memmap2::Advice::HugePage);
-    for page in piece.chunks_mut(PAGE_BYTES) {
-        page[0] = 1;
-    }
-    Ok(piece)
+/// The warm step: writes and removes a file in `folder`, for the cold pages that may have come to lie in front.
+pub(super) fn warm_step(folder: &Path) -> Result<()> {
+    let path = folder.join("warm");
+    let file = File::create_new(&path)?;
+    fs::remove_file(path)?;
+    fill(&file, STEP_BYTES)
 }
 
-/// 0 where the kernel does not tell.
-fn meminfo_bytes(name: &str) -> usize {
-    sh::proc_kib("meminfo", name).unwrap_or(0) as usize * 1024
+fn fill(mut file: &File, size_bytes: u64) -> Result<()> {
+    let piece = vec![1; WRITE_BYTES];
+    for _ in (0..size_bytes).step_by(WRITE_BYTES) {
+        file.write_all(&piece)?;
+    }
+    Ok(())
 }
 
 /// Writes the segments in these folders to the disk, and drops them from the page cache.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::Bench;
 use super::load::{self, Sample};
-use super::memory::evict;
+use super::memory::{evict, warm_step};
 use super::profile::recording;
 use super::rows::{Batches, Durability, Load, Row};
 use crate::nodes::{Make, Nodes};
@@ -25,6 +25,8 @@ pub(crate) struct Rival<'a> {
     make: Make,
     nodes: Nodes,
     topics: u32,
+    /// How long a producer floods it.
+    pub(super) seconds: f64,
 }
 
 impl<'a> Rival<'a> {
@@ -37,6 +39,7 @@ impl<'a> Rival<'a> {
             nodes: Nodes::start(&bench.home, &make, count)?,
             make,
             topics: 0,
+            seconds: bench.seconds,
         })
     }
 
@@ -62,17 +65,15 @@ impl<'a> Rival<'a> {
         for name in load.names() {
             let mut command = load::command(self.bench, &self.nodes, name, &topic);
             if *name != "consume" {
-                tell(&mut command, load, self.bench.seconds, rate);
+                tell(&mut command, load, self.seconds, rate);
             } else if let Load::ProduceConsumeCold(_) = load {
                 evict(&self.nodes.folders(&topic)?)?;
             }
             let record = record.map(|start| recording(start, name));
-            let mut run = || load::run(&self.nodes, &mut command, record.as_deref());
-            let fills_cache = *name == "produce" || matches!(load, Load::ProduceConsumeCold(_));
-            samples.push(match fills_cache {
-                true => self.bench.warm.during(run)?,
-                false => run()?,
-            });
+            if *name == "produce" || matches!(load, Load::ProduceConsumeCold(_)) {
+                warm_step(&self.bench.home)?;
+            }
+            samples.push(load::run(&self.nodes, &mut command, record.as_deref())?);
         }
         load::topic(self.bench, &self.nodes, &["delete", &topic])?;
         self.await_gone(&topic)?;

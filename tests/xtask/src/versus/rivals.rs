@@ -48,7 +48,7 @@ pub(crate) fn measure(bench: &Bench, nodes: usize, rows: &[&Row]) -> Result<Vec<
 }
 
 impl Rivals<'_> {
-    /// Lets Kafka's compiler see each kind of load, and ours the same.
+    /// Lets Kafka's compiler see each kind of load. Ours has none.
     fn warm_up(&mut self, rows: &[&Row]) -> Result<()> {
         let mut produce = Vec::new();
         for row in rows {
@@ -59,22 +59,21 @@ impl Rivals<'_> {
                     self.warm_kafka(row, load)?;
                 }
                 produce.push(load);
-                for rival in &mut self.both {
-                    rival.run(row, &Load::ProduceConsume(load), None, None)?;
-                }
+                self.both[0].run(row, &Load::ProduceConsume(load), None, None)?;
             }
         }
         let latency = rows.iter().find(|row| matches!(row.load, Load::Latency));
         if let Some(row) = latency {
-            for rival in &mut self.both {
-                rival.run(row, &row.load, None, None)?;
-            }
+            self.both[0].run(row, &row.load, None, None)?;
         }
         Ok(())
     }
 
     /// Loads Kafka until it gets no faster: three nodes need minutes of two processors to compile.
     fn warm_kafka(&mut self, row: &Row, load: Produce) -> Result<()> {
+        // In short runs, what it gains from one to the next is less than the noise.
+        let seconds = self.both[0].seconds;
+        self.both[0].seconds *= 2.0 * row.nodes as f64;
         let mut best = 0.0;
         let mut since_best = 0;
         for _ in 0..WARM_RUNS_LIMIT {
@@ -88,6 +87,7 @@ impl Rivals<'_> {
                 break;
             }
         }
+        self.both[0].seconds = seconds;
         Ok(())
     }
 
