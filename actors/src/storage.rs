@@ -8,7 +8,7 @@
 //! Logs are scrubbed: read bit by bit, so that damage is found while other replicas can repair it.
 //! Retention and checkpoints run by Kafka's intervals, and the folders of deleted logs go when they are
 //! due. A closed segment asks for a checkpoint as soon as it is on disk: after a crash it is not read again.
-//! What a leader must do to its log is a message to that leader.
+//! What a leader must do to its log is a message to that leader; one with nothing to do gets none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -143,6 +143,20 @@ impl StorageState {
     }
 }
 
+/// Wakes the leaders and followers whose logs have something due. Blocks.
+fn remind(routing: &RoutingTable, now_ms: i64) {
+    for route in routing.all() {
+        if !route.view.reader.is_at_rest(now_ms) {
+            route.leader.maintain();
+        }
+    }
+    for followed in routing.followers() {
+        if !followed.view.reader.is_at_rest(now_ms) {
+            followed.follower.maintain();
+        }
+    }
+}
+
 #[ractor::async_trait]
 impl Actor for Storage {
     type Msg = StorageMsg;
@@ -215,12 +229,10 @@ impl Actor for Storage {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             StorageMsg::Retain => {
-                for route in state.arguments.routing.all() {
-                    route.leader.maintain();
-                }
-                for followed in state.arguments.routing.followers() {
-                    followed.follower.maintain();
-                }
+                let routing = state.arguments.routing.clone();
+                let now_ms = state.arguments.clock.now_ms();
+                let look = move || remind(&routing, now_ms);
+                state.arguments.blocking.run(look).await;
             }
             StorageMsg::Checkpoint => {
                 let logs = state.arguments.logs.clone();

@@ -317,6 +317,13 @@ impl ProducerStates {
         before - self.producers.len()
     }
 
+    /// Whether [`Self::expire`] may forget a producer, or has one to note as silent from now on.
+    pub(crate) fn needs_expiry(&self, now_ms: i64, expiration_ms: i64) -> bool {
+        let is_due = |since| now_ms.saturating_sub(since) >= expiration_ms;
+        let mut entries = self.producers.values();
+        entries.any(|entry| entry.idle_since.is_none_or(is_due))
+    }
+
     /// The first offsets of the open transactions, in no order.
     pub(crate) fn open_offsets(&self) -> impl Iterator<Item = Offset> {
         let entries = self.producers.values();

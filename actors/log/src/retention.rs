@@ -11,6 +11,7 @@ use crate::error::{At, LogError, Result, later_if_full};
 use crate::files::{remove_if_there, write};
 use crate::names::{SNAPSHOT, file_name, parse_offset};
 use crate::producer_snapshot;
+use crate::reader::LogReader;
 use crate::segment::Segment;
 use crate::shared::{Core, Shared};
 use crate::writer::LogWriter;
@@ -99,7 +100,7 @@ impl LogWriter {
         high_watermark: Offset,
     ) -> Result<Option<(Vec<Arc<Segment>>, Offset)>> {
         let mut core = self.core()?;
-        let mut due = self.count_due(now_ms, high_watermark)?;
+        let mut due = count_due(&self.shared, now_ms, high_watermark)?;
         let segments = self.shared.segments();
         // Offsets are never reused: the log goes on in an empty segment at its end.
         if due > 0 && due == segments.len() && !self.roll_locked(&mut core)? {
@@ -177,37 +178,6 @@ impl LogWriter {
         self.sync_now(work)
     }
 
-    /// How many of the oldest segments are due.
-    fn count_due(&self, now_ms: i64, high_watermark: Offset) -> Result<usize> {
-        let config = self.shared.config();
-        let (log_start, log_end) = (self.shared.view.log_start(), self.shared.view.log_end());
-        let segments = self.shared.segments();
-        let size: u64 = segments.iter().map(|segment| segment.size()).sum();
-        let limit = u64::try_from(config.retention_bytes)
-            .ok()
-            .filter(|_| config.delete);
-        let mut excess = limit.map_or(0, |limit| size.saturating_sub(limit));
-        for (count, segment) in segments.iter().enumerate() {
-            let end = segments
-                .get(count + 1)
-                .map_or(log_end, |next| next.base_offset);
-            let is_active = count + 1 == segments.len();
-            if end > high_watermark || (is_active && segment.size() == 0) {
-                return Ok(count);
-            }
-            let below_start = end <= log_start;
-            let too_many = excess > 0 && excess >= segment.size() && limit.is_some();
-            let too_old = config.delete && config.retention_ms >= 0 && {
-                now_ms.saturating_sub(newest(segment)?) > config.retention_ms
-            };
-            if !(below_start || too_many || too_old) {
-                return Ok(count);
-            }
-            excess = excess.saturating_sub(segment.size());
-        }
-        Ok(segments.len())
-    }
-
     /// Moves the log start: records before `offset` are not served any more, and whole segments
     /// before it go with the next [`LogWriter::apply_retention`]. Returns the log start.
     ///
@@ -276,7 +246,7 @@ impl LogWriter {
         core.is_idle = std::mem::replace(&mut core.looked_at, end) == end;
         let is_due = core.deletions.iter().any(|deletion| deletion.due <= now);
         let has_reserve = core.is_idle && core.reserved > 0;
-        Ok(is_due || has_reserve || self.count_due(now_ms, high_watermark)? > 0)
+        Ok(is_due || has_reserve || count_due(&self.shared, now_ms, high_watermark)? > 0)
     }
 
     /// [`LogWriter::apply_retention`], [`LogWriter::run_deletions`] and, in a log that nobody has written to
@@ -311,6 +281,55 @@ impl LogWriter {
             .map(|deletion| deletion.due)
             .min())
     }
+}
+
+impl LogReader {
+    /// Whether its writer would find nothing to sync, expire, give back or delete now; false in doubt. It may
+    /// read an index, and does not wait for a writer.
+    pub fn is_at_rest(&self, now_ms: i64) -> bool {
+        let shared = &*self.shared;
+        let expiration_ms = shared.config().producer_id_expiration_ms;
+        let is_settled = shared.core.try_lock().is_ok_and(|core| {
+            core.unsynced.is_empty()
+                && core.deletions.is_empty()
+                && core.reserved == 0
+                && !core.producers.needs_expiry(now_ms, expiration_ms)
+        });
+        is_settled
+            && shared.check_usable().is_ok()
+            && matches!(count_due(shared, now_ms, Offset::MAX), Ok(0))
+    }
+}
+
+/// How many of the oldest segments are due.
+fn count_due(shared: &Shared, now_ms: i64, high_watermark: Offset) -> Result<usize> {
+    let config = shared.config();
+    let (log_start, log_end) = (shared.view.log_start(), shared.view.log_end());
+    let segments = shared.segments();
+    let size: u64 = segments.iter().map(|segment| segment.size()).sum();
+    let limit = u64::try_from(config.retention_bytes)
+        .ok()
+        .filter(|_| config.delete);
+    let mut excess = limit.map_or(0, |limit| size.saturating_sub(limit));
+    for (count, segment) in segments.iter().enumerate() {
+        let end = segments
+            .get(count + 1)
+            .map_or(log_end, |next| next.base_offset);
+        let is_active = count + 1 == segments.len();
+        if end > high_watermark || (is_active && segment.size() == 0) {
+            return Ok(count);
+        }
+        let below_start = end <= log_start;
+        let too_many = excess > 0 && excess >= segment.size() && limit.is_some();
+        let too_old = config.delete && config.retention_ms >= 0 && {
+            now_ms.saturating_sub(newest(segment)?) > config.retention_ms
+        };
+        if !(below_start || too_many || too_old) {
+            return Ok(count);
+        }
+        excess = excess.saturating_sub(segment.size());
+    }
+    Ok(segments.len())
 }
 
 /// The time of a segment's newest record; of its last write, if its records have none or cannot be read.
