@@ -92,21 +92,35 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// Replaces a file's content so that after a crash either the old or the new content is there:
     /// writes `path.tmp`, syncs it, renames it, syncs the directory.
     fn write_atomic(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        let mut temporary = path.as_os_str().to_owned();
-        temporary.push(".tmp");
-        let temporary = PathBuf::from(temporary);
+        self.write_aside(path, bytes)?;
+        self.put_in_place(path)
+    }
+
+    /// The first half of [`Disk::write_atomic`], for who replaces many files with few syncs.
+    fn write_aside(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        let temporary = aside(path);
         if self.exists(&temporary) {
             self.remove_file(&temporary)?;
         }
         let file = self.open(&temporary, OpenMode::CreateNew)?;
         file.write_all_at(&[IoSlice::new(bytes)], 0)?;
-        file.sync_data()?;
-        self.rename(&temporary, path)?;
+        file.sync_data()
+    }
+
+    /// The second half, once what the first wrote is durable.
+    fn put_in_place(&self, path: &Path) -> io::Result<()> {
+        self.rename(&aside(path), path)?;
         match path.parent() {
             Some(parent) => self.sync_dir(parent),
             None => Ok(()),
         }
     }
+}
+
+fn aside(path: &Path) -> PathBuf {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".tmp");
+    temporary.into()
 }
 
 /// An open file. Positions are explicit, so that readers and the writer share it freely.

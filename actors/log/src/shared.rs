@@ -218,15 +218,26 @@ impl Shared {
         write(&self.epochs).assign(epoch, start_offset);
     }
 
-    /// Writes the epochs durably if their file says something else. Of a log that never had a record
-    /// there is nothing to say, so that partitions nobody writes to cost no file. Of one whose records
-    /// are gone there is: the epochs tell recovery that they went on purpose.
+    /// What the file of the epochs should say: those that have records, so that a partition nobody writes to
+    /// costs no write, whoever leads it. Of a log whose records are gone the first stays: it tells recovery that
+    /// they went on purpose.
+    pub(crate) fn epochs_to_store(&self) -> EpochCache {
+        let mut epochs = read(&self.epochs).clone();
+        let head = epochs
+            .entries()
+            .first()
+            .map_or(0, |first| first.start_offset);
+        epochs.truncate_end(match self.view.log_end() {
+            0 => 0,
+            end => end.max(head.saturating_add(1)),
+        });
+        epochs
+    }
+
+    /// Writes the epochs durably if their file says something else.
     pub(crate) fn save_epochs(&self) -> Result<()> {
         let mut stored = lock(&self.stored_epochs);
-        let mut epochs = read(&self.epochs).clone();
-        if self.view.log_end() == 0 {
-            epochs.truncate_end(0);
-        }
+        let epochs = self.epochs_to_store();
         if stored.as_ref() == Some(&epochs) {
             return Ok(());
         }

@@ -9,6 +9,7 @@ mod directories;
 mod dump;
 mod faulty;
 mod interop;
+mod many;
 mod model;
 mod moving;
 mod parts;

@@ -87,7 +87,7 @@ impl LogWriter {
     }
 
     /// Notes that the lease's leader epoch begins at the log end. Call it when leadership starts;
-    /// it reaches the disk with the next sync.
+    /// it reaches the disk with its first record.
     ///
     /// # Errors
     /// `Fenced`, `StaleEpoch`, `Closed`, `Offline`.

@@ -123,10 +123,14 @@ pub(super) fn logs(
         tracing::error!(%partition, %error, "a log could not be loaded");
     }
     for (partition, report) in &loaded.recovered {
-        tracing::info!(%partition, ?report, "a log was recovered");
+        // After a crash all are read, and there may be tens of thousands.
+        if report.cut_bytes > 0 || report.lost_synced {
+            tracing::info!(%partition, ?report, "a log was recovered");
+        }
     }
     tracing::info!(
         logs = loaded.loaded,
+        recovered = loaded.recovered.len(),
         unclean_dirs = loaded.unclean_dirs,
         "logs are loaded"
     );

@@ -8,7 +8,7 @@ use odeon_model::Offset;
 
 use super::LogManager;
 use super::dir::Dir;
-use crate::checkpoint::{HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
+use crate::checkpoint::{HIGH_WATERMARK, LEADER_EPOCHS, LOG_START, RECOVERY_POINT};
 use crate::checkpoints::Table;
 use crate::error::{At, Result};
 use crate::files::lock;
@@ -30,16 +30,11 @@ impl LogManager {
     /// Logs that are gone leave the checkpoints; of those that could not be loaded, what is known
     /// stays.
     pub(super) fn checkpoint_dir(&self, dir: &Dir) -> Result<()> {
-        let logs_here = || {
-            let mut mine = self.logs();
-            mine.retain(|log| Arc::ptr_eq(&log.directory(), &dir.state));
-            mine
-        };
         let save_epochs = |logs: &[Log]| logs.iter().try_for_each(|log| log.shared.save_epochs());
         // Most of them while nobody waits. What fails may be a log that is just being deleted or moved.
-        let _ = save_epochs(&logs_here());
+        let _ = save_epochs(&self.logs_in(dir));
         let _no_log_comes_or_goes = lock(&self.changes);
-        let mine = logs_here();
+        let mine = self.logs_in(dir);
         // A recovery point says that nothing before it needs to be read again, not for its epochs
         // either: those go first, and it is taken before them.
         let mut points = Vec::with_capacity(mine.len());
@@ -76,17 +71,13 @@ impl LogManager {
     /// well, so that the next start reads nothing. `broker_epoch` is noted in it, -1 for none.
     /// Directories stay locked until the manager is dropped. How many directories are clean.
     pub fn shutdown(&self, broker_epoch: i64) -> usize {
-        let logs = self.logs();
         let mut clean = 0;
         for dir in self.directories() {
             *lock(&dir.swaps_are_over) = true;
         }
         for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
-            let mine = logs
-                .iter()
-                .filter(|log| Arc::ptr_eq(&log.directory(), &dir.state));
             let outcome = self
-                .close_together(dir, mine.collect())
+                .together(dir, &self.logs_in(dir), Log::close)
                 .and_then(|()| self.checkpoint_dir(dir))
                 .and_then(|()| {
                     if !lock(&dir.failed).is_empty() {
@@ -106,12 +97,41 @@ impl LogManager {
         clean
     }
 
-    /// Closes logs; when this returns they are on disk, all by a few syncs.
-    fn close_together(&self, dir: &Dir, logs: Vec<&Log>) -> Result<()> {
+    /// Saves the epochs that recovery found, by a few syncs for all logs. Nobody else may use them yet.
+    pub(super) fn save_epochs_together(&self, dir: &Dir) -> Result<()> {
+        let mut logs = self.logs_in(dir);
+        logs.retain(|log| *lock(&log.shared.stored_epochs) != Some(log.shared.epochs_to_store()));
+        self.together(dir, &logs, |log| {
+            let path = log.folder().join(LEADER_EPOCHS);
+            let text = log.shared.epochs_to_store().render();
+            let written = self.disk.write_aside(&path, text.as_bytes());
+            written.at("writing", &path)
+        })?;
+        self.together(dir, &logs, |log| {
+            let path = log.folder().join(LEADER_EPOCHS);
+            self.disk.put_in_place(&path).at("replacing", &path)?;
+            *lock(&log.shared.stored_epochs) = Some(log.shared.epochs_to_store());
+            Ok(())
+        })
+    }
+
+    /// Does `work` to each log; when this returns what it synced is on disk, all by a few syncs.
+    fn together(
+        &self,
+        dir: &Dir,
+        logs: &[Log],
+        work: impl Fn(&Log) -> Result<()> + Sync,
+    ) -> Result<()> {
         self.gather.hold(dir.tree.as_deref());
-        let closed = in_parallel(self.recovery_threads, logs, Log::close);
+        let done = in_parallel(self.recovery_threads, logs.iter().collect(), work);
         let settled = self.gather.settle(dir.tree.as_deref());
-        closed?;
+        done?;
         settled.at("syncing", dir.state.path())
+    }
+
+    fn logs_in(&self, dir: &Dir) -> Vec<Log> {
+        let mut logs = self.logs();
+        logs.retain(|log| Arc::ptr_eq(&log.directory(), &dir.state));
+        logs
     }
 }

@@ -75,6 +75,7 @@ impl LogManager {
         let copies = loaded?;
         settled.at("syncing", root)?;
         self.note_losses(dir, summary)?;
+        self.save_epochs_together(dir)?;
         // Before anyone appends: no entry may claim more than was found.
         self.checkpoint_dir(dir)?;
         Ok(copies)
