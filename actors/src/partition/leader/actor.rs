@@ -88,6 +88,8 @@ pub(super) struct Leading {
     writer: LogWriter,
     decide: LeaderState<Owed>,
     unwritten: Vec<Unwritten>,
+    /// An acknowledgement that is due, and leaves behind the answer of a reader.
+    behind_reader: Option<Owed>,
     /// When a sync last began.
     flushed_at: Duration,
     /// Whether the upkeep of the log is under way.
@@ -190,6 +192,7 @@ impl Actor for PartitionLeader {
             writer,
             decide,
             unwritten: Vec::new(),
+            behind_reader: None,
             flushed_at: now,
             is_kept: false,
             returns_at: None,
@@ -267,6 +270,10 @@ impl Actor for PartitionLeader {
                 let _ = reply.send(state.status());
             }
         }
+        if let Some(Owed { appended, reply }) = state.behind_reader.take() {
+            tokio::task::yield_now().await;
+            let _ = reply.send(Ok(appended));
+        }
         Ok(())
     }
 }
@@ -274,13 +281,20 @@ impl Actor for PartitionLeader {
 impl Leading {
     /// Publishes the high watermark and answers those whose wait is over. Readers are woken last: who is
     /// woken last runs first, on this thread, and they are further from their clients.
+    ///
+    /// Two tasks that are woken at once wake another thread, which takes longer than either's answer. So one
+    /// producer and one reader, of a partition that has no followers to wake, go one after the other.
     fn publish(&mut self) {
-        let done: Vec<_> = self.decide.advance().collect();
+        let mut done: Vec<_> = self.decide.advance().collect();
         let high_watermark = self.decide.high_watermark();
         self.arguments.log.view().set_high_watermark(high_watermark);
         let has_moved = self.arguments.view.move_high_watermark(high_watermark);
         let is_short = self.decide.is_under_min_isr();
         self.arguments.view.publish_short(is_short);
+        let is_pair = done.len() == 1 && self.arguments.view.signal.registered() == 1;
+        if is_pair && !is_short && self.decide.isr().len() == 1 && self.behind_reader.is_none() {
+            self.behind_reader = done.pop();
+        }
         for Owed { appended, reply } in done {
             let outcome = match is_short {
                 true => Err(ErrorCode::NotEnoughReplicasAfterAppend.into()),
