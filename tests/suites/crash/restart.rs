@@ -254,13 +254,13 @@ async fn a_clean_stop_is_quick_and_the_next_start_recovers_nothing() {
         let logged = node.log().len();
         node.start_again();
         let log = node.log_since(logged);
-        assert!(!log.contains("was recovered"), "after {signal}: {log}");
+        assert!(log.contains("recovered=0 "), "after {signal}: {log}");
     }
     node.kill();
     let logged = node.log().len();
     node.start_again();
     let log = node.log_since(logged);
-    assert!(log.contains("was recovered"), "after a kill: {log}");
+    assert!(log.contains("recovered=12 "), "after a kill: {log}");
 }
 
 #[test]
