@@ -109,7 +109,9 @@ async fn every_node_reaches_the_controller_and_sees_what_it_was_answered() {
         assert_eq!(node.create(&name).await, ErrorCode::TopicAlreadyExists);
         blocks.push(node.controller.allocate_producer_ids().await.unwrap().first);
     }
-    assert_eq!(blocks, [0, 1000, 2000]);
+    // A block whose answer came too late is nobody's: another one is asked for.
+    let are_apart = blocks.is_sorted_by(|one, next| one + 1000 <= *next);
+    assert!(are_apart, "{blocks:?}");
     three.stop().await;
 }
 
