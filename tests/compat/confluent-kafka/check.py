@@ -159,6 +159,11 @@ def group_of_three(strategy, **config):
     send(p, t, [(b"%d" % (i % 50), b"%d" % i) for i in range(600)])
     g = f"cfk-g3-{strategy}-{RUN}"
     config = {"partition.assignment.strategy": strategy, "heartbeat.interval.ms": 200, **config}
+    # So that nobody asks for the earliest offset: where that answer comes behind a rebalance, librdkafka reads a
+    # partition that it has lost, and later commits from there.
+    outsider = consumer(g)
+    equal([o.offset for o in outsider.committed([ck.TopicPartition(t, 0)], 30)], [ck.OFFSET_INVALID])
+    outsider.commit(offsets=[ck.TopicPartition(t, i, 0) for i in range(6)], asynchronous=False)
     members = [consumer(g, **config) for _ in range(3)]
     for m in members:
         m.subscribe([t])
@@ -180,12 +185,13 @@ def group_of_three(strategy, **config):
     until(lambda: (poll(members), len(set(values)) == 600)[1], 30, 0)
     send(p, t, [(None, b"%d" % i) for i in range(600, 700)])
     until(lambda: (poll(members), len(set(values)) == 700)[1], 30, 0)
-    for c in members:
-        c.close()
-    left = consumer(g)
-    offsets = left.committed([ck.TopicPartition(t, i) for i in range(6)], 10)
+    # Each from a stable group: librdkafka that hears of a rebalance while it closes leaves first, and commits then.
+    members.pop().close()
+    until(lambda: spread(members) == [6], 30, 0)
+    members.pop().close()
+    offsets = outsider.committed([ck.TopicPartition(t, i) for i in range(6)], 10)
     equal(sum(o.offset for o in offsets if o.offset > 0), 700, "committed")
-    left.close()
+    outsider.close()
 
 
 for STRATEGY in ["range", "roundrobin", "cooperative-sticky"]:
