@@ -1,7 +1,7 @@
 //! CRC-32C, the checksum of batches.
 //!
-//! By carry-less multiplication alone. The library's own function for this checksum mixes in the
-//! processor's CRC instruction, which some processors run at a third of its usual speed.
+//! By carry-less multiplication alone, or by the processor's CRC instruction alone. `crc_fast`'s own function for
+//! this checksum mixes the two, and is slower than the better of them where there is no AVX-512.
 
 use std::sync::LazyLock;
 
@@ -12,13 +12,28 @@ static CRC_32C: LazyLock<CrcParams> = LazyLock::new(|| {
     CrcParams::new("CRC-32C", 32, polynomial, all, true, all, check)
 });
 
+/// Whether the instruction is the faster way. Processors older than VPCLMULQDQ may run it at a third of its speed,
+/// and with AVX-512 the multiplication is four times as wide.
+fn prefers_instruction() -> bool {
+    #[cfg(target_arch = "x86_64")]
+    return is_x86_feature_detected!("vpclmulqdq") && !is_x86_feature_detected!("avx512vl");
+    #[cfg(not(target_arch = "x86_64"))]
+    false
+}
+
 /// Of one piece.
 pub(crate) fn crc(bytes: &[u8]) -> u32 {
+    if prefers_instruction() {
+        return crc32c::crc32c(bytes);
+    }
     checksum_with_params(*CRC_32C, bytes) as u32
 }
 
 /// Of two pieces, one behind the other.
 pub(crate) fn crc_of_both(first: &[u8], second: &[u8]) -> u32 {
+    if prefers_instruction() {
+        return crc32c::crc32c_append(crc32c::crc32c(first), second);
+    }
     let mut digest = Digest::new_with_params(*CRC_32C);
     digest.update(first);
     digest.update(second);

@@ -3,7 +3,7 @@
 /// A part, and what names it in a stack. The first that fits has the sample: what a part asks of the
 /// kernel is that part's.
 const PARTS: [(&str, &[&str]); 11] = [
-    ("checksum", &["crc_fast"]),
+    ("checksum", &["crc_fast", "crc32c"]),
     ("looking at records", &["odeon_records"]),
     ("page cache and file system", &["write_all_at", "pwritev"]),
     ("writing back", &["writepages", "fsync", "sync_file_range"]),
