@@ -110,7 +110,7 @@ impl From<ValidationError> for Refusal {
 
 /// Written records take no memory while they wait for disks and replicas. Then they are charged only this
 /// part of their bytes, so that more of them share a sync than the connection's budget would hold.
-const WAITING_PART: u64 = 8;
+const WAITING_PART: u64 = 32;
 /// Of smaller requests there is room for many anyway.
 const CHARGED_FROM_BYTES: u64 = 16 << 10;
 
@@ -421,7 +421,7 @@ mod tests {
         drop(partitions);
         assert_eq!(budget.available_bytes(), 20_000);
         drop(second.map(|records| records.slice(..1)));
-        assert_eq!(budget.available_bytes(), 90_000);
+        assert_eq!(budget.available_bytes(), 97_500);
         drop(permit);
         assert_eq!(budget.available_bytes(), 100_000);
     }
