@@ -47,6 +47,14 @@ impl Buffer {
         Self { bytes, len }
     }
 
+    /// Leaves one of this length for another thread to take. The allocator keeps megabytes for each thread that
+    /// has made one, and blocking work goes round dozens of threads.
+    pub(crate) fn provide(len: usize) {
+        if (SMALLEST_BYTES..=LARGEST_BYTES).contains(&len) {
+            drop(Self::of(len));
+        }
+    }
+
     /// Forgets all behind `len`.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.len = self.len.min(len);

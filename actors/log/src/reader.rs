@@ -125,6 +125,7 @@ impl LogReader {
         if let Some(read) = self.read_cached(offset, max_bytes, upper_bound, min_one_batch)? {
             return Ok(read);
         }
+        Buffer::provide(max_bytes);
         let reader = self.clone();
         let cold = move || reader.read(offset, max_bytes, upper_bound, min_one_batch);
         blocking.run(cold).await
