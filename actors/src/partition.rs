@@ -17,6 +17,7 @@ pub mod replication;
 pub mod routing;
 mod syncing;
 pub mod view;
+mod write_behind;
 
 pub use guards::Guard;
 pub use isr::IsrChanger;

@@ -13,10 +13,20 @@ use crate::checkpoints::Checkpoints;
 use crate::error::{LogError, Result};
 use crate::files::lock;
 use crate::room::Room;
-use crate::sync::SyncScope;
 
 /// Syncs that run on a directory beside each other: more only queue in the file system's journal.
 const SYNCS_AT_ONCE: usize = 4;
+
+/// Where work on a directory's disk waits for its turn. No lane waits for another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lane {
+    /// Syncs that an acknowledgement or a topic's setting may wait for; a few at once.
+    Prompt,
+    /// Syncs that only keep the page cache from filling; one at a time, so that the disk's queue is short.
+    Behind,
+    /// Retention and the removal of segments; one log at a time, for the same reason.
+    Upkeep,
+}
 
 /// One of `log.dirs`.
 #[derive(Debug)]
@@ -28,9 +38,9 @@ pub struct DirState {
     pub(crate) ahead: Ahead,
     pub(crate) room: Room,
     logs: AtomicIsize,
-    sync_slots: ByteBudget,
-    /// One, and apart: a closed segment keeps a disk busy by itself, and no acknowledgement waits for its turn.
-    closed_slot: ByteBudget,
+    prompt: ByteBudget,
+    behind: ByteBudget,
+    upkeep: ByteBudget,
     sealed: Signal,
     pub(crate) checkpoints: Checkpoints,
     /// The logs are being closed: no compaction replaces segments any more.
@@ -51,8 +61,9 @@ impl DirState {
             ahead: Ahead::default(),
             room: Room::default(),
             logs: AtomicIsize::new(0),
-            sync_slots: ByteBudget::new(SYNCS_AT_ONCE as u64),
-            closed_slot: ByteBudget::new(1),
+            prompt: ByteBudget::new(SYNCS_AT_ONCE as u64),
+            behind: ByteBudget::new(1),
+            upkeep: ByteBudget::new(1),
             sealed: Signal::new(),
             swaps_are_over: Mutex::new(false),
             grown: Mutex::default(),
@@ -69,13 +80,20 @@ impl DirState {
         self.id
     }
 
-    /// Where a [`SyncJob`](crate::SyncJob) waits for its turn: each takes 1 while it runs. Take the
-    /// job when its turn has come, and it covers what was written meanwhile.
-    pub fn sync_slots(&self, scope: SyncScope) -> &ByteBudget {
-        match scope {
-            SyncScope::All => &self.sync_slots,
-            SyncScope::Closed => &self.closed_slot,
+    /// A lane's turns: work takes 1 while it runs. Take a [`SyncJob`](crate::SyncJob) when its turn has come,
+    /// and it covers what was written meanwhile.
+    pub fn slots(&self, lane: Lane) -> &ByteBudget {
+        match lane {
+            Lane::Prompt => &self.prompt,
+            Lane::Behind => &self.behind,
+            Lane::Upkeep => &self.upkeep,
         }
+    }
+
+    /// Whether no lane has work on the disk just now.
+    pub(crate) fn is_quiet(&self) -> bool {
+        let is_free = |lane: &ByteBudget| lane.available_bytes() == lane.capacity_bytes();
+        is_free(&self.prompt) && is_free(&self.behind) && is_free(&self.upkeep)
     }
 
     /// Rings when a closed segment is on disk: a checkpoint spares the next recovery from reading it.

@@ -53,6 +53,8 @@ pub(crate) struct Projected {
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Unsynced {
     pub(crate) segments: Vec<Arc<Segment>>,
+    /// What was appended to them.
+    pub(crate) size_bytes: u64,
     /// Closed segments: their indexes too.
     pub(crate) sealed: Vec<Arc<Segment>>,
     pub(crate) snapshots: Vec<Arc<dyn DiskFile>>,
@@ -81,6 +83,7 @@ impl Unsynced {
 
     pub(crate) fn merge(&mut self, other: Self) {
         other.segments.iter().for_each(|segment| self.add(segment));
+        self.size_bytes += other.size_bytes;
         self.sealed.extend(other.sealed);
         self.snapshots.extend(other.snapshots);
         self.folder |= other.folder;

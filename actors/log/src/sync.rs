@@ -15,14 +15,13 @@ use crate::segment::Segment;
 use crate::shared::{Shared, Unsynced};
 use crate::writer::LogWriter;
 
-/// How much of a log a sync is for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SyncScope {
-    /// All that was written.
-    All,
-    /// All before the active segment. Appends to a file wait while a sync finds blocks for it, behind a large
-    /// segment for seconds; to this one they do not.
-    Closed,
+/// What of a log no [`SyncJob`] has taken yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Backlog {
+    /// Of the batches that were appended.
+    pub size_bytes: u64,
+    /// Whether a segment was closed: on disk, no recovery reads it again.
+    pub has_closed: bool,
 }
 
 /// What one sync covers. Blocking work: run it on a thread of its own.
@@ -134,27 +133,12 @@ impl LogWriter {
     /// # Errors
     /// `Fenced`, `Closed`, `Offline`.
     pub fn sync_job(&mut self) -> Result<Option<SyncJob>> {
-        self.sync_job_of(SyncScope::All)
-    }
-
-    /// As [`LogWriter::sync_job`]; what is not in `scope` is left to a later job.
-    ///
-    /// # Errors
-    /// `Fenced`, `Closed`, `Offline`.
-    pub fn sync_job_of(&mut self, scope: SyncScope) -> Result<Option<SyncJob>> {
         let mut core = self.core()?;
         if core.syncing.is_some() || core.unsynced.is_empty() {
             return Ok(None);
         }
-        let mut work = std::mem::take(&mut core.unsynced);
-        let mut target = self.shared.view.log_end();
-        if scope == SyncScope::Closed
-            && let Some(active) = self.shared.segments().last()
-        {
-            let is_active = |segment: &mut Arc<Segment>| Arc::ptr_eq(segment, active);
-            core.unsynced.segments = work.segments.extract_if(.., is_active).collect();
-            target = target.min(active.base_offset);
-        }
+        let work = std::mem::take(&mut core.unsynced);
+        let target = self.shared.view.log_end();
         core.tickets += 1;
         let ticket = core.tickets;
         core.syncing = Some((ticket, work.clone()));
@@ -175,12 +159,16 @@ impl LogWriter {
         Ok(!self.core()?.unsynced.is_empty())
     }
 
-    /// Whether no job has taken a segment that was closed: on disk, no recovery reads it again.
+    /// How much that is.
     ///
     /// # Errors
     /// `Fenced`, `Closed`, `Offline`.
-    pub fn has_closed(&self) -> Result<bool> {
-        Ok(!self.core()?.unsynced.sealed.is_empty())
+    pub fn backlog(&self) -> Result<Backlog> {
+        let unsynced = &self.core()?.unsynced;
+        Ok(Backlog {
+            size_bytes: unsynced.size_bytes,
+            has_closed: !unsynced.sealed.is_empty(),
+        })
     }
 
     /// Publishes a finished job and returns the offset up to which the log is on disk, whatever its

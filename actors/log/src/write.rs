@@ -15,6 +15,8 @@ use crate::writer::LogWriter;
 
 /// Blocks are reserved ahead only for segments of at least this size.
 const AHEAD_FROM_BYTES: u64 = 1 << 20;
+/// The same where acknowledgements do not wait for the disk.
+const AHEAD_FROM_CACHED_BYTES: u64 = 16 << 20;
 /// At most this is reserved ahead of one segment.
 const AHEAD_BYTES: u64 = 64 << 20;
 
@@ -126,10 +128,7 @@ impl LogWriter {
             .map(|staged| staged.batch.size_bytes() as u64)
             .sum();
         let file = active.log.get()?;
-        // What settles for the page cache gets its blocks when that is written back, and waits for none.
-        if config.sync == SyncMode::Durable {
-            self.reserve(core, &*file, start, bytes, config);
-        }
+        self.reserve(core, &*file, start, bytes, config);
         let mut slices = Vec::with_capacity(group.len() * 2);
         for staged in group {
             slices.push(IoSlice::new(staged.batch.head()));
@@ -137,6 +136,7 @@ impl LogWriter {
         }
         core.touched = true;
         core.unsynced.add(&active);
+        core.unsynced.size_bytes += bytes;
         if let Err(error) = file.write_all_at(&slices, start) {
             // Nothing of it may stay behind the end: the next write could be shorter.
             if let Err(worse) = file.set_len(start) {
@@ -257,6 +257,11 @@ impl LogWriter {
     ) {
         let end = start + bytes;
         if start < AHEAD_FROM_BYTES || end <= core.reserved_to {
+            return;
+        }
+        // What settles for the page cache only saves processor time by it, and waits behind no sync for that.
+        let is_worth_it = || start >= AHEAD_FROM_CACHED_BYTES && self.shared.dir().is_quiet();
+        if config.sync == SyncMode::PageCache && !is_worth_it() {
             return;
         }
         self.shared.release_reserve(core);

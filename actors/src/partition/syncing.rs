@@ -1,37 +1,29 @@
 //! How leaders and followers have their logs synced: only so many syncs run in a log directory beside
 //! each other, and what is written while one waits for its turn is covered by it.
 
-use std::time::Duration;
-
 use odeon_kernel::budget::Permit;
 use odeon_kernel::{Blocking, SharedClock, spawn};
-use odeon_log::{LogError, LogWriter, Retained, SyncDone, SyncScope};
+use odeon_log::{Lane, LogError, LogWriter, Retained, SyncDone};
 use odeon_model::Offset;
 use odeon_model::config::{Durability, TopicConfig};
 use ractor::{ActorRef, Message};
 
-/// How often a log that settles for the page cache goes to disk between its rolls: less than Kafka's
-/// interval of retention checks, with which its owner looks at it. Each time appends are held up.
-pub(super) const LAZY: Duration = Duration::from_secs(240);
-
 /// A `flush.ms` of more than ten years is never.
 pub(super) const NEVER_MS: i64 = 10 * 365 * 24 * 60 * 60 * 1000;
 
-/// What goes to disk when a segment was closed: no more than that, unless the topic may want a sync meanwhile.
-pub(super) fn after_roll(config: &TopicConfig) -> SyncScope {
+/// The lane of a sync that nobody has asked for: a log has one sync at a time, so where somebody may ask
+/// meanwhile it must not wait behind those of other logs.
+pub(super) fn lane(config: &TopicConfig) -> Lane {
     let never_flushes = config.flush_messages == i64::MAX && config.flush_ms >= NEVER_MS;
     match config.durability == Durability::PageCache && never_flushes {
-        true => SyncScope::Closed,
-        false => SyncScope::All,
+        true => Lane::Behind,
+        false => Lane::Prompt,
     }
 }
 
 /// A sync's right to run.
 #[derive(Debug)]
-pub(super) struct Turn {
-    scope: SyncScope,
-    slot: Permit,
-}
+pub(super) struct Turn(Permit);
 
 /// What becomes of an actor's log beside the actor's own work.
 #[derive(Debug)]
@@ -62,8 +54,11 @@ where
     if !writer.needs_upkeep(now_ms, now, high_watermark)? {
         return Ok(false);
     }
-    let (mut writer, to) = (writer.clone(), to.clone());
+    let slots = writer.log().directory().slots(Lane::Upkeep).clone();
+    let (mut writer, clock, to) = (writer.clone(), clock.clone(), to.clone());
     spawn(async move {
+        let _turn = slots.acquire(1).await;
+        let (now_ms, now) = (clock.now_ms(), clock.monotonic());
         let upkeep = move || writer.upkeep(now_ms, now, high_watermark);
         let kept = blocking.run(upkeep).await;
         let _ = to.cast(SyncNews::Kept(kept).into());
@@ -77,22 +72,22 @@ where
 /// As [`LogWriter::sync_job`].
 pub(super) fn begin<M>(
     writer: &mut LogWriter,
-    scope: SyncScope,
+    lane: Lane,
     blocking: Blocking,
     to: &ActorRef<M>,
 ) -> Result<bool, LogError>
 where
     M: Message + From<SyncNews>,
 {
-    let slots = writer.log().directory().sync_slots(scope).clone();
+    let slots = writer.log().directory().slots(lane).clone();
     if let Some(slot) = slots.try_acquire(1) {
-        return run(writer, Turn { scope, slot }, blocking, to);
+        return run(writer, Turn(slot), blocking, to);
     }
     let to = to.clone();
     spawn(async move {
         let slot = slots.acquire(1).await;
         // Who has ended gives the slot back by dropping it.
-        let _ = to.cast(SyncNews::Turn(Turn { scope, slot }).into());
+        let _ = to.cast(SyncNews::Turn(Turn(slot)).into());
     });
     Ok(true)
 }
@@ -103,14 +98,14 @@ where
 /// As [`LogWriter::sync_job`].
 pub(super) fn run<M>(
     writer: &mut LogWriter,
-    Turn { scope, slot }: Turn,
+    Turn(slot): Turn,
     blocking: Blocking,
     to: &ActorRef<M>,
 ) -> Result<bool, LogError>
 where
     M: Message + From<SyncNews>,
 {
-    let Some(job) = writer.sync_job_of(scope)? else {
+    let Some(job) = writer.sync_job()? else {
         return Ok(false);
     };
     let to = to.clone();

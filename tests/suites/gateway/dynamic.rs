@@ -142,7 +142,7 @@ async fn the_page_cache_is_flushed_after_so_many_records_or_so_much_time() {
     }
     assert_eq!(on_disk(&node, "never"), 0);
 
-    // A segment that is closed is synced in any case, and the active one is left alone.
+    // A segment that is closed is synced in any case.
     let small = [cached, ("segment.bytes", "1048576")];
     node.create_topic("closed", 1, &small).await;
     let value = "x".repeat(600_000);
@@ -150,7 +150,24 @@ async fn the_page_cache_is_flushed_after_so_many_records_or_so_much_time() {
         let answer = node.produce("closed", 0, batch(1_000, &[&value])).await;
         assert_eq!(answer.error_code, 0);
     }
-    until_on_disk(&node, "closed", 1).await;
+    until_on_disk(&node, "closed", 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_flow_to_the_page_cache_reaches_the_disk_long_before_its_segment_closes() {
+    let node = TestNode::start().await;
+    let cached = ("odeon.acks.durability", "page-cache");
+    node.create_topic("flow", 1, &[cached]).await;
+    let large = batch(1_000, &[&"x".repeat(600_000)]);
+    let mut pace = tokio::time::interval(Duration::from_millis(100));
+    for _ in 0..300 {
+        pace.tick().await;
+        assert_eq!(node.produce("flow", 0, large.clone()).await.error_code, 0);
+        if on_disk(&node, "flow") > 0 {
+            return;
+        }
+    }
+    panic!("nothing of 180 MB is on disk");
 }
 
 async fn until_on_disk(node: &TestNode, topic: &str, end: i64) {

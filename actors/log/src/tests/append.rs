@@ -268,10 +268,10 @@ fn segments_roll_by_size_age_and_full_index() {
     for _ in 0..7 {
         writer.stage(batch_at(&[1], 100), Origin::Client).unwrap();
     }
-    assert!(!writer.has_closed().unwrap());
+    assert!(!writer.backlog().unwrap().has_closed);
     writer.write().unwrap();
     assert_eq!(bases(), [0, 3, 6]);
-    assert!(writer.has_closed().unwrap());
+    assert!(writer.backlog().unwrap().has_closed);
     append(&mut writer, batch_at(&[1001], 100));
     assert_eq!(bases(), [0, 3, 6]);
     append(&mut writer, batch_at(&[1002], 100));
@@ -422,4 +422,31 @@ fn large_appends_reserve_blocks_and_give_them_back() {
     assert!(ahead > size + 500_000, "{ahead} blocks for {size}");
     assert!(blocks().blocks() * 512 < size + 8192);
     append(&mut writer, batch(1));
+}
+
+#[test]
+fn a_log_of_the_page_cache_reserves_blocks_only_while_the_disk_is_quiet() {
+    use std::os::unix::fs::MetadataExt;
+    let bed = Bed::new();
+    let log = bed.create(LogConfig {
+        sync: SyncMode::PageCache,
+        ..LogConfig::default()
+    });
+    let mut writer = log.take_lease(lease(0)).unwrap();
+    let mut reserves = || {
+        let large = batch_at(&[1], 900_000);
+        writer.stage(large, Origin::Client).unwrap();
+        writer.write().unwrap();
+        assert_eq!(
+            writer.backlog().unwrap().size_bytes,
+            log.reader().size_bytes()
+        );
+        let file = std::fs::metadata(bed.folder().join(&bed.files(".log")[0])).unwrap();
+        file.blocks() * 512 > file.size() + 500_000
+    };
+    assert!(!(0..10).any(|_| reserves()), "it is small");
+    let sync = log.directory().slots(crate::Lane::Behind).try_acquire(1);
+    assert!(!(0..15).any(|_| reserves()), "the disk is busy");
+    drop(sync);
+    assert!(reserves());
 }

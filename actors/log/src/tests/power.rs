@@ -306,33 +306,3 @@ fn a_lost_tail_of_a_compacted_log_is_no_gap_unless_the_log_may_be_of_apache_kafk
         assert_eq!(read_from(&log.reader(), 0), [(0, 1)]);
     }
 }
-
-#[test]
-fn a_sync_of_closed_segments_leaves_the_active_one_to_the_next() {
-    for (syncs_rest, end) in [(false, 10), (true, 20)] {
-        let mut bed = Bed::simulated();
-        let log = bed.create(LogConfig::default());
-        let mut writer = log.take_lease(lease(1)).unwrap();
-        for base in [0, 10] {
-            writer.roll().unwrap();
-            writer
-                .stage(ten_offsets(base, 10), Origin::Replica)
-                .unwrap();
-            writer.write().unwrap();
-        }
-        let job = writer.sync_job_of(crate::SyncScope::Closed).unwrap();
-        assert_eq!(writer.complete_sync(job.unwrap().run()).unwrap(), 10);
-        assert!(!writer.has_closed().unwrap());
-        if syncs_rest {
-            sync(&mut writer);
-        }
-        bed.manager().checkpoint();
-        drop((log, writer));
-        bed.manager = None;
-        bed.sim.clone().unwrap().power_cut_losing_all();
-        bed.load();
-        let log = bed.manager().get(&partition()).unwrap();
-        assert_eq!(log.view().log_end(), end);
-        assert!(bed.manager().losses().is_empty());
-    }
-}

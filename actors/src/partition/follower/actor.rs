@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{Blocking, SharedClock, Watch, spawn};
-use odeon_log::{Lease, Log, LogError, LogWriter, Origin, SyncDone, SyncScope};
+use odeon_log::{Lane, Lease, Log, LogError, LogWriter, Origin, SyncDone};
 use odeon_metadata::MetadataImage;
 use odeon_model::config::{Durability, TopicConfig};
 use odeon_model::{LeaderEpoch, NodeId};
@@ -22,6 +22,7 @@ use crate::partition::replication::fetcher::FetcherHandle;
 use crate::partition::replication::wire::{Outcome, Part, Position};
 use crate::partition::syncing::{self, SyncNews, Turn};
 use crate::partition::view::PartitionView;
+use crate::partition::write_behind::WriteBehind;
 use crate::settings::log_config;
 
 /// How long a follower waits that could not write, or was sent nonsense.
@@ -73,8 +74,7 @@ pub(super) struct Following {
     is_syncing: bool,
     /// Whether the upkeep of the log is under way.
     is_kept: bool,
-    /// When a sync last began.
-    flushed_at: Duration,
+    behind: WriteBehind,
     /// The number of the last part it took in.
     heard: u32,
     /// What the leader sent last did not fit its checksum.
@@ -113,7 +113,7 @@ impl Actor for PartitionFollower {
             state: FollowerState::default(),
             is_syncing: false,
             is_kept: false,
-            flushed_at: now,
+            behind: WriteBehind::new(now),
             // Far from those of earlier lives.
             heard: (lease.incarnation as u32).wrapping_mul(0x9e37_79b9),
             refuses: false,
@@ -379,26 +379,23 @@ impl Following {
         Ok(())
     }
 
-    /// Starts a sync if the topic's settings ask for one, or a segment was closed.
+    /// Starts a sync if the topic's settings ask for one, or enough has gathered.
     fn sync(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
         let is_durable = self.arguments.config.durability == Durability::Fsync;
-        match is_durable || self.writer.has_closed()? {
-            true => self.start_sync(myself, syncing::after_roll(&self.arguments.config)),
+        let now = self.arguments.clock.monotonic();
+        match is_durable || self.behind.is_due(self.writer.backlog()?, now) {
+            true => self.start_sync(myself, syncing::lane(&self.arguments.config)),
             false => Ok(()),
         }
     }
 
     /// Starts a sync, unless one is under way or there is nothing to sync.
-    fn start_sync(
-        &mut self,
-        myself: &ActorRef<FollowerMsg>,
-        scope: SyncScope,
-    ) -> Result<(), LogError> {
+    fn start_sync(&mut self, myself: &ActorRef<FollowerMsg>, lane: Lane) -> Result<(), LogError> {
         if self.is_syncing || !self.writer.needs_sync()? {
             return Ok(());
         }
-        self.flushed_at = self.arguments.clock.monotonic();
-        self.is_syncing = syncing::begin(&mut self.writer, scope, self.arguments.blocking, myself)?;
+        self.behind.sync_begins(self.arguments.clock.monotonic());
+        self.is_syncing = syncing::begin(&mut self.writer, lane, self.arguments.blocking, myself)?;
         Ok(())
     }
 
@@ -425,8 +422,8 @@ impl Following {
                 syncing::keep(&mut self.writer, &clock, high_watermark, blocking, myself)?;
         }
         let is_lazy = self.arguments.config.durability == Durability::PageCache;
-        if is_lazy && now - self.flushed_at >= syncing::LAZY {
-            self.start_sync(myself, SyncScope::All)?;
+        if is_lazy && self.behind.is_overdue(now) {
+            self.start_sync(myself, Lane::Prompt)?;
         }
         self.sync(myself)
     }

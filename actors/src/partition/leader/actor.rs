@@ -21,6 +21,7 @@ use crate::partition::isr::IsrChanger;
 use crate::partition::newest::Settings;
 use crate::partition::syncing::SyncNews;
 use crate::partition::view::PartitionView;
+use crate::partition::write_behind::WriteBehind;
 use crate::settings::log_config;
 
 /// The actor. See [`super`].
@@ -90,8 +91,7 @@ pub(super) struct Leading {
     unwritten: Vec<Unwritten>,
     /// An acknowledgement that is due, and leaves behind the answer of a reader.
     behind_reader: Option<Owed>,
-    /// When a sync last began.
-    flushed_at: Duration,
+    behind: WriteBehind,
     /// Whether the upkeep of the log is under way.
     is_kept: bool,
     /// When the next upkeep is due that this actor arranged itself.
@@ -193,7 +193,7 @@ impl Actor for PartitionLeader {
             decide,
             unwritten: Vec::new(),
             behind_reader: None,
-            flushed_at: now,
+            behind: WriteBehind::new(now),
             is_kept: false,
             returns_at: None,
             flush_arranged: false,
@@ -208,7 +208,7 @@ impl Actor for PartitionLeader {
         leading.publish_replicas();
         leading.publish();
         // A recovery's.
-        leading.sync_closed(&myself)?;
+        leading.sync_behind(&myself)?;
         leading.sync(&myself);
         leading.look_at_isr(&myself);
         Ok(leading)

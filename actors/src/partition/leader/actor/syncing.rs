@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use odeon_kernel::spawn;
-use odeon_log::{LogError, SyncDone, SyncScope};
+use odeon_log::{Lane, LogError, SyncDone};
 use odeon_model::config::Durability;
 use ractor::ActorRef;
 
@@ -14,17 +14,18 @@ impl Leading {
     /// Starts a sync if this topic's settings ask for one and none runs.
     pub(super) fn sync(&mut self, myself: &ActorRef<LeaderMsg>) {
         if self.decide.wants_sync()
-            && let Err(error) = self.start_sync(myself, SyncScope::All)
+            && let Err(error) = self.start_sync(myself, Lane::Prompt)
         {
             tracing::error!(%error, "a sync could not start");
             myself.stop(Some("its log failed".into()));
         }
     }
 
-    /// Starts a sync if a segment was closed and none runs.
-    pub(super) fn sync_closed(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
-        if self.writer.has_closed()? {
-            self.start_sync(myself, syncing::after_roll(&self.arguments.config))?;
+    /// Starts a sync if enough has gathered and none runs.
+    pub(super) fn sync_behind(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
+        let now = self.arguments.clock.monotonic();
+        if self.behind.is_due(self.writer.backlog()?, now) {
+            self.start_sync(myself, syncing::lane(&self.arguments.config))?;
         }
         Ok(())
     }
@@ -33,14 +34,13 @@ impl Leading {
     pub(super) fn start_sync(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
-        scope: SyncScope,
+        lane: Lane,
     ) -> Result<(), LogError> {
         if self.decide.is_syncing() || !self.writer.needs_sync()? {
             return Ok(());
         }
-        self.flushed_at = self.arguments.clock.monotonic();
-        let is_under_way =
-            syncing::begin(&mut self.writer, scope, self.arguments.blocking, myself)?;
+        self.behind.sync_begins(self.arguments.clock.monotonic());
+        let is_under_way = syncing::begin(&mut self.writer, lane, self.arguments.blocking, myself)?;
         self.decide.set_syncing(is_under_way);
         Ok(())
     }
@@ -71,7 +71,7 @@ impl Leading {
         self.publish();
         self.sync(myself);
         self.arrange_flush(myself);
-        Ok(())
+        self.sync_behind(myself)
     }
 
     /// Comes back in `flush.ms` if something waits in the page cache, unless that is arranged.
@@ -96,6 +96,6 @@ impl Leading {
     /// `flush.ms` is over.
     pub(super) fn flush_due(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
         self.flush_arranged = false;
-        self.start_sync(myself, SyncScope::All)
+        self.start_sync(myself, Lane::Prompt)
     }
 }

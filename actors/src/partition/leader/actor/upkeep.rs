@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use odeon_kernel::spawn;
-use odeon_log::{LogError, Retained, SyncScope};
+use odeon_log::{Lane, LogError, Retained};
 use odeon_model::config::Durability;
 use ractor::ActorRef;
 
 use super::{LeaderMsg, Leading};
-use crate::partition::syncing::{self, LAZY};
+use crate::partition::syncing;
 
 impl Leading {
     pub(super) fn maintain(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
@@ -24,10 +24,10 @@ impl Leading {
                 syncing::keep(&mut self.writer, &clock, high_watermark, blocking, myself)?;
         }
         let is_lazy = self.arguments.config.durability == Durability::PageCache;
-        if is_lazy && now - self.flushed_at >= LAZY {
-            self.start_sync(myself, SyncScope::All)?;
+        if is_lazy && self.behind.is_overdue(now) {
+            self.start_sync(myself, Lane::Prompt)?;
         }
-        self.sync_closed(myself)
+        self.sync_behind(myself)
     }
 
     /// The upkeep of the log ended.

@@ -79,7 +79,7 @@ impl Leading {
             tracing::info!(partition = %self.arguments.log.partition(), "there is room again");
         }
         self.is_written(written.log_end, unwritten);
-        self.sync_closed(myself)?;
+        self.sync_behind(myself)?;
         self.sync(myself);
         self.arrange_flush(myself);
         self.arrange_look(myself);
