@@ -55,9 +55,11 @@ class Group:
             Member(self).live(chance.uniform(2, 6) * (1 if me else 3), chance.random() < 0.7)
 
     def over(self):
-        """Whether all is read and committed, or the load has ended otherwise."""
+        """Whether all is read and committed and partitions have changed hands, or the load has ended otherwise."""
         ends = self.load.ends
-        return self.done.is_set() or (ends is not None and all(at >= end for at, end in zip(self.committed, ends)))
+        is_committed = ends is not None and all(at >= end for at, end in zip(self.committed, ends))
+        # A load may be shorter than the first member's life, and the coordinator move all that time.
+        return self.done.is_set() or (is_committed and self.assignments >= MEMBERS)
 
     def fault(self, partition, offset, what):
         self.faults.append(f"{partition}/{offset}: {self.name} {what}")
