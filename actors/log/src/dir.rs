@@ -20,7 +20,8 @@ const SYNCS_AT_ONCE: usize = 4;
 /// Where work on a directory's disk waits for its turn. No lane waits for another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// Syncs that an acknowledgement or a topic's setting may wait for; a few at once.
+    /// Syncs that an acknowledgement or a topic's setting may wait for, and those of little every few minutes; a few
+    /// at once.
     Prompt,
     /// Syncs that only keep the page cache from filling; one at a time, so that the disk's queue is short.
     Behind,

@@ -2,7 +2,8 @@
 //!
 //! A disk that is given a whole segment at once answers nothing else for up to seconds, and an append that needs
 //! one block of the file system's own waits that long, with every partition of its thread. So a flow goes to disk
-//! in small steps. A burst is left to the page cache, which is faster than any disk.
+//! in small steps. A burst is left to the page cache, which is faster than any disk. A trickle is no
+//! burst: the partitions of a topic fill alike, and their whole steps would all come to the disk at once.
 
 use std::time::Duration;
 
@@ -10,6 +11,10 @@ use odeon_log::Backlog;
 
 /// A disk takes some milliseconds for this.
 const STEP_BYTES: u64 = 8 << 20;
+/// What gathers no step in this time is a trickle,
+const TRICKLE: Duration = Duration::from_secs(1);
+/// and goes to disk from this size on: smaller syncs keep a disk busier than they help.
+const TRICKLE_BYTES: u64 = 2 << 20;
 /// What lasts longer is a flow; it ends with a pause as long.
 const BURST: Duration = Duration::from_secs(3);
 /// How long the rest waits: less than Kafka's interval of retention checks, with which its owner looks at it.
@@ -20,6 +25,8 @@ const LAZY: Duration = Duration::from_secs(240);
 pub(super) struct WriteBehind {
     /// When a sync last began.
     synced_at: Duration,
+    /// When the first write since then came.
+    written_at: Option<Duration>,
     /// When the first step of this burst or flow had gathered.
     busy_since: Option<Duration>,
 }
@@ -28,6 +35,7 @@ impl WriteBehind {
     pub(super) fn new(now: Duration) -> Self {
         Self {
             synced_at: now,
+            written_at: None,
             busy_since: None,
         }
     }
@@ -35,6 +43,7 @@ impl WriteBehind {
     /// A sync begins, for whatever reason.
     pub(super) fn sync_begins(&mut self, now: Duration) {
         self.synced_at = now;
+        self.written_at = None;
     }
 
     /// Whether what has gathered is worth a sync now; to be asked behind each write.
@@ -44,7 +53,9 @@ impl WriteBehind {
             self.busy_since = None;
         }
         let flows = has_step && now >= *self.busy_since.get_or_insert(now) + BURST;
-        flows || backlog.has_closed
+        let is_old = backlog.size_bytes > 0 && now >= *self.written_at.get_or_insert(now) + TRICKLE;
+        let trickles = is_old && (TRICKLE_BYTES..STEP_BYTES).contains(&backlog.size_bytes);
+        flows || trickles || backlog.has_closed
     }
 
     /// Whether even a little has waited long enough.
@@ -78,8 +89,7 @@ mod tests {
 
     #[test]
     fn a_flow_goes_to_disk_step_by_step_and_a_burst_does_not() {
-        let cases: [(&[u64], &[u64]); 5] = [
-            (&[1; 7], &[]),
+        let cases: [(&[u64], &[u64]); 4] = [
             (&[500, 500, 500], &[]),
             (&[16; 6], &[3, 3, 4, 4, 5, 5]),
             // Bursts do not pile up.
@@ -90,6 +100,14 @@ mod tests {
         for (written, seconds) in cases {
             assert_eq!(synced_in(written), seconds, "{written:?}");
         }
+    }
+
+    #[test]
+    fn a_trickle_goes_to_disk_before_it_has_a_step_and_once_a_second_at_most() {
+        assert_eq!(synced_in(&[1, 0, 0, 0, 1, 1, 1]), [4, 6]);
+        assert_eq!(synced_in(&[5; 5]), [1, 2, 3, 4]);
+        // Having been idle does not make a burst one.
+        assert_eq!(synced_in(&[0, 0, 500, 500]), [0; 0]);
     }
 
     #[test]
