@@ -129,7 +129,7 @@ impl Drop for Nodes {
         for pid in self.pids() {
             let _ = Command::new("kill")
                 .args(["-KILL", &pid.to_string()])
-                .status();
+                .output();
         }
     }
 }

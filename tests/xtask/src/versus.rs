@@ -68,7 +68,7 @@ pub(crate) struct Arguments {
     /// How often each is measured on both
     #[arg(long, default_value_t = 5)]
     pairs: usize,
-    /// How long a producer is measured
+    /// How long a producer is measured; a flood ends at 950 MB
     #[arg(long, default_value_t = 1.5)]
     seconds: f64,
 }
@@ -129,7 +129,7 @@ fn minutes(arguments: &Arguments, rows: &[&Row]) -> f64 {
     let rows = rows.iter().map(|row| row.minutes(pairs, arguments.seconds));
     let rows = if arguments.ops { 0.0 } else { rows.sum() };
     let ops = if arguments.row.is_none() {
-        ops::minutes(pairs)
+        ops::minutes(pairs, !arguments.gate)
     } else {
         0.0
     };
@@ -165,7 +165,7 @@ fn measure(arguments: &Arguments, bench: &Bench, rows: &[&Row]) -> Result<()> {
     }
     let mut missed = gate::judge(&lines);
     if arguments.row.is_none() {
-        missed += ops::measure(bench)?;
+        missed += ops::measure(bench, !arguments.gate)?;
     }
     judged(arguments, missed)
 }

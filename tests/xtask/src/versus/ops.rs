@@ -46,8 +46,8 @@ const MEASURES: [(&str, &str, Option<f64>); 9] = [
 ];
 
 /// How long it takes.
-pub(super) fn minutes(pairs: usize) -> f64 {
-    1.5 + rounds(pairs) as f64
+pub(super) fn minutes(pairs: usize, shows_kafka: bool) -> f64 {
+    2.0 * f64::from(shows_kafka) + 0.4 * rounds(pairs) as f64
 }
 
 /// Of ours; Kafka's figures are only shown, and one round of it takes long.
@@ -56,7 +56,7 @@ fn rounds(pairs: usize) -> usize {
 }
 
 /// Measures, prints a table, and says how many demands were missed.
-pub(crate) fn measure(bench: &Bench) -> Result<usize> {
+pub(crate) fn measure(bench: &Bench, shows_kafka: bool) -> Result<usize> {
     let [kafka, odeon] = bench.makes();
     let runs = |make: &Make, count: usize| -> Result<Vec<[f64; 9]>> {
         let rounds = (1..=count).map(|round| {
@@ -67,18 +67,21 @@ pub(crate) fn measure(bench: &Bench) -> Result<usize> {
         });
         rounds.collect()
     };
-    let (kafkas, ours) = (runs(&kafka, 1)?, runs(&odeon, rounds(bench.pairs))?);
+    let kafkas = runs(&kafka, usize::from(shows_kafka))?;
+    let ours = runs(&odeon, rounds(bench.pairs))?;
     println!("| | Odeon | Apache Kafka | ratio |\n|---|---|---|---|");
     let mut missed = 0;
     let mut verdicts = Vec::new();
     for (at, (name, unit, limit)) in MEASURES.iter().enumerate() {
         let of = |runs: &[[f64; 9]]| Spread::of(runs.iter().map(|run| run[at]));
-        let (Some(kafka), Some(odeon)) = (of(&kafkas), of(&ours)) else {
+        let Some(odeon) = of(&ours) else {
             continue;
         };
-        let ratio = short(odeon.median / kafka.median);
-        let kafka = short(kafka.median);
-        println!("| {name}, {unit} | {odeon} | {kafka} | **{ratio}** |");
+        let beside = of(&kafkas).map_or("- | -".to_owned(), |kafka| {
+            let ratio = short(odeon.median / kafka.median);
+            format!("{} | **{ratio}**", short(kafka.median))
+        });
+        println!("| {name}, {unit} | {odeon} | {beside} |");
         if let Some(limit) = limit {
             let holds = odeon.median <= *limit;
             missed += usize::from(!holds);

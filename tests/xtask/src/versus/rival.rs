@@ -18,6 +18,10 @@ const GONE_LIMIT: Duration = Duration::from_secs(60);
 /// Looking takes processor time from those who delete.
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
 
+/// A flood ends at so many bytes of values, if not by its time. Beyond a GiB the faster broker alone would write to
+/// memory that the warm step has not touched, and close a segment and send it to the disk.
+const FLOOD_BYTES: u32 = 950_000_000;
+
 /// A running cluster.
 #[derive(Debug)]
 pub(crate) struct Rival<'a> {
@@ -116,7 +120,8 @@ fn tell(command: &mut Command, load: &Load, flood: f64, rate: Option<f64>) {
     if produce.batches == Batches::Small {
         command.args(["-X", "linger.ms=5", "-X", "batch.size=65536"]);
     }
-    if let Some(rate) = rate {
-        command.args(["--rate", &rate.to_string()]);
-    }
+    match rate {
+        Some(rate) => command.args(["--rate", &rate.to_string()]),
+        None => command.args(["--records", &(FLOOD_BYTES / produce.size_bytes).to_string()]),
+    };
 }

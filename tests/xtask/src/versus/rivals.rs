@@ -55,9 +55,6 @@ impl Rivals<'_> {
             if let Some(load) = row.load.produce()
                 && !produce.contains(&load)
             {
-                if produce.is_empty() {
-                    self.warm_kafka(row, load)?;
-                }
                 produce.push(load);
                 self.both[0].run(row, &Load::ProduceConsume(load), None, None)?;
             }
@@ -66,7 +63,9 @@ impl Rivals<'_> {
         if let Some(row) = latency {
             self.both[0].run(row, &row.load, None, None)?;
         }
-        Ok(())
+        // Last: a new kind of load makes it throw compiled code away.
+        let first = rows.iter().find_map(|row| Some((row, row.load.produce()?)));
+        first.map_or(Ok(()), |(row, load)| self.warm_kafka(row, load))
     }
 
     /// Loads Kafka until it gets no faster: three nodes need minutes of two processors to compile.

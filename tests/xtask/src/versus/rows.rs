@@ -88,7 +88,7 @@ impl Load {
             // What a rate shows takes longer than what a flood shows.
             Self::AtHalf(_) => [2.0, flood * 4.0],
             // Its p99 is of 200 records: collections of garbage come every few seconds.
-            Self::Latency => [5.0, 20.0],
+            Self::Latency => [2.0, 20.0],
         }
     }
 
