@@ -413,3 +413,27 @@ fn a_leader_without_room_tells_a_producer_nothing_that_makes_it_start_over() {
         cluster.shutdown().await;
     });
 }
+
+#[test]
+fn a_flow_to_the_page_cache_reaches_each_replicas_disk_long_before_its_segment_closes() {
+    threads(async {
+        let cluster = ClusterBuilder::new(3).set("odeon.log.acks.durability", "page-cache");
+        let cluster = cluster.start().await;
+        let flow = cluster.create_topic("flow", 1, 3).await;
+        let partition = TopicPartition::new("flow", 0);
+        let has_synced = |id| {
+            let log = cluster.with_node(id, |node| node.handle().logs.get(&partition));
+            log.flatten()
+                .is_some_and(|log| log.view().recovery_point() > 0)
+        };
+        flow.produce(0, "a little stays in the page cache").await;
+        assert!(!cluster.ids().any(has_synced));
+        let value = "x".repeat(300_000);
+        let mut pace = tokio::time::interval(Duration::from_millis(100));
+        while !cluster.ids().all(has_synced) {
+            pace.tick().await;
+            assert!(flow.produce(0, &value).await < 200, "60 MB are not on disk");
+        }
+        cluster.shutdown().await;
+    });
+}

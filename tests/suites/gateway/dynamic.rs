@@ -153,23 +153,6 @@ async fn the_page_cache_is_flushed_after_so_many_records_or_so_much_time() {
     until_on_disk(&node, "closed", 2).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flow_to_the_page_cache_reaches_the_disk_long_before_its_segment_closes() {
-    let node = TestNode::start().await;
-    let cached = ("odeon.acks.durability", "page-cache");
-    node.create_topic("flow", 1, &[cached]).await;
-    let large = batch(1_000, &[&"x".repeat(600_000)]);
-    let mut pace = tokio::time::interval(Duration::from_millis(100));
-    for _ in 0..300 {
-        pace.tick().await;
-        assert_eq!(node.produce("flow", 0, large.clone()).await.error_code, 0);
-        if on_disk(&node, "flow") > 0 {
-            return;
-        }
-    }
-    panic!("nothing of 180 MB is on disk");
-}
-
 async fn until_on_disk(node: &TestNode, topic: &str, end: i64) {
     for _ in 0..2_000 {
         if on_disk(node, topic) == end {
