@@ -14,18 +14,19 @@ use crate::lines::{self, Line};
 struct Span {
     /// When it ended.
     minute: f64,
-    /// p50, p99, p99.9.
-    latencies_ms: [Option<f64>; 3],
+    /// p50, p99, p99.9, and the disk's mean.
+    latencies_ms: [Option<f64>; 4],
     resident_mb: f64,
     /// Whether somebody read cold data meanwhile.
     reads: bool,
 }
 
 const SIZE: (u32, u32) = (960, 640);
-const LATENCIES: [(&str, RGBColor); 3] = [
+const LATENCIES: [(&str, RGBColor); 4] = [
     ("p50", RGBColor(46, 125, 50)),
     ("p99", RGBColor(21, 101, 192)),
     ("p99.9", RGBColor(198, 40, 40)),
+    ("the disk's own, mean", RGBColor(255, 179, 0)),
 ];
 
 /// From standard input, as JSON, to standard output, as SVG.

@@ -1,5 +1,7 @@
 //! An hour of one of our nodes at half of what it bears: latencies and memory over time, while
 //! segments roll, retention deletes, and for a third of the time a slow consumer reads what is cold.
+//!
+//! What the disk takes for a request stands beside them: a shared one has bad minutes of its own.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -8,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::Bench;
 use super::load::{self, Figures};
-use super::stats::{Spread, cpu_s, resident_mb, short};
+use super::stats::{DiskWork, Spread, cpu_s, resident_mb, short};
 use crate::nodes::{Make, Nodes};
 use crate::sh::Result;
 
@@ -37,6 +39,8 @@ struct Span {
     figures: Figures,
     resident_mb: f64,
     cores: f64,
+    /// What the disk took for a request, on average.
+    disk_ms: Option<f64>,
     /// Whether somebody reads cold data.
     reads: bool,
 }
@@ -57,7 +61,7 @@ pub(crate) fn run(bench: &Bench, minutes: f64) -> Result<()> {
     load::topic(bench, &nodes, &create)?;
     let spans = load_for(bench, &nodes, minutes * 60.0, most / 2.0)?;
     println!(
-        "| | MB/s | p50 ms | p99 ms | p99.9 ms | memory MB | cores |\n|---|---|---|---|---|---|---|"
+        "| | MB/s | p50 ms | p99 ms | p99.9 ms | memory MB | cores | disk ms |\n|---|---|---|---|---|---|---|---|"
     );
     let third = spans.len().div_ceil(3).max(1);
     let names = ["first third", "second, cold data read beside", "last third"];
@@ -86,6 +90,7 @@ fn load_for(bench: &Bench, nodes: &Nodes, seconds: f64, rate: f64) -> Result<Vec
     let mut spans: Vec<Span> = Vec::new();
     let mut reader: Option<Child> = None;
     let (mut at, mut cpu) = (0.0, cpu_s(&pids));
+    let mut disk = DiskWork::of(&bench.home);
     for line in BufReader::new(said).lines() {
         let figures: Figures = serde_json::from_str(&line?)?;
         // The last line is of the whole run.
@@ -94,7 +99,12 @@ fn load_for(bench: &Bench, nodes: &Nodes, seconds: f64, rate: f64) -> Result<Vec
         }
         at += figures.seconds;
         let now = cpu_s(&pids);
+        let before = std::mem::replace(&mut disk, DiskWork::of(&bench.home));
+        let disk_ms = disk
+            .zip(before)
+            .and_then(|(now, before)| now.mean_ms_since(before));
         let span = Span {
+            disk_ms,
             resident_mb: resident_mb(&pids),
             cores: (now - cpu) / figures.seconds,
             reads: reader.is_some(),
@@ -126,13 +136,14 @@ fn load_for(bench: &Bench, nodes: &Nodes, seconds: f64, rate: f64) -> Result<Vec
 type Of = fn(&Span) -> f64;
 
 /// What a span says, in the order of the table.
-const FIGURES: [Of; 6] = [
+const FIGURES: [Of; 7] = [
     |span| span.figures.size_bytes as f64 / 1e6 / span.figures.seconds,
     |span| span.figures.p50_ms.unwrap_or(f64::NAN),
     |span| span.figures.p99_ms.unwrap_or(f64::NAN),
     |span| span.figures.p999_ms.unwrap_or(f64::NAN),
     |span| span.resident_mb,
     |span| span.cores,
+    |span| span.disk_ms.unwrap_or(f64::NAN),
 ];
 
 /// Medians with their spread.
@@ -162,7 +173,7 @@ fn draw(bench: &Bench, spans: &[Span]) -> Result<()> {
         } = span.figures;
         json!({
             "minute": at / 60.0,
-            "latencies_ms": [p50_ms, p99_ms, p999_ms],
+            "latencies_ms": [p50_ms, p99_ms, p999_ms, span.disk_ms],
             "resident_mb": span.resident_mb,
             "reads": span.reads,
         })

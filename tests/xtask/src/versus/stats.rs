@@ -2,6 +2,8 @@
 
 use std::fmt;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
 use crate::sh;
 
@@ -96,4 +98,32 @@ pub(crate) fn machine_s() -> f64 {
     // user nice system idle iowait irq softirq steal
     let busy = [0, 1, 2, 5, 6, 7].map(|at| fields.get(at).copied().unwrap_or(0.0));
     busy.iter().sum::<f64>() / TICKS_PER_SECOND
+}
+
+/// The reads and writes that a disk has answered so far.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DiskWork {
+    requests: f64,
+    waited_ms: f64,
+}
+
+impl DiskWork {
+    /// Of the disk that holds `path`; none where no single device does.
+    pub(crate) fn of(path: &Path) -> Option<Self> {
+        let device = path.metadata().ok()?.dev();
+        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+        let stat = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).ok()?;
+        let field = |at| stat.split_whitespace().nth(at)?.parse::<f64>().ok();
+        // Requests, merges, sectors and milliseconds: of reads, then of writes.
+        Some(Self {
+            requests: field(0)? + field(4)?,
+            waited_ms: field(3)? + field(7)?,
+        })
+    }
+
+    /// What a request took on average since then, in ms.
+    pub(crate) fn mean_ms_since(self, before: Self) -> Option<f64> {
+        let requests = self.requests - before.requests;
+        (requests > 0.0).then(|| (self.waited_ms - before.waited_ms) / requests)
+    }
 }

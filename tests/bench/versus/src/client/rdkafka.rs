@@ -255,7 +255,9 @@ fn config(target: &Target, defaults: &Settings<'_>) -> Result<*mut rd::rd_kafka_
     let own = target.settings.iter();
     let own = own.map(|(key, value)| (key.as_str(), value.as_str()));
     let bootstrap = ("bootstrap.servers", target.bootstrap.as_str());
-    for (key, value) in defaults.iter().copied().chain([bootstrap]).chain(own) {
+    // Each client would tell of the id that it is given for its metrics.
+    let always = [bootstrap, ("log_level", "5")];
+    for (key, value) in always.iter().chain(defaults).copied().chain(own) {
         let (name, text) = (CString::new(key)?, CString::new(value)?);
         let mut error = Error::new();
         // SAFETY: all are strings that end, and the error has room for what is said.
