@@ -44,6 +44,12 @@ pub trait DiskTree: Send + Sync + Debug {
     fn sync_all(&self) -> io::Result<()>;
 }
 
+/// An empty file with reserved blocks and no name. Dropped like that, or with its process, it leaves nothing behind.
+pub trait SpareFile: Send + Sync + Debug {
+    /// Gives it a name where there is none yet: from then on it is as a file that was just created there.
+    fn name(&self, path: &Path) -> io::Result<()>;
+}
+
 /// A name in a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirEntry {
@@ -76,6 +82,10 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// The file system that holds `path`; `None` if it can only be synced file by file.
     fn tree(&self, _path: &Path) -> io::Result<Option<Arc<dyn DiskTree>>> {
         Ok(None)
+    }
+    /// A file to be named in `folder` later, with blocks for `size_bytes`; `Unsupported` where there are none such.
+    fn spare(&self, _folder: &Path, _size_bytes: u64) -> io::Result<Box<dyn SpareFile>> {
+        Err(io::ErrorKind::Unsupported.into())
     }
     /// Whether something is at `path`.
     fn exists(&self, path: &Path) -> bool;
@@ -163,6 +173,10 @@ pub trait DiskFile: Send + Sync + Debug {
     }
     /// Reserves blocks behind `offset` without changing the length. A disk may ignore it.
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()>;
+    /// Roughly how much is reserved behind the end; [`DiskFile::set_len`] gives it back.
+    fn reserved_bytes(&self) -> io::Result<u64> {
+        Ok(0)
+    }
     /// Last modification, milliseconds since the Unix epoch.
     fn modified_ms(&self) -> io::Result<i64>;
 }

@@ -171,18 +171,25 @@ pub(crate) struct Ahead {
 }
 
 impl Ahead {
-    pub(crate) fn set_limit(&self, bytes: u64) {
+    /// Allows a twentieth of what is free; `space` are the bytes free and in all.
+    pub(crate) fn follow(&self, space: std::io::Result<(u64, u64)>) {
+        let bytes = space.map_or(0, |(free, _)| free / 20);
         self.limit.store(bytes, Ordering::Relaxed);
     }
 
     /// Takes `bytes` if they are within the limit.
     pub(crate) fn take(&self, bytes: u64) -> bool {
         let limit = self.limit.load(Ordering::Relaxed);
-        let taken = self.reserved.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        let taken = self.count(bytes);
         if taken > limit {
             self.give_back(bytes);
         }
         taken <= limit
+    }
+
+    /// Counts `bytes` whatever the limit; all that is taken then.
+    pub(crate) fn count(&self, bytes: u64) -> u64 {
+        self.reserved.fetch_add(bytes, Ordering::Relaxed) + bytes
     }
 
     pub(crate) fn give_back(&self, bytes: u64) {

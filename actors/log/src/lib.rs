@@ -39,6 +39,7 @@ mod scan;
 mod segment;
 mod shared;
 mod source;
+mod spare;
 mod sync;
 mod time_index;
 mod timestamps;

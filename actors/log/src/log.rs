@@ -160,6 +160,9 @@ impl Log {
             damaged_from: AtomicI64::new(i64::MAX),
         };
         shared.project(&mut lock(&shared.core));
+        if recovered.report.scanned_segments > 0 {
+            shared.resume_reserve();
+        }
         Self {
             shared: Arc::new(shared),
         }
@@ -295,6 +298,7 @@ impl Log {
         crate::sync::sync_all(shared, &unsynced)?;
         shared.save_epochs()?;
         shared.release_reserve(core);
+        core.spare = None;
         segments.iter().for_each(|segment| segment.close());
         shared.view.recovery_point.fetch_max(end, Ordering::AcqRel);
         shared.view.flushed.fetch_max(end, Ordering::AcqRel);
@@ -306,5 +310,6 @@ impl Log {
         let mut core = lock(&self.shared.core);
         self.shared.closed.store(true, Ordering::Release);
         self.shared.release_reserve(&mut core);
+        core.spare = None;
     }
 }

@@ -384,9 +384,7 @@ impl LogManager {
     pub fn refresh_space(&self) {
         for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
             let space = self.disk.space_bytes(dir.state.path());
-            dir.state
-                .ahead
-                .set_limit(space.map_or(0, |(free, _)| free / 20));
+            dir.state.ahead.follow(space);
         }
     }
 }

@@ -241,16 +241,14 @@ impl LogWriter {
         now: Duration,
         high_watermark: Offset,
     ) -> Result<bool> {
-        let end = self.shared.view.log_end();
         let mut core = self.core()?;
-        core.is_idle = std::mem::replace(&mut core.looked_at, end) == end;
+        core.growth.look(now);
         let is_due = core.deletions.iter().any(|deletion| deletion.due <= now);
-        let has_reserve = core.is_idle && core.reserved > 0;
-        Ok(is_due || has_reserve || count_due(&self.shared, now_ms, high_watermark)? > 0)
+        Ok(is_due || core.has_surplus() || count_due(&self.shared, now_ms, high_watermark)? > 0)
     }
 
-    /// [`LogWriter::apply_retention`], [`LogWriter::run_deletions`] and, in a log that nobody has written to
-    /// between the last two looks, [`LogWriter::trim`]. Blocks for as long as the disk takes; appends go on
+    /// [`LogWriter::apply_retention`], [`LogWriter::run_deletions`] and, in a log that has become too slow
+    /// for what it has reserved, [`LogWriter::trim`]. Blocks for as long as the disk takes; appends go on
     /// meanwhile. What there is no room or no descriptor for is put off.
     ///
     /// # Errors
@@ -263,7 +261,7 @@ impl LogWriter {
     ) -> Result<Retained> {
         let retained = later_if_full(self.apply_retention(now_ms, now, high_watermark))?;
         self.run_deletions(now)?;
-        if self.core()?.is_idle {
+        if self.core()?.has_surplus() {
             self.trim()?;
         }
         Ok(retained)
@@ -292,7 +290,7 @@ impl LogReader {
         let is_settled = shared.core.try_lock().is_ok_and(|core| {
             core.unsynced.is_empty()
                 && core.deletions.is_empty()
-                && core.reserved == 0
+                && core.reserved_bytes() == 0
                 && !core.producers.needs_expiry(now_ms, expiration_ms)
         });
         is_settled

@@ -17,6 +17,8 @@ use crate::names::{DELETED, INDEX, LOG, SNAPSHOT, TIME_INDEX, TXN_INDEX, file_na
 use crate::scan::{HeaderWalk, Scan, scan};
 use crate::time_index::TimeEntry;
 
+mod creating;
+
 /// Where a log's files are and how they are opened.
 #[derive(Debug, Clone)]
 pub(crate) struct Place {
@@ -111,30 +113,6 @@ impl Segment {
             times: Mutex::new(None),
             has_surplus: Mutex::new(false),
         })
-    }
-
-    /// A new, empty segment; files of its name are emptied.
-    pub(crate) fn create(place: &Place, base_offset: Offset) -> Result<Arc<Self>> {
-        Self::create_named(place, base_offset, "")
-    }
-
-    /// The same with `more` behind the files' names.
-    pub(crate) fn create_named(
-        place: &Place,
-        base_offset: Offset,
-        more: &str,
-    ) -> Result<Arc<Self>> {
-        let segment = Self::named(place, base_offset, 0, more);
-        segment.index.create()?;
-        segment.time_index.create()?;
-        segment.txn_index.create()?;
-        // Last: with it this is a segment, and without it the others are nobody's.
-        let made = segment.log.create();
-        let emptied = made.and_then(|file| empty(&*file, &segment.log.path()));
-        if emptied.is_err() {
-            let _ = segment.log.remove();
-        }
-        emptied.map(|_| segment)
     }
 
     /// Bytes of batches that readers may see.

@@ -18,7 +18,9 @@ use crate::positions::Positions;
 use crate::producer_state::{ProducerEntry, ProducerStates};
 use crate::retention::Deletion;
 use crate::segment::{Place, Segment};
+use crate::spare::{Growth, Spare};
 use crate::unstable::TxnStep;
+use crate::write::AHEAD_BYTES;
 
 /// A staged batch and how to take it back.
 #[derive(Debug)]
@@ -107,14 +109,29 @@ pub(crate) struct Core {
     /// Bytes reserved on disk behind the active segment's end, and up to where.
     pub(crate) reserved: u64,
     pub(crate) reserved_to: u64,
-    /// The log end when somebody last looked whether there is upkeep, and whether it was there before.
-    pub(crate) looked_at: Offset,
-    pub(crate) is_idle: bool,
+    pub(crate) spare: Option<Spare>,
+    pub(crate) growth: Growth,
     pub(crate) deletions: Vec<Deletion>,
     /// The offset of the newest producer snapshot on disk.
     pub(crate) last_snapshot: Option<Offset>,
     /// Something was appended or cut since the log was loaded.
     pub(crate) touched: bool,
+}
+
+impl Core {
+    /// What is reserved for it on the disk, in all.
+    pub(crate) fn reserved_bytes(&self) -> u64 {
+        self.reserved + self.spare.as_ref().map_or(0, Spare::size_bytes)
+    }
+
+    /// Whether it has reserved blocks that it is in no hurry to fill. Less than whole segments goes back only when
+    /// it idles: its next write would reserve as much again.
+    pub(crate) fn has_surplus(&self) -> bool {
+        match self.spare.is_some() || self.reserved > AHEAD_BYTES {
+            true => self.growth.is_too_slow_for(self.reserved_bytes()),
+            false => self.reserved > 0 && self.growth.is_idle(),
+        }
+    }
 }
 
 /// Where a log is. It may move to another directory as a whole.

@@ -64,6 +64,9 @@ impl SyncJob {
         {
             self.dir.fail(&format!("a sync failed: {error}"));
         }
+        if result.is_ok() {
+            self.shared.prepare_spare(self.work.size_bytes);
+        }
         SyncDone {
             ticket: self.ticket,
             target: self.target,

@@ -15,6 +15,7 @@ mod moving;
 mod parts;
 mod power;
 mod shorten;
+mod spare;
 mod speed;
 mod transactions;
 

@@ -11,14 +11,15 @@ use crate::files::read;
 use crate::producer_snapshot;
 use crate::segment::Segment;
 use crate::shared::{Core, StagedBatch};
+use crate::spare::Spare;
 use crate::writer::LogWriter;
 
 /// Blocks are reserved ahead only for segments of at least this size.
 const AHEAD_FROM_BYTES: u64 = 1 << 20;
 /// The same where acknowledgements do not wait for the disk.
 const AHEAD_FROM_CACHED_BYTES: u64 = 16 << 20;
-/// At most this is reserved ahead of one segment.
-const AHEAD_BYTES: u64 = 64 << 20;
+/// At most this is reserved by an append.
+pub(crate) const AHEAD_BYTES: u64 = 64 << 20;
 
 /// What [`LogWriter::write`] did.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -117,7 +118,13 @@ impl LogWriter {
     ) -> Result<u64> {
         let shared = &*self.shared;
         if let Some(opening) = &first.opens {
-            self.open_segment(core, opening.base_offset, opening.snapshot.as_deref())?;
+            let spare = core.spare.take();
+            self.open_segment(
+                core,
+                opening.base_offset,
+                opening.snapshot.as_deref(),
+                spare,
+            )?;
         }
         let Some(active) = shared.segments().last().cloned() else {
             unreachable!("the first batch of a log opens a segment")
@@ -137,6 +144,7 @@ impl LogWriter {
         core.touched = true;
         core.unsynced.add(&active);
         core.unsynced.size_bytes += bytes;
+        core.growth.add(bytes);
         if let Err(error) = file.write_all_at(&slices, start) {
             // Nothing of it may stay behind the end: the next write could be shorter.
             if let Err(worse) = file.set_len(start) {
@@ -181,12 +189,13 @@ impl LogWriter {
         Ok(bytes)
     }
 
-    /// Closes the active segment, if there is one, and opens the next.
+    /// Closes the active segment, if there is one, and opens the next, in the `spare` file if it can.
     pub(crate) fn open_segment(
         &self,
         core: &mut Core,
         base_offset: Offset,
         snapshot: Option<&[u8]>,
+        mut spare: Option<Spare>,
     ) -> Result<()> {
         let shared = &*self.shared;
         let old = shared.segments().last().cloned();
@@ -199,7 +208,7 @@ impl LogWriter {
                 .push(shared.place().save_snapshot(base_offset, bytes)?);
             core.last_snapshot = Some(base_offset);
         }
-        let segment = Segment::create(&shared.place(), base_offset)?;
+        let segment = Segment::create_named(&shared.place(), base_offset, "", &mut spare)?;
         // From here on the old one is closed.
         if let Some(old) = old {
             if core.reserved > 0 {
@@ -212,6 +221,8 @@ impl LogWriter {
             }
         }
         shared.release_reserve(core);
+        core.reserved = spare.map_or(0, Spare::into_reserved_bytes);
+        core.reserved_to = core.reserved;
         core.unsynced.add(&segment);
         core.unsynced.folder = true;
         core.touched = true;
@@ -241,7 +252,7 @@ impl LogWriter {
             _ => return Ok(false),
         }
         let snapshot = producer_snapshot::encode(&core.producers);
-        self.open_segment(core, end, Some(&snapshot))?;
+        self.open_segment(core, end, Some(&snapshot), None)?;
         self.shared.project(core);
         Ok(true)
     }
@@ -285,6 +296,9 @@ impl LogWriter {
     /// # Errors
     /// `Fenced`, `Io`, `Closed`, `Offline`.
     pub fn trim(&mut self) -> Result<()> {
+        // Closing it frees its blocks, which no append shall wait for.
+        let spare = self.core()?.spare.take();
+        drop(spare);
         let mut core = self.core()?;
         if core.reserved == 0 {
             return Ok(());

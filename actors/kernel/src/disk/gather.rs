@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::{DirEntry, DirLock, Disk, DiskFile, DiskTree, OpenMode, SharedDisk};
+use super::{DirEntry, DirLock, Disk, DiskFile, DiskTree, OpenMode, SharedDisk, SpareFile};
 
 #[cfg(test)]
 mod tests;
@@ -147,6 +147,9 @@ impl Disk for GatheringDisk {
     fn tree(&self, path: &Path) -> io::Result<Option<Arc<dyn DiskTree>>> {
         self.disk.tree(path)
     }
+    fn spare(&self, folder: &Path, size_bytes: u64) -> io::Result<Box<dyn SpareFile>> {
+        self.disk.spare(folder, size_bytes)
+    }
     fn exists(&self, path: &Path) -> bool {
         self.disk.exists(path)
     }
@@ -194,6 +197,9 @@ impl DiskFile for GatheredFile {
     }
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
         self.file.allocate(offset, len)
+    }
+    fn reserved_bytes(&self) -> io::Result<u64> {
+        self.file.reserved_bytes()
     }
     fn modified_ms(&self) -> io::Result<i64> {
         self.file.modified_ms()

@@ -3,15 +3,16 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::BorrowedFd;
-use std::os::unix::fs::FileExt;
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use rustix::fs::{AtFlags, CWD, Mode, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
-use super::{DirEntry, DirLock, Disk, DiskFile, DiskTree, OpenMode};
+use super::{DirEntry, DirLock, Disk, DiskFile, DiskTree, OpenMode, SpareFile};
 
 /// The operating system's file systems.
 #[derive(Debug, Clone, Copy, Default)]
@@ -80,6 +81,14 @@ impl Disk for RealDisk {
         Ok(Some(Arc::new(RealTree(File::open(path)?))))
     }
 
+    fn spare(&self, folder: &Path, size_bytes: u64) -> io::Result<Box<dyn SpareFile>> {
+        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+        let file = rustix::fs::open(folder, flags, Mode::from_raw_mode(0o666))?;
+        let file = RealFile(file.into());
+        file.allocate(0, size_bytes)?;
+        Ok(Box::new(file))
+    }
+
     fn exists(&self, path: &Path) -> bool {
         path.exists()
     }
@@ -128,6 +137,15 @@ impl DiskTree for RealTree {
 
 #[derive(Debug)]
 struct RealFile(File);
+
+impl SpareFile for RealFile {
+    fn name(&self, path: &Path) -> io::Result<()> {
+        // Linking the descriptor itself takes a privilege.
+        let from = format!("/proc/self/fd/{}", self.0.as_raw_fd());
+        let follows = AtFlags::SYMLINK_FOLLOW;
+        Ok(rustix::fs::linkat(CWD, from, CWD, path, follows)?)
+    }
+}
 
 impl DiskFile for RealFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -212,6 +230,11 @@ impl DiskFile for RealFile {
             offset,
             len,
         )?)
+    }
+
+    fn reserved_bytes(&self) -> io::Result<u64> {
+        let metadata = self.0.metadata()?;
+        Ok((metadata.blocks() * 512).saturating_sub(metadata.len()))
     }
 
     fn modified_ms(&self) -> io::Result<i64> {

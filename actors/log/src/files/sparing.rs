@@ -4,7 +4,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use odeon_kernel::disk::{DirEntry, DirLock, Disk, DiskFile, DiskTree, OpenMode, SharedDisk};
+use odeon_kernel::disk::{
+    DirEntry, DirLock, Disk, DiskFile, DiskTree, OpenMode, SharedDisk, SpareFile,
+};
 use odeon_kernel::system::is_out_of_descriptors;
 
 use super::FileCache;
@@ -61,6 +63,10 @@ impl Disk for SparingDisk {
     }
     fn tree(&self, path: &Path) -> io::Result<Option<Arc<dyn DiskTree>>> {
         self.attempt(|| self.disk.tree(path))
+    }
+    fn spare(&self, folder: &Path, size_bytes: u64) -> io::Result<Box<dyn SpareFile>> {
+        // Worth nobody's descriptor.
+        self.disk.spare(folder, size_bytes)
     }
     fn exists(&self, path: &Path) -> bool {
         self.disk.exists(path)

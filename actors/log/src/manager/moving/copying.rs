@@ -91,6 +91,7 @@ impl Shared {
         self.turn();
         (core.reserved, core.reserved_to) = (theirs.reserved, theirs.reserved_to);
         theirs.reserved = 0;
+        core.spare = theirs.spare.take();
         core.last_snapshot = theirs.last_snapshot;
         core.deletions.clear();
         core.touched = true;

@@ -1,0 +1,38 @@
+//! New, empty segments.
+
+use std::sync::Arc;
+
+use odeon_model::Offset;
+
+use super::{Place, Segment};
+use crate::error::Result;
+use crate::files::empty;
+use crate::spare::Spare;
+
+impl Segment {
+    /// A new, empty segment; files of its name are emptied.
+    pub(crate) fn create(place: &Place, base_offset: Offset) -> Result<Arc<Self>> {
+        Self::create_named(place, base_offset, "", &mut None)
+    }
+
+    /// The same with `more` behind the files' names. A `spare` file that is still there afterwards holds its batches.
+    pub(crate) fn create_named(
+        place: &Place,
+        base_offset: Offset,
+        more: &str,
+        spare: &mut Option<Spare>,
+    ) -> Result<Arc<Self>> {
+        let segment = Self::named(place, base_offset, 0, more);
+        segment.index.create()?;
+        segment.time_index.create()?;
+        segment.txn_index.create()?;
+        // Last: with it this is a segment, and without it the others are nobody's.
+        *spare = spare.take().filter(|spare| spare.name(&segment.log.path()));
+        let made = segment.log.create();
+        let emptied = made.and_then(|file| empty(&*file, &segment.log.path()));
+        if emptied.is_err() {
+            let _ = segment.log.remove();
+        }
+        emptied.map(|_| segment)
+    }
+}
