@@ -14,6 +14,9 @@ use rustix::io::{Errno, ReadWriteFlags};
 
 use super::{DirEntry, DirLock, Disk, DiskFile, DiskTree, OpenMode, SpareFile};
 
+/// More than two blocks of any file system.
+const APART_BYTES: u64 = 256 << 10;
+
 /// The operating system's file systems.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealDisk;
@@ -86,6 +89,11 @@ impl Disk for RealDisk {
         let file = rustix::fs::open(folder, flags, Mode::from_raw_mode(0o666))?;
         let file = RealFile(file.into());
         file.allocate(0, size_bytes)?;
+        // ext4 keeps four extents in the inode and more in a block, which it would take and free again with each
+        // sync while appends wait. With five more that lie apart, the block stays.
+        for extent in 1..=5 {
+            file.allocate(size_bytes + extent * APART_BYTES, 1)?;
+        }
         Ok(Box::new(file))
     }
 
