@@ -93,8 +93,8 @@ fn load_for(bench: &Bench, nodes: &Nodes, seconds: f64, rate: f64) -> Result<Vec
     let mut disk = DiskWork::of(&bench.home);
     for line in BufReader::new(said).lines() {
         let figures: Figures = serde_json::from_str(&line?)?;
-        // The last line is of the whole run.
-        if figures.seconds > SPAN_SECONDS * 2.0 {
+        // The last line is of the whole run, and the only one with the client's time: a stall makes spans long too.
+        if figures.client_cpu_s > 0.0 {
             break;
         }
         at += figures.seconds;
