@@ -103,24 +103,26 @@ impl<'a> Inspector<'a> {
         }
     }
 
+    /// Whether the record is beyond doubt: then those behind it that are like it would tell nothing new.
     #[inline(always)]
-    fn see(&mut self, index: usize, shape: RecordShape) -> Result<(), ValidationError> {
+    fn see(&mut self, index: usize, shape: RecordShape) -> Result<bool, ValidationError> {
         let timestamp = self.base_timestamp.wrapping_add(shape.timestamp_delta);
         let in_range = timestamp >= self.earliest && timestamp <= self.latest;
-        if shape.offset_delta as usize != index
-            || (self.rules.compacted && !shape.has_key)
-            || self.stamped.is_some()
-            || !(in_range || timestamp == NO_TIMESTAMP)
-        {
-            self.doubt(index, shape.offset_delta, shape.has_key, timestamp)?;
-        }
         if timestamp > self.found.max_timestamp {
             self.found = Findings {
                 max_timestamp: timestamp,
                 max_timestamp_delta: index as i32,
             };
         }
-        Ok(())
+        if shape.offset_delta as usize != index
+            || (self.rules.compacted && !shape.has_key)
+            || self.stamped.is_some()
+            || !(in_range || timestamp == NO_TIMESTAMP)
+        {
+            self.doubt(index, shape.offset_delta, shape.has_key, timestamp)?;
+            return Ok(false);
+        }
+        Ok(true)
     }
 
     /// Finds out what is wrong with a record that [`Inspector::see`] stumbled over, if anything.

@@ -61,6 +61,16 @@ fn a_good_batch_passes_as_it_is() {
 }
 
 #[test]
+fn records_that_are_alike_are_each_refused_and_the_newest_is_found_among_them() {
+    let refused = validate(batch(&[NOW + 7_200_000; 70]), &rules()).unwrap_err();
+    assert!(refused.record_errors.iter().map(|(at, _)| *at).eq(0..70));
+    let mut timestamps = [NOW; 200];
+    timestamps[70..150].fill(NOW + 1);
+    let prepared = validate(batch(&timestamps), &rules()).unwrap();
+    assert_eq!(prepared.max_timestamp_offset(), 70);
+}
+
+#[test]
 fn what_is_not_one_whole_batch_of_format_2_is_refused() {
     let good = batch(&[NOW]);
     let twice = Bytes::from([&good[..], &good[..]].concat());
