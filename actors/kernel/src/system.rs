@@ -48,6 +48,13 @@ pub fn has_reader(pipe: &impl AsFd) -> bool {
     !(has_news && asked.iter().any(is_gone))
 }
 
+/// Has a TCP socket whose other end is on this machine send without pacing: there is no link to spare. Where a
+/// system paces all sockets (BBR), its timers cost as much as the sending itself.
+pub fn send_unpaced(socket: &impl AsFd) {
+    // Linux always has this one, and allows it to everybody unless told otherwise: then it stays as it is.
+    let _ = rustix::net::sockopt::set_tcp_congestion(socket, "reno");
+}
+
 /// Raises the limit of open files to what the system allows: descriptors are cheap, running out of
 /// them is not.
 pub fn raise_descriptor_limit() {
@@ -85,4 +92,18 @@ pub fn is_out_of_descriptors(error: &io::Error) -> bool {
         Errno::from_io_error(error),
         Some(Errno::MFILE | Errno::NFILE)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::net::{AddressFamily, SocketType, socket, sockopt};
+
+    use super::*;
+
+    #[test]
+    fn an_unpaced_socket_leaves_the_systems_congestion_control() {
+        let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+        send_unpaced(&socket);
+        assert_eq!(sockopt::tcp_congestion(&socket).unwrap(), "reno");
+    }
 }

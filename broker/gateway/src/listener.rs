@@ -370,7 +370,7 @@ impl Actor for Connection {
             limits,
             gateway,
         } = arguments;
-        stream.set_nodelay(true)?;
+        tune(&stream)?;
         let (read, write) = stream.into_split();
         Ok(TaskGuard::spawn(async move {
             let outcome = catch_panic(serve_split(read, write, gateway, peer, limits)).await;
@@ -387,6 +387,15 @@ impl Actor for Connection {
         myself.stop(None);
         outcome.map_err(ActorProcessingErr::from)
     }
+}
+
+/// Lets answers leave as soon as they can.
+fn tune(stream: &TcpStream) -> io::Result<()> {
+    let is_local = |peer: SocketAddr| peer.ip().to_canonical().is_loopback();
+    if stream.peer_addr().is_ok_and(is_local) {
+        odeon_kernel::system::send_unpaced(stream);
+    }
+    stream.set_nodelay(true)
 }
 
 #[cfg(test)]
