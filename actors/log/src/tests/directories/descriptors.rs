@@ -86,3 +86,16 @@ fn without_descriptors_work_is_refused_and_no_directory_fails() {
     assert_eq!(log.view().flushed(), 3);
     create(&manager, 1).unwrap();
 }
+
+#[test]
+fn a_deleted_log_keeps_no_file_open_for_those_who_still_know_it() {
+    let dirs = Dirs::new();
+    let manager = greedy(&dirs);
+    let before = dirs.open_files();
+    let log = create(&manager, 0).unwrap();
+    append(&mut log.take_lease(lease(0)).unwrap(), batch(1));
+    assert!(dirs.open_files() > before);
+    manager.delete(log.partition()).unwrap();
+    assert!(log.reader().read(0, 9, 9, true).is_err());
+    assert_eq!(dirs.open_files(), before);
+}
