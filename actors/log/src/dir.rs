@@ -13,9 +13,12 @@ use crate::checkpoints::Checkpoints;
 use crate::error::{LogError, Result};
 use crate::files::lock;
 use crate::room::Room;
+use crate::stalls::Stalls;
 
 /// Syncs that run on a directory beside each other: more only queue in the file system's journal.
 const SYNCS_AT_ONCE: usize = 4;
+/// Threads that may wait for a disk in a write.
+const WRITES_AT_ONCE: u64 = 4;
 
 /// Where work on a directory's disk waits for its turn. No lane waits for another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +30,8 @@ pub enum Lane {
     Behind,
     /// Retention and the removal of segments; one log at a time, for the same reason.
     Upkeep,
+    /// Appends, as long as they are likely to stall; a few at once.
+    Write,
 }
 
 /// One of `log.dirs`.
@@ -42,6 +47,8 @@ pub struct DirState {
     prompt: ByteBudget,
     behind: ByteBudget,
     upkeep: ByteBudget,
+    write: ByteBudget,
+    stalls: Stalls,
     sealed: Signal,
     pub(crate) checkpoints: Checkpoints,
     /// The logs are being closed: no compaction replaces segments any more.
@@ -65,6 +72,8 @@ impl DirState {
             prompt: ByteBudget::new(SYNCS_AT_ONCE as u64),
             behind: ByteBudget::new(1),
             upkeep: ByteBudget::new(1),
+            write: ByteBudget::new(WRITES_AT_ONCE),
+            stalls: Stalls::default(),
             sealed: Signal::new(),
             swaps_are_over: Mutex::new(false),
             grown: Mutex::default(),
@@ -88,10 +97,16 @@ impl DirState {
             Lane::Prompt => &self.prompt,
             Lane::Behind => &self.behind,
             Lane::Upkeep => &self.upkeep,
+            Lane::Write => &self.write,
         }
     }
 
-    /// Whether no lane has work on the disk just now.
+    /// Its slow writes.
+    pub fn stalls(&self) -> &Stalls {
+        &self.stalls
+    }
+
+    /// Whether no sync and no upkeep has work on the disk just now.
     pub(crate) fn is_quiet(&self) -> bool {
         let is_free = |lane: &ByteBudget| lane.available_bytes() == lane.capacity_bytes();
         is_free(&self.prompt) && is_free(&self.behind) && is_free(&self.upkeep)

@@ -19,6 +19,7 @@ use crate::positions::Positions;
 use crate::producer_snapshot;
 use crate::reader::LogReader;
 use crate::recovery::Recovered;
+use crate::reserve::Reserve;
 use crate::segment::Place;
 use crate::shared::{Core, Home, Shared, Unsynced};
 use crate::unstable::Unstable;
@@ -297,8 +298,7 @@ impl Log {
         }
         crate::sync::sync_all(shared, &unsynced)?;
         shared.save_epochs()?;
-        shared.release_reserve(core);
-        core.spare = None;
+        core.reserve = Reserve::default();
         segments.iter().for_each(|segment| segment.close());
         shared.view.recovery_point.fetch_max(end, Ordering::AcqRel);
         shared.view.flushed.fetch_max(end, Ordering::AcqRel);
@@ -309,7 +309,6 @@ impl Log {
         // Waits for a write in progress.
         let mut core = lock(&self.shared.core);
         self.shared.closed.store(true, Ordering::Release);
-        self.shared.release_reserve(&mut core);
-        core.spare = None;
+        core.reserve = Reserve::default();
     }
 }

@@ -244,7 +244,9 @@ impl LogWriter {
         let mut core = self.core()?;
         core.growth.look(now);
         let is_due = core.deletions.iter().any(|deletion| deletion.due <= now);
-        Ok(is_due || core.has_surplus() || count_due(&self.shared, now_ms, high_watermark)? > 0)
+        Ok(is_due
+            || core.reserves_in_vain()
+            || count_due(&self.shared, now_ms, high_watermark)? > 0)
     }
 
     /// [`LogWriter::apply_retention`], [`LogWriter::run_deletions`] and, in a log that has become too slow
@@ -261,7 +263,7 @@ impl LogWriter {
     ) -> Result<Retained> {
         let retained = later_if_full(self.apply_retention(now_ms, now, high_watermark))?;
         self.run_deletions(now)?;
-        if self.core()?.has_surplus() {
+        if self.core()?.reserves_in_vain() {
             self.trim()?;
         }
         Ok(retained)
@@ -290,7 +292,7 @@ impl LogReader {
         let is_settled = shared.core.try_lock().is_ok_and(|core| {
             core.unsynced.is_empty()
                 && core.deletions.is_empty()
-                && core.reserved_bytes() == 0
+                && core.reserve.size_bytes() == 0
                 && !core.producers.needs_expiry(now_ms, expiration_ms)
         });
         is_settled

@@ -16,11 +16,10 @@ use crate::files::{lock, read, write};
 use crate::log::{Lease, LogView};
 use crate::positions::Positions;
 use crate::producer_state::{ProducerEntry, ProducerStates};
+use crate::reserve::{Growth, Reserve};
 use crate::retention::Deletion;
 use crate::segment::{Place, Segment};
-use crate::spare::{Growth, Spare};
 use crate::unstable::TxnStep;
-use crate::write::AHEAD_BYTES;
 
 /// A staged batch and how to take it back.
 #[derive(Debug)]
@@ -106,10 +105,7 @@ pub(crate) struct Core {
     /// What the sync that runs now covers, and its ticket.
     pub(crate) syncing: Option<(u64, Unsynced)>,
     pub(crate) tickets: u64,
-    /// Bytes reserved on disk behind the active segment's end, and up to where.
-    pub(crate) reserved: u64,
-    pub(crate) reserved_to: u64,
-    pub(crate) spare: Option<Spare>,
+    pub(crate) reserve: Reserve,
     pub(crate) growth: Growth,
     pub(crate) deletions: Vec<Deletion>,
     /// The offset of the newest producer snapshot on disk.
@@ -119,18 +115,9 @@ pub(crate) struct Core {
 }
 
 impl Core {
-    /// What is reserved for it on the disk, in all.
-    pub(crate) fn reserved_bytes(&self) -> u64 {
-        self.reserved + self.spare.as_ref().map_or(0, Spare::size_bytes)
-    }
-
-    /// Whether it has reserved blocks that it is in no hurry to fill. Less than whole segments goes back only when
-    /// it idles: its next write would reserve as much again.
-    pub(crate) fn has_surplus(&self) -> bool {
-        match self.spare.is_some() || self.reserved > AHEAD_BYTES {
-            true => self.growth.is_too_slow_for(self.reserved_bytes()),
-            false => self.reserved > 0 && self.growth.is_idle(),
-        }
+    /// Whether it has reserved blocks that it is in no hurry to fill.
+    pub(crate) fn reserves_in_vain(&self) -> bool {
+        self.reserve.is_in_vain(&self.growth)
     }
 }
 
@@ -295,12 +282,5 @@ impl Shared {
                 batches: 0,
             },
         };
-    }
-
-    /// Gives reserved blocks back to the account; the file is trimmed by the caller.
-    pub(crate) fn release_reserve(&self, core: &mut Core) {
-        self.dir().ahead.give_back(core.reserved);
-        core.reserved = 0;
-        core.reserved_to = 0;
     }
 }

@@ -93,7 +93,7 @@ impl LogWriter {
         view.high_watermark.fetch_min(end, Ordering::AcqRel);
         write(&shared.epochs).truncate_end(end);
         drop_snapshots(shared, |offset| offset > end)?;
-        shared.release_reserve(core);
+        core.reserve.release_active();
         // A sync in progress will publish nothing, and this one covers what it would have.
         let mut work = std::mem::take(&mut core.unsynced);
         if let Some((_, unfinished)) = core.syncing.take() {

@@ -9,17 +9,10 @@ use crate::config::{LogConfig, SyncMode};
 use crate::error::{At, Result};
 use crate::files::read;
 use crate::producer_snapshot;
+use crate::reserve::Spare;
 use crate::segment::Segment;
 use crate::shared::{Core, StagedBatch};
-use crate::spare::Spare;
 use crate::writer::LogWriter;
-
-/// Blocks are reserved ahead only for segments of at least this size.
-const AHEAD_FROM_BYTES: u64 = 1 << 20;
-/// The same where acknowledgements do not wait for the disk.
-const AHEAD_FROM_CACHED_BYTES: u64 = 16 << 20;
-/// At most this is reserved by an append.
-pub(crate) const AHEAD_BYTES: u64 = 64 << 20;
 
 /// What [`LogWriter::write`] did.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -118,7 +111,7 @@ impl LogWriter {
     ) -> Result<u64> {
         let shared = &*self.shared;
         if let Some(opening) = &first.opens {
-            let spare = core.spare.take();
+            let spare = core.reserve.spare.take();
             self.open_segment(
                 core,
                 opening.base_offset,
@@ -135,7 +128,7 @@ impl LogWriter {
             .map(|staged| staged.batch.size_bytes() as u64)
             .sum();
         let file = active.log.get()?;
-        self.reserve(core, &*file, start, bytes, config);
+        shared.reserve_ahead(&mut core.reserve, &*file, (start, bytes), config);
         let mut slices = Vec::with_capacity(group.len() * 2);
         for staged in group {
             slices.push(IoSlice::new(staged.batch.head()));
@@ -152,7 +145,7 @@ impl LogWriter {
                     .dir()
                     .fail(&format!("cannot take back a failed write: {worse}"));
             }
-            core.reserved_to = 0;
+            core.reserve.release_active();
             return Err(error).at("writing", &active.log.path());
         }
         let mut position = start;
@@ -195,7 +188,7 @@ impl LogWriter {
         core: &mut Core,
         base_offset: Offset,
         snapshot: Option<&[u8]>,
-        mut spare: Option<Spare>,
+        spare: Option<Spare>,
     ) -> Result<()> {
         let shared = &*self.shared;
         let old = shared.segments().last().cloned();
@@ -208,10 +201,10 @@ impl LogWriter {
                 .push(shared.place().save_snapshot(base_offset, bytes)?);
             core.last_snapshot = Some(base_offset);
         }
-        let segment = Segment::create_named(&shared.place(), base_offset, "", &mut spare)?;
+        let (segment, claim) = Segment::create_in(&shared.place(), base_offset, "", spare)?;
         // From here on the old one is closed.
         if let Some(old) = old {
-            if core.reserved > 0 {
+            if core.reserve.active_bytes() > 0 {
                 old.note_surplus();
             }
             core.unsynced.add(&old);
@@ -220,9 +213,7 @@ impl LogWriter {
                 shared.dir().note_grown(&shared.partition);
             }
         }
-        shared.release_reserve(core);
-        core.reserved = spare.map_or(0, Spare::into_reserved_bytes);
-        core.reserved_to = core.reserved;
+        core.reserve.set_active(0, claim);
         core.unsynced.add(&segment);
         core.unsynced.folder = true;
         core.touched = true;
@@ -255,65 +246,5 @@ impl LogWriter {
         self.open_segment(core, end, Some(&snapshot), None)?;
         self.shared.project(core);
         Ok(true)
-    }
-
-    /// Reserves disk blocks behind the end, growing with the segment.
-    fn reserve(
-        &self,
-        core: &mut Core,
-        file: &dyn odeon_kernel::DiskFile,
-        start: u64,
-        bytes: u64,
-        config: &LogConfig,
-    ) {
-        let end = start + bytes;
-        if start < AHEAD_FROM_BYTES || end <= core.reserved_to {
-            return;
-        }
-        // What settles for the page cache only saves processor time by it, and waits behind no sync for that.
-        let is_worth_it = || start >= AHEAD_FROM_CACHED_BYTES && self.shared.dir().is_quiet();
-        if config.sync == SyncMode::PageCache && !is_worth_it() {
-            return;
-        }
-        self.shared.release_reserve(core);
-        let room = u64::from(config.segment_bytes).saturating_sub(start);
-        let want = start.min(AHEAD_BYTES).min(room);
-        if want < bytes || !self.shared.dir().ahead.take(want) {
-            return;
-        }
-        // A file system without it costs only speed.
-        if file.allocate(start, want).is_ok() {
-            core.reserved = want;
-            core.reserved_to = start + want;
-        } else {
-            self.shared.dir().ahead.give_back(want);
-            core.reserved_to = u64::MAX;
-        }
-    }
-
-    /// Gives reserved blocks back and writes the index's tail; for a log that has been idle.
-    ///
-    /// # Errors
-    /// `Fenced`, `Io`, `Closed`, `Offline`.
-    pub fn trim(&mut self) -> Result<()> {
-        // Closing it frees its blocks, which no append shall wait for.
-        let spare = self.core()?.spare.take();
-        drop(spare);
-        let mut core = self.core()?;
-        if core.reserved == 0 {
-            return Ok(());
-        }
-        self.shared.release_reserve(&mut core);
-        let Some(active) = self.shared.segments().last().cloned() else {
-            return Ok(());
-        };
-        let trimmed = active.log.get().and_then(|file| {
-            file.set_len(active.size())
-                .at("trimming", &active.log.path())?;
-            active.index.flush()?;
-            active.time_index.flush()?;
-            active.txn_index.flush()
-        });
-        self.shared.judge(trimmed)
     }
 }

@@ -84,14 +84,11 @@ impl Shared {
     /// up.
     pub(super) fn adopt_home(&self, core: &mut Core, other: &Log) {
         let mut theirs = lock(&other.shared.core);
-        self.release_reserve(core);
         self.turn();
         *write(&self.segments) = other.shared.segments();
         *write(&self.home) = read(&other.shared.home).clone();
         self.turn();
-        (core.reserved, core.reserved_to) = (theirs.reserved, theirs.reserved_to);
-        theirs.reserved = 0;
-        core.spare = theirs.spare.take();
+        core.reserve = std::mem::take(&mut theirs.reserve);
         core.last_snapshot = theirs.last_snapshot;
         core.deletions.clear();
         core.touched = true;
