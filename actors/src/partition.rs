@@ -18,6 +18,7 @@ pub mod routing;
 mod syncing;
 pub mod view;
 mod write_behind;
+mod writing;
 
 pub use guards::Guard;
 pub use isr::IsrChanger;

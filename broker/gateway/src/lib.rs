@@ -16,7 +16,7 @@
 //! | [`context`] | what a handler knows about its request |
 //! | [`authorizer`] | who may do what |
 //! | [`quotas`] | who must wait how long |
-//! | [`metrics`] | what is counted of requests and connections |
+//! | [`metrics`] | what is counted of requests, connections and writes |
 //! | [`telemetry`] | clients' own metrics (KIP-714) |
 //! | [`response`] | what quotas and counters need of a response |
 //! | [`handlers`] | one file a Kafka API |

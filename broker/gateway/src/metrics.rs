@@ -1,9 +1,10 @@
-//! What is counted of every request and connection, in Prometheus' text format.
+//! What is counted of requests, connections and writes, in Prometheus' text format.
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use odeon_log::LogManager;
 use odeon_protocol::ApiKey;
 
 /// The highest API key with a metrics row.
@@ -185,4 +186,12 @@ impl RequestMetrics {
         );
         out
     }
+}
+
+/// The counters of a node's log directories, together, in the Prometheus text format.
+pub fn of_logs(logs: &LogManager) -> String {
+    let name = "odeon_log_slow_writes_total";
+    let help = "Writes to the page cache that took more than 5 ms.";
+    let count: u64 = logs.directories().map(|dir| dir.stalls().count()).sum();
+    format!("# HELP {name} {help}\n# TYPE {name} counter\n{name} {count}\n")
 }

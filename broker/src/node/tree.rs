@@ -14,7 +14,7 @@ use odeon_actors::quota::ReplicationQuotas;
 use odeon_console::{Console, ConsoleArguments, Sources};
 use odeon_gateway::connection::ConnectionLimits;
 use odeon_gateway::listener::ListenerArguments;
-use odeon_gateway::metrics::RequestMetrics;
+use odeon_gateway::metrics::{self, RequestMetrics};
 use odeon_gateway::quotas::ClientQuotas;
 use odeon_gateway::session::{FetchSessions, PARTITIONS_MAX};
 use odeon_gateway::telemetry::Telemetry;
@@ -328,7 +328,7 @@ fn edge(
     let sources = Sources {
         metrics: {
             let gateway = gateway.clone();
-            Arc::new(move || gateway.metrics.prometheus())
+            Arc::new(move || gateway.metrics.prometheus() + &metrics::of_logs(&gateway.node.logs))
         },
         clients: {
             let gateway = gateway.clone();

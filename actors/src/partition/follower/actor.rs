@@ -23,6 +23,7 @@ use crate::partition::replication::wire::{Outcome, Part, Position};
 use crate::partition::syncing::{self, SyncNews, Turn};
 use crate::partition::view::PartitionView;
 use crate::partition::write_behind::WriteBehind;
+use crate::partition::writing::write;
 use crate::settings::log_config;
 
 /// How long a follower waits that could not write, or was sent nonsense.
@@ -283,7 +284,8 @@ impl Following {
         for batch in batches {
             self.writer.stage(batch, Origin::Replica)?;
         }
-        if let Err(error) = self.writer.write() {
+        let (blocking, clock) = (self.arguments.blocking, &self.arguments.clock);
+        if let Err(error) = write(&mut self.writer, blocking, clock).await {
             tracing::error!(partition = %self.arguments.log.partition(), %error, "a replica's write failed");
             if error.takes_dir_offline() || matches!(error, LogError::Fenced { .. }) {
                 return Err(error);

@@ -229,7 +229,7 @@ impl Actor for PartitionLeader {
             } => {
                 state.append(&myself, *batch, acks, origin, reply);
             }
-            LeaderMsg::Flush => state.flush(&myself)?,
+            LeaderMsg::Flush => state.flush(&myself).await?,
             LeaderMsg::Sync(SyncNews::Turn(turn)) => state.run_sync(&myself, turn)?,
             LeaderMsg::Sync(SyncNews::Done(done)) => state.synced(&myself, done)?,
             LeaderMsg::Sync(SyncNews::Kept(kept)) => state.kept(&myself, kept)?,

@@ -10,6 +10,7 @@ use crate::partition::leader::message::{
     Acks, AppendError, AppendReply, Appended, LeaderMsg, Origin,
 };
 use crate::partition::log_error_code;
+use crate::partition::writing::write;
 
 impl Leading {
     pub(super) fn append(
@@ -69,9 +70,10 @@ impl Leading {
         is_stamped
     }
 
-    pub(super) fn flush(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
+    pub(super) async fn flush(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
         let unwritten = std::mem::take(&mut self.unwritten);
-        let written = match self.writer.write() {
+        let (blocking, clock) = (self.arguments.blocking, &self.arguments.clock);
+        let written = match write(&mut self.writer, blocking, clock).await {
             Ok(written) => written,
             Err(error) => return self.failed_write(myself, unwritten, error),
         };

@@ -1,0 +1,108 @@
+use std::future::Future;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, ThreadId};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use odeon_kernel::sim::{SimClock, SimDisk};
+use odeon_kernel::{Clock, Rng};
+use odeon_log::{Lease, LogConfig, LogManager, ManagerConfig, Origin};
+use odeon_model::{TopicPartition, Uuid};
+use odeon_records::{BatchBuilder, PreparedBatch};
+
+use super::*;
+
+/// A clock by which all takes as long as it is told, and that knows who looked last.
+#[derive(Debug, Default)]
+struct Stopwatch {
+    time: SimClock,
+    step: Mutex<Duration>,
+    seen_by: Mutex<Option<ThreadId>>,
+}
+
+impl Clock for Stopwatch {
+    fn now_ms(&self) -> i64 {
+        self.time.now_ms()
+    }
+
+    fn monotonic(&self) -> Duration {
+        *self.seen_by.lock().unwrap() = Some(thread::current().id());
+        self.time.advance(*self.step.lock().unwrap());
+        self.time.monotonic()
+    }
+
+    fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        self.time.sleep(duration)
+    }
+}
+
+/// The writer of a new log, and who has that open.
+fn writer() -> (LogWriter, LogManager) {
+    let config = ManagerConfig {
+        dirs: vec!["/data".into()],
+        node_id: 1,
+        cluster_id: Some("cluster".to_owned()),
+        defaults: LogConfig::default(),
+        max_open_files: 100,
+        recovery_threads: 1,
+        sync_later_bytes: u64::MAX,
+    };
+    let clock: SharedClock = Arc::new(SimClock::default());
+    let (disk, rng) = (SimDisk::new(clock.clone()), Rng::from_seed(1));
+    let logs = LogManager::open(config, Arc::new(disk), clock, Arc::new(rng)).unwrap();
+    let partition = TopicPartition::new("t", 0);
+    let log = logs.create(&partition, Uuid::ONE, LogConfig::default());
+    let lease = Lease {
+        leader_epoch: 0,
+        incarnation: 1,
+    };
+    (log.unwrap().take_lease(lease).unwrap(), logs)
+}
+
+fn stage(writer: &mut LogWriter) {
+    let mut batch = BatchBuilder::new();
+    batch.push(1, None, Some(b"value"), &[]).unwrap();
+    let batch = PreparedBatch::from_trusted(batch.build().unwrap().into()).unwrap();
+    writer.stage(batch, Origin::Client).unwrap();
+}
+
+#[tokio::test]
+async fn writes_leave_their_thread_for_as_long_as_their_disk_is_slow() {
+    let (mut writer, _logs) = writer();
+    let watch = Arc::new(Stopwatch::default());
+    let clock: SharedClock = watch.clone();
+    // The pause before a write, how long it takes, and whether it is done here.
+    let writes = [
+        (0, 1, true),
+        (0, 100, true),
+        (200, 100, false),
+        (200, 1, false),
+        (200, 1, true),
+    ];
+    for (log_end, (pause_ms, takes_ms, is_here)) in (1..).zip(writes) {
+        watch.time.advance(Duration::from_millis(pause_ms));
+        *watch.step.lock().unwrap() = Duration::from_millis(takes_ms);
+        stage(&mut writer);
+        let written = write(&mut writer, Blocking::Pool, &clock).await.unwrap();
+        assert_eq!(written.log_end, log_end);
+        let here = Some(thread::current().id());
+        assert_eq!(*watch.seen_by.lock().unwrap() == here, is_here, "{log_end}");
+    }
+    assert_eq!(writer.log().directory().stalls().count(), 2);
+}
+
+#[test]
+fn a_disk_that_stalls_holds_only_a_few_threads() {
+    let (mut writer, _logs) = writer();
+    let (log, clock): (_, SharedClock) = (writer.log(), Arc::new(SimClock::default()));
+    let dir = log.directory();
+    dir.stalls().note(Duration::ZERO, Duration::from_secs(1));
+    let others = dir.slots(Lane::Write).try_acquire(4).unwrap();
+    stage(&mut writer);
+    let mut writing = pin!(write(&mut writer, Blocking::Inline, &clock));
+    assert!(writing.as_mut().now_or_never().is_none());
+    assert_eq!(log.view().log_end(), 0);
+    drop(others);
+    assert_eq!(writing.now_or_never().unwrap().unwrap().log_end, 1);
+}
