@@ -4,12 +4,14 @@
 //! getting it again, six times what the write itself costs, and that would be counted as a broker's time.
 //! Memory that is freed just before a run can be gone in the middle of it, or go to the client's queue.
 //! But only whole blocks are given back, and Linux hands out broken blocks first: so one page of each is held.
+//! Compaction would move these pages together within minutes. It cannot move what a pipe refers to.
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{self, PipeReader, Write};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
+use rustix::pipe::{SpliceFlags, fcntl_setpipe_size, splice};
 
 use crate::sh::{self, Result};
 
@@ -18,6 +20,8 @@ const KEPT_BYTES: u64 = 8 << 30;
 /// The least that goes back to a host.
 const BLOCK_BYTES: u64 = 2 << 20;
 const PAGE_BYTES: u64 = 4 << 10;
+/// So many fit into the largest pipe that everybody may have.
+const PIPE_PAGES: usize = 256;
 /// What is written ahead of each run.
 const STEP_BYTES: u64 = 1 << 30;
 /// As the largest batches, so that it takes the pages that they will take.
@@ -27,6 +31,7 @@ const WRITE_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct WarmMemory {
     _held_pages: File,
+    _pins: Vec<PipeReader>,
 }
 
 impl WarmMemory {
@@ -37,11 +42,33 @@ impl WarmMemory {
         let file = File::from(memfd_create("warm", MemfdFlags::CLOEXEC)?);
         fill(&file, size_bytes)?;
         let free = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        for block in (0..size_bytes).step_by(BLOCK_BYTES as usize) {
+        let blocks: Vec<u64> = (0..size_bytes).step_by(BLOCK_BYTES as usize).collect();
+        for block in &blocks {
             fallocate(&file, free, block + PAGE_BYTES, BLOCK_BYTES - PAGE_BYTES)?;
         }
-        Ok(Self { _held_pages: file })
+        let pins = blocks.chunks(PIPE_PAGES).map(|pages| pin(&file, pages));
+        Ok(Self {
+            _pins: pins.collect::<Result<_>>()?,
+            _held_pages: file,
+        })
     }
+}
+
+/// A pipe that refers to the pages at these positions.
+fn pin(file: &File, pages: &[u64]) -> Result<PipeReader> {
+    let (reader, writer) = io::pipe()?;
+    fcntl_setpipe_size(&writer, PIPE_PAGES * PAGE_BYTES as usize)?;
+    for mut position in pages.iter().copied() {
+        splice(
+            file,
+            Some(&mut position),
+            &writer,
+            None,
+            1,
+            SpliceFlags::NONBLOCK,
+        )?;
+    }
+    Ok(reader)
 }
 
 /// The warm step: writes and removes a file in `folder`, for the cold pages that may have come to lie in front.
