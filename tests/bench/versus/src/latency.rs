@@ -20,6 +20,13 @@ pub(crate) struct Arguments {
     /// Of a record's value, at least 8
     #[arg(long, default_value_t = 100)]
     size_bytes: usize,
+    #[command(flatten)]
+    pace: Pace,
+}
+
+/// When records are due.
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct Pace {
     /// Records a second
     #[arg(long, default_value_t = 1000.0)]
     rate: f64,
@@ -28,6 +35,30 @@ pub(crate) struct Arguments {
     warm: f64,
     #[arg(long, default_value_t = 20.0)]
     seconds: f64,
+}
+
+impl Pace {
+    pub(crate) fn warm(&self) -> Duration {
+        Duration::from_secs_f64(self.warm)
+    }
+
+    pub(crate) fn end(&self) -> Duration {
+        Duration::from_secs_f64(self.warm + self.seconds)
+    }
+
+    /// Calls `send` for each record when it is due, with the microseconds since the beginning.
+    pub(crate) fn each(
+        &self,
+        began: Instant,
+        mut send: impl FnMut([u8; 8]) -> Result<()>,
+    ) -> Result<()> {
+        let dues = (0_u64..).map(|count| Duration::from_secs_f64(count as f64 / self.rate));
+        for due in dues.take_while(|due| *due < self.end()) {
+            thread::sleep(due.saturating_sub(began.elapsed()));
+            send(u64::try_from(began.elapsed().as_micros())?.to_be_bytes())?;
+        }
+        Ok(())
+    }
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
@@ -49,13 +80,13 @@ fn measure<P: Producer, C: Consumer>(arguments: &Arguments) -> Result<()> {
     let mut producer = P::new(&arguments.target, &[("linger.ms", "0")])?;
     producer.partitions(Duration::from_secs(10))?;
     let cpu = figures::cpu();
-    let end = Duration::from_secs_f64(arguments.warm + arguments.seconds);
+    let end = arguments.pace.end();
     let mut figures = Figures::default();
-    let mut latencies = Latencies::new(Duration::from_secs_f64(arguments.warm));
+    let mut latencies = Latencies::new(arguments.pace.warm());
     let began = latencies.began;
     let sent = AtomicU64::new(0);
     thread::scope(|scope| -> Result<()> {
-        let paced = scope.spawn(|| pace(&mut producer, arguments, began, end, &sent));
+        let paced = scope.spawn(|| produce(&mut producer, arguments, began, &sent));
         while !(paced.is_finished() && figures.records >= sent.load(Ordering::Relaxed)) {
             if began.elapsed() > end + TAIL {
                 return Err("the last records did not come".into());
@@ -82,26 +113,20 @@ fn measure<P: Producer, C: Consumer>(arguments: &Arguments) -> Result<()> {
 }
 
 /// Each record says when it was handed to the client, in microseconds since the beginning.
-fn pace(
+fn produce(
     producer: &mut impl Producer,
     arguments: &Arguments,
     began: Instant,
-    end: Duration,
     sent: &AtomicU64,
 ) -> Result<()> {
     let mut payload = vec![b'o'; arguments.size_bytes.max(8)];
-    for count in 0_u64.. {
-        let due = Duration::from_secs_f64(count as f64 / arguments.rate);
-        if due >= end {
-            break;
-        }
-        thread::sleep(due.saturating_sub(began.elapsed()));
-        let stamp = u64::try_from(began.elapsed().as_micros())?;
-        payload[..8].copy_from_slice(&stamp.to_be_bytes());
+    arguments.pace.each(began, |stamp| {
+        payload[..8].copy_from_slice(&stamp);
         if producer.produce(None, &payload, None)? {
             sent.fetch_add(1, Ordering::Relaxed);
         }
         producer.poll(Duration::ZERO);
-    }
+        Ok(())
+    })?;
     producer.flush(TAIL)
 }

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 
+mod bare;
 mod chart;
 mod client;
 mod consume;
@@ -44,6 +45,8 @@ enum Load {
     Consume(consume::Arguments),
     /// A paced producer and a consumer: how old is a record when it is read?
     Latency(latency::Arguments),
+    /// The same way through threads that do nothing else: what is the machine's own?
+    Bare(latency::Pace),
     /// Produce while the broker goes: how much does the client keep?
     Gone(gone::Arguments),
     /// Small batches over many connections to many partitions
@@ -87,6 +90,7 @@ fn main() -> ExitCode {
         Load::First(arguments) => produce::first(&arguments),
         Load::Consume(arguments) => consume::run(&arguments),
         Load::Latency(arguments) => latency::run(&arguments),
+        Load::Bare(pace) => bare::run(&pace),
         Load::Gone(arguments) => gone::run(&arguments),
         Load::Many(arguments) => many::run(&arguments),
         Load::Idle(arguments) => many::idle(&arguments),

@@ -72,6 +72,19 @@ pub(crate) fn run(nodes: &Nodes, load: &mut Command, record: Option<&Path>) -> R
     })
 }
 
+/// The way of a paced record without clients and brokers, for so many seconds of getting warm and of measuring.
+pub(crate) fn bare(bench: &Bench, seconds: [f64; 2]) -> Result<Sample> {
+    let [warm, seconds] = seconds.map(|seconds| seconds.to_string());
+    let mut command = Command::new(&bench.load);
+    command.args(["bare", "--warm", &warm, "--seconds", &seconds]);
+    Ok(Sample {
+        figures: figures(&mut command)?,
+        broker_cpu_s: 0.0,
+        peak_mb: 0.0,
+        others_cores: 0.0,
+    })
+}
+
 /// Runs the load program to its end.
 ///
 /// # Errors

@@ -1,7 +1,7 @@
 //! Both clusters, measured in turn.
 
 use super::Bench;
-use super::load::Sample;
+use super::load::{self, Sample};
 use super::rival::Rival;
 use super::rows::{Load, Produce, Row};
 use super::stats::Spread;
@@ -17,8 +17,8 @@ const WARM_RUNS_LIMIT: usize = 30;
 /// The two, Kafka first, and what was measured so far.
 #[derive(Debug)]
 struct Rivals<'a> {
+    bench: &'a Bench,
     both: [Rival<'a>; 2],
-    pairs: usize,
     lines: Vec<Line>,
 }
 
@@ -26,11 +26,11 @@ struct Rivals<'a> {
 pub(crate) fn measure(bench: &Bench, nodes: usize, rows: &[&Row]) -> Result<Vec<Line>> {
     let [kafka, odeon] = bench.makes();
     let mut rivals = Rivals {
+        bench,
         both: [
             Rival::start(bench, kafka, nodes)?,
             Rival::start(bench, odeon, nodes)?,
         ],
-        pairs: bench.pairs,
         lines: Vec::new(),
     };
     bench.progress.say("warming up");
@@ -97,12 +97,17 @@ impl Rivals<'_> {
             _ => None,
         };
         let mut pairs: Vec<[Vec<Sample>; 2]> = Vec::new();
-        for pair in 0..self.pairs {
+        let mut bare = Vec::new();
+        for pair in 0..self.bench.pairs {
             let mut both = [Vec::new(), Vec::new()];
             // Who is first changes: what one leaves behind hits both.
             for turn in 0..2 {
                 let rival = (pair + turn) % 2;
                 both[rival] = self.both[rival].run(row, &row.load, rate, None)?;
+            }
+            if row.has_floor() {
+                let floor = load::bare(self.bench, row.load.seconds(self.bench.seconds))?;
+                bare.push([both[0][0].clone(), floor]);
             }
             pairs.push(both);
         }
@@ -121,6 +126,16 @@ impl Rivals<'_> {
                 limits: row.limits.get(at).copied().unwrap_or_default(),
             });
         }
+        if row.has_floor() {
+            self.lines.push(Line {
+                name: "end to end, bare threads in place of Odeon and its clients".to_owned(),
+                nodes: row.nodes,
+                load: row.load,
+                has_rate: false,
+                pairs: bare,
+                limits: &[],
+            });
+        }
         Ok(())
     }
 
@@ -134,7 +149,7 @@ impl Rivals<'_> {
             let rates = line.pairs.iter().map(|[kafka, _]| rate(kafka));
             return Ok(Spread::of(rates).map_or(0.0, |spread| spread.median));
         }
-        let runs = (0..self.pairs).map(|_| {
+        let runs = (0..self.bench.pairs).map(|_| {
             let samples = self.both[0].run(row, &Load::Produce(produce), None, None)?;
             Ok(rate(&samples[0]))
         });

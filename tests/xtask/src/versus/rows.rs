@@ -119,11 +119,17 @@ impl Row {
         !self.limits.is_empty()
     }
 
+    /// Whether the machine's own share is measured beside it: of a latency that is judged, that may be most.
+    pub(crate) fn has_floor(&self) -> bool {
+        matches!(self.load, Load::Latency) && self.is_judged()
+    }
+
     /// How long it takes, warming up included.
     pub(crate) fn minutes(&self, pairs: usize, flood: f64) -> f64 {
         let [warm, seconds] = self.load.seconds(flood);
         let run = warm + seconds + AROUND_SECONDS;
-        (pairs + 1) as f64 * 2.0 * run / 60.0
+        let turns = if self.has_floor() { 3.0 } else { 2.0 };
+        (pairs + 1) as f64 * turns * run / 60.0
     }
 }
 
