@@ -310,5 +310,8 @@ impl Log {
         let mut core = lock(&self.shared.core);
         self.shared.closed.store(true, Ordering::Release);
         core.reserve = Reserve::default();
+        // Whoever still knows the log shall not keep its room on the disk.
+        let segments = self.shared.segments();
+        segments.iter().for_each(|segment| segment.close());
     }
 }

@@ -72,11 +72,6 @@ impl LogManager {
         };
         let log = self.get(partition).ok_or_else(missing)?;
         log.mark_closed();
-        // Whoever still knows the log shall not keep its room on the disk.
-        log.shared
-            .segments()
-            .iter()
-            .for_each(|segment| segment.close());
         let dir = log.directory();
         let from = log.folder();
         if dir.is_offline() {
