@@ -32,3 +32,6 @@ pub mod settings;
 pub mod shell;
 pub mod storage;
 pub mod transaction;
+
+#[cfg(test)]
+mod test_logs;

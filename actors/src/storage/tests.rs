@@ -1,29 +1,13 @@
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use odeon_kernel::sim::{SimClock, SimDisk};
 use odeon_kernel::supervisor::{ChildSpec, Restart, Supervisor, SupervisorOptions};
-use odeon_kernel::{Disk, Rng, Slot};
-use odeon_log::{Lease, LogConfig, ManagerConfig, Origin};
+use odeon_kernel::{Disk, Slot};
+use odeon_log::LogConfig;
 use odeon_model::{TopicPartition, Uuid};
-use odeon_records::{BatchBuilder, PreparedBatch};
 
 use super::*;
-
-const DIR: &str = "/data";
-
-fn manager(disk: &SimDisk, clock: &SharedClock) -> Arc<LogManager> {
-    let config = ManagerConfig {
-        dirs: vec![PathBuf::from(DIR)],
-        node_id: 1,
-        cluster_id: Some("cluster".to_owned()),
-        defaults: LogConfig::default(),
-        max_open_files: 100,
-        recovery_threads: 1,
-        sync_later_bytes: u64::MAX,
-    };
-    let rng = Arc::new(Rng::from_seed(1));
-    Arc::new(LogManager::open(config, Arc::new(disk.clone()), clock.clone(), rng).unwrap())
-}
+use crate::test_logs::{DIR, manager, new_writer, stage};
 
 #[tokio::test]
 async fn a_deleted_log_goes_when_its_delay_has_passed() {
@@ -77,20 +61,8 @@ fn a_node_that_holds_little_scrubs_it_once_a_minute_and_finds_its_damage() {
     let clock: SharedClock = Arc::new(SimClock::default());
     let disk = SimDisk::new(clock.clone());
     let logs = manager(&disk, &clock);
-    let log = logs.create(
-        &TopicPartition::new("t", 0),
-        Uuid::ONE,
-        LogConfig::default(),
-    );
-    let lease = Lease {
-        leader_epoch: 0,
-        incarnation: 1,
-    };
-    let mut writer = log.unwrap().take_lease(lease).unwrap();
-    let mut batch = BatchBuilder::new();
-    batch.push(1, None, Some(&[7; 100]), &[]).unwrap();
-    let batch = PreparedBatch::from_trusted(batch.build().unwrap().into()).unwrap();
-    writer.stage(batch, Origin::Client).unwrap();
+    let mut writer = new_writer(&logs);
+    stage(&mut writer);
     writer.write().unwrap();
     let synced = writer.sync_job().unwrap().unwrap().run();
     writer.complete_sync(synced).unwrap();

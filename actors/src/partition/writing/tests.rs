@@ -5,13 +5,12 @@ use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use odeon_kernel::Clock;
 use odeon_kernel::sim::{SimClock, SimDisk};
-use odeon_kernel::{Clock, Rng};
-use odeon_log::{Lease, LogConfig, LogManager, ManagerConfig, Origin};
-use odeon_model::{TopicPartition, Uuid};
-use odeon_records::{BatchBuilder, PreparedBatch};
+use odeon_log::LogManager;
 
 use super::*;
+use crate::test_logs::{manager, new_writer, stage};
 
 /// A clock by which all takes as long as it is told, and that knows who looked last.
 #[derive(Debug, Default)]
@@ -38,33 +37,10 @@ impl Clock for Stopwatch {
 }
 
 /// The writer of a new log, and who has that open.
-fn writer() -> (LogWriter, LogManager) {
-    let config = ManagerConfig {
-        dirs: vec!["/data".into()],
-        node_id: 1,
-        cluster_id: Some("cluster".to_owned()),
-        defaults: LogConfig::default(),
-        max_open_files: 100,
-        recovery_threads: 1,
-        sync_later_bytes: u64::MAX,
-    };
+fn writer() -> (LogWriter, Arc<LogManager>) {
     let clock: SharedClock = Arc::new(SimClock::default());
-    let (disk, rng) = (SimDisk::new(clock.clone()), Rng::from_seed(1));
-    let logs = LogManager::open(config, Arc::new(disk), clock, Arc::new(rng)).unwrap();
-    let partition = TopicPartition::new("t", 0);
-    let log = logs.create(&partition, Uuid::ONE, LogConfig::default());
-    let lease = Lease {
-        leader_epoch: 0,
-        incarnation: 1,
-    };
-    (log.unwrap().take_lease(lease).unwrap(), logs)
-}
-
-fn stage(writer: &mut LogWriter) {
-    let mut batch = BatchBuilder::new();
-    batch.push(1, None, Some(b"value"), &[]).unwrap();
-    let batch = PreparedBatch::from_trusted(batch.build().unwrap().into()).unwrap();
-    writer.stage(batch, Origin::Client).unwrap();
+    let logs = manager(&SimDisk::new(clock.clone()), &clock);
+    (new_writer(&logs), logs)
 }
 
 #[tokio::test]
