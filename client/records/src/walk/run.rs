@@ -42,7 +42,8 @@ impl Run {
         let record_bytes = bytes.len() - behind.len();
         let others = behind.chunks_exact(record_bytes);
         let others = others.take(most.min(RUN_RECORDS).saturating_sub(1));
-        let alike = Pattern::of(&bytes[..record_bytes]).map_or(0, |mut pattern| {
+        let first = (others.len() > 0).then(|| &bytes[..record_bytes]);
+        let alike = first.and_then(Pattern::of).map_or(0, |mut pattern| {
             let is_next = |record: &&[u8]| pattern.is_next(record, limits) == Some(true);
             others.take_while(is_next).count()
         });
