@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use odeon_actors::broker::BrokerStatus;
 use odeon_actors::node::NodeHandle;
-use odeon_kernel::system::has_last_descriptor;
+use odeon_kernel::system::{has_last_descriptor, send_unpaced};
 use odeon_kernel::task::catch_panic;
 use odeon_kernel::{SharedClock, TaskGuard, Watch, spawn};
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
@@ -264,6 +264,9 @@ impl Actor for Listener {
             tracing::debug!(%address, "connection refused: too many");
             return Ok(());
         }
+        if ip.is_loopback() {
+            send_unpaced(&stream);
+        }
         let arguments = ConnectionArguments {
             stream,
             peer: Peer {
@@ -370,7 +373,7 @@ impl Actor for Connection {
             limits,
             gateway,
         } = arguments;
-        tune(&stream)?;
+        stream.set_nodelay(true)?;
         let (read, write) = stream.into_split();
         Ok(TaskGuard::spawn(async move {
             let outcome = catch_panic(serve_split(read, write, gateway, peer, limits)).await;
@@ -387,15 +390,6 @@ impl Actor for Connection {
         myself.stop(None);
         outcome.map_err(ActorProcessingErr::from)
     }
-}
-
-/// Lets answers leave as soon as they can.
-fn tune(stream: &TcpStream) -> io::Result<()> {
-    let is_local = |peer: SocketAddr| peer.ip().to_canonical().is_loopback();
-    if stream.peer_addr().is_ok_and(is_local) {
-        odeon_kernel::system::send_unpaced(stream);
-    }
-    stream.set_nodelay(true)
 }
 
 #[cfg(test)]
