@@ -53,7 +53,7 @@ pub(super) struct Target {
 impl Target {
     pub(super) fn create(log: &Log, base_offset: i64) -> Result<Self> {
         let place = log.shared.place();
-        let segment = Segment::create_named(&place, base_offset, CLEANED)?;
+        let (segment, _) = Segment::create_in(&place, base_offset, CLEANED, None)?;
         Ok(Self {
             disk: (!log.partition().is_internal()).then(|| place.disk.clone()),
             segment,

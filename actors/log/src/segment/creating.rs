@@ -12,19 +12,11 @@ use crate::reserve::{Claim, Spare};
 impl Segment {
     /// A new, empty segment; files of its name are emptied.
     pub(crate) fn create(place: &Place, base_offset: Offset) -> Result<Arc<Self>> {
-        Self::create_named(place, base_offset, "")
+        Ok(Self::create_in(place, base_offset, "", None)?.0)
     }
 
-    /// The same with `more` behind the files' names.
-    pub(crate) fn create_named(
-        place: &Place,
-        base_offset: Offset,
-        more: &str,
-    ) -> Result<Arc<Self>> {
-        Ok(Self::create_in(place, base_offset, more, None)?.0)
-    }
-
-    /// The same with its batches in the `spare` file if that can be done, and then with the blocks of that.
+    /// The same with `more` behind the files' names, and with its batches in the `spare` file if that can be done:
+    /// then with the blocks of that.
     pub(crate) fn create_in(
         place: &Place,
         base_offset: Offset,
