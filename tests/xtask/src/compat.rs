@@ -150,10 +150,15 @@ fn suites(named: &[String]) -> Result<Vec<String>> {
     Ok(chosen)
 }
 
+/// The binary that `ODEON_BINARY` names, in place of one that is built.
+pub(crate) fn given_odeon() -> Option<PathBuf> {
+    std::env::var_os("ODEON_BINARY").map(PathBuf::from)
+}
+
 /// The node's binary: built with that profile, unless `ODEON_BINARY` names one.
 pub(crate) fn odeon(profile: &str) -> Result<PathBuf> {
-    if let Some(given) = std::env::var_os("ODEON_BINARY") {
-        return Ok(PathBuf::from(given));
+    if let Some(given) = given_odeon() {
+        return Ok(given);
     }
     // The tests' profile is built as the tests are, whose artefacts are there; its directory has another name.
     let (what, folder): (&[&str], _) = match profile {

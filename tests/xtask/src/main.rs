@@ -100,6 +100,8 @@ enum Command {
     Sim(sim::Arguments),
     /// Let libFuzzer look for bytes that break a decoder, a log's recovery or a connection
     Fuzz(fuzz::Arguments),
+    /// Build the binary for production, guided by where loaded nodes spend their time
+    Dist,
     /// Load Apache Kafka and Odeon in turn with the same client, and compare
     Versus(versus::Arguments),
     /// Let the topic of a running consumer group grow, on Apache Kafka and on Odeon, and compare
@@ -133,6 +135,7 @@ fn main() -> ExitCode {
         Command::Failover(arguments) => failover::run(&arguments),
         Command::Powercut { seeds } => crash::power(seeds),
         Command::Sim(arguments) => sim::run(&arguments),
+        Command::Dist => versus::dist::run(),
         Command::Versus(arguments) => versus::run(&arguments),
         Command::Groups(arguments) => groups::run(&arguments),
         Command::Profile(arguments) => versus::profile::run(&arguments),

@@ -14,12 +14,13 @@ use std::process::{Command, Stdio};
 use clap::Args;
 
 use crate::compat::broker::{fresh, kafka_jars};
-use crate::compat::odeon;
+use crate::compat::given_odeon;
 use crate::nodes::Make;
 use crate::sh::{self, Result};
 
 mod clients;
 mod curves;
+pub(crate) mod dist;
 mod gate;
 mod idle;
 mod load;
@@ -199,14 +200,10 @@ fn picture(bench: &Bench, name: &str, figures: &serde_json::Value) -> Result<()>
 fn prepare(pairs: usize, seconds: f64, minutes: f64) -> Result<Bench> {
     let home = sh::target().join("versus");
     let jars = kafka_jars(&sh::target().join("compat"))?;
-    let odeon = odeon("dist")?;
-    let mut cargo = Command::new("cargo");
-    cargo
-        .args(["build", "--release", "--target-dir"])
-        .arg(&home);
-    sh::run(cargo.current_dir(sh::root().join("tests/bench/versus")))?;
+    let load = load::program()?;
+    let odeon = given_odeon().map_or_else(|| dist::build(&load), Ok)?;
     Ok(Bench {
-        load: home.join("release/odeon-versus"),
+        load,
         odeon,
         jars,
         home: fresh(&home.join("data"))?,

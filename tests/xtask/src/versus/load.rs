@@ -1,6 +1,6 @@
 //! One run of the load program against one cluster, and what it cost there.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use serde::Deserialize;
@@ -46,6 +46,17 @@ impl Sample {
     pub(crate) fn cpu_s_gb(&self) -> f64 {
         self.broker_cpu_s / (self.figures.size_bytes as f64 / 1e9)
     }
+}
+
+/// Builds the load program.
+pub(crate) fn program() -> Result<PathBuf> {
+    let home = sh::target().join("versus");
+    let mut cargo = Command::new("cargo");
+    cargo
+        .args(["build", "--release", "--target-dir"])
+        .arg(&home);
+    sh::run(cargo.current_dir(sh::root().join("tests/bench/versus")))?;
+    Ok(home.join("release/odeon-versus"))
 }
 
 /// Loads a cluster to the end of the load; with `record`, perf watches the brokers meanwhile and

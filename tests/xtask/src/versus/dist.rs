@@ -1,0 +1,127 @@
+//! `cargo xtask dist`: the binary for production, laid out by where a loaded node spends its time.
+//!
+//! ```text
+//! build with counters --> load one node and three --> build again, guided by the counts
+//! ```
+//! A node that sleeps between two records finds the processor's caches cold, and pays for each line of code on a
+//! record's way. What the loads do not reach is compiled for size. See "Profile-guided Optimization" in the rustc book.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use super::load::{self, PAGE_CACHE};
+use super::ops;
+use crate::compat::broker::fresh;
+use crate::nodes::{Make, Nodes};
+use crate::sh::{self, Result};
+
+/// What the load program is told. What is produced goes to 12 partitions, and is consumed too.
+///
+/// Single records come often enough to count as hot beside the floods, whose loops turn for each record.
+const LOADS: [&str; 8] = [
+    "latency --warm 0 --seconds 2 --rate 2000",
+    "latency --warm 0 --seconds 2 --rate 2000 --client odeon",
+    "produce --seconds 0.5",
+    "produce --seconds 0.5 --size-bytes 1024 -X batch.size=65536",
+    "produce --seconds 0.2 --size-bytes 1024 --client odeon",
+    "produce --records 100000 -X compression.codec=lz4",
+    "produce --records 20000 -X compression.codec=snappy",
+    "produce --records 20000 -X compression.codec=gzip",
+];
+
+/// Builds it, and says where it is.
+pub(crate) fn run() -> Result<()> {
+    println!("{}", build(&load::program()?)?.display());
+    Ok(())
+}
+
+/// Builds it with the help of the load program; what has not changed is neither built nor counted again.
+pub(super) fn build(load: &Path) -> Result<PathBuf> {
+    let home = std::path::absolute(sh::target().join("guided"))?;
+    fs::create_dir_all(&home)?;
+    let (counts, merged) = (home.join("counts"), home.join("counts.profdata"));
+    let merger = merger()?;
+    eprintln!(
+        "building a node that counts, and one by its counts: up to half an hour on two cores"
+    );
+    let counting = compile(&home, "profile-generate", &counts)?;
+    let modified = |file: &Path| file.metadata().and_then(|known| known.modified()).ok();
+    if modified(&merged) < modified(&counting) {
+        fresh(&counts)?;
+        for count in [1, 3] {
+            train(&home, &counting, load, count)?;
+        }
+        let mut merge = Command::new(merger);
+        sh::run(merge.args(["merge", "--output"]).args([&merged, &counts]))?;
+    }
+    // Cargo leaves both builds under one name.
+    let odeon = home.join("odeon");
+    let guided = compile(&home, "profile-use", &merged)?;
+    let _ = fs::remove_file(&odeon);
+    fs::hard_link(guided, &odeon)?;
+    Ok(odeon)
+}
+
+/// The profile `dist` with one more option of the compiler.
+fn compile(home: &Path, option: &str, path: &Path) -> Result<PathBuf> {
+    let given = std::env::var("RUSTFLAGS").unwrap_or_default();
+    let own = format!("-C{option}={}", path.display());
+    let flags: Vec<&str> = given.split_whitespace().chain([&*own]).collect();
+    // With a target named, build scripts and macros are spared the option.
+    let host = rustc("host-tuple")?;
+    let mut cargo = Command::new("cargo");
+    cargo.args(["build", "--profile", "dist", "--package", "odeon"]);
+    cargo.args(["--target", &host, "--target-dir"]).arg(home);
+    cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
+    sh::run(cargo.current_dir(sh::root()))?;
+    Ok(home.join(host).join("dist/odeon"))
+}
+
+/// Puts a cluster through all loads, acknowledged from the page cache and from the disk.
+fn train(home: &Path, odeon: &Path, load: &Path, count: usize) -> Result<()> {
+    eprintln!("loading a cluster of {count}");
+    let data = fresh(&home.join("data"))?;
+    let nodes = Nodes::start(&data, &Make::Odeon(odeon.to_owned()), count)?;
+    for (kind, settings) in [("cache", &["--config", PAGE_CACHE][..]), ("disk", &[])] {
+        for (number, words) in LOADS.into_iter().enumerate() {
+            let is_flood = words.starts_with("produce");
+            let partitions = if is_flood { "12" } else { "1" };
+            let topic = format!("{kind}-{number}");
+            let mut create = Command::new(odeon);
+            create.args(["topic", "create", &topic, "--partitions", partitions]);
+            create.args(["--bootstrap", &nodes.addresses]);
+            sh::run(create.args(settings).stdout(Stdio::null()))?;
+            for words in [words].into_iter().chain(is_flood.then_some("consume")) {
+                let mut command = Command::new(load);
+                command.args(words.split(' '));
+                load::figures(command.args(["--bootstrap", &nodes.addresses, "--topic", &topic]))?;
+            }
+        }
+    }
+    // A process writes its counts when it ends.
+    ops::stop(&nodes)?;
+    Ok(fs::remove_dir_all(data)?)
+}
+
+/// The compiler's own `llvm-profdata`, installed if need be: that of another LLVM cannot read its counts.
+fn merger() -> Result<PathBuf> {
+    let merger = Path::new(&rustc("target-libdir")?).with_file_name("bin/llvm-profdata");
+    if !merger.exists() {
+        let mut rustup = Command::new("rustup");
+        rustup.args(["component", "add", "llvm-tools"]);
+        sh::run(rustup.current_dir(sh::root()))?;
+    }
+    Ok(merger)
+}
+
+/// What the project's compiler says of itself.
+fn rustc(what: &str) -> Result<String> {
+    let mut rustc = Command::new("rustc");
+    rustc.args(["--print", what]).stderr(Stdio::inherit());
+    let output = rustc.current_dir(sh::root()).output()?;
+    if !output.status.success() {
+        return Err(format!("{rustc:?}: {}", output.status).into());
+    }
+    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+}
