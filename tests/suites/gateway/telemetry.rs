@@ -1,6 +1,7 @@
 //! Subscriptions for the metrics of clients: from `kafka-client-metrics.sh` to the console.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use odeon::Node;
@@ -138,6 +139,23 @@ async fn a_subscription_brings_clients_metrics_to_the_console() {
     let sample = shown.lines().find(|line| line.ends_with("} 7"));
     let sample = sample.unwrap_or_else(|| panic!("{shown}"));
     assert!(sample.starts_with("org_apache_kafka_producer_depth{client_id=\"odeon-tests\""));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_console_counts_a_slow_write_beside_the_requests() {
+    let node = Node::builder().console(0).start().await.unwrap();
+    let dir = node.gateway().node.logs.directories().next().unwrap();
+    dir.stalls().note(Duration::ZERO, Duration::from_secs(1));
+    let shown = page(node.console().unwrap(), "/metrics").await;
+    assert!(
+        shown.contains("\nodeon_log_slow_writes_total 1\n"),
+        "{shown}"
+    );
+    assert!(
+        shown.contains("\nodeon_protocol_errors_total 0\n"),
+        "{shown}"
+    );
     node.stop().await;
 }
 
