@@ -104,7 +104,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         }
         return Ok(());
     }
-    let bench = prepare(pairs, seconds, minutes(arguments, &rows))?;
+    let odeon = given_odeon().map_or_else(dist::build, Ok)?;
+    let bench = prepare(odeon, pairs, seconds, minutes(arguments, &rows))?;
     let measured = measure(arguments, &bench, &rows);
     if measured.is_ok() {
         fs::remove_dir_all(&bench.home)?;
@@ -196,14 +197,12 @@ fn picture(bench: &Bench, name: &str, figures: &serde_json::Value) -> Result<()>
     Ok(())
 }
 
-/// Builds and fetches all of it.
-fn prepare(pairs: usize, seconds: f64, minutes: f64) -> Result<Bench> {
+/// Builds and fetches what is needed beside our binary.
+fn prepare(odeon: PathBuf, pairs: usize, seconds: f64, minutes: f64) -> Result<Bench> {
     let home = sh::target().join("versus");
     let jars = kafka_jars(&sh::target().join("compat"))?;
-    let load = load::program()?;
-    let odeon = given_odeon().map_or_else(|| dist::build(&load), Ok)?;
     Ok(Bench {
-        load,
+        load: load::program()?,
         odeon,
         jars,
         home: fresh(&home.join("data"))?,

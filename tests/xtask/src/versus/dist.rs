@@ -32,12 +32,13 @@ const LOADS: [&str; 8] = [
 
 /// Builds it, and says where it is.
 pub(crate) fn run() -> Result<()> {
-    println!("{}", build(&load::program()?)?.display());
+    println!("{}", build()?.display());
     Ok(())
 }
 
-/// Builds it with the help of the load program; what has not changed is neither built nor counted again.
-pub(super) fn build(load: &Path) -> Result<PathBuf> {
+/// Builds it; what has not changed is neither built nor counted again.
+pub(super) fn build() -> Result<PathBuf> {
+    let load = load::program()?;
     let home = std::path::absolute(sh::target().join("guided"))?;
     fs::create_dir_all(&home)?;
     let (counts, merged) = (home.join("counts"), home.join("counts.profdata"));
@@ -50,7 +51,7 @@ pub(super) fn build(load: &Path) -> Result<PathBuf> {
     if modified(&merged) < modified(&counting) {
         fresh(&counts)?;
         for count in [1, 3] {
-            train(&home, &counting, load, count)?;
+            train(&home, &counting, &load, count)?;
         }
         let mut merge = Command::new(merger);
         sh::run(merge.args(["merge", "--output"]).args([&merged, &counts]))?;

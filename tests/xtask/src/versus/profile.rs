@@ -8,6 +8,7 @@ use clap::Args;
 
 use super::rival::Rival;
 use super::{rows, table};
+use crate::compat;
 use crate::sh::{self, Result};
 
 /// Samples a second: not in step with anything that ticks.
@@ -64,7 +65,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let rows = rows::named(&arguments.row);
     let row = rows.first().copied();
     let row = row.ok_or("no row has that in its name; `versus --list` names them")?;
-    let bench = super::prepare(1, arguments.seconds, 1.0)?;
+    // Not the guided build, in which one function has swallowed many parts.
+    let bench = super::prepare(compat::odeon("dist")?, 1, arguments.seconds, 1.0)?;
     let [kafka, odeon] = bench.makes();
     let make = if arguments.kafka { kafka } else { odeon };
     let mut rival = Rival::start(&bench, make, row.nodes)?;
