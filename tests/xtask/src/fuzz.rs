@@ -94,10 +94,7 @@ fn targets(wanted: Option<&str>) -> Result<Vec<String>> {
 }
 
 fn host() -> Result<String> {
-    let output = Command::new("rustc").arg("-vV").output()?;
-    let text = String::from_utf8(output.stdout)?;
-    let host = text.lines().find_map(|line| line.strip_prefix("host: "));
-    Ok(host.ok_or("rustc -vV names no host")?.to_owned())
+    sh::rustc("host-tuple")
 }
 
 /// Naming the host as target keeps the flags away from build scripts.

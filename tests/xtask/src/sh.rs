@@ -32,6 +32,22 @@ pub(crate) fn run(command: &mut Command) -> Result<()> {
     }
 }
 
+/// The same for what it prints; its complaints are passed on.
+pub(crate) fn output(command: &mut Command) -> Result<Vec<u8>> {
+    let output = command.stderr(Stdio::inherit()).output()?;
+    if !output.status.success() {
+        return Err(format!("{command:?}: {}", output.status).into());
+    }
+    Ok(output.stdout)
+}
+
+/// What the project's compiler says of itself, by `rustc --print`.
+pub(crate) fn rustc(what: &str) -> Result<String> {
+    let mut rustc = Command::new("rustc");
+    let said = output(rustc.args(["--print", what]).current_dir(root()))?;
+    Ok(String::from_utf8(said)?.trim().to_owned())
+}
+
 /// Installs the package of a program's name, unless the program is there.
 pub(crate) fn need(program: &str) -> Result<()> {
     let mut asked = Command::new(program);

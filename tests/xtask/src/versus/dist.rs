@@ -70,7 +70,7 @@ fn compile(home: &Path, option: &str, path: &Path) -> Result<PathBuf> {
     let own = format!("-C{option}={}", path.display());
     let flags: Vec<&str> = given.split_whitespace().chain([&*own]).collect();
     // With a target named, build scripts and macros are spared the option.
-    let host = rustc("host-tuple")?;
+    let host = sh::rustc("host-tuple")?;
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--profile", "dist", "--package", "odeon"]);
     cargo.args(["--target", &host, "--target-dir"]).arg(home);
@@ -107,22 +107,11 @@ fn train(home: &Path, odeon: &Path, load: &Path, count: usize) -> Result<()> {
 
 /// The compiler's own `llvm-profdata`, installed if need be: that of another LLVM cannot read its counts.
 fn merger() -> Result<PathBuf> {
-    let merger = Path::new(&rustc("target-libdir")?).with_file_name("bin/llvm-profdata");
+    let merger = Path::new(&sh::rustc("target-libdir")?).with_file_name("bin/llvm-profdata");
     if !merger.exists() {
         let mut rustup = Command::new("rustup");
         rustup.args(["component", "add", "llvm-tools"]);
         sh::run(rustup.current_dir(sh::root()))?;
     }
     Ok(merger)
-}
-
-/// What the project's compiler says of itself.
-fn rustc(what: &str) -> Result<String> {
-    let mut rustc = Command::new("rustc");
-    rustc.args(["--print", what]).stderr(Stdio::inherit());
-    let output = rustc.current_dir(sh::root()).output()?;
-    if !output.status.success() {
-        return Err(format!("{rustc:?}: {}", output.status).into());
-    }
-    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }

@@ -101,11 +101,7 @@ pub(crate) fn bare(bench: &Bench, seconds: [f64; 2]) -> Result<Sample> {
 /// # Errors
 /// It fails, or a record does.
 pub(crate) fn figures(load: &mut Command) -> Result<Figures> {
-    let output = load.stderr(Stdio::inherit()).output()?;
-    if !output.status.success() {
-        return Err(format!("{load:?}: {}", output.status).into());
-    }
-    let figures: Figures = serde_json::from_slice(&output.stdout)?;
+    let figures: Figures = serde_json::from_slice(&sh::output(load)?)?;
     if figures.failed > 0 || figures.records == 0 {
         return Err(format!("{load:?}: {figures:?}").into());
     }
