@@ -36,6 +36,11 @@ const ARROWS: &[(&str, &[&str])] = &[
         "odeon-client",
         &["protocol", "records", "kernel", "schema", "model"],
     ),
+    ("odeon-connect-data", &[]),
+    (
+        "odeon-connect",
+        &["connect-data", "client", "kernel", "model"],
+    ),
     (
         "odeon-gateway",
         &[
@@ -72,6 +77,7 @@ const TOP: &[&str] = &[
     "actors",
     "broker",
     "client",
+    "docs",
     "examples",
     "tests",
 ];

@@ -1,0 +1,1 @@
+//! The data model of Odeon Connect: values, schemas, converters and transforms.

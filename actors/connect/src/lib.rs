@@ -1,0 +1,1 @@
+//! Odeon Connect: source and sink connectors as supervised actors.
