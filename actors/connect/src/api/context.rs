@@ -1,0 +1,110 @@
+//! What a task knows about itself when it opens.
+
+use std::sync::Arc;
+
+use odeon_connect_data::Properties;
+use odeon_kernel::{Ambient, SharedClock};
+use serde_json::Value as Json;
+
+use super::Position;
+use crate::Access;
+
+/// The identity of a task, its committed positions, and what the worker allows it to access. Cheap to clone.
+#[derive(Clone)]
+pub struct TaskContext {
+    connector: Arc<str>,
+    index: u32,
+    count: u32,
+    positions: Arc<[Position]>,
+    properties: Arc<Properties>,
+    access: Arc<Access>,
+    clock: SharedClock,
+}
+
+impl TaskContext {
+    /// The context of task `index` of `count`, without positions or access. Use it to open a connector in a unit test.
+    pub fn new(connector: &str, index: u32, count: u32) -> Self {
+        Self {
+            connector: connector.into(),
+            index,
+            count,
+            positions: Arc::default(),
+            properties: Arc::default(),
+            access: Arc::default(),
+            clock: Ambient::current().clock,
+        }
+    }
+
+    /// Sets the committed positions.
+    #[must_use]
+    pub fn with_positions(mut self, positions: Vec<Position>) -> Self {
+        self.positions = positions.into();
+        self
+    }
+
+    /// Sets the connector's whole configuration.
+    #[must_use]
+    pub fn with_properties(mut self, properties: Properties) -> Self {
+        self.properties = Arc::new(properties);
+        self
+    }
+
+    /// Sets the directories and programs that the task may use.
+    #[must_use]
+    pub fn with_access(mut self, access: Arc<Access>) -> Self {
+        self.access = access;
+        self
+    }
+
+    /// The connector's name.
+    pub fn connector(&self) -> &str {
+        &self.connector
+    }
+
+    /// This task's number, from 0.
+    pub fn index(&self) -> u32 {
+        self.index
+    }
+
+    /// The number of tasks that the connector has.
+    pub fn count(&self) -> u32 {
+        self.count
+    }
+
+    /// The committed positions of all the connector's source partitions when the task opened. Empty for a sink.
+    pub fn positions(&self) -> &[Position] {
+        &self.positions
+    }
+
+    /// The committed offset of one source partition when the task opened.
+    pub fn position(&self, partition: &Json) -> Option<&Json> {
+        let mut positions = self.positions.iter();
+        let found = positions.find(|position| position.partition == *partition)?;
+        Some(&found.offset)
+    }
+
+    /// The connector's whole configuration, with `${...}` references resolved. It may contain secrets.
+    pub fn properties(&self) -> &Properties {
+        &self.properties
+    }
+
+    /// The directories and programs that the worker's configuration allows.
+    pub fn access(&self) -> &Arc<Access> {
+        &self.access
+    }
+
+    /// The worker's clock, which is simulated in simulations.
+    pub fn clock(&self) -> &SharedClock {
+        &self.clock
+    }
+}
+
+impl std::fmt::Debug for TaskContext {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TaskContext")
+            .field("connector", &self.connector)
+            .field("index", &self.index)
+            .field("count", &self.count)
+            .finish_non_exhaustive()
+    }
+}

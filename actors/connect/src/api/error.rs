@@ -1,0 +1,80 @@
+//! The error that a connector returns.
+
+use std::fmt;
+
+/// The result of a call into a connector.
+pub type Result<T, E = ConnectError> = std::result::Result<T, E>;
+
+/// Why a connector's call failed.
+///
+/// `?` converts any standard error into a retriable one. A problem with a single record is not an error of the call:
+/// see [`SinkRecord::reject`](crate::SinkRecord::reject) and [`SourceBatch::reject`](crate::SourceBatch::reject).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConnectError {
+    message: String,
+    is_fatal: bool,
+}
+
+impl ConnectError {
+    /// An error that may pass. The task restarts with backoff from its last committed position.
+    pub fn retriable(message: impl fmt::Display) -> Self {
+        Self {
+            message: message.to_string(),
+            is_fatal: false,
+        }
+    }
+
+    /// An error that needs an operator. The task stays `FAILED` until it is restarted or reconfigured.
+    pub fn fatal(message: impl fmt::Display) -> Self {
+        Self {
+            message: message.to_string(),
+            is_fatal: true,
+        }
+    }
+
+    /// Whether the task stays failed.
+    pub fn is_fatal(&self) -> bool {
+        self.is_fatal
+    }
+}
+
+impl fmt::Display for ConnectError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+// `ConnectError` does not implement `Error` itself, because that would conflict with this conversion.
+impl<E: std::error::Error> From<E> for ConnectError {
+    fn from(error: E) -> Self {
+        let mut message = error.to_string();
+        for cause in std::iter::successors(error.source(), |cause| cause.source()) {
+            let cause = cause.to_string();
+            if !message.contains(&cause) {
+                message = format!("{message}: {cause}");
+            }
+        }
+        Self::retriable(message)
+    }
+}
+
+impl From<ConnectError> for Box<dyn std::error::Error + Send + Sync> {
+    fn from(error: ConnectError) -> Self {
+        Box::new(Boxed(error))
+    }
+}
+
+/// A [`ConnectError`] as a standard error. It stays fatal when an actor returns it from `pre_start`.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Boxed(ConnectError);
+
+impl ConnectError {
+    /// Recovers the error from an actor's boxed one; any other error is retriable.
+    pub(crate) fn from_boxed(error: &(dyn std::error::Error + 'static)) -> Self {
+        match error.downcast_ref::<Boxed>() {
+            Some(Boxed(error)) => error.clone(),
+            None => Self::retriable(error),
+        }
+    }
+}
