@@ -1,1 +1,39 @@
 //! The data model of Odeon Connect: values, schemas, converters and transforms.
+//!
+//! A [`Record`] has a key, a value and headers, each of which is [`Data`]: a [`Value`] with an
+//! optional [`Schema`]. A [`Converter`] turns data into the bytes of a Kafka record and back, a
+//! [`Transform`] changes or drops a record, and a [`Predicate`] selects the records that a transform
+//! applies to. Each is created by a [`Factory`] from string properties, which [`config`] parses.
+//!
+//! The crate does no I/O.
+
+pub mod config;
+mod converter;
+mod decimal;
+mod error;
+mod json;
+mod plugin;
+mod record;
+mod schema;
+mod value;
+
+pub use bytes::Bytes;
+pub use config::{Config, ConfigError, ConfigKey, KeyType, Password, Properties};
+pub use converter::converters;
+pub use decimal::Decimal;
+pub use error::DataError;
+pub use json::MAX_DEPTH;
+pub use plugin::{Converter, Factory, Predicate, Transform, unsupported};
+pub use record::{Data, Header, Record};
+pub use schema::{Field, Logical, Schema, Type};
+pub use value::{Struct, Text, Value};
+
+/// Returns the built-in transforms.
+pub fn transforms() -> Vec<Factory<dyn Transform>> {
+    Vec::new()
+}
+
+/// Returns the built-in predicates.
+pub fn predicates() -> Vec<Factory<dyn Predicate>> {
+    Vec::new()
+}

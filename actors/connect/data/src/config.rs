@@ -1,0 +1,237 @@
+//! Plugin configuration: string properties, parsed into a serde struct.
+//!
+//! The struct's fields are the keys, with dots for underscores, and their doc comments are the documentation. A field
+//! is required unless it is an `Option` or has a serde default. `rename`, `alias`, `flatten` and
+//! `#[schemars(range(..))]` work; aliases are not recognised in a struct that uses `flatten`. The default of an enum
+//! is documented only if the enum also derives `Serialize`.
+//!
+//! ```
+//! use odeon_connect_data::{Properties, config};
+//!
+//! #[derive(serde::Deserialize, schemars::JsonSchema)]
+//! struct Settings {
+//!     /// The number of rows in a batch.
+//!     batch_size: u32,
+//! }
+//!
+//! let properties = Properties::from([("batch.size".into(), " 500".into())]);
+//! assert_eq!(config::parse::<Settings>(&properties).unwrap().batch_size, 500);
+//! ```
+
+mod definition;
+mod key;
+mod password;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value as Json;
+
+use definition::Definition;
+pub use key::{ConfigKey, KeyType};
+pub use password::Password;
+
+/// Configuration keys and their values.
+pub type Properties = BTreeMap<String, String>;
+
+/// A plugin's configuration: any type that derives `Deserialize` and `JsonSchema`.
+pub trait Config: DeserializeOwned + JsonSchema + 'static {}
+
+impl<C: DeserializeOwned + JsonSchema + 'static> Config for C {}
+
+/// A key is missing or has an invalid value.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigError {
+    /// The key, or an empty string if the error concerns no single key.
+    pub key: String,
+    /// What is wrong, and which values are allowed.
+    pub message: String,
+}
+
+impl ConfigError {
+    /// Creates an error for a key.
+    pub fn new(key: impl Into<String>, message: impl Into<String>) -> Self {
+        Self {
+            key: key.into(),
+            message: message.into(),
+        }
+    }
+
+    /// Creates an error in Kafka's wording, for a value that is not secret.
+    pub fn invalid(key: &str, value: &str, reason: impl fmt::Display) -> Self {
+        Self::new(
+            key,
+            format!(
+                "Invalid value {} for configuration {key}: {reason}",
+                crate::error::quoted(value)
+            ),
+        )
+    }
+}
+
+/// Writes the message, after the key unless the message names it.
+impl fmt::Display for ConfigError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.message.contains(&self.key) {
+            write!(f, "{}: ", self.key)?;
+        }
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for ConfigError {}
+
+/// Returns the keys of a configuration struct.
+pub fn definition<C: Config>() -> Vec<ConfigKey> {
+    Definition::of::<C>()
+        .fields
+        .into_iter()
+        .map(|field| field.key)
+        .collect()
+}
+
+/// Validates properties by the definitions of their keys alone. Unknown keys are ignored.
+pub fn check(keys: &[ConfigKey], properties: &Properties) -> Vec<ConfigError> {
+    keys.iter()
+        .filter_map(|key| key.read(properties).err())
+        .collect()
+}
+
+/// Parses properties as Kafka does: values are trimmed, booleans and enum values are case-insensitive, and lists are
+/// separated by commas. Unknown keys are ignored.
+///
+/// # Errors
+/// Every key that is missing or invalid.
+pub fn parse<C: Config>(properties: &Properties) -> Result<C, Vec<ConfigError>> {
+    let definition = Definition::of::<C>();
+    let mut errors = Vec::new();
+    let mut given = Vec::new();
+    for field in &definition.fields {
+        match field.key.read(properties) {
+            Ok(Some(value)) => given.push((field, value)),
+            Ok(None) => {}
+            Err(error) => errors.push(error),
+        }
+    }
+    let mut whole = None;
+    if errors.is_empty() {
+        let mut entries: Vec<_> = given
+            .iter()
+            .map(|(field, value)| (&*field.serde_name, value.clone()))
+            .collect();
+        if definition.takes_other_keys {
+            let others = properties
+                .iter()
+                .filter(|(name, _)| !definition.fields.iter().any(|f| f.key.is_named(name)));
+            entries.extend(others.map(|(name, value)| (&**name, Json::from(&**value))));
+        }
+        match C::deserialize(&mut Entries::new(entries)) {
+            Ok(config) => return Ok(config),
+            Err(error) => whole = Some(error),
+        }
+    }
+    // A field's own `Deserialize` may reject a value too. Serde stops at the first, so try each field alone.
+    for (field, value) in given {
+        let mut entries = Entries::new(vec![(&field.serde_name, value)]);
+        if let Err(error) = C::deserialize(&mut entries)
+            && entries.value_rejected
+        {
+            errors.push(field.key.rejected(properties, &error));
+        }
+    }
+    if let Some(error) = whole
+        && errors.is_empty()
+    {
+        let secret = definition
+            .fields
+            .iter()
+            .any(|field| field.key.kind == KeyType::Password);
+        let reason = if secret {
+            "a value was rejected".to_owned()
+        } else {
+            error.to_string()
+        };
+        errors.push(ConfigError::new(
+            "",
+            format!("Invalid configuration: {reason}"),
+        ));
+    }
+    Err(errors)
+}
+
+/// Presents coerced values to a struct's `Deserialize`, and notes whether it rejected one of them.
+struct Entries<'a> {
+    entries: std::vec::IntoIter<(&'a str, Json)>,
+    value: Json,
+    value_rejected: bool,
+}
+
+impl<'a> Entries<'a> {
+    fn new(entries: Vec<(&'a str, Json)>) -> Self {
+        Self {
+            entries: entries.into_iter(),
+            value: Json::Null,
+            value_rejected: false,
+        }
+    }
+}
+
+impl<'de> Deserializer<'de> for &mut Entries<'_> {
+    type Error = serde_json::Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Self::Error> {
+        visitor.visit_map(self)
+    }
+
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Self::Error> {
+        visitor.visit_unit()
+    }
+
+    fn deserialize_unit_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        visitor: V,
+    ) -> Result<V::Value, Self::Error> {
+        visitor.visit_unit()
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        visitor: V,
+    ) -> Result<V::Value, Self::Error> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option seq tuple tuple_struct map
+        struct enum identifier ignored_any
+    }
+}
+
+impl<'de> MapAccess<'de> for Entries<'_> {
+    type Error = serde_json::Error;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, Self::Error> {
+        let Some((name, value)) = self.entries.next() else {
+            return Ok(None);
+        };
+        self.value = value;
+        let name: de::value::StrDeserializer<'_, Self::Error> = name.into_deserializer();
+        seed.deserialize(name).map(Some)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(
+        &mut self,
+        seed: V,
+    ) -> Result<V::Value, Self::Error> {
+        seed.deserialize(self.value.take())
+            .inspect_err(|_| self.value_rejected = true)
+    }
+}
