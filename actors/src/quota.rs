@@ -3,9 +3,10 @@
 //! As with Kafka's replication quotas, work of any size may begin while the quota is not used up, and what
 //! it took too much is waited for afterwards. A second's worth may be saved up.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use odeon_kernel::locks;
 use odeon_kernel::{SharedClock, Watch};
 use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
@@ -126,7 +127,7 @@ impl BrokerQuota {
             let whole = text.parse().ok();
             whole.or_else(|| text.parse().ok().map(|rate: f64| rate as u64))
         });
-        let mut quota = self.quota.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut quota = locks::lock(&self.quota);
         quota.set_rate(rate.unwrap_or(Quota::UNLIMITED), now);
         quota
     }

@@ -18,12 +18,12 @@ mod group;
 mod input;
 mod logging;
 mod node;
+mod offset_spec;
 mod output;
 mod produce;
 mod signal;
 mod start;
 mod topic;
-mod when;
 
 use failure::Failure;
 

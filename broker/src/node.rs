@@ -202,7 +202,7 @@ impl Node {
         if let Some(capacity_bytes) = options.memory_bytes {
             seams.disk = Arc::new(MemoryDisk::new(seams.clock.clone(), capacity_bytes));
         }
-        Self::grow(options, seams, bound, console).await
+        Self::start_bound(options, seams, bound, console).await
     }
 
     /// Starts a node that listens nowhere, on the disk, the clock and the runtime given; clients
@@ -212,10 +212,10 @@ impl Node {
     /// See [`NodeError`]; nothing keeps running then.
     pub async fn start_on(seams: Seams, options: NodeOptions) -> Result<Self, NodeError> {
         open::check_supported(&options.config, &options.mesh)?;
-        Self::grow(options, seams, Vec::new(), None).await
+        Self::start_bound(options, seams, Vec::new(), None).await
     }
 
-    async fn grow(
+    async fn start_bound(
         options: NodeOptions,
         seams: Seams,
         mut bound: Vec<open::Bound>,
@@ -278,7 +278,7 @@ impl Node {
             cluster.set_cluster_id(&cluster_id);
         }
         let routing = Arc::new(RoutingTable::default());
-        let tree = tree::Ingredients {
+        let tree = tree::TreeArguments {
             config: config.clone(),
             cluster_id: cluster_id.clone(),
             incarnation_id,
@@ -297,7 +297,7 @@ impl Node {
             authorizer: options.authorizer,
             system: system.handle.clone(),
         };
-        let grown = tree::grow(tree).await?;
+        let grown = tree::start_tree(tree).await?;
         let node = Self {
             handle: grown.handle,
             gateway: grown.gateway,

@@ -1,8 +1,9 @@
 //! A client of one cluster: what its producers, consumers and admin calls share.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use odeon_kernel::locks;
 use odeon_kernel::{Rng, SharedClock};
 use odeon_model::config::HostPort;
 use odeon_model::{ErrorCode, NodeId, TopicPartition};
@@ -219,8 +220,7 @@ impl Client {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Arc<Cluster>> {
-        let guard = self.inner.cluster.lock();
-        guard.unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.inner.cluster)
     }
 
     /// A connection to a broker of the cluster.

@@ -1,9 +1,10 @@
 //! The coordinator of a group or a transactional id: found, asked, and found again when it has moved.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use odeon_kernel::locks;
 use odeon_model::ErrorCode;
 use odeon_model::config::HostPort;
 use odeon_protocol::Request;
@@ -92,7 +93,7 @@ impl Coordinator {
     }
 
     fn address(&self) -> MutexGuard<'_, Option<HostPort>> {
-        self.address.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.address)
     }
 
     /// Asks the coordinator, again while it moves, loads or cannot be reached. `request` makes the

@@ -81,6 +81,10 @@ pub use odeon_records::{Codec, Compression, Limits, RecordHeader};
 pub use offsets::{FoundOffset, OffsetSpec};
 pub use producer::{
     Acks, Delivery, Produce, Producer, ProducerActor, ProducerConfig, ProducerMetrics, Record,
-    Transaction, TransactionalConfig, TransactionalProducer, Written,
+    RecordMetadata, Transaction, TransactionalConfig, TransactionalProducer,
 };
 pub use security::{ClientCertificate, Sasl, TlsConfig};
+
+/// The former name of [`RecordMetadata`].
+#[deprecated(note = "renamed to `RecordMetadata`")]
+pub type Written = RecordMetadata;

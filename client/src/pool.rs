@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use odeon_kernel::locks;
 use odeon_model::config::HostPort;
 
 use crate::ClientError;
@@ -19,7 +20,7 @@ struct Slot {
 
 impl Slot {
     fn failures(&self) -> MutexGuard<'_, (u64, Option<ClientError>)> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.failures)
     }
 
     /// Whether the connection lives, or is being made.
@@ -79,7 +80,7 @@ impl Pool {
 
     /// Any connection that lives.
     pub(crate) fn any_open(&self) -> Option<Connection> {
-        let slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let slots = locks::lock(&self.slots);
         slots.values().find_map(|slot| {
             let connection = slot.connection.try_lock().ok()?;
             connection.clone().filter(|one| !one.is_closed())
@@ -87,7 +88,7 @@ impl Pool {
     }
 
     fn slot(&self, address: &HostPort) -> Arc<Slot> {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = locks::lock(&self.slots);
         if !slots.contains_key(address) {
             // Addresses of brokers that are gone must not pile up.
             slots.retain(|_, slot| slot.is_in_use());

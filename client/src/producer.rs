@@ -2,9 +2,10 @@
 //! reason.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use odeon_kernel::locks;
 use odeon_kernel::{ByteBudget, Permit, TaskGuard, clock};
 use odeon_model::PartitionId;
 use odeon_records::{Codec, HEADER_BYTES};
@@ -28,7 +29,7 @@ use accumulator::{Accumulator, Appended, Room, Rules, Target};
 pub use actor::{Produce, ProducerActor};
 pub use metrics::ProducerMetrics;
 use record::Outcome;
-pub use record::{Delivery, Record, Written};
+pub use record::{Delivery, Record, RecordMetadata};
 use routes::Routes;
 use sender::Sender;
 pub use transaction::{Transaction, TransactionalConfig, TransactionalProducer};
@@ -150,8 +151,7 @@ struct Shared {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Accumulator> {
-        let guard = self.accumulator.lock();
-        guard.unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.accumulator)
     }
 }
 
@@ -251,7 +251,7 @@ impl Producer {
     ///
     /// # Errors
     /// As [`Producer::enqueue`] and [`Delivery::wait`].
-    pub async fn send(&self, record: Record) -> Result<Written, ClientError> {
+    pub async fn send(&self, record: Record) -> Result<RecordMetadata, ClientError> {
         self.enqueue(record).await?.wait().await
     }
 
@@ -289,7 +289,7 @@ impl Producer {
     }
 
     fn routes(&self) -> MutexGuard<'_, Routes> {
-        self.routes.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.routes)
     }
 
     async fn append(

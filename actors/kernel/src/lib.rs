@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`clock`] | wall and monotonic time, sleeping |
 //! | [`disk`] | files and directories: real, in memory or simulated |
+//! | [`locks`] | locking that ignores poisoning |
 //! | [`rng`] | seeded randomness |
 //! | [`seams`] | all of these as one thing, real or simulated |
 //! | [`system`] | the machine's name and limits |
@@ -21,6 +22,7 @@
 pub mod budget;
 pub mod clock;
 pub mod disk;
+pub mod locks;
 pub mod rng;
 pub mod seams;
 pub mod signal;

@@ -15,9 +15,11 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
+
+use crate::locks;
 
 #[cfg(test)]
 mod tests;
@@ -77,8 +79,7 @@ impl Signal {
     }
 
     fn slots(&self) -> MutexGuard<'_, Slots> {
-        let slots = self.inner.slots.lock();
-        slots.unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.inner.slots)
     }
 
     fn register(&self, waiter: &Arc<Notify>) -> usize {

@@ -3,11 +3,12 @@
 use std::any::Any;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
+use crate::locks;
 use crate::seams::Ambient;
 use crate::sim::Pace;
 
@@ -87,7 +88,7 @@ where
     let share = || -> Result<Vec<(usize, R)>, E> {
         let mut done = Vec::new();
         while !has_failed.load(Ordering::Relaxed) {
-            let next = items.lock().unwrap_or_else(PoisonError::into_inner).next();
+            let next = locks::lock(&items).next();
             let Some((at, item)) = next else {
                 break;
             };

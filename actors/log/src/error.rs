@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use odeon_kernel::system::is_out_of_descriptors;
 use odeon_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid};
 
-use crate::log::Lease;
+use crate::lease::Lease;
 
 /// A failure of a log or of a log directory.
 ///

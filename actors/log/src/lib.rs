@@ -8,73 +8,57 @@
 //! - [`LogReader`] reads beside it, bounded by an offset.
 //! - [`Cleaning`] compacts beside both.
 //!
+//! The source is in five layers. A layer uses only those listed before it, which `cargo xtask tidy` checks;
+//! every layer may use `config`, `error` and `lease`.
+//!
+//! | layer | contents |
+//! |---|---|
+//! | `format` | file names and file formats |
+//! | `file_io` | open files, buffers, index and checkpoint files, and the I/O state of a disk |
+//! | `partition` | one partition's log: append, read, recovery, retention, compaction |
+//! | `directories` | the log directories: loading, creating, moving and deleting logs |
+//! | `tools` | offline inspection of log files |
+//!
 //! Everything blocks, nothing has a thread or a timer of its own. All I/O goes through
 //! [`odeon_kernel::Disk`].
 
-mod aborted;
-mod buffers;
-mod checkpoint;
-mod checkpoints;
-mod compaction;
 mod config;
-mod dir;
-mod dump;
-mod epoch_cache;
+mod directories;
 mod error;
-mod files;
-mod index;
-mod log;
-mod manager;
-mod meta;
-mod names;
-mod part;
-mod positions;
-mod producer_snapshot;
-mod producer_state;
-mod reader;
-mod recovery;
-mod reserve;
-mod retention;
-mod room;
-mod scan;
-mod segment;
-mod shared;
-mod source;
-mod stalls;
-mod sync;
-mod time_index;
-mod timestamps;
-mod truncate;
-mod unstable;
-mod verify;
-mod write;
-mod writer;
+mod file_io;
+mod format;
+mod lease;
+mod partition;
+mod tools;
 
-pub use aborted::AbortedTxn;
-pub use buffers::Buffer;
-pub use compaction::{Cleaned, Cleaning, CleaningLimits, CleaningStep, Dirt};
 pub use config::{LogConfig, SyncMode};
-pub use dir::{DirState, Lane};
-pub use dump::{Dumped, dump};
-pub use epoch_cache::{EpochCache, EpochEntry};
+pub use directories::manager::{
+    Adopted, Adoption, LoadSummary, LogManager, ManagerConfig, Move, MoveStep,
+};
+pub use directories::manager::{claim as claim_directory, join as join_directory};
+pub use directories::source::{LogSource, SourceLock, SourceReport};
 pub use error::{LogError, Result, later_if_full};
-pub use log::{Lease, Log, LogView};
-pub use manager::{Adopted, Adoption, LoadSummary, LogManager, ManagerConfig, Move, MoveStep};
-pub use manager::{claim as claim_directory, join as join_directory};
-pub use meta::MetaProperties;
-pub use part::{LogPart, PART_BYTES_MAX};
-pub use positions::LogPlace;
-pub use producer_state::{BatchMeta, ProducerEntry, ProducerStates};
-pub use reader::{LogRead, LogReader, SegmentInfo};
-pub use recovery::RecoveryReport;
-pub use retention::Retained;
-pub use source::{LogSource, SourceLock, SourceReport};
-pub use stalls::Stalls;
-pub use sync::{Backlog, SyncDone, SyncJob};
-pub use timestamps::FoundTimestamp;
-pub use verify::Verified;
-pub use write::Written;
-pub use writer::{LogWriter, Origin, Staged};
+pub use file_io::buffers::Buffer;
+pub use file_io::dir::{DirState, Lane};
+pub use file_io::stalls::Stalls;
+pub use format::epoch_cache::{EpochCache, EpochEntry};
+pub use format::meta::MetaProperties;
+pub use format::producer_state::{BatchMeta, ProducerEntry, ProducerStates};
+pub use format::txn_index::AbortedTxn;
+pub use lease::Lease;
+pub use partition::compaction::{Cleaned, Cleaning, CleaningLimits, CleaningStep, Dirt};
+pub use partition::log::{Log, LogView};
+pub use partition::part::{LogPart, PART_BYTES_MAX};
+pub use partition::positions::LogPlace;
+pub use partition::reader::{LogRead, LogReader, SegmentInfo};
+pub use partition::recovery::RecoveryReport;
+pub use partition::retention::Retained;
+pub use partition::sync::{Backlog, SyncDone, SyncJob};
+pub use partition::timestamps::FoundTimestamp;
+pub use partition::verify::Verified;
+pub use partition::write::Written;
+pub use partition::writer::{LogWriter, Origin, Staged};
+pub use tools::dump::{Dumped, dump};
 
 #[cfg(test)]
 mod tests;

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_kernel::clock::timeout;
+use odeon_kernel::locks::lock;
 use odeon_kernel::supervisor::{
     Backoff, ChildSpec, Restart, RootExit, Supervisor, SupervisorHandle, SupervisorOptions,
 };
@@ -49,7 +50,7 @@ mod stream;
 mod tests;
 
 pub use handshake::PREAMBLE;
-use link::{Link, lock};
+use link::Link;
 pub use options::{ClusterError, ClusterOptions, LinkStatus, Secret};
 use peer::PeerMessage;
 

@@ -7,9 +7,10 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use odeon_kernel::locks;
 use odeon_kernel::{ByteBudget, Rng, SharedClock, watch};
 use odeon_model::NodeId;
 use tokio::sync::{Semaphore, mpsc};
@@ -180,7 +181,7 @@ impl LocalNetwork {
     /// Sets what is wrong with the direction `from` → `to`.
     pub fn set_fault(&self, from: NodeId, to: NodeId, fault: LinkFault) {
         let link = self.inner.link(from, to);
-        *link.fault.lock().unwrap_or_else(PoisonError::into_inner) = fault;
+        *locks::lock(&link.fault) = fault;
         if fault.cut == Some(Cut::Known) {
             link.breaks.send_modify(|breaks| *breaks += 1);
         }
@@ -214,7 +215,7 @@ impl LocalNetwork {
     pub fn heal_all(&self) {
         let links: Vec<_> = self.inner.lock().links.values().cloned().collect();
         for link in links {
-            *link.fault.lock().unwrap_or_else(PoisonError::into_inner) = LinkFault::default();
+            *locks::lock(&link.fault) = LinkFault::default();
         }
         self.inner.look_around();
     }
@@ -237,7 +238,7 @@ impl fmt::Debug for LocalNetwork {
 
 impl Inner {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.state)
     }
 
     fn running(&self, id: NodeId) -> Option<Arc<Node>> {
@@ -258,7 +259,7 @@ impl Inner {
 
     /// What becomes of a message that is put on a link now.
     fn passage(&self, link: &Link) -> Passage {
-        let fault = *link.fault.lock().unwrap_or_else(PoisonError::into_inner);
+        let fault = *locks::lock(&link.fault);
         match fault.cut {
             Some(Cut::Known) => return Passage::Refused,
             Some(Cut::Silent) => return Passage::Lost,

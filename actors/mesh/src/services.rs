@@ -1,9 +1,10 @@
 //! What a node answers calls with.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
+use odeon_kernel::locks;
 use odeon_kernel::task::catch_panic;
 use odeon_model::NodeId;
 
@@ -15,7 +16,7 @@ pub(crate) struct Services(Mutex<HashMap<&'static str, Handler>>);
 
 impl Services {
     fn lock(&self) -> MutexGuard<'_, HashMap<&'static str, Handler>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.0)
     }
 
     pub(crate) fn register(&self, service: &'static str, handler: Handler) {

@@ -1,7 +1,9 @@
 //! When a leader was last heard, for whoever takes over from it.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
+
+use odeon_kernel::locks;
 
 /// The leader that spoke last, and when.
 #[derive(Debug, Default)]
@@ -9,10 +11,10 @@ pub(crate) struct Heard(Mutex<Option<(i32, Duration)>>);
 
 impl Heard {
     pub(crate) fn note(&self, leader: i32, now: Duration) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((leader, now));
+        *locks::lock(&self.0) = Some((leader, now));
     }
 
     pub(crate) fn last(&self) -> Option<(i32, Duration)> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *locks::lock(&self.0)
     }
 }

@@ -4,11 +4,12 @@ use std::any::Any;
 use std::fmt;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use odeon_kernel::Blocking;
+use odeon_kernel::locks;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::Notify;
@@ -121,7 +122,7 @@ impl Machine {
                 Bytes::new()
             }
         };
-        let inner = self.inner.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let inner = locks::get_mut(&mut self.inner);
         guarded(&format!("entry {index}"), || {
             inner.apply(index, term, &bytes)
         })?;
@@ -167,7 +168,7 @@ impl RaftStateMachine<Types> for Machine {
     async fn get_snapshot_builder(&mut self) -> Builder {
         self.bytes_since_snapshot = 0;
         let meta = self.meta();
-        let inner = self.inner.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let inner = locks::get_mut(&mut self.inner);
         Builder {
             meta,
             job: Mutex::new(Some(guarded("to be frozen", || inner.snapshot_job()))),
@@ -192,7 +193,7 @@ impl RaftStateMachine<Types> for Machine {
         let (index, term) = meta
             .last_log_id
             .map_or((0, 0), |id| (id.index, id.leader_id.term));
-        let inner = self.inner.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let inner = locks::get_mut(&mut self.inner);
         guarded("a snapshot", || inner.restore(index, term, &snapshot))?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -220,11 +221,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
     type SnapshotData = Bytes;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let job = self
-            .job
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let job = locks::get_mut(&mut self.job).take();
         let job = job.ok_or_else(|| io::Error::other("a snapshot is built once"))??;
         let (snapshots, meta) = (self.snapshots.clone(), self.meta.clone());
         let work = move || -> io::Result<Snapshot> {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_kernel::clock::SharedClock;
+use odeon_kernel::locks;
 use odeon_kernel::{Blocking, spawn, watch};
 use openraft::ReadPolicy;
 use openraft::errors::{LinearizableReadError, RaftError};
@@ -389,8 +390,7 @@ impl Quorum {
         if let Err(error) = shared.parts.raft.shutdown().await {
             tracing::warn!(%error, "the Raft engine did not end well");
         }
-        let tasks =
-            std::mem::take(&mut *shared.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        let tasks = std::mem::take(&mut *locks::lock(&shared.tasks));
         for task in tasks {
             // Each of them ends on its own once the engine has.
             let _ = task.await;

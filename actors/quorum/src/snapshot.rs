@@ -12,10 +12,11 @@
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use odeon_kernel::disk::{OpenMode, SharedDisk};
+use odeon_kernel::locks;
 
 use crate::types::{LogId, SnapshotMeta, StoredSnapshotMeta};
 
@@ -85,7 +86,7 @@ impl SnapshotStore {
     }
 
     fn current(&self) -> MutexGuard<'_, Option<(SnapshotMeta, PathBuf)>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.current)
     }
 
     /// The last entry that the current snapshot covers.

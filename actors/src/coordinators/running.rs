@@ -1,9 +1,10 @@
 //! The coordinators of one kind that run on this node.
 
 use std::fmt::Debug;
-use std::sync::{PoisonError, RwLock};
+use std::sync::RwLock;
 
 use dashmap::DashMap;
+use odeon_kernel::locks;
 use odeon_kernel::supervisor::{ChildSpec, SupervisorHandle};
 use odeon_model::PartitionId;
 
@@ -42,10 +43,7 @@ impl<H: Coordinator> Running<H> {
 
     /// The settings that all of them obey.
     pub(crate) fn config(&self) -> H::Config {
-        self.config
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        locks::read(&self.config).clone()
     }
 
     /// Takes over a changed `max.message.bytes` of the internal topic. All else that coordinators
@@ -53,7 +51,7 @@ impl<H: Coordinator> Running<H> {
     pub(crate) fn set_max_batch_bytes(&self, bytes: i32) {
         let bytes = usize::try_from(bytes).unwrap_or(0);
         let config = {
-            let mut config = self.config.write().unwrap_or_else(PoisonError::into_inner);
+            let mut config = locks::write(&self.config);
             if std::mem::replace(H::max_batch_bytes(&mut config), bytes) == bytes {
                 return;
             }

@@ -1,8 +1,9 @@
 //! IsrChanger: takes what the leaders of this node ask for to the controller, many in one request.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use odeon_kernel::locks;
 use odeon_kernel::{SharedClock, Watch, spawn};
 use odeon_metadata::{MetadataImage, PartitionImage};
 use odeon_model::{ErrorCode, NodeId, TopicId};
@@ -107,8 +108,7 @@ impl IsrChanger {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        let queue = self.inner.queue.lock();
-        queue.unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.inner.queue)
     }
 
     async fn send(&self) {

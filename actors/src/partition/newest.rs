@@ -1,7 +1,8 @@
 //! The newest settings of a replica, for an actor that starts again: what it was started with is old.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use odeon_kernel::locks;
 use odeon_model::config::TopicConfig;
 
 /// A topic's settings and `producer.id.expiration.ms`.
@@ -13,14 +14,11 @@ pub struct Settings(Arc<Mutex<Option<Newest>>>);
 
 impl Settings {
     pub(crate) fn put(&self, config: Arc<TopicConfig>, producer_id_expiration_ms: i64) {
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = locks::lock(&self.0);
         *held = Some((config, producer_id_expiration_ms));
     }
 
     pub(crate) fn get(&self) -> Option<Newest> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        locks::lock(&self.0).clone()
     }
 }

@@ -2,8 +2,9 @@
 //! this.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
+use odeon_kernel::locks;
 use odeon_kernel::signal::{Signal, Waiter};
 use odeon_log::LogReader;
 use odeon_model::config::TopicConfig;
@@ -78,7 +79,7 @@ impl PartitionView {
 
     /// What a batch sent now, by this version of Produce, is checked against.
     pub fn rules(&self, now_ms: i64, api_version: i16) -> ValidationRules {
-        let rules = *self.rules.read().unwrap_or_else(PoisonError::into_inner);
+        let rules = *locks::read(&self.rules);
         ValidationRules {
             now_ms,
             api_version,
@@ -107,7 +108,7 @@ impl PartitionView {
     }
 
     pub(crate) fn guards(&self) -> MutexGuard<'_, Guards> {
-        self.guards.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.guards)
     }
 
     /// The offset behind the last record that consumers may see.
@@ -143,7 +144,7 @@ impl PartitionView {
 
     /// Takes over changed settings.
     pub(crate) fn configure(&self, config: &TopicConfig) {
-        *self.rules.write().unwrap_or_else(PoisonError::into_inner) = validation_rules(config);
+        *locks::write(&self.rules) = validation_rules(config);
     }
 
     /// Takes over which replicas are throttled.
@@ -205,10 +206,7 @@ impl PartitionView {
 
     /// Takes over whom the leader counts as a replica.
     pub(crate) fn publish_replicas(&self, all: &[NodeId]) {
-        let mut replicas = self
-            .replicas
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut replicas = locks::write(&self.replicas);
         all.clone_into(&mut replicas);
     }
 
@@ -224,7 +222,7 @@ impl PartitionView {
 
     /// Whether the leader counts a node as a replica: what others say it does not hear.
     pub(crate) fn has_replica(&self, node: NodeId) -> bool {
-        let replicas = self.replicas.read().unwrap_or_else(PoisonError::into_inner);
+        let replicas = locks::read(&self.replicas);
         replicas.contains(&node)
     }
 
@@ -234,7 +232,7 @@ impl PartitionView {
     pub async fn until_readable(&self) {
         let end = self.log_end_offset();
         let is_alone = || {
-            let replicas = self.replicas.read().unwrap_or_else(PoisonError::into_inner);
+            let replicas = locks::read(&self.replicas);
             replicas.len() == 1
         };
         if self.high_watermark() >= end || !is_alone() {

@@ -4,7 +4,7 @@
 //! markers may be written once those records, and all before them, are committed.
 //! [`Transactions::apply`] rebuilds the ids from the records alone.
 
-mod one;
+mod transaction_metadata;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::record;
 use crate::coordinators::{CoordinatorRecord, Now};
 use crate::producer_ids::Producer;
 
-pub(crate) use one::Transaction;
+pub(crate) use transaction_metadata::Transaction;
 
 /// The longest transactional id that the log's format can keep, in bytes.
 const ID_MAX_BYTES: usize = i16::MAX as usize;

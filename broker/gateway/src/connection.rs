@@ -29,7 +29,7 @@ use crate::context::{GatewayState, Peer};
 use crate::dispatch::{self, Outcome};
 use crate::frame::{FrameError, Frames};
 use crate::local::Arrival;
-use crate::outlet::{self, Outlet};
+use crate::response_writer::{self, Outlet};
 
 /// Limits of one connection.
 #[derive(Debug, Clone)]
@@ -251,7 +251,8 @@ impl<W: Outlet> Connection<W> {
             }
         };
         let clock = &self.gateway.node.clock;
-        let sent = outlet::send(&mut self.write, out, out_parts, clock, self.limits.idle).await;
+        let sent =
+            response_writer::send(&mut self.write, out, out_parts, clock, self.limits.idle).await;
         if sent.is_err() || !goes_on {
             return false;
         }

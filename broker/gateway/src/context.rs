@@ -9,10 +9,10 @@ use odeon_kernel::budget::ByteBudget;
 use odeon_model::Uuid;
 
 use crate::authorizer::{Authorizer, Operation, Requester, Resource, ResourceKind, operations_of};
+use crate::connection_rate::Pace;
 use crate::metrics::RequestMetrics;
-use crate::outlet::Parts;
-use crate::pace::Pace;
 use crate::quotas::ClientQuotas;
+use crate::response_writer::Parts;
 use crate::session::FetchSessions;
 use crate::telemetry::Telemetry;
 

@@ -18,13 +18,13 @@ use tokio::sync::oneshot;
 
 use crate::connection::Started;
 use crate::context::{GatewayState, Peer, RequestContext};
+use crate::fetch_size::Turnaround;
 use crate::frame::Frame;
 use crate::handlers;
 use crate::local::{Body, Value};
 use crate::metrics::Answered;
 use crate::quotas::Usage;
 use crate::response::Response;
-use crate::turnaround::Turnaround;
 
 /// What becomes of a request.
 #[derive(Debug)]

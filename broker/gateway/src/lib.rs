@@ -7,10 +7,10 @@
 //! | module | what |
 //! |---|---|
 //! | [`listener`] | accepts, limits, starts connections |
-//! | [`door`] | gives connections that are not for Kafka away |
+//! | [`port_demux`] | gives connections that are not for Kafka away |
 //! | [`connection`] | one client: read, order, answer |
 //! | [`local`] | clients in this process: values instead of frames |
-//! | [`outlet`] | answers on their way out |
+//! | [`response_writer`] | answers on their way out |
 //! | [`frame`] | length-prefixed frames under a byte budget |
 //! | [`dispatch`] | from an API key and version to a handler |
 //! | [`context`] | what a handler knows about its request |
@@ -21,28 +21,28 @@
 //! | [`response`] | what quotas and counters need of a response |
 //! | [`handlers`] | one file a Kafka API |
 //! | [`session`] | incremental fetch sessions (KIP-227) |
-//! | [`turnaround`] | how much an answer is worth on a client's link |
+//! | [`fetch_size`] | how much an answer is worth on a client's link |
 
 pub mod authorizer;
 pub mod connection;
+pub mod connection_rate;
 pub mod context;
 pub mod dispatch;
-pub mod door;
+pub mod fetch_size;
 pub mod frame;
 pub mod handlers;
 pub mod listener;
 pub mod local;
 pub mod metrics;
-pub mod outlet;
-pub mod pace;
+pub mod port_demux;
 pub mod quotas;
 pub mod response;
+pub mod response_writer;
 pub mod session;
 pub mod telemetry;
-pub mod turnaround;
 
 pub use authorizer::{AllowAll, Authorizer, Operation, Resource, ResourceKind};
 pub use context::{GatewayState, RequestContext};
-pub use door::Takeover;
 pub use listener::{Listener, ListenerConfig, Listening};
 pub use local::{LocalRequest, serve_local};
+pub use port_demux::Takeover;

@@ -10,11 +10,12 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use odeon_actors::broker::BrokerStatus;
 use odeon_actors::node::NodeHandle;
+use odeon_kernel::locks;
 use odeon_kernel::system::{has_last_descriptor, send_unpaced};
 use odeon_kernel::task::catch_panic;
 use odeon_kernel::{SharedClock, TaskGuard, Watch, spawn};
@@ -23,7 +24,7 @@ use tokio::net::{TcpListener, TcpStream, lookup_host};
 
 use crate::connection::{ConnectionLimits, serve_split};
 use crate::context::{GatewayState, Peer};
-use crate::door::{Door, Takeover};
+use crate::port_demux::{Door, Takeover};
 
 /// How a listener behaves.
 #[derive(Debug, Clone)]
@@ -316,7 +317,7 @@ fn creation_wait(gateway: &GatewayState) -> Duration {
     let per_second = gateway.node.broker_number("max.connection.creation.rate");
     let per_second = per_second.and_then(|rate| u64::try_from(rate).ok());
     let now = gateway.node.clock.monotonic();
-    let mut pace = gateway.pace.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut pace = locks::lock(&gateway.pace);
     pace.admit(now, per_second.unwrap_or(u64::MAX))
 }
 

@@ -13,11 +13,12 @@
 //! threads of their own here, `controller_mutation_rate` and `connection_creation_rate`.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use odeon_actors::quota::Quota;
 use odeon_kernel::Watch;
+use odeon_kernel::locks;
 use odeon_metadata::{ClientQuota, MetadataImage};
 use odeon_protocol::ApiKey;
 
@@ -97,7 +98,7 @@ impl ClientQuotas {
     }
 
     fn spend(&self, shared: Shared, rate: u64, bytes: u64, now: Duration) -> Duration {
-        let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = locks::lock(&self.used);
         if used.len() >= CLIENTS_MAX && !used.contains_key(&shared) {
             used.retain(|_, quota| quota.wait(now).is_some());
             if used.len() >= CLIENTS_MAX {

@@ -8,10 +8,11 @@
 //! answered without one, and names its partitions with every fetch.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use dashmap::DashMap;
 use odeon_kernel::Rng;
+use odeon_kernel::locks::lock;
 use odeon_model::ErrorCode;
 
 mod client;
@@ -94,10 +95,6 @@ pub struct FetchSessions {
     /// The partitions of the session for which there was no room last, and when that was found out.
     refused: Mutex<(usize, i64)>,
     rng: Rng,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl FetchSessions {

@@ -10,12 +10,13 @@
 //!
 //! Kafka: `ClientMetricsManager`, which gives what clients push to a plugin.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use odeon_actors::client_metrics::{ClientInstance, Demand, Subscription};
 use odeon_actors::settings::config_map;
 use odeon_kernel::Rng;
+use odeon_kernel::locks;
 use odeon_metadata::{ConfigResourceType, Configs, MetadataImage};
 use odeon_model::{ErrorCode, Uuid};
 use odeon_protocol::messages::PushTelemetryRequest;
@@ -77,7 +78,7 @@ impl Telemetry {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.state)
     }
 
     /// Says what a client is to push. One whose id is zero gets an id.

@@ -12,9 +12,9 @@ use odeon_kernel::{Clock, SystemClock};
 use odeon_model::TopicPartition;
 
 use super::format::{FORMAT_HELP, Format, write_json};
+use super::offset_spec::{PLACE_HELP, Place, offsets_at};
 use super::output::{self, Output};
 use super::signal::Interrupts;
-use super::when::{PLACE_HELP, Place, offsets_at};
 use super::{ClusterArgs, Failure};
 
 /// How long a poll waits: an end that was reached is noticed this soon.

@@ -7,7 +7,7 @@ use odeon_client::{Admin, Client, CommittedOffset, DescribedGroup, Isolation, Of
 use odeon_model::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
-use super::when::{PLACE_HELP, Place, offsets_at};
+use super::offset_spec::{PLACE_HELP, Place, offsets_at};
 use super::{ClusterArgs, Failure, output};
 
 #[derive(Debug, Subcommand)]

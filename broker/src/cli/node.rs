@@ -166,7 +166,7 @@ async fn topics(admin: &Admin) -> Result<Vec<std::sync::Arc<Topic>>, Failure> {
 
 async fn admin_places(admin: &Admin, placements: &[Placement]) -> Result<(), Failure> {
     if !placements.is_empty() {
-        admin.place(placements).await?;
+        admin.reassign_partitions(placements).await?;
     }
     Ok(())
 }

@@ -49,7 +49,7 @@ const CONNECTION_REQUESTS: usize = 1_024;
 const NODE_BYTES: u64 = 512 << 20;
 
 /// What a tree is grown from.
-pub(super) struct Ingredients {
+pub(super) struct TreeArguments {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) cluster_id: Arc<str>,
     pub(super) incarnation_id: Uuid,
@@ -70,7 +70,7 @@ pub(super) struct Ingredients {
 }
 
 /// A tree that runs.
-pub(super) struct Grown {
+pub(super) struct RunningTree {
     pub(super) handle: NodeHandle,
     pub(super) gateway: Arc<GatewayState>,
     pub(super) root: RootSupervisor,
@@ -80,7 +80,7 @@ pub(super) struct Grown {
     pub(super) stopping: Arc<watch::Sender<bool>>,
 }
 
-pub(super) async fn grow(parts: Ingredients) -> Result<Grown, NodeError> {
+pub(super) async fn start_tree(parts: TreeArguments) -> Result<RunningTree, NodeError> {
     let clock = parts.clock.clone();
     let new_handle = || SupervisorHandle::new(clock.clone());
     let counters: Arc<Counters> = Arc::default();
@@ -185,7 +185,7 @@ pub(super) async fn grow(parts: Ingredients) -> Result<Grown, NodeError> {
         .map(|bound| (bound.listener.name.clone(), bound.listening.address()))
         .collect();
     let console = parts.console.as_ref().map(Listening::address);
-    Ok(Grown {
+    Ok(RunningTree {
         handle,
         gateway,
         root,
@@ -196,7 +196,7 @@ pub(super) async fn grow(parts: Ingredients) -> Result<Grown, NodeError> {
     })
 }
 
-fn gateway_state(parts: &Ingredients, node: NodeHandle) -> GatewayState {
+fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
     let network = &parts.config.network;
     let slots = usize::try_from(network.max_incremental_fetch_session_cache_slots).unwrap_or(0);
     let bytes = u64::try_from(network.queued_max_request_bytes)
@@ -221,7 +221,10 @@ fn gateway_state(parts: &Ingredients, node: NodeHandle) -> GatewayState {
     }
 }
 
-fn controller_arguments(parts: &Ingredients, controller: &ControllerHandle) -> ControllerArguments {
+fn controller_arguments(
+    parts: &TreeArguments,
+    controller: &ControllerHandle,
+) -> ControllerArguments {
     ControllerArguments {
         quorum: parts.quorum.clone(),
         mesh: parts.mesh.clone(),
@@ -234,7 +237,7 @@ fn controller_arguments(parts: &Ingredients, controller: &ControllerHandle) -> C
 }
 
 fn broker_arguments(
-    parts: &Ingredients,
+    parts: &TreeArguments,
     controller: &ControllerHandle,
     replicas: &SupervisorHandle,
     coordinators: Coordinators,
@@ -275,7 +278,7 @@ fn broker_arguments(
 }
 
 /// Where clients are told to go: the advertised listeners, with ports really bound in place of 0.
-fn endpoints(parts: &Ingredients) -> Vec<Endpoint> {
+fn endpoints(parts: &TreeArguments) -> Vec<Endpoint> {
     let network = &parts.config.network;
     let advertised = network.advertised_listeners.iter();
     advertised
@@ -308,7 +311,7 @@ fn endpoints(parts: &Ingredients) -> Vec<Endpoint> {
 }
 
 fn edge(
-    parts: &Ingredients,
+    parts: &TreeArguments,
     gateway: &Arc<GatewayState>,
     root: &SupervisorHandle,
     status: Watch<BrokerStatus>,

@@ -11,6 +11,7 @@ mod broker;
 mod broker_check;
 mod broker_keys;
 mod client_metrics_keys;
+mod constructors;
 mod definition;
 mod describe;
 mod error;

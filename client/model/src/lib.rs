@@ -4,12 +4,12 @@
 
 pub mod config;
 mod error_code;
+mod ids;
 mod properties;
-mod words;
 
 pub use error_code::ErrorCode;
-pub use properties::{PropertiesError, parse_properties};
-pub use words::{
+pub use ids::{
     BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, TopicId,
     TopicPartition, Uuid, is_internal,
 };
+pub use properties::{PropertiesError, parse_properties};

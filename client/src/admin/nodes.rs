@@ -70,7 +70,7 @@ pub struct QuorumReplica {
 /// use odeon_client::Placement;
 ///
 /// let orders = Placement { topic: "orders".to_owned(), partition: 0, replicas: vec![1] };
-/// client.admin().place(&[orders]).await?;
+/// client.admin().reassign_partitions(&[orders]).await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -182,11 +182,21 @@ impl Admin {
         })
     }
 
-    /// Begins to give partitions these replicas; returns when the cluster has begun.
+    /// The former name of [`Admin::reassign_partitions`].
     ///
     /// # Errors
-    /// The cluster refuses one of them or does not answer.
+    /// The same as for [`Admin::reassign_partitions`].
+    #[deprecated(note = "renamed to `reassign_partitions`")]
     pub async fn place(&self, placements: &[Placement]) -> Result<(), ClientError> {
+        self.reassign_partitions(placements).await
+    }
+
+    /// Starts to reassign partitions to the given replicas. Returns when the controller has accepted the
+    /// reassignments, which then continue in the background.
+    ///
+    /// # Errors
+    /// The cluster rejects one of the reassignments or does not respond.
+    pub async fn reassign_partitions(&self, placements: &[Placement]) -> Result<(), ClientError> {
         let topics = placements.iter().map(|one| ReassignableTopic {
             name: one.topic.clone(),
             partitions: vec![ReassignablePartition {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use ractor::{ActorProcessingErr, ActorRef, RpcReplyPort};
 
-use super::{Delivery, Producer, Record, Written};
+use super::{Delivery, Producer, Record, RecordMetadata};
 use crate::ClientError;
 
 /// A producer as an actor: the other direction of [`Client::deliver`](crate::Client::deliver).
@@ -55,7 +55,7 @@ pub struct Produce(
     /// The record.
     pub Record,
     /// Gets what [`Producer::send`] returns.
-    pub RpcReplyPort<Result<Written, ClientError>>,
+    pub RpcReplyPort<Result<RecordMetadata, ClientError>>,
 );
 
 impl ProducerActor {
@@ -71,7 +71,7 @@ impl ProducerActor {
 async fn outcome(
     _producer: Arc<Producer>,
     taken: Result<Delivery, ClientError>,
-) -> Result<Written, ClientError> {
+) -> Result<RecordMetadata, ClientError> {
     taken?.wait().await
 }
 
@@ -110,7 +110,7 @@ mod for_actix {
     use super::*;
 
     impl Message for Record {
-        type Result = Result<Written, ClientError>;
+        type Result = Result<RecordMetadata, ClientError>;
     }
 
     impl Actor for ProducerActor {
@@ -118,7 +118,7 @@ mod for_actix {
     }
 
     impl Handler<Record> for ProducerActor {
-        type Result = ResponseFuture<Result<Written, ClientError>>;
+        type Result = ResponseFuture<Result<RecordMetadata, ClientError>>;
 
         fn handle(&mut self, record: Record, context: &mut Context<Self>) -> Self::Result {
             let (producer, own) = (Arc::clone(&self.producer), Arc::clone(&self.producer));

@@ -95,7 +95,7 @@ impl Record {
 
 /// Where a record was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Written {
+pub struct RecordMetadata {
     /// The topic.
     pub topic: Arc<str>,
     /// The partition.
@@ -173,10 +173,10 @@ impl Fate {
         &self,
         index: i32,
         outcome: &Result<BatchWritten, ClientError>,
-    ) -> Result<Written, ClientError> {
+    ) -> Result<RecordMetadata, ClientError> {
         let batch = outcome.as_ref().map_err(Clone::clone)?;
         let known = batch.base_offset >= 0;
-        Ok(Written {
+        Ok(RecordMetadata {
             topic: Arc::clone(&self.partition.topic),
             partition: self.partition.partition,
             offset: if known {
@@ -204,7 +204,7 @@ impl Delivery {
     }
 
     /// What became of the record, if it is known already.
-    pub fn now(&self) -> Option<Result<Written, ClientError>> {
+    pub fn now(&self) -> Option<Result<RecordMetadata, ClientError>> {
         let (batch, index) = self.place();
         match batch.outcome.get()? {
             Outcome::Over(outcome) => Some(batch.written(index, outcome)),
@@ -218,7 +218,7 @@ impl Delivery {
     ///
     /// # Errors
     /// Why it was given up: refused by the broker, expired, or the producer was dropped.
-    pub async fn wait(&mut self) -> Result<Written, ClientError> {
+    pub async fn wait(&mut self) -> Result<RecordMetadata, ClientError> {
         loop {
             let (batch, index) = self.place();
             if let Outcome::Over(outcome) = batch.settled().await {

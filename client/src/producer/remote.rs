@@ -14,10 +14,10 @@ use odeon_schema::{DecodeError, Decoder, EncodeError, Encoder, Wire};
 use ractor::message::{BoxedDowncastErr, SerializedMessage};
 use tokio::sync::oneshot;
 
-use super::{Produce, Record, Written};
+use super::{Produce, Record, RecordMetadata};
 use crate::ClientError;
 
-type Outcome = Result<Written, ClientError>;
+type Outcome = Result<RecordMetadata, ClientError>;
 
 /// The layout, as the name of the message: others may come.
 const VARIANT: &str = "produce-1";
@@ -172,7 +172,7 @@ fn write_outcome(encoder: &mut Encoder, outcome: Outcome) -> Result<(), EncodeEr
 fn read_outcome(answer: Vec<u8>) -> Outcome {
     let read = |decoder: &mut Decoder| -> Result<Outcome, DecodeError> {
         Ok(match decoder.i8()? {
-            WRITTEN => Ok(Written {
+            WRITTEN => Ok(RecordMetadata {
                 topic: decoder.string()?.into(),
                 partition: decoder.i32()?,
                 offset: decoder.i64()?,
@@ -214,7 +214,7 @@ mod tests {
                 .header("a", "b")
                 .timestamp_ms(-1),
         ];
-        let written = Written {
+        let written = RecordMetadata {
             topic: "t".into(),
             partition: 3,
             offset: 7,

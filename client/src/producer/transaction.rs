@@ -21,7 +21,7 @@ use std::time::Duration;
 use odeon_model::{ErrorCode, Offset, TopicPartition};
 
 use super::batch::{Identity, TransactionVersion};
-use super::{Delivery, Producer, ProducerConfig, Record, Written};
+use super::{Delivery, Producer, ProducerConfig, Record, RecordMetadata};
 use crate::committed::{CommittedOffset, Offsets};
 use crate::coordinator::{Coordinated, Coordinator};
 use crate::{Client, ClientError, GroupMetadata};
@@ -345,7 +345,7 @@ impl Transaction<'_> {
     ///
     /// # Errors
     /// [`ClientError::TransactionAborted`] with the reason, or [`ClientError::ProducerFenced`].
-    pub async fn send(&self, record: Record) -> Result<Written, ClientError> {
+    pub async fn send(&self, record: Record) -> Result<RecordMetadata, ClientError> {
         let mut delivery = self.enqueue(record).await?;
         delivery.wait().await.map_err(ClientError::aborts)
     }

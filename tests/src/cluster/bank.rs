@@ -2,9 +2,10 @@
 //! Whatever becomes of nodes, every reader of committed records finds a transfer whole or not at all.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use odeon_kernel::locks::lock;
 use odeon_model::ErrorCode;
 
 use super::{Protocol, TestCluster, TransactionalProducer, read_committed};
@@ -162,10 +163,6 @@ impl Bank {
     fn books(&self) -> MutexGuard<'_, Books> {
         lock(&self.books)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Somebody who moves money.

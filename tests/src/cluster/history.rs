@@ -1,9 +1,10 @@
 //! Everything that happened in a run, in order, as lines that another run can be compared with.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use odeon_kernel::SharedClock;
+use odeon_kernel::locks;
 
 /// A history that grows, if anybody wants one. Clones are the same one.
 #[derive(Debug, Clone)]
@@ -33,7 +34,7 @@ impl History {
             if self.is_shown {
                 println!("{line}");
             }
-            let mut lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut lines = locks::lock(lines);
             lines.push(line);
         }
     }
@@ -48,7 +49,7 @@ impl History {
         let Some(lines) = &self.lines else {
             return Vec::new();
         };
-        std::mem::take(&mut lines.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut locks::lock(lines))
     }
 }
 

@@ -5,11 +5,12 @@ use std::io;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use odeon::Node;
 use odeon_kernel::disk::{DirEntry, DirLock};
+use odeon_kernel::locks;
 use odeon_kernel::sim::SimDisk;
 use odeon_kernel::{Clock, Disk, DiskFile, OpenMode, SharedClock, SharedDisk, TaskGuard, watch};
 use odeon_model::NodeId;
@@ -52,7 +53,7 @@ impl Machine {
     }
 
     fn now(&self) -> MutexGuard<'_, Now> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.now)
     }
 
     pub(super) fn disk(&self) -> &SimDisk {

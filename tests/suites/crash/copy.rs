@@ -302,7 +302,10 @@ async fn give_away(client: &Client) {
             });
         }
     }
-    admin.place(&placements).await.expect("they may lead");
+    admin
+        .reassign_partitions(&placements)
+        .await
+        .expect("they may lead");
     let all = placements.into_iter().map(|one| (one.topic, one.partition));
     let elected = admin.elect_preferred(&all.collect::<Vec<_>>()).await;
     elected.expect("the controller answers");

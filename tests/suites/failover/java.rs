@@ -2,9 +2,11 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use odeon_kernel::locks;
 
 /// Records a second.
 const RATE: &str = "100";
@@ -35,9 +37,7 @@ impl Java {
         thread::spawn(move || {
             for line in lines.map_while(Result::ok) {
                 if line.contains("producer_send_success") {
-                    told.lock()
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .push(Instant::now());
+                    locks::lock(&told).push(Instant::now());
                 }
             }
         });
@@ -47,7 +47,7 @@ impl Java {
     /// The longest that nothing was acknowledged, from shortly before `since` until it was again;
     /// `None` while it is not.
     pub fn longest_silence(&self, since: Instant) -> Option<Duration> {
-        let acked = self.acked.lock().unwrap_or_else(PoisonError::into_inner);
+        let acked = locks::lock(&self.acked);
         let first = acked.partition_point(|at| *at < since).checked_sub(1)?;
         let pairs = acked.get(first..)?.windows(2);
         pairs.map(|pair| pair[1] - pair[0]).max()

@@ -11,9 +11,10 @@ use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use super::{DirEntry, DirLock, Disk, DiskFile, DiskTree, OpenMode, SharedDisk, SpareFile};
+use crate::locks;
 
 #[cfg(test)]
 mod tests;
@@ -61,7 +62,7 @@ impl Held {
         if !self.on.load(Ordering::Acquire) {
             return false;
         }
-        let mut owed = self.owed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut owed = locks::lock(&self.owed);
         if owed.has_room() {
             note(&mut owed);
         }
@@ -81,11 +82,7 @@ impl GatheringDisk {
     /// Holds back all syncs until [`GatheringDisk::settle`]. `tree` covers whatever is synced
     /// meanwhile, and was opened before it was written; without it each sync is made up for.
     pub fn hold(&self, tree: Option<&dyn DiskTree>) {
-        let mut owed = self
-            .held
-            .owed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut owed = locks::lock(&self.held.owed);
         *owed = Owed {
             tree: tree.is_some(),
             ..Owed::default()
@@ -99,13 +96,7 @@ impl GatheringDisk {
     /// The disk's; which of the syncs failed is not known then.
     pub fn settle(&self, tree: Option<&dyn DiskTree>) -> io::Result<()> {
         self.held.on.store(false, Ordering::Release);
-        let owed = std::mem::take(
-            &mut *self
-                .held
-                .owed
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
-        );
+        let owed = std::mem::take(&mut *locks::lock(&self.held.owed));
         if let (true, Some(tree)) = (owed.many, tree) {
             return tree.sync_all();
         }

@@ -9,10 +9,11 @@ use std::io::{self, IoSlice};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use super::{DirEntry, DirLock, Disk, DiskFile, OpenMode};
 use crate::clock::SharedClock;
+use crate::locks;
 
 mod content;
 #[cfg(test)]
@@ -58,7 +59,7 @@ impl MemoryDisk {
     }
 
     fn names(&self) -> MutexGuard<'_, Names> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.names)
     }
 }
 
@@ -262,16 +263,14 @@ impl MemoryFile {
         if !self.is_writable {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        let content = self.file.content.write();
-        let changed = change(&mut content.unwrap_or_else(PoisonError::into_inner));
+        let changed = change(&mut locks::write(&self.file.content));
         let now_ms = self.clock.now_ms();
         self.file.modified_ms.store(now_ms, Ordering::Relaxed);
         changed
     }
 
     fn look<T>(&self, look: impl FnOnce(&Content) -> T) -> T {
-        let content = self.file.content.read();
-        look(&content.unwrap_or_else(PoisonError::into_inner))
+        look(&locks::read(&self.file.content))
     }
 }
 

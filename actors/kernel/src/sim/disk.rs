@@ -21,10 +21,11 @@ use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::clock::SharedClock;
 use crate::disk::{DirEntry, DirLock, Disk, DiskFile, OpenMode};
+use crate::locks;
 use crate::rng::Rng;
 
 mod content;
@@ -271,7 +272,7 @@ impl fmt::Debug for SimDisk {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.state)
     }
 
     /// Counts an operation and lets hook and faults have their way with it.

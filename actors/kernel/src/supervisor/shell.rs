@@ -14,7 +14,7 @@ use super::spec::{Child, ChildSpec, Shutdown, StartError, StartFn};
 use super::state::{Effect, Exit, Key, Machine};
 use crate::task::TaskGuard;
 
-mod hands;
+mod effects;
 mod picture;
 
 /// Exits kept for children whose start is not finished yet. Beyond it the reason of such an exit

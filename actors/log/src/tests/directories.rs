@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::faulty::{Faults, FaultyDisk};
 use super::*;
-use crate::names::{LOG, TIME_INDEX, file_name};
+use crate::format::names::{LOG, TIME_INDEX, file_name};
 
 mod descriptors;
 
@@ -270,9 +270,11 @@ fn a_log_inherits_nothing_from_an_earlier_one_of_its_name() {
     }
     manager.checkpoint();
     let disk: odeon_kernel::disk::SharedDisk = Arc::new(RealDisk);
-    let path = dirs.path("a").join(crate::checkpoint::RECOVERY_POINT);
+    let path = dirs
+        .path("a")
+        .join(crate::format::checkpoint::RECOVERY_POINT);
     let known = || -> Vec<TopicPartition> {
-        let table = crate::checkpoint::read_offsets(&disk, &path).unwrap();
+        let table = crate::format::checkpoint::read_offsets(&disk, &path).unwrap();
         table.into_keys().collect()
     };
     assert_eq!(known(), [topic(0), topic(1), topic(2)]);

@@ -7,7 +7,7 @@ use odeon_kernel::Disk;
 use odeon_kernel::sim::DiskOp;
 
 use super::*;
-use crate::checkpoint::LEADER_EPOCHS;
+use crate::format::checkpoint::LEADER_EPOCHS;
 
 const LOGS: i32 = 3;
 const FIRST_EPOCH: &[u8] = b"0\n1\n0 0\n";

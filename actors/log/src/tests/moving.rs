@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use odeon_kernel::sim::DiskOp;
 
 use super::*;
-use crate::names::{FUTURE_DIR, LOG, file_name};
+use crate::format::names::{FUTURE_DIR, LOG, file_name};
 
 const RECORDS: i64 = 120;
 

@@ -296,7 +296,10 @@ fn a_lost_tail_of_a_compacted_log_is_no_gap_unless_the_log_may_be_of_apache_kafk
         sim.sync_dir(&bed.folder()).unwrap();
         sim.power_cut_losing_all();
         if !is_known {
-            let points = bed.dir.path().join(crate::checkpoint::RECOVERY_POINT);
+            let points = bed
+                .dir
+                .path()
+                .join(crate::format::checkpoint::RECOVERY_POINT);
             sim.remove_file(&points).unwrap();
         }
         bed.load();

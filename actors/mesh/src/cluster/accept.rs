@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use odeon_kernel::clock::timeout;
+use odeon_kernel::locks::lock;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::Inner;
 use super::handshake::{self, HandshakeError, Hello, PREAMBLE, Proved, Purpose};
 use super::peer::{Offer, PeerMessage};
-use super::{Inner, lock};
 
 /// Takes over a connection whose preamble has been read.
 pub(super) fn accept(inner: &Arc<Inner>, stream: TcpStream) {

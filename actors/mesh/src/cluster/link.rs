@@ -3,9 +3,10 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use odeon_kernel::locks::lock;
 use odeon_kernel::{ByteBudget, Permit, watch};
 use odeon_model::NodeId;
 use ractor::{ActorRef, ActorStatus};
@@ -168,8 +169,4 @@ impl Link {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         (read(&self.read_bytes), read(&self.written_bytes))
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

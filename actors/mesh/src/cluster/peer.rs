@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use odeon_kernel::TaskGuard;
 use odeon_kernel::clock::timeout;
+use odeon_kernel::locks::lock;
 use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
 use odeon_model::NodeId;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -22,7 +23,7 @@ use super::gate::GateMessage;
 use super::handshake::{Proved, Purpose};
 use super::link::Link;
 use super::stream::LinkStream;
-use super::{Inner, Peer, lock, server};
+use super::{Inner, Peer, server};
 use crate::{Incarnation, LinkEvent};
 
 mod dial;

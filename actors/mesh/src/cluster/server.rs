@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Weak};
 
+use odeon_kernel::locks::lock;
 use odeon_kernel::supervisor::{ChildSpec, Restart};
 use odeon_model::NodeId;
 use ractor::Actor;
@@ -12,7 +13,7 @@ use ractor_cluster::node::{
 use ractor_cluster::{NodeServer, NodeServerMessage};
 
 use super::peer::PeerMessage;
-use super::{ClusterError, ClusterOptions, Inner, lock};
+use super::{ClusterError, ClusterOptions, Inner};
 use crate::Incarnation;
 
 /// What a frame holds besides the message.

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
+use odeon_kernel::locks::lock;
 use odeon_kernel::{SharedClock, SystemClock};
 use odeon_model::NodeId;
 
-use super::link::lock;
 use crate::contract::{Change, Testbed};
 use crate::{Incarnation, Mesh};
 

@@ -2,8 +2,8 @@
 //! finds out by redialling.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 
+use odeon_kernel::locks;
 use odeon_model::NodeId;
 use tokio::sync::mpsc;
 
@@ -38,10 +38,7 @@ impl Inner {
         for ((_, peer), (incarnation, _)) in own.filter(|(_, (_, up))| *up) {
             let _ = sender.send(LinkEvent::Up(*peer, *incarnation));
         }
-        let mut listeners = node
-            .listeners
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut listeners = locks::lock(&node.listeners);
         listeners.retain(|listener| !listener.is_closed());
         listeners.push(sender);
         receiver
@@ -86,10 +83,7 @@ fn look(state: &mut State, observer: NodeId, peer: NodeId) {
 fn worst_cut(state: &State, a: NodeId, b: NodeId) -> Option<Cut> {
     let cut = |from, to| {
         let link = state.links.get(&(from, to))?;
-        link.fault
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .cut
+        locks::lock(&link.fault).cut
     };
     match (cut(a, b), cut(b, a)) {
         (None, None) => None,
@@ -100,10 +94,7 @@ fn worst_cut(state: &State, a: NodeId, b: NodeId) -> Option<Cut> {
 
 impl Node {
     fn tell(&self, event: LinkEvent) {
-        let mut listeners = self
-            .listeners
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut listeners = locks::lock(&self.listeners);
         listeners.retain(|listener| listener.send(event).is_ok());
     }
 }

@@ -1,9 +1,10 @@
 //! The receiving side.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use odeon_kernel::SharedClock;
+use odeon_kernel::locks;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 
@@ -149,7 +150,7 @@ impl Server {
     }
 
     fn incoming(&self) -> MutexGuard<'_, Option<Incoming>> {
-        self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.incoming)
     }
 
     async fn snapshot(&self, from: ReplicaId, chunk: Chunk) -> Result<Reply, String> {

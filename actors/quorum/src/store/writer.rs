@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 
 use odeon_kernel::Blocking;
 use odeon_kernel::disk::{DiskFile, OpenMode, SharedDisk};
+use odeon_kernel::locks;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::frame::{self, Body};
@@ -73,7 +74,7 @@ pub(super) struct Writer {
 }
 
 pub(super) fn lock(index: &Mutex<Index>) -> MutexGuard<'_, Index> {
-    index.lock().unwrap_or_else(PoisonError::into_inner)
+    locks::lock(index)
 }
 
 impl Writer {
@@ -355,7 +356,7 @@ impl Desk {
                 }
             }
             Self::Inline(writer) => {
-                let mut writer = writer.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut writer = locks::lock(writer);
                 writer.perform([(change, done)]);
             }
         }

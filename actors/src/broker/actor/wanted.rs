@@ -1,8 +1,9 @@
 //! What a broker acts on: an image, and what the settings in it come to.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use odeon_kernel::locks;
 use odeon_metadata::MetadataImage;
 use odeon_model::TopicId;
 use odeon_model::config::TopicConfig;
@@ -37,7 +38,7 @@ impl<'a> Wanted<'a> {
     /// A topic's settings.
     pub(super) fn config(&self, topic: &str, topic_id: TopicId) -> Arc<TopicConfig> {
         let (node, statics) = (self.arguments.node_id, &self.arguments.properties);
-        let mut configs = self.configs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut configs = locks::lock(&self.configs);
         let config = configs
             .entry(topic_id)
             .or_insert_with(|| Arc::new(topic_config(self.image, node, statics, topic)));

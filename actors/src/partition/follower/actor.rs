@@ -74,7 +74,7 @@ pub(super) struct Following {
     state: FollowerState,
     is_syncing: bool,
     /// Whether the upkeep of the log is under way.
-    is_kept: bool,
+    maintenance_running: bool,
     behind: WriteBehind,
     /// The number of the last part it took in.
     heard: u32,
@@ -113,7 +113,7 @@ impl Actor for PartitionFollower {
             writer,
             state: FollowerState::default(),
             is_syncing: false,
-            is_kept: false,
+            maintenance_running: false,
             behind: WriteBehind::new(now),
             // Far from those of earlier lives.
             heard: (lease.incarnation as u32).wrapping_mul(0x9e37_79b9),
@@ -141,7 +141,7 @@ impl Actor for PartitionFollower {
             FollowerMsg::Sync(SyncNews::Turn(turn)) => following.run_sync(&myself, turn)?,
             FollowerMsg::Sync(SyncNews::Done(done)) => following.synced(&myself, done)?,
             FollowerMsg::Sync(SyncNews::Kept(kept)) => {
-                following.is_kept = false;
+                following.maintenance_running = false;
                 kept?;
             }
             FollowerMsg::TryAgain => following.say(),
@@ -418,9 +418,9 @@ impl Following {
         let (now_ms, now) = (clock.now_ms(), clock.monotonic());
         let high_watermark = self.arguments.log.view().high_watermark();
         self.writer.expire_producers(now_ms)?;
-        if !self.is_kept {
+        if !self.maintenance_running {
             let blocking = self.arguments.blocking;
-            self.is_kept =
+            self.maintenance_running =
                 syncing::keep(&mut self.writer, &clock, high_watermark, blocking, myself)?;
         }
         let is_lazy = self.arguments.config.durability == Durability::PageCache;

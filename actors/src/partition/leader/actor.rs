@@ -93,7 +93,7 @@ pub(super) struct Leading {
     behind_reader: Option<Owed>,
     behind: WriteBehind,
     /// Whether the upkeep of the log is under way.
-    is_kept: bool,
+    maintenance_running: bool,
     /// When the next upkeep is due that this actor arranged itself.
     returns_at: Option<Duration>,
     /// Whether `flush.ms` runs for something that was written.
@@ -101,7 +101,7 @@ pub(super) struct Leading {
     /// Deletions that wait for the replicas.
     deletions: Vec<deleting::Deletion>,
     /// Whether the ISR will be looked at.
-    look_arranged: bool,
+    isr_check_scheduled: bool,
     /// Whether there was no room for the last write.
     is_full: bool,
     /// The newest append time that a batch was given: the next one is not older.
@@ -194,11 +194,11 @@ impl Actor for PartitionLeader {
             unwritten: Vec::new(),
             behind_reader: None,
             behind: WriteBehind::new(now),
-            is_kept: false,
+            maintenance_running: false,
             returns_at: None,
             flush_arranged: false,
             deletions: Vec::new(),
-            look_arranged: false,
+            isr_check_scheduled: false,
             is_full: false,
             appended_ms: 0,
             lost: Lost::new(is_restart, now),
@@ -262,7 +262,7 @@ impl Actor for PartitionLeader {
             LeaderMsg::Report { follower, report } => state.report(&myself, follower, report),
             LeaderMsg::Altered(epoch, altered) => state.altered(&myself, epoch, altered),
             LeaderMsg::LookAtIsr => {
-                state.look_arranged = false;
+                state.isr_check_scheduled = false;
                 state.look_at_isr(&myself);
             }
             LeaderMsg::Maintain => state.maintain(&myself)?,

@@ -1,8 +1,10 @@
 //! How often a leader was started lately: one that keeps failing had better give way.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
+
+use odeon_kernel::locks;
 
 /// Restarts within [`WINDOW`] that are taken as bad luck.
 const RESTARTS_MAX: usize = 3;
@@ -18,7 +20,7 @@ pub struct Restarts {
 impl Restarts {
     /// Notes a start; whether there were too many.
     pub(super) fn begins(&self, now: Duration) -> bool {
-        let mut starts = self.starts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut starts = locks::lock(&self.starts);
         starts.push_back(now);
         // One more than allowed tells enough.
         while starts.len() > RESTARTS_MAX + 2

@@ -12,10 +12,11 @@ mod state;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use odeon_kernel::Slot;
+use odeon_kernel::locks;
 use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
 use odeon_model::{LeaderEpoch, NodeId};
 use ractor::ActorRef;
@@ -52,18 +53,18 @@ pub struct Fetchers(Mutex<BTreeMap<NodeId, FetcherHandle>>);
 impl Fetchers {
     /// The fetcher from a node, if there is one.
     pub(crate) fn get(&self, source: NodeId) -> Option<FetcherHandle> {
-        let fetchers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let fetchers = locks::lock(&self.0);
         fetchers.get(&source).cloned()
     }
 
     /// Forgets those that `lives` does not vouch for.
     pub(crate) fn retain(&self, lives: impl Fn(NodeId) -> bool) {
-        let mut fetchers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fetchers = locks::lock(&self.0);
         fetchers.retain(|source, _| lives(*source));
     }
 
     pub(crate) fn insert(&self, source: NodeId, fetcher: FetcherHandle) {
-        let mut fetchers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fetchers = locks::lock(&self.0);
         fetchers.insert(source, fetcher);
     }
 }

@@ -4,10 +4,11 @@
 //! messages.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use odeon_kernel::locks;
 use odeon_kernel::{Blocking, SharedClock, Waiter, Watch, spawn};
 use odeon_log::LogError;
 use odeon_mesh::{Mesh, decode, handler};
@@ -149,8 +150,7 @@ impl ReplicaServer {
     }
 
     fn sessions(&self) -> MutexGuard<'_, HashMap<NodeId, Arc<Session>>> {
-        let sessions = self.inner.sessions.lock();
-        sessions.unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.inner.sessions)
     }
 
     /// The session of a node, begun if the request begins one.

@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 
 use odeon_kernel::Signal;
+use odeon_kernel::locks;
 
 use super::Key;
 
@@ -23,7 +24,7 @@ impl Queue {
         if subscription.queued.swap(true, Ordering::AcqRel) {
             return;
         }
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = locks::lock(&self.keys);
         keys.push_back(subscription.clone());
         drop(keys);
         self.signal.notify();
@@ -31,7 +32,7 @@ impl Queue {
 
     /// Takes the next partition. What rings it from now on puts it in again.
     pub(crate) fn next(&self) -> Option<Key> {
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = locks::lock(&self.keys);
         let subscription = keys.pop_front()?;
         subscription.queued.store(false, Ordering::Release);
         // What rang it must be seen by whoever looks now.
@@ -40,7 +41,7 @@ impl Queue {
     }
 
     pub(crate) fn len(&self) -> usize {
-        let keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let keys = locks::lock(&self.keys);
         keys.len()
     }
 
@@ -83,14 +84,14 @@ pub(crate) struct Subscribers {
 
 impl Subscribers {
     pub(crate) fn add(&self, subscription: Arc<Subscription>) {
-        let mut list = self.list.write().unwrap_or_else(PoisonError::into_inner);
+        let mut list = locks::write(&self.list);
         list.push(subscription);
         self.count.store(list.len(), Ordering::Relaxed);
         fence(Ordering::SeqCst);
     }
 
     pub(crate) fn remove(&self, subscription: &Arc<Subscription>) {
-        let mut list = self.list.write().unwrap_or_else(PoisonError::into_inner);
+        let mut list = locks::write(&self.list);
         list.retain(|other| !Arc::ptr_eq(other, subscription));
         self.count.store(list.len(), Ordering::Relaxed);
     }
@@ -101,7 +102,7 @@ impl Subscribers {
         if self.count.load(Ordering::Relaxed) == 0 {
             return;
         }
-        let list = self.list.read().unwrap_or_else(PoisonError::into_inner);
+        let list = locks::read(&self.list);
         list.iter().for_each(Subscription::ring);
     }
 }

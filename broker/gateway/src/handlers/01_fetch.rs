@@ -38,8 +38,8 @@ use odeon_protocol::messages::fetch_response::{
 use odeon_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::lookup;
-use super::nearer::{nearer, selects_by_rack};
 use super::read::{Admitted, Limits, Read, admit, carried, end, holds, limits, read_records, told};
+use super::replica_selector::{nearer, selects_by_rack};
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 use crate::session::{Plan, SessionRequest, Told, TopicRef, Wanted};

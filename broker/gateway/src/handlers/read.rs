@@ -9,8 +9,8 @@ use odeon_protocol::messages::fetch_response::AbortedTransaction;
 
 use super::lookup;
 use crate::context::RequestContext;
-use crate::outlet::hole;
 use crate::quotas::ClientQuotas;
+use crate::response_writer::hole;
 use crate::session::{Told, Wanted};
 
 /// What a fetch asks of all its partitions together.

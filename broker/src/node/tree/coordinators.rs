@@ -12,11 +12,11 @@ use odeon_actors::transaction::{ClusterSurroundings, TransactionConfig};
 use odeon_kernel::supervisor::SupervisorHandle;
 use odeon_model::config::BrokerConfig;
 
-use super::Ingredients;
+use super::TreeArguments;
 
 /// The routers to coordinators that will be children of `supervisor`; other nodes may ask them.
 pub(super) fn coordinators(
-    parts: &Ingredients,
+    parts: &TreeArguments,
     controller: &ControllerHandle,
     producer_ids: &Arc<ProducerIds>,
     supervisor: &SupervisorHandle,

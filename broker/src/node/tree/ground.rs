@@ -13,11 +13,11 @@ use odeon_kernel::supervisor::{
     Backoff, ChildSpec, Restart, Supervisor, SupervisorHandle, SupervisorOptions,
 };
 
-use super::Ingredients;
+use super::TreeArguments;
 use crate::node::mesh::{MeshGuard, MeshGuardArguments};
 
 pub(super) fn ground(
-    parts: &Ingredients,
+    parts: &TreeArguments,
     quotas: &ReplicationQuotas,
     options: SupervisorOptions,
     handle: &SupervisorHandle,
@@ -87,7 +87,7 @@ pub(super) fn ground(
 }
 
 /// What the cleaner is started with, where there is one.
-fn cleaner_arguments(parts: &Ingredients) -> Option<CleanerArguments> {
+fn cleaner_arguments(parts: &TreeArguments) -> Option<CleanerArguments> {
     let (node_id, properties) = (parts.config.node_id, parts.config.properties.clone());
     let quota = BrokerQuota::new(
         "log.cleaner.io.max.bytes.per.second",

@@ -2,23 +2,8 @@
 //!
 //! Names, types, defaults and bounds are those of Kafka 4.4; the sentences are ours.
 
-use super::definition::{ConfigDef, ConfigType, DefaultValue, Scope};
-
-const fn text(value: &'static str) -> DefaultValue {
-    DefaultValue::Text(value)
-}
-
-const fn int(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Quota, ConfigType::Int, name, default, doc)
-}
-
-const fn long(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Quota, ConfigType::Long, name, default, doc)
-}
-
-const fn double(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Quota, ConfigType::Double, name, default, doc)
-}
+use super::constructors::quota::*;
+use super::definition::ConfigDef;
 
 /// The keys, by name.
 pub(in crate::config) static KEYS: &[ConfigDef] = &[

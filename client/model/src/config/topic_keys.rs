@@ -2,39 +2,10 @@
 //!
 //! Names, types, defaults and bounds are those of Kafka 4.4; the sentences are ours.
 
-use super::definition::{
-    ConfigDef, ConfigType, DefaultValue, Scope, Validator, hours, minutes, same,
-};
+use super::constructors::topic::*;
+use super::definition::{ConfigDef, DefaultValue, Validator, hours, minutes, same};
 
 const NULL: DefaultValue = DefaultValue::Null;
-
-const fn text(value: &'static str) -> DefaultValue {
-    DefaultValue::Text(value)
-}
-
-const fn boolean(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Topic, ConfigType::Boolean, name, default, doc)
-}
-
-const fn string(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Topic, ConfigType::String, name, default, doc)
-}
-
-const fn int(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Topic, ConfigType::Int, name, default, doc)
-}
-
-const fn long(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Topic, ConfigType::Long, name, default, doc)
-}
-
-const fn double(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Topic, ConfigType::Double, name, default, doc)
-}
-
-const fn list(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Topic, ConfigType::List, name, default, doc)
-}
 
 /// The keys, by name.
 pub(in crate::config) static KEYS: &[ConfigDef] = &[

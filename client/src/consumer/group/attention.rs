@@ -1,9 +1,10 @@
 //! Whether a member's user still asks for records. One that does not keeps its partitions from others.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use odeon_kernel::SharedClock;
+use odeon_kernel::locks;
 
 /// When the last poll ended; `None` while one runs.
 #[derive(Debug, Clone)]
@@ -34,7 +35,7 @@ impl Attention {
     }
 
     fn left_at(&self) -> MutexGuard<'_, Option<Duration>> {
-        self.left_at.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.left_at)
     }
 }
 

@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use odeon_kernel::locks::lock;
 use odeon_kernel::{Clock, SystemClock, TaskGuard};
 use odeon_model::NodeId;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 
 use super::control::{Order, Payload, Report, receive, report, send};
-use crate::cluster::link::lock;
 use crate::{ClusterMesh, ClusterOptions, Mesh, Secret, handler};
 
 /// Set in a node's process: where the test listens, the node's id, its life, its address, its

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use odeon_kernel::locks::lock;
 use odeon_kernel::task::catch_panic;
 use odeon_kernel::{TaskGuard, watch};
 use odeon_model::NodeId;
@@ -16,7 +17,6 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::control::{Event, Order, Payload, Report, event, receive, send};
 use super::process;
-use crate::cluster::link::lock;
 use crate::services::Services;
 use crate::{CallFuture, Handler, Incarnation, LinkEvent, LinkEvents, Mesh, MeshError};
 

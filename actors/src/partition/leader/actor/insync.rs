@@ -167,14 +167,14 @@ impl Leading {
 
     /// Comes back as long as a follower is behind, unless that is arranged.
     pub(super) fn arrange_look(&mut self, myself: &ActorRef<LeaderMsg>) {
-        if !self.look_arranged && self.decide.is_unsettled() {
+        if !self.isr_check_scheduled && self.decide.is_unsettled() {
             let wait = (self.arguments.lag_max / 2).max(Duration::from_millis(10));
             self.look_later(myself, wait);
         }
     }
 
     fn look_later(&mut self, myself: &ActorRef<LeaderMsg>, wait: Duration) {
-        self.look_arranged = true;
+        self.isr_check_scheduled = true;
         let sleep = self.arguments.clock.sleep(wait);
         let myself = myself.clone();
         spawn(async move {

@@ -17,10 +17,10 @@ impl Leading {
         if self.writer.expire_producers(now_ms)? > 0 {
             self.correct_guards();
         }
-        if !self.is_kept {
+        if !self.maintenance_running {
             let (high_watermark, blocking) =
                 (self.decide.high_watermark(), self.arguments.blocking);
-            self.is_kept =
+            self.maintenance_running =
                 syncing::keep(&mut self.writer, &clock, high_watermark, blocking, myself)?;
         }
         let is_lazy = self.arguments.config.durability == Durability::PageCache;
@@ -36,7 +36,7 @@ impl Leading {
         myself: &ActorRef<LeaderMsg>,
         retained: Result<Retained, LogError>,
     ) -> Result<(), LogError> {
-        self.is_kept = false;
+        self.maintenance_running = false;
         let retained = retained?;
         if retained.segments > 0 {
             tracing::info!(

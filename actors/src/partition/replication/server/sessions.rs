@@ -1,8 +1,9 @@
 //! What a server's sessions keep: where each follower is, and what its leader was told of it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use odeon_kernel::locks;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_model::LeaderEpoch;
 
@@ -17,7 +18,7 @@ use crate::partition::{Route, RoutingTable};
 
 impl Session {
     pub(super) fn entries(&self) -> MutexGuard<'_, BTreeMap<Key, Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        locks::lock(&self.entries)
     }
 
     pub(super) fn end(&self) {

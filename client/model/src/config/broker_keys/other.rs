@@ -2,37 +2,10 @@
 //!
 //! Names, types, defaults and bounds are those of Kafka 4.4; the sentences are ours.
 
-use crate::config::definition::{ConfigDef, ConfigType, DefaultValue, Scope, Validator};
+use crate::config::constructors::broker::*;
+use crate::config::definition::{ConfigDef, DefaultValue, Validator};
 
 const NULL: DefaultValue = DefaultValue::Null;
-
-const fn text(value: &'static str) -> DefaultValue {
-    DefaultValue::Text(value)
-}
-
-const fn boolean(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Broker, ConfigType::Boolean, name, default, doc)
-}
-
-const fn string(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Broker, ConfigType::String, name, default, doc)
-}
-
-const fn int(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Broker, ConfigType::Int, name, default, doc)
-}
-
-const fn long(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Broker, ConfigType::Long, name, default, doc)
-}
-
-const fn list(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Broker, ConfigType::List, name, default, doc)
-}
-
-const fn class(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Broker, ConfigType::Class, name, default, doc)
-}
 
 /// The keys, by name.
 pub(in crate::config) static KEYS: &[ConfigDef] = &[

@@ -2,23 +2,8 @@
 //!
 //! Names, types, defaults and bounds are those of Kafka 4.4; the sentences are ours.
 
-use crate::config::definition::{ConfigDef, ConfigType, DefaultValue, Scope};
-
-const fn text(value: &'static str) -> DefaultValue {
-    DefaultValue::Text(value)
-}
-
-const fn boolean(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Broker, ConfigType::Boolean, name, default, doc)
-}
-
-const fn int(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Broker, ConfigType::Int, name, default, doc)
-}
-
-const fn short(name: &'static str, default: DefaultValue, doc: &'static str) -> ConfigDef {
-    ConfigDef::new(Scope::Broker, ConfigType::Short, name, default, doc)
-}
+use crate::config::constructors::broker::*;
+use crate::config::definition::ConfigDef;
 
 /// The keys, by name.
 pub(in crate::config) static KEYS: &[ConfigDef] = &[

@@ -1,0 +1,4 @@
+//! The log directories: loading, creating, moving, importing and deleting the logs in them.
+
+pub(crate) mod manager;
+pub(crate) mod source;

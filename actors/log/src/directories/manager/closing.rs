@@ -1,0 +1,136 @@
+//! What is written beside the logs: checkpoints, and the mark of a clean stop.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use odeon_kernel::in_parallel;
+use odeon_kernel::locks::lock;
+use odeon_model::Offset;
+
+use super::LogManager;
+use super::dir::Dir;
+use crate::error::{At, Result};
+use crate::format::checkpoint::{HIGH_WATERMARK, LEADER_EPOCHS, LOG_START, RECOVERY_POINT, Table};
+use crate::format::meta::CLEAN_SHUTDOWN;
+use crate::partition::log::Log;
+
+impl LogManager {
+    /// Writes the recovery points, log starts and high watermarks that changed. A directory whose
+    /// disk refuses goes offline; without room the old ones stay, which only cost time.
+    pub fn checkpoint(&self) {
+        for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
+            if let Err(error) = self.checkpoint_dir(dir) {
+                tracing::warn!(dir = %dir.state.path().display(), %error, "no checkpoint");
+                dir.state.judge(&error);
+            }
+        }
+    }
+
+    /// Logs that are gone leave the checkpoints; of those that could not be loaded, what is known
+    /// stays.
+    pub(super) fn checkpoint_dir(&self, dir: &Dir) -> Result<()> {
+        let save_epochs = |logs: &[Log]| logs.iter().try_for_each(|log| log.shared.save_epochs());
+        // Most of them while nobody waits. What fails may be a log that is just being deleted or moved.
+        let _ = save_epochs(&self.logs_in(dir));
+        let _no_log_comes_or_goes = lock(&self.changes);
+        let mine = self.logs_in(dir);
+        // A recovery point says that nothing before it needs to be read again, not for its epochs
+        // either: those go first, and it is taken before them.
+        let mut points = Vec::with_capacity(mine.len());
+        points.extend(mine.iter().map(|log| {
+            let turn = log.shared.generation.load(Ordering::Acquire);
+            (turn, log.view().recovery_point())
+        }));
+        save_epochs(&mine)?;
+        let failed = lock(&dir.failed);
+        let write = |name: &'static str, value: &dyn Fn(&Table, usize, &Log) -> Offset| {
+            dir.state.checkpoints.update(name, |old| {
+                let kept = old
+                    .iter()
+                    .filter(|(partition, _)| failed.contains_key(*partition));
+                let kept = kept.map(|(partition, offset)| (partition.clone(), *offset));
+                let live = mine.iter().enumerate();
+                let live = live.map(|(at, log)| (log.partition().clone(), value(old, at, log)));
+                kept.chain(live).collect()
+            })
+        };
+        write(LOG_START, &|_, _, log| log.view().log_start())?;
+        write(RECOVERY_POINT, &|old, at, log| {
+            let (turn, point) = points[at];
+            match turn % 2 == 0 && log.shared.generation.load(Ordering::Acquire) == turn {
+                true => point,
+                // It is being cut, or was meanwhile: what is written already is lower, or will be.
+                false => old.get(log.partition()).copied().unwrap_or(0),
+            }
+        })?;
+        write(HIGH_WATERMARK, &|_, _, log| log.view().high_watermark())
+    }
+
+    /// Closes all logs and leaves the mark of a clean stop in every directory where everything went
+    /// well, so that the next start reads nothing. `broker_epoch` is noted in it, -1 for none.
+    /// Directories stay locked until the manager is dropped. How many directories are clean.
+    pub fn shutdown(&self, broker_epoch: i64) -> usize {
+        let mut clean = 0;
+        for dir in self.directories() {
+            *lock(&dir.swaps_are_over) = true;
+        }
+        for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
+            let outcome = self
+                .together(dir, &self.logs_in(dir), Log::close)
+                .and_then(|()| self.checkpoint_dir(dir))
+                .and_then(|()| {
+                    if !lock(&dir.failed).is_empty() {
+                        return Ok(());
+                    }
+                    let path = dir.state.path().join(CLEAN_SHUTDOWN);
+                    let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
+                    clean += 1;
+                    self.disk
+                        .write_atomic(&path, text.as_bytes())
+                        .at("writing", &path)
+                });
+            if let Err(error) = outcome {
+                tracing::error!(dir = %dir.state.path().display(), %error, "not closed cleanly");
+            }
+        }
+        clean
+    }
+
+    /// Saves the epochs that recovery found, by a few syncs for all logs. Nobody else may use them yet.
+    pub(super) fn save_epochs_together(&self, dir: &Dir) -> Result<()> {
+        let mut logs = self.logs_in(dir);
+        logs.retain(|log| *lock(&log.shared.stored_epochs) != Some(log.shared.epochs_to_store()));
+        self.together(dir, &logs, |log| {
+            let path = log.folder().join(LEADER_EPOCHS);
+            let text = log.shared.epochs_to_store().render();
+            let written = self.disk.write_aside(&path, text.as_bytes());
+            written.at("writing", &path)
+        })?;
+        self.together(dir, &logs, |log| {
+            let path = log.folder().join(LEADER_EPOCHS);
+            self.disk.put_in_place(&path).at("replacing", &path)?;
+            *lock(&log.shared.stored_epochs) = Some(log.shared.epochs_to_store());
+            Ok(())
+        })
+    }
+
+    /// Does `work` to each log; when this returns what it synced is on disk, all by a few syncs.
+    fn together(
+        &self,
+        dir: &Dir,
+        logs: &[Log],
+        work: impl Fn(&Log) -> Result<()> + Sync,
+    ) -> Result<()> {
+        self.gather.hold(dir.tree.as_deref());
+        let done = in_parallel(self.recovery_threads, logs.iter().collect(), work);
+        let settled = self.gather.settle(dir.tree.as_deref());
+        done?;
+        settled.at("syncing", dir.state.path())
+    }
+
+    fn logs_in(&self, dir: &Dir) -> Vec<Log> {
+        let mut logs = self.logs();
+        logs.retain(|log| Arc::ptr_eq(&log.directory(), &dir.state));
+        logs
+    }
+}

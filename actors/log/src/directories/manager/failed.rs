@@ -1,0 +1,78 @@
+//! What becomes of logs that could not be loaded.
+
+use odeon_kernel::locks::{lock, write};
+use odeon_model::{TopicPartition, Uuid};
+
+use super::LogManager;
+use super::dir::Dir;
+use crate::error::{LogError, Result};
+use crate::format::checkpoint;
+use crate::format::names::dir_name;
+use crate::partition::log::Log;
+
+impl LogManager {
+    /// Looks again at what could not be loaded of a partition: another topic's makes way, and what only had
+    /// another topic's in its way is loaded now.
+    pub(super) fn settle_failed(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Uuid,
+    ) -> Result<Option<Log>> {
+        let known = |dir: &Dir| lock(&dir.failed).get(partition).copied();
+        let mut dirs = self.dirs.iter().filter(|dir| !dir.state.is_offline());
+        let Some((dir, was_in_the_way)) = dirs.find_map(|dir| Some((dir, known(dir)?))) else {
+            return Ok(None);
+        };
+        let path = dir.state.path().join(dir_name(partition));
+        let found = checkpoint::read_topic_id(&self.disk, &path);
+        if matches!(found, Ok(Some(found)) if found != topic_id) {
+            self.keep_as_stray(&dir.state, partition, &path)?;
+            lock(&dir.failed).remove(partition);
+            return Ok(None);
+        }
+        if !was_in_the_way {
+            let detail = "it could not be loaded".to_owned();
+            return Err(LogError::Corrupt { path, detail });
+        }
+        let loaded = self.load_one(dir, partition).inspect_err(|error| {
+            if let LogError::Io { .. } | LogError::Offline { .. } = error {
+                dir.state.judge(error);
+            } else {
+                lock(&dir.failed).insert(partition.clone(), false);
+            }
+        })?;
+        lock(&dir.failed).remove(partition);
+        let log = loaded.map(|(log, _)| log);
+        if let Some(log) = &log {
+            write(&self.logs).insert(partition.clone(), log.clone());
+            self.note_home(log);
+        }
+        Ok(log)
+    }
+
+    /// Keeps as strays what could not be loaded and belongs to no topic that there is.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn set_failed_aside(
+        &self,
+        is_wanted: impl Fn(&TopicPartition, Uuid) -> bool,
+    ) -> Result<()> {
+        let _one_at_a_time = lock(&self.changes);
+        for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
+            let mut failed: Vec<_> = lock(&dir.failed).keys().cloned().collect();
+            failed.sort();
+            for partition in failed {
+                let path = dir.state.path().join(dir_name(&partition));
+                let found = checkpoint::read_topic_id(&self.disk, &path);
+                if let Ok(Some(topic_id)) = found
+                    && !is_wanted(&partition, topic_id)
+                {
+                    self.keep_as_stray(&dir.state, &partition, &path)?;
+                    lock(&dir.failed).remove(&partition);
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,253 @@
+//! Bringing the logs of the directories back.
+
+use std::path::{Path, PathBuf};
+
+use odeon_kernel::disk::DirEntry;
+use odeon_kernel::in_parallel;
+use odeon_kernel::locks::{lock, write};
+use odeon_model::{TopicPartition, Uuid};
+
+use super::LogManager;
+use super::dir::Dir;
+use crate::error::{At, LogError, Result};
+use crate::file_io::dir::DirState;
+use crate::file_io::files::remove_if_there;
+use crate::format::checkpoint::{
+    self, HIGH_WATERMARK, LEADER_EPOCHS, LOG_START, PARTITION_METADATA, RECOVERY_POINT,
+};
+use crate::format::names::{
+    DELETE_DIR, FUTURE_DIR, INDEX, LOG, SNAPSHOT, STRAY_DIR, TIME_INDEX, TXN_INDEX, dir_name,
+    parse_dir_name, parse_offset, parse_retired_dir_name, retired_dir_name,
+};
+use crate::partition::log::Log;
+use crate::partition::recovery::{Known, RecoveryReport, load};
+
+/// Folders that look like partitions but belong to others.
+const FOREIGN: [&str; 1] = ["__cluster_metadata"];
+
+/// What loading found.
+#[derive(Debug, Default)]
+pub struct LoadSummary {
+    /// Logs that are ready.
+    pub loaded: usize,
+    /// Logs that are not, and why; their files are left as they are.
+    pub failed: Vec<(TopicPartition, LogError)>,
+    /// Directories that had not been closed properly.
+    pub unclean_dirs: usize,
+    /// What recovery did, for the logs where it did something.
+    pub recovered: Vec<(TopicPartition, RecoveryReport)>,
+}
+
+impl LogManager {
+    /// Loads every log of every working directory. A log that cannot be loaded is named in the
+    /// summary and its files stay as they are; a failing disk takes its directory offline.
+    ///
+    /// # Errors
+    /// `NoDirectory` if no directory is left; `Io` where the process may have too few files open.
+    pub fn load_all(&self) -> Result<LoadSummary> {
+        let mut summary = LoadSummary::default();
+        let mut copies = Vec::new();
+        for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
+            summary.unclean_dirs += usize::from(!dir.clean);
+            match self.load_dir(dir, &mut summary) {
+                Ok(found) => copies.extend(found.into_iter().map(|(name, path)| (dir, name, path))),
+                // The directory is well, and nobody can be served without descriptors.
+                Err(error) if error.is_out_of_descriptors() => return Err(error),
+                Err(error) => dir.state.fail(&error.to_string()),
+            }
+        }
+        for (dir, partition, path) in copies {
+            self.resume_move(&partition, dir, path);
+        }
+        self.check_any_online()?;
+        Ok(summary)
+    }
+
+    /// Loads a directory's logs; the copies in it that were to take the place of logs elsewhere.
+    fn load_dir(
+        &self,
+        dir: &Dir,
+        summary: &mut LoadSummary,
+    ) -> Result<Vec<(TopicPartition, PathBuf)>> {
+        let root = dir.state.path();
+        self.gather.hold(dir.tree.as_deref());
+        let loaded = self.load_logs(dir, summary);
+        let settled = self.gather.settle(dir.tree.as_deref());
+        let copies = loaded?;
+        settled.at("syncing", root)?;
+        self.note_losses(dir, summary)?;
+        self.save_epochs_together(dir)?;
+        // Before anyone appends: no entry may claim more than was found.
+        self.checkpoint_dir(dir)?;
+        Ok(copies)
+    }
+
+    fn load_logs(
+        &self,
+        dir: &Dir,
+        summary: &mut LoadSummary,
+    ) -> Result<Vec<(TopicPartition, PathBuf)>> {
+        let root = dir.state.path();
+        let (mut partitions, mut copies) = (Vec::new(), Vec::new());
+        for entry in self.disk.read_dir(root).at("listing", root)? {
+            if !entry.is_dir {
+                continue;
+            }
+            if parse_retired_dir_name(&entry.name, DELETE_DIR).is_some() {
+                self.bury(dir.state.clone(), root.join(&entry.name), 0);
+                continue;
+            }
+            if let Some(partition) = parse_retired_dir_name(&entry.name, FUTURE_DIR) {
+                copies.push((partition, root.join(&entry.name)));
+                continue;
+            }
+            let Some(partition) = parse_dir_name(&entry.name) else {
+                tracing::debug!(folder = entry.name, "not a partition's folder");
+                continue;
+            };
+            if !FOREIGN.contains(&&*partition.topic) {
+                partitions.push(partition);
+            }
+        }
+        let load = |partition| match self.load_one(dir, &partition) {
+            // At a start a full disk is a failed one: nothing is served yet that could go on.
+            Err(error @ (LogError::Io { .. } | LogError::Offline { .. })) => Err(error),
+            loaded => Ok((partition, loaded)),
+        };
+        for (partition, loaded) in in_parallel(self.recovery_threads, partitions, load)? {
+            match loaded {
+                Ok(Some((log, report))) => {
+                    if report != RecoveryReport::default() {
+                        summary.recovered.push((partition.clone(), report));
+                    }
+                    self.note_home(&log);
+                    write(&self.logs).insert(partition, log);
+                    summary.loaded += 1;
+                }
+                Ok(None) => {}
+                Err(error) => {
+                    tracing::error!(%partition, %error, "a log cannot be loaded");
+                    let is_in_the_way = self.get(&partition).is_some();
+                    lock(&dir.failed).insert(partition.clone(), is_in_the_way);
+                    summary.failed.push((partition, error));
+                }
+            }
+        }
+        Ok(copies)
+    }
+
+    pub(super) fn load_one(
+        &self,
+        dir: &Dir,
+        partition: &TopicPartition,
+    ) -> Result<Option<(Log, RecoveryReport)>> {
+        let path = dir.state.path().join(dir_name(partition));
+        let topic_id = checkpoint::read_topic_id(&self.disk, &path);
+        let other = self.get(partition);
+        if let Some(other) = &other
+            && !matches!(topic_id, Ok(Some(found)) if found == other.topic_id())
+        {
+            let detail = format!("{} holds the same partition", other.folder().display());
+            return Err(LogError::Corrupt { path, detail });
+        }
+        if !matches!(topic_id, Ok(Some(_))) {
+            let entries = self.disk.read_dir(&path).at("listing", &path)?;
+            if entries.iter().all(is_of_a_beginning) {
+                self.disk.remove_dir_all(&path).at("removing", &path)?;
+                // For good: the partition may be made anew in another directory.
+                let parent = dir.state.path();
+                self.disk.sync_dir(parent).at("syncing", parent)?;
+                return Ok(None);
+            }
+            if matches!(topic_id, Ok(None)) && !entries.iter().any(is_segment) {
+                tracing::warn!(folder = %path.display(), "is called like a partition's, and is none");
+                return Ok(None);
+            }
+        }
+        let topic_id = match topic_id {
+            // Torn before its first sync: it gets its id from `create`.
+            Err(LogError::Corrupt { .. }) if !self.was_synced(dir, partition) => {
+                remove_if_there(&self.disk, &path.join(PARTITION_METADATA))?;
+                self.disk.sync_dir(&path).at("syncing", &path)?;
+                None
+            }
+            other => other?,
+        };
+        let place = self.place(path);
+        let checkpoints = &dir.state.checkpoints;
+        let known = Known {
+            clean: dir.clean,
+            recovery_point: checkpoints.get(RECOVERY_POINT, partition),
+            log_start: checkpoints.get(LOG_START, partition),
+            high_watermark: checkpoints.get(HIGH_WATERMARK, partition),
+            sync_later_bytes: Some(self.sync_later_bytes),
+            // What was taken over from Apache Kafka lies below the recovery points, if these are known.
+            may_have_gaps: !checkpoints.has_recovery_points(),
+        };
+        let recovered = load(&place, &self.defaults, known)?;
+        let report = recovered.report;
+        let topic_id = topic_id.unwrap_or(Uuid::ZERO);
+        let log = self.assemble(
+            partition,
+            topic_id,
+            place,
+            dir,
+            self.defaults.clone(),
+            recovered,
+        );
+        if let Some(other) = other {
+            return Ok(self.choose(other, log)?.map(|log| (log, report)));
+        }
+        Ok(Some((log, report)))
+    }
+
+    /// Of two logs of a partition, which a move left that was interrupted at its end, the one that has
+    /// more stays; the other is kept under a name that nobody serves. The second one, if it stays.
+    fn choose(&self, first: Log, second: Log) -> Result<Option<Log>> {
+        let has = |log: &Log| {
+            let latest = log.reader().latest_epoch().map(|latest| latest.epoch);
+            (latest, log.view().log_end())
+        };
+        let second_stays = has(&second) > has(&first);
+        let loser = if second_stays { &first } else { &second };
+        let dir = loser.directory();
+        loser.mark_closed();
+        self.keep_as_stray(&dir, loser.partition(), &loser.folder())?;
+        dir.count_log(-1);
+        Ok(second_stays.then_some(second))
+    }
+
+    /// Gives a folder a name that nobody serves.
+    pub(super) fn keep_as_stray(
+        &self,
+        dir: &DirState,
+        partition: &TopicPartition,
+        folder: &Path,
+    ) -> Result<()> {
+        let name = retired_dir_name(partition, self.rng.bytes16(), STRAY_DIR);
+        tracing::warn!(folder = %folder.display(), stray = name, "a partition is there twice");
+        let renamed = self.disk.rename(folder, &dir.path().join(name));
+        renamed.at("renaming", folder)?;
+        self.disk.sync_dir(dir.path()).at("syncing", dir.path())
+    }
+
+    fn was_synced(&self, dir: &Dir, partition: &TopicPartition) -> bool {
+        let point = dir.state.checkpoints.get(RECOVERY_POINT, partition);
+        point.is_some_and(|point| point > 0)
+    }
+}
+
+/// Whether a folder whose creation was interrupted may hold this. Anything else in it is somebody's.
+pub(super) fn is_of_a_beginning(entry: &DirEntry) -> bool {
+    let name = entry.name.strip_suffix(".tmp").unwrap_or(&entry.name);
+    let of_segments = [INDEX, TIME_INDEX, TXN_INDEX, SNAPSHOT];
+    let is_known = [PARTITION_METADATA, LEADER_EPOCHS].contains(&name)
+        || of_segments
+            .iter()
+            .any(|suffix| parse_offset(name, suffix).is_some());
+    is_known && !entry.is_dir
+}
+
+fn is_segment(entry: &DirEntry) -> bool {
+    parse_offset(&entry.name, LOG).is_some() && !entry.is_dir
+}

@@ -1,0 +1,150 @@
+//! Logs that go: deleted ones, and strays that are kept under another name.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_kernel::Signal;
+use odeon_kernel::locks::{lock, write};
+use odeon_model::TopicPartition;
+
+use super::LogManager;
+use crate::error::{At, LogError, Result};
+use crate::file_io::dir::DirState;
+use crate::format::names::{DELETE_DIR, STRAY_DIR, retired_dir_name};
+
+/// Folders to be removed, by when (monotonic time) and where, and the directories they are in.
+pub(super) type Dead = BTreeMap<(Duration, PathBuf), Arc<DirState>>;
+
+impl LogManager {
+    /// Takes a log away: its folder is renamed, its writer and readers get `Closed`, and the files go
+    /// with [`LogManager::run_deletions`] once `file.delete.delay.ms` has passed.
+    ///
+    /// What is in a failed directory stays there, and the partition can be made anew elsewhere.
+    ///
+    /// # Errors
+    /// `NoSuchLog`; `Io`, which takes the directory offline.
+    pub fn delete(&self, partition: &TopicPartition) -> Result<()> {
+        let delay_ms = self
+            .get(partition)
+            .map_or(0, |log| log.config().file_delete_delay_ms);
+        let (dir, path) = self.retire(partition, DELETE_DIR)?;
+        self.bury(dir, path, delay_ms);
+        Ok(())
+    }
+
+    /// Has a folder removed that is nobody's any more.
+    pub(super) fn bury(&self, dir: Arc<DirState>, path: PathBuf, delay_ms: i64) {
+        let delay = Duration::from_millis(delay_ms.max(0).unsigned_abs());
+        let due = self.clock.monotonic() + delay;
+        lock(&self.dead).insert((due, path), dir);
+        self.deletions.notify();
+    }
+
+    /// Rings when [`LogManager::next_deletion`] may have changed.
+    pub fn deletions(&self) -> &Signal {
+        &self.deletions
+    }
+
+    /// When [`LogManager::run_deletions`] has something to do next (monotonic time).
+    pub fn next_deletion(&self) -> Option<Duration> {
+        let dead = lock(&self.dead);
+        dead.first_key_value().map(|((due, _), _)| *due)
+    }
+
+    /// Takes a log away that no topic of the cluster claims, and keeps its files: its folder gets a
+    /// name that ends in `-stray`, which is the answer. Nothing removes it but a person.
+    ///
+    /// # Errors
+    /// `NoSuchLog`; `Io`, which takes the directory offline.
+    pub fn set_aside(&self, partition: &TopicPartition) -> Result<PathBuf> {
+        Ok(self.retire(partition, STRAY_DIR)?.1)
+    }
+
+    /// Renames a log's folder and forgets the log.
+    fn retire(&self, partition: &TopicPartition, suffix: &str) -> Result<(Arc<DirState>, PathBuf)> {
+        let _one_at_a_time = lock(&self.changes);
+        self.drop_future(partition);
+        let missing = || LogError::NoSuchLog {
+            partition: partition.clone(),
+        };
+        let log = self.get(partition).ok_or_else(missing)?;
+        log.mark_closed();
+        let dir = log.directory();
+        let from = log.folder();
+        if dir.is_offline() {
+            // Its files are out of reach. They may be back with the next start, which sets them aside.
+            write(&self.logs).remove(partition);
+            dir.count_log(-1);
+            return Ok((dir, from));
+        }
+        let name = retired_dir_name(partition, self.rng.bytes16(), suffix);
+        let to = dir.path().join(name);
+        let moved = self
+            .disk
+            .rename(&from, &to)
+            .at("renaming", &from)
+            .and_then(|()| {
+                log.shared.place().folder.moved_to(to.clone());
+                self.disk.sync_dir(dir.path()).at("syncing", dir.path())
+            });
+        log.shared.judge(moved)?;
+        write(&self.logs).remove(partition);
+        dir.count_log(-1);
+        Ok((dir, to))
+    }
+
+    /// Removes the folders of deleted logs whose delay has passed. How many.
+    pub fn run_deletions(&self) -> usize {
+        self.run_some_deletions(Duration::MAX)
+    }
+
+    /// The same for about as long as `longest`: large files keep a disk from everything else.
+    pub fn run_some_deletions(&self, longest: Duration) -> usize {
+        let began = self.clock.monotonic();
+        let is_over = || self.clock.monotonic().saturating_sub(began) >= longest;
+        let mut gone = 0;
+        loop {
+            let first = lock(&self.dead)
+                .first_key_value()
+                .map(|(key, dir)| (key.clone(), dir.clone()));
+            let Some(((due, path), dir)) = first.filter(|((due, _), _)| *due <= began) else {
+                return gone;
+            };
+            let is_gone = match dir.is_offline() {
+                true => Ok(true),
+                false => self.remove_folder(&path, &is_over),
+            };
+            let is_gone = is_gone.at("removing", &path).unwrap_or_else(|error| {
+                dir.judge(&error);
+                true
+            });
+            if is_gone {
+                lock(&self.dead).remove(&(due, path));
+                gone += 1;
+            }
+            if is_over() {
+                return gone;
+            }
+        }
+    }
+
+    /// File by file; whether nothing is left of it.
+    fn remove_folder(&self, folder: &Path, is_over: &dyn Fn() -> bool) -> io::Result<bool> {
+        let removed = self.disk.read_dir(folder).and_then(|entries| {
+            for entry in entries.into_iter().filter(|entry| !entry.is_dir) {
+                self.disk.remove_file(&folder.join(&entry.name))?;
+                if is_over() {
+                    return Ok(false);
+                }
+            }
+            self.disk.remove_dir_all(folder).map(|()| true)
+        });
+        match removed {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+            removed => removed,
+        }
+    }
+}

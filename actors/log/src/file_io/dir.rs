@@ -1,0 +1,213 @@
+//! A log directory's health, shared by all logs in it.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, Ordering};
+
+use odeon_kernel::disk::SharedDisk;
+use odeon_kernel::locks::lock;
+use odeon_kernel::{ByteBudget, Signal};
+use odeon_model::{TopicPartition, Uuid};
+
+use crate::error::{LogError, Result};
+use crate::file_io::checkpoints::Checkpoints;
+use crate::file_io::disk_headroom::Room;
+use crate::file_io::stalls::Stalls;
+
+/// Syncs that run on a directory beside each other: more only queue in the file system's journal.
+const SYNCS_AT_ONCE: usize = 4;
+/// Threads that may wait for a disk in a write.
+const WRITES_AT_ONCE: u64 = 4;
+
+/// Where work on a directory's disk waits for its turn. No lane waits for another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lane {
+    /// Syncs that an acknowledgement or a topic's setting may wait for, and those of little every few minutes; a few
+    /// at once.
+    Prompt,
+    /// Syncs that only keep the page cache from filling; one at a time, so that the disk's queue is short.
+    Behind,
+    /// Retention and the removal of segments; one log at a time, for the same reason.
+    Upkeep,
+    /// Appends, as long as they are likely to stall; a few at once.
+    Write,
+}
+
+/// One of `log.dirs`.
+#[derive(Debug)]
+pub struct DirState {
+    path: PathBuf,
+    id: Uuid,
+    offline: AtomicBool,
+    reason: Mutex<Option<String>>,
+    pub(crate) ahead: Ahead,
+    pub(crate) room: Room,
+    logs: AtomicIsize,
+    prompt: ByteBudget,
+    behind: ByteBudget,
+    upkeep: ByteBudget,
+    write: ByteBudget,
+    stalls: Stalls,
+    sealed: Signal,
+    pub(crate) checkpoints: Checkpoints,
+    /// The logs are being closed: no compaction replaces segments any more.
+    pub(crate) swaps_are_over: Mutex<bool>,
+    /// Compacted logs that closed a segment since somebody asked.
+    grown: Mutex<BTreeSet<TopicPartition>>,
+}
+
+impl DirState {
+    pub(crate) fn new(disk: SharedDisk, path: PathBuf, id: Uuid) -> Self {
+        let (offline, reason) = (AtomicBool::new(false), Mutex::new(None));
+        Self {
+            checkpoints: Checkpoints::new(disk, path.clone()),
+            path,
+            id,
+            offline,
+            reason,
+            ahead: Ahead::default(),
+            room: Room::default(),
+            logs: AtomicIsize::new(0),
+            prompt: ByteBudget::new(SYNCS_AT_ONCE as u64),
+            behind: ByteBudget::new(1),
+            upkeep: ByteBudget::new(1),
+            write: ByteBudget::new(WRITES_AT_ONCE),
+            stalls: Stalls::default(),
+            sealed: Signal::new(),
+            swaps_are_over: Mutex::new(false),
+            grown: Mutex::default(),
+        }
+    }
+
+    /// Where it is.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// `directory.id` of its `meta.properties`; zero if it could not be read.
+    pub fn id(&self) -> Uuid {
+        self.id
+    }
+
+    /// A lane's turns: work takes 1 while it runs. Take a [`SyncJob`](crate::SyncJob) when its turn has come,
+    /// and it covers what was written meanwhile.
+    pub fn slots(&self, lane: Lane) -> &ByteBudget {
+        match lane {
+            Lane::Prompt => &self.prompt,
+            Lane::Behind => &self.behind,
+            Lane::Upkeep => &self.upkeep,
+            Lane::Write => &self.write,
+        }
+    }
+
+    /// Its slow writes.
+    pub fn stalls(&self) -> &Stalls {
+        &self.stalls
+    }
+
+    /// Whether no sync and no upkeep has work on the disk just now.
+    pub(crate) fn is_quiet(&self) -> bool {
+        let is_free = |lane: &ByteBudget| lane.available_bytes() == lane.capacity_bytes();
+        is_free(&self.prompt) && is_free(&self.behind) && is_free(&self.upkeep)
+    }
+
+    /// Rings when a closed segment is on disk: a checkpoint spares the next recovery from reading it.
+    pub fn sealed(&self) -> &Signal {
+        &self.sealed
+    }
+
+    /// The logs in it.
+    pub fn logs(&self) -> usize {
+        usize::try_from(self.logs.load(Ordering::Relaxed)).unwrap_or(0)
+    }
+
+    /// Notes that there may be more to compact in a log.
+    pub(crate) fn note_grown(&self, partition: &TopicPartition) {
+        lock(&self.grown).insert(partition.clone());
+    }
+
+    /// What was noted since the last call.
+    pub(crate) fn take_grown(&self) -> BTreeSet<TopicPartition> {
+        std::mem::take(&mut lock(&self.grown))
+    }
+
+    pub(crate) fn count_log(&self, change: isize) {
+        self.logs.fetch_add(change, Ordering::Relaxed);
+    }
+
+    /// Why it is offline; `None` while it works.
+    pub fn offline_reason(&self) -> Option<String> {
+        if self.offline.load(Ordering::Acquire) {
+            lock(&self.reason).clone()
+        } else {
+            None
+        }
+    }
+
+    /// Whether it failed. It stays offline until the process restarts.
+    pub fn is_offline(&self) -> bool {
+        self.offline.load(Ordering::Acquire)
+    }
+
+    /// Takes the directory offline: nothing in it is read or written any more.
+    pub fn fail(&self, reason: &str) {
+        let mut held = lock(&self.reason);
+        if held.is_none() {
+            tracing::error!(dir = %self.path.display(), reason, "log directory goes offline");
+            *held = Some(reason.to_owned());
+        }
+        self.offline.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn check(&self) -> Result<()> {
+        match self.offline_reason() {
+            None => Ok(()),
+            Some(reason) => Err(LogError::Offline {
+                dir: self.path.clone(),
+                reason,
+            }),
+        }
+    }
+
+    /// Takes the directory offline if `error` is the disk's fault.
+    pub(crate) fn judge(&self, error: &LogError) {
+        if matches!(error, LogError::Io { .. }) && error.takes_dir_offline() {
+            self.fail(&error.to_string());
+        }
+    }
+}
+
+/// Bounds what all logs of a directory reserve ahead of their ends.
+#[derive(Debug, Default)]
+pub(crate) struct Ahead {
+    reserved: AtomicU64,
+    limit: AtomicU64,
+}
+
+impl Ahead {
+    /// Allows a twentieth of what is free; `space` are the bytes free and in all.
+    pub(crate) fn follow(&self, space: std::io::Result<(u64, u64)>) {
+        let bytes = space.map_or(0, |(free, _)| free / 20);
+        self.limit.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Takes `bytes` if they are within the limit.
+    pub(crate) fn take(&self, bytes: u64) -> bool {
+        let limit = self.limit.load(Ordering::Relaxed);
+        let taken = self.count(bytes);
+        if taken > limit {
+            self.give_back(bytes);
+        }
+        taken <= limit
+    }
+
+    /// Counts `bytes` whatever the limit; all that is taken then.
+    pub(crate) fn count(&self, bytes: u64) -> u64 {
+        self.reserved.fetch_add(bytes, Ordering::Relaxed) + bytes
+    }
+
+    pub(crate) fn give_back(&self, bytes: u64) {
+        self.reserved.fetch_sub(bytes, Ordering::Relaxed);
+    }
+}

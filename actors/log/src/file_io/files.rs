@@ -1,0 +1,299 @@
+//! Open files, of which only so many stay open.
+//!
+//! A [`FileSlot`] is a file that is opened when it is needed. The [`FileCache`] closes the ones that
+//! were not used for long (second chance), so that the number of descriptors follows the setting and
+//! not the number of segments. A handle in use outlives its eviction, its renaming and its removal.
+
+use std::collections::{HashSet, VecDeque};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, RwLock, TryLockError, Weak};
+
+use odeon_kernel::disk::{DiskFile, OpenMode, SharedDisk};
+use odeon_kernel::locks::{lock, read, write};
+
+use crate::error::{At, Result};
+
+mod sparing;
+
+pub(crate) use sparing::SparingDisk;
+
+/// A folder whose path may change while its files are open.
+#[derive(Debug)]
+pub(crate) struct Folder {
+    path: RwLock<PathBuf>,
+}
+
+impl Folder {
+    pub(crate) fn new(path: PathBuf) -> Arc<Self> {
+        Arc::new(Self {
+            path: RwLock::new(path),
+        })
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        read(&self.path).clone()
+    }
+
+    /// The path of something in it.
+    pub(crate) fn join(&self, name: &str) -> PathBuf {
+        read(&self.path).join(name)
+    }
+
+    pub(crate) fn moved_to(&self, path: PathBuf) {
+        *write(&self.path) = path;
+    }
+}
+
+/// Bounds the open files of all logs.
+#[derive(Debug)]
+pub(crate) struct FileCache {
+    capacity: usize,
+    open: AtomicUsize,
+    queue: Mutex<VecDeque<Weak<FileSlot>>>,
+}
+
+impl FileCache {
+    pub(crate) fn new(capacity: usize) -> Arc<Self> {
+        Arc::new(Self {
+            capacity: capacity.max(8),
+            open: AtomicUsize::new(0),
+            queue: Mutex::new(VecDeque::new()),
+        })
+    }
+
+    /// The files that are open now.
+    pub(crate) fn open_files(&self) -> usize {
+        self.open.load(Ordering::Relaxed)
+    }
+
+    fn admit(&self, slot: &Arc<FileSlot>) {
+        let mut queue = lock(&self.queue);
+        queue.push_back(Arc::downgrade(slot));
+        if self.open_files() > self.capacity {
+            self.shrink(&mut queue, self.capacity, Some(slot));
+        }
+        if queue.len() > self.capacity.saturating_mul(4) {
+            // Down to the open ones, each once, or the next file to be opened would have to look again.
+            let mut seen = HashSet::new();
+            let is_open = |slot: &Weak<FileSlot>| slot.upgrade().is_some_and(|slot| slot.is_open());
+            queue.retain(|slot| is_open(slot) && seen.insert(slot.as_ptr()));
+        }
+    }
+
+    /// Closes some of the files that were not used for the longest time; how many.
+    pub(crate) fn close_idle(&self) -> usize {
+        let before = self.open_files();
+        let fewer = before.saturating_sub((before / 8).max(16));
+        self.shrink(&mut lock(&self.queue), fewer, None);
+        before.saturating_sub(self.open_files())
+    }
+
+    /// Closes files until only `most` are open. Waits for nobody who opens one: that one may be
+    /// waiting for the queue.
+    fn shrink(
+        &self,
+        queue: &mut VecDeque<Weak<FileSlot>>,
+        most: usize,
+        newest: Option<&Arc<FileSlot>>,
+    ) {
+        // Each slot gets one second chance, hence at most two rounds.
+        for _ in 0..queue.len() * 2 {
+            if self.open_files() <= most {
+                break;
+            }
+            let Some(oldest) = queue.pop_front() else {
+                break;
+            };
+            let Some(victim) = oldest.upgrade() else {
+                continue;
+            };
+            let is_new = newest.is_some_and(|newest| Arc::ptr_eq(&victim, newest));
+            if is_new || victim.used.swap(false, Ordering::Relaxed) || !victim.try_close() {
+                queue.push_back(oldest);
+            }
+        }
+    }
+}
+
+/// A file that is opened on demand.
+#[derive(Debug)]
+pub(crate) struct FileSlot {
+    folder: Arc<Folder>,
+    name: Mutex<String>,
+    disk: SharedDisk,
+    cache: Arc<FileCache>,
+    handle: Mutex<Option<Arc<dyn DiskFile>>>,
+    used: AtomicBool,
+}
+
+impl FileSlot {
+    pub(crate) fn new(
+        folder: &Arc<Folder>,
+        name: String,
+        disk: &SharedDisk,
+        cache: &Arc<FileCache>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            folder: folder.clone(),
+            name: Mutex::new(name),
+            disk: disk.clone(),
+            cache: cache.clone(),
+            handle: Mutex::new(None),
+            used: AtomicBool::new(false),
+        })
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        self.folder.join(&lock(&self.name))
+    }
+
+    /// The open file.
+    pub(crate) fn get(self: &Arc<Self>) -> Result<Arc<dyn DiskFile>> {
+        self.open(OpenMode::ReadWrite)
+    }
+
+    /// The open file, created if it is missing.
+    pub(crate) fn create(self: &Arc<Self>) -> Result<Arc<dyn DiskFile>> {
+        self.open(OpenMode::Create)
+    }
+
+    /// Whether there is such a file.
+    pub(crate) fn exists(&self) -> bool {
+        lock(&self.handle).is_some() || self.disk.exists(&self.path())
+    }
+
+    fn open(self: &Arc<Self>, mode: OpenMode) -> Result<Arc<dyn DiskFile>> {
+        self.used.store(true, Ordering::Relaxed);
+        let opened = {
+            let mut handle = lock(&self.handle);
+            if let Some(file) = &*handle {
+                return Ok(file.clone());
+            }
+            let path = self.path();
+            let file = self.disk.open(&path, mode).at("opening", &path)?;
+            self.cache.open.fetch_add(1, Ordering::Relaxed);
+            *handle = Some(file.clone());
+            file
+        };
+        self.cache.admit(self);
+        Ok(opened)
+    }
+
+    /// Closes the file if it is open.
+    pub(crate) fn close(&self) {
+        self.forget(&mut lock(&self.handle));
+    }
+
+    /// Also true while somebody may be opening it, who is not waited for.
+    fn is_open(&self) -> bool {
+        !self.handle.try_lock().is_ok_and(|handle| handle.is_none())
+    }
+
+    /// As [`FileSlot::close`]; false if somebody is opening it.
+    fn try_close(&self) -> bool {
+        match self.handle.try_lock() {
+            Ok(mut handle) => self.forget(&mut handle),
+            Err(TryLockError::Poisoned(poisoned)) => self.forget(&mut poisoned.into_inner()),
+            Err(TryLockError::WouldBlock) => return false,
+        }
+        true
+    }
+
+    fn forget(&self, handle: &mut Option<Arc<dyn DiskFile>>) {
+        if handle.take().is_some() {
+            self.cache.open.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Moves the file to another name in the same folder; a missing file stays missing.
+    pub(crate) fn rename(&self, new_name: String) -> Result<()> {
+        // Nobody opens what gets the old name next.
+        let _not_opened = lock(&self.handle);
+        let mut name = lock(&self.name);
+        let (from, to) = (self.folder.join(&name), self.folder.join(&new_name));
+        ignore_missing(self.disk.rename(&from, &to)).at("renaming", &from)?;
+        *name = new_name;
+        Ok(())
+    }
+
+    /// Closes and removes the file; a missing one is fine.
+    pub(crate) fn remove(&self) -> Result<()> {
+        self.close();
+        let path = self.path();
+        ignore_missing(self.disk.remove_file(&path)).at("removing", &path)
+    }
+}
+
+impl Drop for FileSlot {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
+/// Empties a file; whether there was anything in it. One that is empty is left alone: ext4 writes a file
+/// that was cut to nothing to the disk as soon as it is closed, even a new one.
+pub(crate) fn empty(file: &dyn DiskFile, path: &Path) -> Result<bool> {
+    let is_filled = file.len().at("measuring", path)? > 0;
+    if is_filled {
+        file.set_len(0).at("emptying", path)?;
+    }
+    Ok(is_filled)
+}
+
+/// Removes a file that may be missing.
+pub(crate) fn remove_if_there(disk: &SharedDisk, path: &Path) -> Result<()> {
+    ignore_missing(disk.remove_file(path)).at("removing", path)
+}
+
+#[cfg(test)]
+mod tests {
+    use odeon_kernel::RealDisk;
+
+    use super::*;
+
+    #[test]
+    fn files_that_their_owners_close_are_forgotten_and_open_ones_are_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk: SharedDisk = Arc::new(RealDisk);
+        let (cache, folder) = (FileCache::new(8), Folder::new(dir.path().to_owned()));
+        let slot = |number: u32| FileSlot::new(&folder, number.to_string(), &disk, &cache);
+        let slots: Vec<_> = (0..100).map(slot).collect();
+        slots[0].create().unwrap();
+        // As a stop goes through all logs, and then the same file again and again.
+        for slot in slots[1..].iter().chain([&slots[1]; 100]) {
+            slot.create().unwrap();
+            slot.close();
+            assert!(lock(&cache.queue).len() <= 32);
+        }
+        assert_eq!(cache.close_idle(), 1);
+    }
+
+    #[test]
+    fn open_files_stay_below_the_bound_and_reopen_on_demand() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk: SharedDisk = Arc::new(RealDisk);
+        let cache = FileCache::new(8);
+        let folder = Folder::new(dir.path().to_owned());
+        let slots: Vec<_> = (0..40)
+            .map(|i| FileSlot::new(&folder, format!("f{i}"), &disk, &cache))
+            .collect();
+        for slot in &slots {
+            slot.create().unwrap();
+        }
+        for slot in slots.iter().rev() {
+            slot.get().unwrap();
+            assert!(cache.open_files() <= 8, "{}", cache.open_files());
+        }
+        drop(slots);
+        assert_eq!(cache.open_files(), 0);
+    }
+}

@@ -1,0 +1,12 @@
+//! File names and file formats, which are Apache Kafka's. Each module describes the layout that it reads or writes.
+
+pub(crate) mod checkpoint;
+pub(crate) mod epoch_cache;
+pub(crate) mod index_entry;
+pub(crate) mod meta;
+pub(crate) mod names;
+pub(crate) mod producer_snapshot;
+pub(crate) mod producer_state;
+pub(crate) mod scan;
+pub(crate) mod time_index;
+pub(crate) mod txn_index;

@@ -1,0 +1,19 @@
+//! One partition's log: its segments, its writer and readers, recovery, retention and compaction.
+
+pub(crate) mod compaction;
+pub(crate) mod last_stable_offset;
+pub(crate) mod log;
+pub(crate) mod part;
+pub(crate) mod positions;
+pub(crate) mod preallocation;
+pub(crate) mod reader;
+pub(crate) mod recovery;
+pub(crate) mod retention;
+pub(crate) mod segment;
+pub(crate) mod shared;
+pub(crate) mod sync;
+pub(crate) mod timestamps;
+pub(crate) mod truncate;
+pub(crate) mod verify;
+pub(crate) mod write;
+pub(crate) mod writer;

@@ -1,0 +1,217 @@
+//! What stays of each batch.
+//!
+//! | | stays |
+//! |---|---|
+//! | a record | while no newer one has its key |
+//! | a tombstone | for `delete.retention.ms` after the first cleaning that left it |
+//! | a record of an aborted transaction, one without a key | not |
+//! | a transaction's marker | while batches of the transaction do, and then as long as a tombstone |
+//! | the last batch of a producer that is remembered | at least its header |
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use odeon_kernel::sim::{Bug, is_planted};
+use odeon_model::{Offset, ProducerEpoch, ProducerId};
+use odeon_records::{BatchHeader, Limits, RecordView, RecordsError, rebuild_batch, records};
+
+use super::keys::Keys;
+use super::txns::{Marker, Transactions};
+use crate::format::producer_state::ProducerStates;
+use crate::format::txn_index::AbortedTxn;
+use crate::partition::writer::read_control;
+
+/// What becomes of a batch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Fate {
+    /// It stays as it is.
+    Stays,
+    /// This takes its place.
+    Changes(Bytes),
+    /// It goes.
+    Goes,
+}
+
+/// Where the last batch of a producer is whose sequence or epoch must not be forgotten.
+#[derive(Debug, Clone, Copy)]
+enum Last {
+    Batch(Offset),
+    /// Only markers are left of it, of this epoch.
+    Marker(ProducerEpoch),
+}
+
+/// Decides about batches, in their order.
+#[derive(Debug, Clone)]
+pub(super) struct Filter {
+    pub(super) keys: Keys,
+    /// The newest records of keys are known up to here.
+    pub(super) known_to: Offset,
+    pub(super) txns: Transactions,
+    last: HashMap<ProducerId, Last>,
+    now_ms: i64,
+    /// From when on what is a tombstone now may go.
+    horizon_ms: i64,
+}
+
+impl Filter {
+    pub(super) fn new(
+        keys: Keys,
+        producers: &ProducerStates,
+        now_ms: i64,
+        delete_retention_ms: i64,
+    ) -> Self {
+        let last = producers.iter().map(|(id, entry)| {
+            let last = match entry.last_offset() {
+                -1 => Last::Marker(entry.epoch),
+                offset => Last::Batch(offset),
+            };
+            (id, last)
+        });
+        Self {
+            keys,
+            known_to: 0,
+            txns: Transactions::default(),
+            last: last.collect(),
+            now_ms,
+            horizon_ms: now_ms.saturating_add(delete_retention_ms),
+        }
+    }
+
+    /// Notes the keys of a batch from the offset `from` on. False once there is no room for more.
+    ///
+    /// # Errors
+    /// Records that cannot be read.
+    pub(super) fn learn(
+        &mut self,
+        header: &BatchHeader,
+        batch: &Bytes,
+        from: Offset,
+    ) -> Result<bool, RecordsError> {
+        if header.is_control() {
+            if let Some(control) = read_control(batch) {
+                self.txns.pass_marker(header, &control);
+            }
+        } else if !self.txns.pass(header) {
+            for record in records(batch, Limits::default()) {
+                let RecordView { offset, key, .. } = record?;
+                if let Some(key) = key.filter(|_| offset >= from)
+                    && !self.keys.insert(&key, offset)
+                {
+                    return Ok(false);
+                }
+                self.known_to = self.known_to.max(offset + 1);
+            }
+        }
+        self.known_to = self.known_to.max(header.next_offset());
+        Ok(true)
+    }
+
+    /// Decides about the next batch. With it comes what the transaction index has to say of it.
+    ///
+    /// # Errors
+    /// Records that cannot be read or written.
+    pub(super) fn judge(
+        &mut self,
+        header: &BatchHeader,
+        batch: &Bytes,
+    ) -> Result<(Fate, Option<AbortedTxn>), RecordsError> {
+        if header.is_control() {
+            return self.judge_marker(header, batch);
+        }
+        let is_aborted = self.txns.pass(header);
+        if header.base_offset >= self.known_to && !is_aborted {
+            return Ok((Fate::Stays, None));
+        }
+        let mut kept = Vec::new();
+        if !is_aborted {
+            for record in records(batch, Limits::default()) {
+                let record = record?;
+                if self.stays(header, &record) {
+                    kept.push(record);
+                }
+            }
+        }
+        let is_last = matches!(
+            self.last.get(&header.producer_id),
+            Some(Last::Batch(offset)) if *offset == header.last_offset()
+        );
+        if kept.is_empty() && !is_last {
+            return Ok((Fate::Goes, None));
+        }
+        let has_tombstone = kept.iter().any(|record| record.value.is_none());
+        let is_new = has_tombstone && header.delete_horizon_ms().is_none();
+        let is_whole = usize::try_from(header.record_count) == Ok(kept.len());
+        if is_whole && !is_new {
+            return Ok((Fate::Stays, None));
+        }
+        let horizon = header.delete_horizon_ms().unwrap_or(self.horizon_ms);
+        let horizon = Some(horizon).filter(|_| has_tombstone);
+        let changed = rebuild_batch(header, &kept, horizon)?;
+        Ok((Fate::Changes(Bytes::from(changed)), None))
+    }
+
+    fn stays(&self, header: &BatchHeader, record: &RecordView) -> bool {
+        if record.offset >= self.known_to {
+            return true;
+        }
+        let Some(key) = &record.key else {
+            return false;
+        };
+        let is_newest = self
+            .keys
+            .newest(key)
+            .is_none_or(|newest| record.offset >= newest);
+        is_newest && (record.value.is_some() || !self.is_over(header))
+    }
+
+    /// Whether the tombstones or the marker of a batch have been there long enough.
+    fn is_over(&self, header: &BatchHeader) -> bool {
+        let horizon = header.delete_horizon_ms();
+        horizon.is_some_and(|horizon| horizon <= self.now_ms) || is_planted(Bug::EagerTombstones)
+    }
+
+    fn judge_marker(
+        &mut self,
+        header: &BatchHeader,
+        batch: &Bytes,
+    ) -> Result<(Fate, Option<AbortedTxn>), RecordsError> {
+        let Some(control) = read_control(batch) else {
+            // Kafka leaves empty ones.
+            return Ok((Fate::Goes, None));
+        };
+        match self.txns.pass_marker(header, &control) {
+            Marker::Needed => return Ok((Fate::Stays, None)),
+            Marker::Aborts(txn) => return Ok((Fate::Stays, Some(txn))),
+            Marker::Spent => {}
+        }
+        if header.delete_horizon_ms().is_none() {
+            let marker: Vec<_> = records(batch, Limits::default()).collect::<Result<_, _>>()?;
+            let changed = rebuild_batch(header, &marker, Some(self.horizon_ms))?;
+            return Ok((Fate::Changes(Bytes::from(changed)), None));
+        }
+        let is_last = matches!(
+            self.last.get(&header.producer_id),
+            Some(Last::Marker(epoch)) if *epoch == header.producer_epoch
+        );
+        match self.is_over(header) && !is_last {
+            true => Ok((Fate::Goes, None)),
+            false => Ok((Fate::Stays, None)),
+        }
+    }
+}
+
+/// What is left of a batch that goes, where the end of its segment has to be seen.
+///
+/// # Errors
+/// None: it has no records.
+pub(super) fn end_mark(header: &BatchHeader) -> Result<Vec<u8>, RecordsError> {
+    // Of no producer: a transaction whose marker is gone would be open again.
+    let mark = BatchHeader {
+        producer_id: -1,
+        producer_epoch: -1,
+        base_sequence: -1,
+        attributes: 0,
+        ..*header
+    };
+    rebuild_batch(&mark, &[], None)
+}

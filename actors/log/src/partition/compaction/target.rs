@@ -1,0 +1,215 @@
+//! The segment that a cleaning writes, and how it takes the place of others.
+//!
+//! ```text
+//! 00.log.cleaned        written and synced              a crash: removed
+//! 00.log.swap           synced                          a crash: takes its place
+//! 00.log.deleted 10.log.deleted   synced                a crash: the same
+//! 00.log                synced
+//! ```
+//!
+//! Only then the next one is begun: a `.cleaned` beside a `.swap` is taken for a part of it.
+//!
+//! Readers of the old segments go on with them until `file.delete.delay.ms` is over.
+
+use std::io::IoSlice;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use odeon_kernel::SharedDisk;
+use odeon_kernel::locks::lock;
+use odeon_records::BatchHeader;
+
+use super::filter::{Fate, end_mark};
+use super::{Cleaning, Source};
+use crate::error::{At, LogError, Result};
+use crate::file_io::dir::DirState;
+use crate::file_io::disk_headroom;
+use crate::format::names::{CLEANED, SWAP};
+use crate::format::txn_index::AbortedTxn;
+use crate::partition::log::Log;
+use crate::partition::retention::Deletion;
+use crate::partition::segment::Segment;
+use crate::partition::shared::{Core, Shared};
+
+/// A segment in the making.
+#[derive(Debug)]
+pub(super) struct Target {
+    pub(super) segment: Arc<Segment>,
+    /// Whose place it takes.
+    sources: Vec<Source>,
+    interval: u32,
+    /// Batches that are not in the file yet.
+    waiting: Vec<(BatchHeader, Bytes)>,
+    /// The last batch, if nothing of it stays.
+    gone: Option<BatchHeader>,
+    is_in_place: bool,
+    dir: Arc<DirState>,
+    /// Which is asked for room; none for an internal topic, which may use all there is.
+    disk: Option<SharedDisk>,
+}
+
+impl Target {
+    pub(super) fn create(log: &Log, base_offset: i64) -> Result<Self> {
+        let place = log.shared.place();
+        let (segment, _) = Segment::create_in(&place, base_offset, CLEANED, None)?;
+        Ok(Self {
+            disk: (!log.partition().is_internal()).then(|| place.disk.clone()),
+            segment,
+            sources: Vec::new(),
+            interval: log.config().index_interval_bytes,
+            waiting: Vec::new(),
+            gone: None,
+            is_in_place: false,
+            dir: log.directory(),
+        })
+    }
+
+    pub(super) fn add_source(&mut self, source: Source) {
+        self.sources.push(source);
+    }
+
+    /// Takes what stays of a batch.
+    pub(super) fn take(
+        &mut self,
+        header: &BatchHeader,
+        batch: Bytes,
+        fate: Fate,
+        aborted: Option<AbortedTxn>,
+    ) -> Result<()> {
+        if let Some(txn) = aborted {
+            self.segment.txn_index.push(txn)?;
+        }
+        match fate {
+            Fate::Goes => self.gone = Some(*header),
+            Fate::Stays => self.push(batch)?,
+            Fate::Changes(changed) => self.push(changed)?,
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, batch: Bytes) -> Result<()> {
+        let header = BatchHeader::parse(&batch).map_err(|error| LogError::Corrupt {
+            path: self.segment.log.path(),
+            detail: error.to_string(),
+        })?;
+        self.gone = None;
+        self.waiting.push((header, batch));
+        Ok(())
+    }
+
+    /// Writes what waits; how many bytes.
+    pub(super) fn write(&mut self) -> Result<usize> {
+        let start = self.segment.size();
+        if let Some(disk) = &self.disk {
+            let (dir, waiting) = (self.dir.path(), self.waiting.iter());
+            let size_bytes = waiting.map(|(_, batch)| batch.len() as u64).sum();
+            disk_headroom::borrow(size_bytes, disk.space_bytes(dir)).at("writing to", dir)?;
+        }
+        let slices: Vec<_> = self.waiting.iter().map(|(_, b)| IoSlice::new(b)).collect();
+        let (file, path) = (self.segment.log.get()?, self.segment.log.path());
+        file.write_all_at(&slices, start).at("writing", &path)?;
+        let mut position = start;
+        for (header, batch) in self.waiting.drain(..) {
+            self.segment.note(position, &header, self.interval)?;
+            position += batch.len() as u64;
+        }
+        self.segment.set_size(position);
+        Ok(usize::try_from(position - start).unwrap_or(usize::MAX))
+    }
+
+    /// Replaces the sources by what was written, durably. The log's generation then, and the segment's
+    /// size; `None` if the log is not what it was.
+    pub(super) fn take_place(mut self, cleaning: &Cleaning) -> Result<Option<(u64, u64)>> {
+        let (log, clock) = (&cleaning.log, &cleaning.clock);
+        let dir = log.directory();
+        // While a node stops, syncs are put off, and this relies on them.
+        let is_over = lock(&dir.swaps_are_over);
+        if *is_over {
+            return Ok(None);
+        }
+        if let Some(gone) = self.gone {
+            let mark = end_mark(&gone).map_err(|error| LogError::Corrupt {
+                path: self.segment.log.path(),
+                detail: error.to_string(),
+            })?;
+            self.push(Bytes::from(mark))?;
+        }
+        self.write()?;
+        self.segment.seal(true)?;
+        let mut core = lock(&log.shared.core);
+        let generation = log.shared.generation.load(Ordering::Acquire);
+        if log.shared.check_usable().is_err()
+            || generation != cleaning.generation
+            || !self.may_replace(&log.shared)
+        {
+            return Ok(None);
+        }
+        let delay_ms = log.config().file_delete_delay_ms.max(0).unsigned_abs();
+        let due = clock.monotonic() + Duration::from_millis(delay_ms);
+        self.is_in_place = true;
+        if let Err(error) = self.replace(&log.shared, &mut core, due) {
+            // Nobody knows which of the segments are there, before the next start looks.
+            match error.is_out_of_descriptors() {
+                true => log.shared.closed.store(true, Ordering::Release),
+                false => dir.fail(&format!("cannot replace segments: {error}")),
+            }
+            return Err(error);
+        }
+        let generation = log.shared.generation.load(Ordering::Acquire);
+        drop(core);
+        let folder = log.folder();
+        let disk = log.shared.place().disk;
+        disk.sync_dir(&folder).at("syncing", &folder)?;
+        Ok(Some((generation, self.segment.size())))
+    }
+
+    /// Whether the sources are there, one behind the other, and closed.
+    fn may_replace(&self, shared: &Shared) -> bool {
+        let listed = shared.segments();
+        let is_first = |s: &Arc<Segment>| s.base_offset == self.segment.base_offset;
+        let at = listed.iter().position(is_first).unwrap_or(listed.len());
+        let there = listed.iter().skip(at);
+        let same =
+            self.sources.iter().zip(there).take_while(|(source, s)| {
+                Arc::ptr_eq(&source.segment, s) && source.size == s.size()
+            });
+        same.count() == self.sources.len() && at + self.sources.len() < listed.len()
+    }
+
+    fn replace(&self, shared: &Shared, core: &mut Core, due: Duration) -> Result<()> {
+        let place = shared.place();
+        let folder = place.folder.path();
+        let sync = || place.disk.sync_dir(&folder).at("syncing", &folder);
+        self.segment.rename(SWAP)?;
+        sync()?;
+        let olds: Vec<_> = self.sources.iter().map(|s| s.segment.clone()).collect();
+        olds.iter().try_for_each(|old| old.mark_deleted())?;
+        sync()?;
+        self.segment.rename("")?;
+        let is_old = |s: &Arc<Segment>| olds.iter().any(|old| Arc::ptr_eq(old, s));
+        shared.turn();
+        shared.change_segments(|segments| {
+            let at = segments.iter().position(&is_old).unwrap_or(0);
+            segments.retain(|segment| !is_old(segment));
+            segments.insert(at, self.segment.clone());
+        });
+        shared.turn();
+        core.unsynced.segments.retain(|segment| !is_old(segment));
+        core.unsynced.sealed.retain(|segment| !is_old(segment));
+        let deletion = |segment| Deletion { segment, due };
+        core.deletions.extend(olds.into_iter().map(deletion));
+        Ok(())
+    }
+}
+
+impl Drop for Target {
+    fn drop(&mut self) {
+        if !self.is_in_place
+            && let Err(error) = self.segment.remove()
+        {
+            self.dir.judge(&error);
+        }
+    }
+}

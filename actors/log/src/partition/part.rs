@@ -1,0 +1,222 @@
+//! Records that a socket takes from a segment's file by itself.
+//!
+//! Copying them into this process and out again costs up to three times as much. What has to be known of
+//! them stands in the batches' headers; nothing else is read.
+
+use std::io;
+use std::ops::Range;
+use std::os::fd::BorrowedFd;
+use std::sync::Arc;
+
+use odeon_kernel::disk::DiskFile;
+use odeon_model::Offset;
+use odeon_records::{BatchHeader, HEADER_BYTES};
+
+use crate::error::{At, Result};
+use crate::partition::reader::LogReader;
+
+/// What a part holds at most.
+pub const PART_BYTES_MAX: usize = 1 << 20;
+/// Less is cheaper to read.
+const PART_BYTES_MIN: u64 = 64 << 10;
+/// Smaller batches have too many headers.
+const BATCH_BYTES_MIN: usize = 8 << 10;
+/// Files are read ahead, and forgotten, in pieces of about this size.
+const PROBE_EVERY: usize = 128 << 10;
+
+/// Whole batches in a segment's file, which stays open for as long as this is there.
+#[derive(Debug)]
+pub struct LogPart {
+    file: Arc<dyn DiskFile>,
+    position: u64,
+    size_bytes: usize,
+    next_offset: Offset,
+}
+
+impl LogPart {
+    /// Bytes not sent yet.
+    pub fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
+    /// Where reading goes on: one past the last offset.
+    pub fn next_offset(&self) -> Offset {
+        self.next_offset
+    }
+
+    /// Has a socket that does not block take as much as it has room for.
+    ///
+    /// # Errors
+    /// The socket's; `WouldBlock` if it has no room; `UnexpectedEof` if the log was cut off meanwhile.
+    pub fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<()> {
+        let sent = self.file.send_at(socket, self.position, self.size_bytes)?;
+        if sent == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        self.position += sent as u64;
+        self.size_bytes -= sent;
+        Ok(())
+    }
+}
+
+impl LogReader {
+    /// What [`LogReader::read_cached`] would read, to be sent instead. `None` where reading is better or
+    /// may have to wait: there is little of it, batches are small, it is not in memory, or the disk is
+    /// none of the operating system's.
+    ///
+    /// # Errors
+    /// As [`LogReader::read`].
+    pub fn part(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        upper_bound: Offset,
+    ) -> Result<Option<LogPart>> {
+        self.steadily(Some(offset), |generation| {
+            let Some((base_offset, position)) = self.shared.positions.get(offset) else {
+                return Ok(None);
+            };
+            let segments = self.shared.segments();
+            let found = segments.binary_search_by_key(&base_offset, |segment| segment.base_offset);
+            let Some(segment) = found.ok().and_then(|at| segments.get(at)) else {
+                return Ok(None);
+            };
+            let most = max_bytes.min(PART_BYTES_MAX) as u64;
+            let limit = segment.size().min(position + most);
+            if limit < position + PART_BYTES_MIN {
+                return Ok(None);
+            }
+            let file = segment.log.get()?;
+            if !file.can_send() {
+                return Ok(None);
+            }
+            let offsets = offset..upper_bound.min(self.view().log_end());
+            let (end, next_offset) = whole_batches(&*file, position..limit, offsets)
+                .at("reading", &segment.log.path())?;
+            if end < position + PART_BYTES_MIN {
+                return Ok(None);
+            }
+            self.shared
+                .positions
+                .put(generation, next_offset, base_offset, end);
+            Ok(Some(LogPart {
+                file,
+                position,
+                size_bytes: usize::try_from(end - position).unwrap_or(0),
+                next_offset,
+            }))
+        })
+    }
+}
+
+/// Where the last of the batches ends that lie within both ranges and in memory, and the offset behind it.
+fn whole_batches(
+    file: &dyn DiskFile,
+    places: Range<u64>,
+    offsets: Range<Offset>,
+) -> io::Result<(u64, Offset)> {
+    let (mut end, mut next_offset) = (places.start, offsets.start);
+    let mut before = (end, next_offset);
+    let mut head = [0; HEADER_BYTES];
+    while file.read_cached_at(&mut head, end)?.is_some() {
+        let Ok(header) = BatchHeader::parse(&head) else {
+            break;
+        };
+        let behind = end + header.size_bytes() as u64;
+        let fits = behind <= places.end
+            && header.size_bytes() >= BATCH_BYTES_MIN
+            && header.base_offset >= next_offset
+            && header.last_offset() < offsets.end;
+        if !fits || !is_cached(file, end..behind)? {
+            break;
+        }
+        before = (end, next_offset);
+        (end, next_offset) = (behind, header.next_offset());
+    }
+    // Each header told that the batch before it is there to its end. The last one may still be on its way
+    // from the disk, and the socket would wait for it.
+    match end > places.start && file.read_cached_at(&mut [0], end - 1)?.is_none() {
+        true => Ok(before),
+        false => Ok((end, next_offset)),
+    }
+}
+
+/// Whether it seems to be in memory, but for its beginning, which was just read.
+fn is_cached(file: &dyn DiskFile, places: Range<u64>) -> io::Result<bool> {
+    for place in places.step_by(PROBE_EVERY).skip(1) {
+        if file.read_cached_at(&mut [0], place)?.is_none() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::IoSlice;
+
+    use odeon_records::BatchBuilder;
+
+    use super::*;
+
+    /// A file of which only the first bytes are in memory.
+    #[derive(Debug)]
+    struct Lukewarm {
+        bytes: Vec<u8>,
+        warm: u64,
+    }
+
+    impl DiskFile for Lukewarm {
+        fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+            let rest = self.bytes.get(offset as usize..).unwrap_or_default();
+            let read = rest.len().min(buf.len());
+            buf[..read].copy_from_slice(&rest[..read]);
+            Ok(read)
+        }
+        fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
+            let is_warm = offset + buf.len() as u64 <= self.warm;
+            is_warm.then(|| self.read_at(buf, offset)).transpose()
+        }
+        fn write_all_at(&self, _: &[IoSlice<'_>], _: u64) -> io::Result<()> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+        fn sync_data(&self) -> io::Result<()> {
+            Ok(())
+        }
+        fn set_len(&self, _: u64) -> io::Result<()> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+        fn len(&self) -> io::Result<u64> {
+            Ok(self.bytes.len() as u64)
+        }
+        fn allocate(&self, _: u64, _: u64) -> io::Result<()> {
+            Ok(())
+        }
+        fn modified_ms(&self) -> io::Result<i64> {
+            Ok(0)
+        }
+    }
+
+    #[test]
+    fn a_socket_never_has_to_wait_for_the_end_of_a_batch() {
+        let batch = |offset| {
+            let mut builder = BatchBuilder::new().base_offset(offset);
+            builder.push(1, None, Some(&[b'x'; 10_000]), &[]).unwrap();
+            builder.build().unwrap()
+        };
+        let bytes: Vec<u8> = (0..3).flat_map(batch).collect();
+        let (all, one) = (bytes.len() as u64, bytes.len() as u64 / 3);
+        let mut file = Lukewarm { bytes, warm: 0 };
+        for (warm, batches) in [
+            (all, 3),
+            (all - 1, 2),
+            (one * 2 + 100, 2),
+            (one + 100, 1),
+            (50, 0),
+        ] {
+            file.warm = warm;
+            let found = whole_batches(&file, 0..all, 0..3).unwrap();
+            assert_eq!(found, (one * batches, batches as Offset), "{warm}");
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Remembers where a few offsets lie, so that a consumer that reads on, or reads what was just
+//! written, needs no index.
+
+use std::sync::Mutex;
+
+use odeon_kernel::locks::lock;
+use odeon_model::Offset;
+
+use crate::partition::reader::LogReader;
+
+const PLACES: usize = 16;
+
+/// Where a batch begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogPlace {
+    base_offset: Offset,
+    position: u64,
+}
+
+impl LogPlace {
+    /// Bytes of batches from here to a later place, if both are in one segment.
+    pub fn bytes_to(self, later: Self) -> Option<u64> {
+        let is_same = self.base_offset == later.base_offset;
+        is_same.then(|| later.position.saturating_sub(self.position))
+    }
+}
+
+impl LogReader {
+    /// Where the batch begins, or will, that begins at `offset`. Only the places of the last writes and
+    /// reads are known.
+    pub fn place(&self, offset: Offset) -> Option<LogPlace> {
+        let (base_offset, position) = self.shared.positions.get(offset)?;
+        Some(LogPlace {
+            base_offset,
+            position,
+        })
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Place {
+    offset: Offset,
+    base_offset: Offset,
+    position: u64,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    generation: u64,
+    /// Grows with use: most of many logs are idle.
+    places: Vec<Place>,
+    next: usize,
+}
+
+/// A ring of known places; positions of batches' beginnings.
+#[derive(Debug, Default)]
+pub(crate) struct Positions {
+    state: Mutex<State>,
+}
+
+impl Positions {
+    /// The segment and position of the batch that begins at `offset`.
+    pub(crate) fn get(&self, offset: Offset) -> Option<(Offset, u64)> {
+        let state = lock(&self.state);
+        let known = state.places.iter();
+        known
+            .filter(|place| place.offset == offset)
+            .map(|p| (p.base_offset, p.position))
+            .next()
+    }
+
+    /// Remembers a place seen in `generation`; ignored if the log was truncated since.
+    pub(crate) fn put(&self, generation: u64, offset: Offset, base_offset: Offset, position: u64) {
+        let mut state = lock(&self.state);
+        if state.generation != generation {
+            return;
+        }
+        if state.places.iter().any(|place| place.offset == offset) {
+            return;
+        }
+        let next = state.next;
+        let place = Place {
+            offset,
+            base_offset,
+            position,
+        };
+        match state.places.get_mut(next) {
+            Some(oldest) => *oldest = place,
+            None => state.places.push(place),
+        }
+        state.next = (next + 1) % PLACES;
+    }
+
+    /// Forgets everything: the log has been truncated.
+    pub(crate) fn clear(&self, generation: u64) {
+        *lock(&self.state) = State {
+            generation,
+            ..State::default()
+        };
+    }
+}

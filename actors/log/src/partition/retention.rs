@@ -1,0 +1,358 @@
+//! Shortening a log at its start: by age, by size, by request.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use odeon_kernel::disk::OpenMode;
+use odeon_kernel::locks::write;
+use odeon_model::Offset;
+
+use crate::error::{At, LogError, Result, later_if_full};
+use crate::file_io::files::remove_if_there;
+use crate::format::names::{SNAPSHOT, file_name, parse_offset};
+use crate::format::producer_snapshot;
+use crate::partition::reader::LogReader;
+use crate::partition::segment::Segment;
+use crate::partition::shared::{Core, Shared};
+use crate::partition::writer::LogWriter;
+
+/// A removed segment whose files wait for `file.delete.delay.ms`.
+#[derive(Debug)]
+pub(crate) struct Deletion {
+    pub(crate) segment: Arc<Segment>,
+    pub(crate) due: Duration,
+}
+
+/// What [`LogWriter::apply_retention`] did.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Retained {
+    /// Segments removed.
+    pub segments: usize,
+    /// Bytes in them.
+    pub bytes: u64,
+    /// The log start now.
+    pub log_start: Offset,
+}
+
+impl LogWriter {
+    /// Removes the oldest segments that are wholly below `high_watermark` and past their time
+    /// (`retention.ms`, by their largest record timestamp), beyond `retention.bytes`, or below the log
+    /// start. The active segment is closed first if it is due too. `now` is the monotonic time from
+    /// which the delay of the files' removal counts.
+    ///
+    /// # Errors
+    /// `Fenced`, `Io`, `Corrupt`, `Closed`, `Offline`.
+    pub fn apply_retention(
+        &mut self,
+        now_ms: i64,
+        now: Duration,
+        high_watermark: Offset,
+    ) -> Result<Retained> {
+        let folder = self.shared.place().folder;
+        let retained = self.retain(now_ms, now, high_watermark);
+        if let Err(LogError::Io { .. }) = &retained {
+            // Deleted or moved meanwhile, its files are not where they were: no disk is to blame.
+            self.shared.check_usable()?;
+            if !Arc::ptr_eq(&folder, &self.shared.place().folder) {
+                return Ok(Retained::default());
+            }
+        }
+        self.shared.judge(retained)
+    }
+
+    /// Holds the log's lock only for what is quick: a busy disk takes its time for the rest, and appends go
+    /// on meanwhile.
+    fn retain(&self, now_ms: i64, now: Duration, high_watermark: Offset) -> Result<Retained> {
+        let shared = &*self.shared;
+        let mut done = Retained {
+            log_start: shared.view.log_start(),
+            ..Retained::default()
+        };
+        let Some((removed, next)) = self.let_go(now_ms, high_watermark)? else {
+            return Ok(done);
+        };
+        done.log_start = shared.view.log_start();
+        // Before anything goes: the epochs tell recovery that the head went on purpose, a snapshot
+        // is all that will be known of its producers, and the last segment's name is the log end.
+        shared.save_epochs()?;
+        self.keep_producers(next)?;
+        self.sync_folder()?;
+        drop_snapshots(shared, |offset| offset < next)?;
+        for segment in removed {
+            let bytes = segment.size();
+            if !self.retire(segment, now)? {
+                // Cut or compacted meanwhile: the next time tells.
+                break;
+            }
+            done.bytes += bytes;
+            done.segments += 1;
+            // Each for good: a power cut must not bring back one without the next, because recovery
+            // takes a gap for a lost tail.
+            self.sync_folder()?;
+        }
+        Ok(done)
+    }
+
+    /// Moves the log start behind the segments that are due; these, and where the next one begins.
+    fn let_go(
+        &self,
+        now_ms: i64,
+        high_watermark: Offset,
+    ) -> Result<Option<(Vec<Arc<Segment>>, Offset)>> {
+        let mut core = self.core()?;
+        let mut due = count_due(&self.shared, now_ms, high_watermark)?;
+        let segments = self.shared.segments();
+        // Offsets are never reused: the log goes on in an empty segment at its end.
+        if due > 0 && due == segments.len() && !self.roll_locked(&mut core)? {
+            due -= 1;
+        }
+        if due == 0 {
+            return Ok(None);
+        }
+        let behind = self.shared.segments().get(due).cloned();
+        let next = behind.map_or(self.shared.view.log_end(), |next| next.base_offset);
+        self.raise_log_start(next);
+        let removed = segments.iter().take(due).cloned().collect();
+        Ok(Some((removed, next)))
+    }
+
+    /// Takes the oldest segment out of the log, if it is that one; its files go later.
+    fn retire(&self, segment: Arc<Segment>, now: Duration) -> Result<bool> {
+        let mut core = self.core()?;
+        let shared = &self.shared;
+        let stays = |other: &Arc<Segment>| !Arc::ptr_eq(other, &segment);
+        if shared.segments().first().is_none_or(stays) {
+            return Ok(false);
+        }
+        segment.mark_deleted()?;
+        shared.change_segments(|segments| segments.retain(stays));
+        core.unsynced.segments.retain(stays);
+        core.unsynced.sealed.retain(stays);
+        core.unsynced.folder = true;
+        let delay_ms = shared.config().file_delete_delay_ms.max(0).unsigned_abs();
+        let due = now + Duration::from_millis(delay_ms);
+        core.deletions.push(Deletion { segment, due });
+        Ok(true)
+    }
+
+    fn sync_folder(&self) -> Result<()> {
+        let place = self.shared.place();
+        let folder = place.folder.path();
+        place.disk.sync_dir(&folder).at("syncing", &folder)
+    }
+
+    /// Makes sure that the producers' state survives without the segments before `start`.
+    fn keep_producers(&self, start: Offset) -> Result<()> {
+        let shared = &*self.shared;
+        let has_any = |core: &Core| !core.producers.is_empty() || core.last_snapshot.is_some();
+        if !has_any(&*self.core()?) {
+            return Ok(());
+        }
+        let disk = &shared.place().disk;
+        let path = shared.place().folder.join(&file_name(start, SNAPSHOT));
+        if disk.exists(&path) {
+            let bytes = disk.read(&path).at("reading", &path)?;
+            if producer_snapshot::decode(&bytes).is_ok() {
+                let file = disk.open(&path, OpenMode::ReadWrite).at("opening", &path)?;
+                return file.sync_data().at("syncing", &path);
+            }
+        }
+        // It was lost in a crash: the state at the log end will do, once the log is durable there.
+        let mut core = self.core()?;
+        let end = shared.view.log_end();
+        let mut producers = core.producers.clone();
+        for staged in core.staged.iter().rev() {
+            // Not in the log yet.
+            if let Some((id, previous)) = &staged.undo {
+                producers.restore(*id, previous.clone());
+            }
+        }
+        let bytes = producer_snapshot::encode(&producers);
+        let mut work = core.unsynced.clone();
+        if let Some((_, running)) = &core.syncing {
+            work.merge(running.clone());
+        }
+        work.snapshots
+            .push(shared.place().save_snapshot(end, &bytes)?);
+        core.last_snapshot = Some(end);
+        self.sync_now(work)
+    }
+
+    /// Moves the log start: records before `offset` are not served any more, and whole segments
+    /// before it go with the next [`LogWriter::apply_retention`]. Returns the log start.
+    ///
+    /// # Errors
+    /// `OffsetOutOfRange` beyond the high watermark `high_watermark`; `Fenced`, `Closed`, `Offline`.
+    pub fn delete_records(&mut self, offset: Offset, high_watermark: Offset) -> Result<Offset> {
+        let _core = self.core()?;
+        let view = &self.shared.view;
+        if offset > high_watermark || offset < 0 {
+            return Err(LogError::OffsetOutOfRange {
+                partition: self.shared.partition.clone(),
+                offset,
+                log_start: view.log_start(),
+                log_end: high_watermark,
+            });
+        }
+        self.raise_log_start(offset);
+        Ok(view.log_start())
+    }
+
+    fn raise_log_start(&self, offset: Offset) {
+        let before = self
+            .shared
+            .view
+            .log_start
+            .fetch_max(offset, Ordering::AcqRel);
+        self.shared
+            .view
+            .high_watermark
+            .fetch_max(offset, Ordering::AcqRel);
+        if before < offset {
+            write(&self.shared.epochs).truncate_start(offset);
+        }
+    }
+
+    /// Removes the files of segments whose delay has passed; how many segments.
+    ///
+    /// # Errors
+    /// `Fenced`, `Io`, `Closed`, `Offline`.
+    pub fn run_deletions(&mut self, now: Duration) -> Result<usize> {
+        let due: Vec<Deletion> = {
+            let mut core = self.core()?;
+            let is_due = |deletion: &mut Deletion| deletion.due <= now;
+            core.deletions.extract_if(.., is_due).collect()
+        };
+        // Nobody else knows them any more, and large files take a busy disk some time.
+        let removed = due
+            .iter()
+            .try_for_each(|deletion| deletion.segment.remove());
+        self.shared.judge(removed)?;
+        Ok(due.len())
+    }
+
+    /// Whether [`LogWriter::upkeep`] has something to do.
+    ///
+    /// # Errors
+    /// `Fenced`, `Corrupt`, `Closed`, `Offline`.
+    pub fn needs_upkeep(
+        &mut self,
+        now_ms: i64,
+        now: Duration,
+        high_watermark: Offset,
+    ) -> Result<bool> {
+        let mut core = self.core()?;
+        core.growth.look(now);
+        let is_due = core.deletions.iter().any(|deletion| deletion.due <= now);
+        Ok(is_due
+            || core.reserves_in_vain()
+            || count_due(&self.shared, now_ms, high_watermark)? > 0)
+    }
+
+    /// [`LogWriter::apply_retention`], [`LogWriter::run_deletions`] and, in a log that has become too slow
+    /// for what it has reserved, [`LogWriter::trim`]. Blocks for as long as the disk takes; appends go on
+    /// meanwhile. What there is no room or no descriptor for is put off.
+    ///
+    /// # Errors
+    /// As theirs.
+    pub fn upkeep(
+        &mut self,
+        now_ms: i64,
+        now: Duration,
+        high_watermark: Offset,
+    ) -> Result<Retained> {
+        let retained = later_if_full(self.apply_retention(now_ms, now, high_watermark))?;
+        self.run_deletions(now)?;
+        if self.core()?.reserves_in_vain() {
+            self.trim()?;
+        }
+        Ok(retained)
+    }
+
+    /// When [`LogWriter::run_deletions`] has something to do next (monotonic time).
+    ///
+    /// # Errors
+    /// `Fenced`, `Closed`, `Offline`.
+    pub fn next_deletion(&self) -> Result<Option<Duration>> {
+        Ok(self
+            .core()?
+            .deletions
+            .iter()
+            .map(|deletion| deletion.due)
+            .min())
+    }
+}
+
+impl LogReader {
+    /// Whether its writer would find nothing to sync, expire, give back or delete now; false in doubt. It may
+    /// read an index, and does not wait for a writer.
+    pub fn is_at_rest(&self, now_ms: i64) -> bool {
+        let shared = &*self.shared;
+        let expiration_ms = shared.config().producer_id_expiration_ms;
+        let is_settled = shared.core.try_lock().is_ok_and(|core| {
+            core.unsynced.is_empty()
+                && core.deletions.is_empty()
+                && core.reserve.size_bytes() == 0
+                && !core.producers.needs_expiry(now_ms, expiration_ms)
+        });
+        is_settled
+            && shared.check_usable().is_ok()
+            && matches!(count_due(shared, now_ms, Offset::MAX), Ok(0))
+    }
+}
+
+/// How many of the oldest segments are due.
+fn count_due(shared: &Shared, now_ms: i64, high_watermark: Offset) -> Result<usize> {
+    let config = shared.config();
+    let (log_start, log_end) = (shared.view.log_start(), shared.view.log_end());
+    let segments = shared.segments();
+    let size: u64 = segments.iter().map(|segment| segment.size()).sum();
+    let limit = u64::try_from(config.retention_bytes)
+        .ok()
+        .filter(|_| config.delete);
+    let mut excess = limit.map_or(0, |limit| size.saturating_sub(limit));
+    for (count, segment) in segments.iter().enumerate() {
+        let end = segments
+            .get(count + 1)
+            .map_or(log_end, |next| next.base_offset);
+        let is_active = count + 1 == segments.len();
+        if end > high_watermark || (is_active && segment.size() == 0) {
+            return Ok(count);
+        }
+        let below_start = end <= log_start;
+        let too_many = excess > 0 && excess >= segment.size() && limit.is_some();
+        let too_old = config.delete && config.retention_ms >= 0 && {
+            now_ms.saturating_sub(newest(segment)?) > config.retention_ms
+        };
+        if !(below_start || too_many || too_old) {
+            return Ok(count);
+        }
+        excess = excess.saturating_sub(segment.size());
+    }
+    Ok(segments.len())
+}
+
+/// The time of a segment's newest record; of its last write, if its records have none or cannot be read.
+fn newest(segment: &Segment) -> Result<i64> {
+    match segment.max_timestamp() {
+        Ok(newest) if newest.timestamp >= 0 => Ok(newest.timestamp),
+        Ok(_) | Err(LogError::Corrupt { .. }) => {
+            let (file, path) = (segment.log.get()?, segment.log.path());
+            file.modified_ms().at("looking at", &path)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Removes producer snapshots by their offset.
+pub(crate) fn drop_snapshots(shared: &Shared, which: impl Fn(Offset) -> bool) -> Result<()> {
+    let place = &shared.place();
+    let folder = place.folder.path();
+    for entry in place.disk.read_dir(&folder).at("listing", &folder)? {
+        if let Some(offset) = parse_offset(&entry.name, SNAPSHOT).filter(|offset| which(*offset)) {
+            remove_if_there(&place.disk, &folder.join(file_name(offset, SNAPSHOT)))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,287 @@
+//! What writer, readers and directory share of one log, and the writer's own state.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, RwLock};
+
+use odeon_kernel::disk::DiskFile;
+use odeon_kernel::locks::{lock, read, write};
+use odeon_model::{LeaderEpoch, Offset, ProducerId, TopicPartition, Uuid};
+use odeon_records::PreparedBatch;
+
+use crate::config::LogConfig;
+use crate::error::{At, LogError, Result};
+use crate::file_io::dir::DirState;
+use crate::format::checkpoint;
+use crate::format::epoch_cache::EpochCache;
+use crate::format::producer_state::{ProducerEntry, ProducerStates};
+use crate::format::txn_index::TxnStep;
+use crate::lease::Lease;
+use crate::partition::log::LogView;
+use crate::partition::positions::Positions;
+use crate::partition::preallocation::{Growth, Reserve};
+use crate::partition::retention::Deletion;
+use crate::partition::segment::{Place, Segment};
+
+/// A staged batch and how to take it back.
+#[derive(Debug)]
+pub(crate) struct StagedBatch {
+    pub(crate) batch: PreparedBatch,
+    pub(crate) undo: Option<(ProducerId, Option<ProducerEntry>)>,
+    pub(crate) opens: Option<Opening>,
+    pub(crate) txn: Option<TxnStep>,
+}
+
+/// A segment that a staged batch opens.
+#[derive(Debug)]
+pub(crate) struct Opening {
+    /// The log end there, which names the segment: no segment begins behind a gap, so that recovery
+    /// can tell a lost tail by one.
+    pub(crate) base_offset: Offset,
+    /// The producer state there, if there is a segment to close.
+    pub(crate) snapshot: Option<Vec<u8>>,
+}
+
+/// What the active segment will be once everything staged is written.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Projected {
+    pub(crate) exists: bool,
+    pub(crate) base_offset: Offset,
+    pub(crate) size: u64,
+    pub(crate) first_timestamp: Option<i64>,
+    pub(crate) batches: u64,
+}
+
+/// What a sync has to cover.
+#[derive(Debug, Default, Clone)]
+pub(crate) struct Unsynced {
+    pub(crate) segments: Vec<Arc<Segment>>,
+    /// What was appended to them.
+    pub(crate) size_bytes: u64,
+    /// Closed segments: their indexes too.
+    pub(crate) sealed: Vec<Arc<Segment>>,
+    pub(crate) snapshots: Vec<Arc<dyn DiskFile>>,
+    pub(crate) folder: bool,
+    /// The new folder itself and its `partition.metadata`; they ride along with the first sync.
+    pub(crate) made: bool,
+}
+
+impl Unsynced {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.segments.is_empty()
+            && self.sealed.is_empty()
+            && self.snapshots.is_empty()
+            && !self.folder
+    }
+
+    pub(crate) fn add(&mut self, segment: &Arc<Segment>) {
+        if !self
+            .segments
+            .iter()
+            .any(|known| Arc::ptr_eq(known, segment))
+        {
+            self.segments.push(segment.clone());
+        }
+    }
+
+    pub(crate) fn merge(&mut self, other: Self) {
+        other.segments.iter().for_each(|segment| self.add(segment));
+        self.size_bytes += other.size_bytes;
+        self.sealed.extend(other.sealed);
+        self.snapshots.extend(other.snapshots);
+        self.folder |= other.folder;
+        self.made |= other.made;
+    }
+}
+
+/// The writer's state; whoever holds the lock and the newest lease is the writer.
+#[derive(Debug, Default)]
+pub(crate) struct Core {
+    pub(crate) lease: Option<Lease>,
+    pub(crate) producers: ProducerStates,
+    pub(crate) staged: Vec<StagedBatch>,
+    /// One past the last staged offset.
+    pub(crate) next_offset: Offset,
+    pub(crate) projected: Projected,
+    pub(crate) unsynced: Unsynced,
+    /// What the sync that runs now covers, and its ticket.
+    pub(crate) syncing: Option<(u64, Unsynced)>,
+    pub(crate) tickets: u64,
+    pub(crate) reserve: Reserve,
+    pub(crate) growth: Growth,
+    pub(crate) deletions: Vec<Deletion>,
+    /// The offset of the newest producer snapshot on disk.
+    pub(crate) last_snapshot: Option<Offset>,
+    /// Something was appended or cut since the log was loaded.
+    pub(crate) touched: bool,
+}
+
+impl Core {
+    /// Whether it has reserved blocks that it is in no hurry to fill.
+    pub(crate) fn reserves_in_vain(&self) -> bool {
+        self.reserve.is_in_vain(&self.growth)
+    }
+}
+
+/// Where a log is. It may move to another directory as a whole.
+#[derive(Debug, Clone)]
+pub(crate) struct Home {
+    pub(crate) place: Place,
+    pub(crate) dir: Arc<DirState>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) partition: TopicPartition,
+    pub(crate) topic_id: RwLock<Uuid>,
+    pub(crate) home: RwLock<Home>,
+    pub(crate) view: LogView,
+    pub(crate) config: RwLock<Arc<LogConfig>>,
+    pub(crate) segments: RwLock<Arc<Vec<Arc<Segment>>>>,
+    pub(crate) epochs: RwLock<EpochCache>,
+    /// What their file says, `None` if that is not known.
+    pub(crate) stored_epochs: Mutex<Option<EpochCache>>,
+    pub(crate) positions: Positions,
+    /// Odd while segments are cut or replaced; changes with it.
+    pub(crate) generation: AtomicU64,
+    pub(crate) closed: AtomicBool,
+    pub(crate) core: Mutex<Core>,
+    /// Spreads the rolling of segments over time.
+    pub(crate) jitter_seed: u64,
+    /// The first offset of what was found damaged, `i64::MAX` for none.
+    pub(crate) damaged_from: AtomicI64,
+}
+
+impl Shared {
+    /// Where its files are.
+    pub(crate) fn place(&self) -> Place {
+        read(&self.home).place.clone()
+    }
+
+    /// The log directory they are in.
+    pub(crate) fn dir(&self) -> Arc<DirState> {
+        read(&self.home).dir.clone()
+    }
+
+    pub(crate) fn config(&self) -> Arc<LogConfig> {
+        read(&self.config).clone()
+    }
+
+    pub(crate) fn segments(&self) -> Arc<Vec<Arc<Segment>>> {
+        read(&self.segments).clone()
+    }
+
+    pub(crate) fn change_segments(&self, change: impl FnOnce(&mut Vec<Arc<Segment>>)) {
+        let mut guard = write(&self.segments);
+        let mut list = Vec::clone(&guard);
+        change(&mut list);
+        *guard = Arc::new(list);
+    }
+
+    /// Readers that overlap with what happens between two turns read again. The number of the turn.
+    pub(crate) fn turn(&self) -> u64 {
+        let generation = self.generation.fetch_add(1, Ordering::AcqRel) + 1;
+        self.positions.clear(generation);
+        generation
+    }
+
+    /// Refuses work on a closed log or in a failed directory.
+    pub(crate) fn check_usable(&self) -> Result<()> {
+        read(&self.home).dir.check()?;
+        if self.closed.load(Ordering::Acquire) {
+            return Err(LogError::Closed {
+                partition: self.partition.clone(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Takes the directory offline if the error is the disk's fault.
+    pub(crate) fn judge<T>(&self, result: Result<T>) -> Result<T> {
+        if let Err(error) = &result {
+            self.dir().judge(error);
+        }
+        result
+    }
+
+    /// Notes what became of a transaction by a batch that nobody can read yet.
+    pub(crate) fn note_txn(&self, active: &Segment, step: TxnStep) -> Result<()> {
+        self.view.unstable.apply(step);
+        match step {
+            TxnStep::Ended {
+                aborted: Some(aborted),
+                ..
+            } => active.txn_index.push(aborted),
+            _ => Ok(()),
+        }
+    }
+
+    /// Notes an epoch's start in memory; the next checkpoint writes it.
+    pub(crate) fn assign_epoch(&self, epoch: LeaderEpoch, start_offset: Offset) {
+        if read(&self.epochs)
+            .latest()
+            .is_some_and(|latest| latest.epoch == epoch)
+        {
+            return;
+        }
+        write(&self.epochs).assign(epoch, start_offset);
+    }
+
+    /// What the file of the epochs should say: those that have records, so that a partition nobody writes to
+    /// costs no write, whoever leads it. Of a log whose records are gone the first stays: it tells recovery that
+    /// they went on purpose.
+    pub(crate) fn epochs_to_store(&self) -> EpochCache {
+        let mut epochs = read(&self.epochs).clone();
+        let head = epochs
+            .entries()
+            .first()
+            .map_or(0, |first| first.start_offset);
+        epochs.truncate_end(match self.view.log_end() {
+            0 => 0,
+            end => end.max(head.saturating_add(1)),
+        });
+        epochs
+    }
+
+    /// Writes the epochs durably if their file says something else.
+    pub(crate) fn save_epochs(&self) -> Result<()> {
+        let mut stored = lock(&self.stored_epochs);
+        let epochs = self.epochs_to_store();
+        if stored.as_ref() == Some(&epochs) {
+            return Ok(());
+        }
+        *stored = None;
+        let place = self.place();
+        let path = place.folder.join(checkpoint::LEADER_EPOCHS);
+        place
+            .disk
+            .write_atomic(&path, epochs.render().as_bytes())
+            .at("writing", &path)?;
+        *stored = Some(epochs);
+        Ok(())
+    }
+
+    /// Forgets everything staged, newest first.
+    pub(crate) fn unstage(&self, core: &mut Core) {
+        while let Some(staged) = core.staged.pop() {
+            if let Some((id, previous)) = staged.undo {
+                core.producers.restore(id, previous);
+            }
+        }
+        core.next_offset = self.view.log_end();
+        self.project(core);
+    }
+
+    /// Sets the projection to what is there.
+    pub(crate) fn project(&self, core: &mut Core) {
+        core.projected = match self.segments().last() {
+            None => Projected::default(),
+            Some(active) => Projected {
+                exists: true,
+                base_offset: active.base_offset,
+                size: active.size(),
+                first_timestamp: None,
+                batches: 0,
+            },
+        };
+    }
+}

@@ -1,0 +1,200 @@
+//! Making appends durable, away from the writer.
+//!
+//! The writer takes a [`SyncJob`], a sync thread runs it, and the writer publishes what came back.
+//! One job runs at a time, so that what is published is always a prefix of the log. A job whose
+//! writer was fenced, or whose log was truncated meanwhile, publishes nothing.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use odeon_model::Offset;
+
+use crate::error::{At, Result};
+use crate::file_io::dir::DirState;
+use crate::partition::segment::Segment;
+use crate::partition::shared::{Shared, Unsynced};
+use crate::partition::writer::LogWriter;
+
+/// What of a log no [`SyncJob`] has taken yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Backlog {
+    /// Of the batches that were appended.
+    pub size_bytes: u64,
+    /// Whether a segment was closed: on disk, no recovery reads it again.
+    pub has_closed: bool,
+}
+
+/// What one sync covers. Blocking work: run it on a thread of its own.
+#[derive(Debug)]
+#[must_use = "a sync that does not run makes nothing durable, and no other can start"]
+pub struct SyncJob {
+    shared: Arc<Shared>,
+    ticket: u64,
+    target: Offset,
+    work: Unsynced,
+    /// Whose disk it is that may fail: the log may move meanwhile.
+    dir: Arc<DirState>,
+}
+
+/// The outcome of a [`SyncJob`], for [`LogWriter::complete_sync`].
+#[derive(Debug)]
+#[must_use = "the writer must hear of it"]
+pub struct SyncDone {
+    ticket: u64,
+    target: Offset,
+    result: Result<()>,
+}
+
+impl SyncJob {
+    /// Up to where the log will be durable.
+    pub fn target(&self) -> Offset {
+        self.target
+    }
+
+    /// Syncs files and folder. A failure takes the log directory offline at once; it is never tried
+    /// again, because the kernel may have dropped the pages that could not be written. Only a lack of
+    /// descriptors is none: what was not opened was not synced, and the next writer's sync covers it.
+    pub fn run(self) -> SyncDone {
+        let usable = self.dir.check();
+        let result = usable.and_then(|()| sync_all(&self.shared, &self.work));
+        if self.shared.closed.load(Ordering::Acquire) {
+            // Closed logs synced by themselves, deleted ones need none.
+        } else if let Err(error) = result.as_ref()
+            && !error.is_out_of_descriptors()
+        {
+            self.dir.fail(&format!("a sync failed: {error}"));
+        }
+        if result.is_ok() {
+            self.shared.prepare_spare(self.work.size_bytes);
+        }
+        SyncDone {
+            ticket: self.ticket,
+            target: self.target,
+            result,
+        }
+    }
+}
+
+/// Syncs in the order that recovery relies on: data and indexes, then the names that lead to them.
+/// Not the epochs: recovery finds those behind the recovery point in the batches, and they are
+/// written before that moves.
+pub(crate) fn sync_all(shared: &Shared, work: &Unsynced) -> Result<()> {
+    for segment in &work.segments {
+        let sync = || {
+            segment
+                .log
+                .get()?
+                .sync_data()
+                .at("syncing", &segment.log.path())
+        };
+        unless_removed(shared, segment, sync())?;
+    }
+    for segment in &work.sealed {
+        let closed = segment
+            .give_back()
+            .and_then(|()| segment.seal_indexes(true));
+        unless_removed(shared, segment, closed)?;
+    }
+    for snapshot in &work.snapshots {
+        snapshot
+            .sync_data()
+            .at("syncing a snapshot in", &shared.place().folder.path())?;
+    }
+    if work.made {
+        shared.place().sync_made()?;
+    }
+    if work.folder {
+        let folder = shared.place().folder.path();
+        shared
+            .place()
+            .disk
+            .sync_dir(&folder)
+            .at("syncing", &folder)?;
+    }
+    Ok(())
+}
+
+/// Retention or truncation may remove a segment while it is being synced: nobody misses it.
+fn unless_removed(shared: &Shared, segment: &Arc<Segment>, result: Result<()>) -> Result<()> {
+    let listed = || {
+        shared
+            .segments()
+            .iter()
+            .any(|other| Arc::ptr_eq(other, segment))
+    };
+    if result.is_err() && !listed() {
+        Ok(())
+    } else {
+        result
+    }
+}
+
+impl LogWriter {
+    /// The work that makes everything written so far durable; `None` if there is none, or while an
+    /// earlier job has not been completed.
+    ///
+    /// # Errors
+    /// `Fenced`, `Closed`, `Offline`.
+    pub fn sync_job(&mut self) -> Result<Option<SyncJob>> {
+        let mut core = self.core()?;
+        if core.syncing.is_some() || core.unsynced.is_empty() {
+            return Ok(None);
+        }
+        let work = std::mem::take(&mut core.unsynced);
+        let target = self.shared.view.log_end();
+        core.tickets += 1;
+        let ticket = core.tickets;
+        core.syncing = Some((ticket, work.clone()));
+        Ok(Some(SyncJob {
+            shared: self.shared.clone(),
+            ticket,
+            target,
+            work,
+            dir: self.shared.dir(),
+        }))
+    }
+
+    /// Whether something was written that no job has taken yet.
+    ///
+    /// # Errors
+    /// `Fenced`, `Closed`, `Offline`.
+    pub fn needs_sync(&self) -> Result<bool> {
+        Ok(!self.core()?.unsynced.is_empty())
+    }
+
+    /// How much that is.
+    ///
+    /// # Errors
+    /// `Fenced`, `Closed`, `Offline`.
+    pub fn backlog(&self) -> Result<Backlog> {
+        let unsynced = &self.core()?.unsynced;
+        Ok(Backlog {
+            size_bytes: unsynced.size_bytes,
+            has_closed: !unsynced.sealed.is_empty(),
+        })
+    }
+
+    /// Publishes a finished job and returns the offset up to which the log is on disk, whatever its
+    /// mode.
+    ///
+    /// # Errors
+    /// `Fenced`: a newer writer will sync again. The job's own error; the directory is offline then, or
+    /// a newer writer must be made.
+    pub fn complete_sync(&mut self, done: SyncDone) -> Result<Offset> {
+        // The job's own error tells more than "offline", which follows from it.
+        done.result?;
+        let mut core = self.core()?;
+        let view = &self.shared.view;
+        let is_it = |(ticket, _): &mut (u64, Unsynced)| *ticket == done.ticket;
+        let Some((_, work)) = core.syncing.take_if(is_it) else {
+            // Truncated meanwhile: its target is meaningless.
+            return Ok(view.recovery_point());
+        };
+        view.recovery_point.fetch_max(done.target, Ordering::AcqRel);
+        view.flushed.fetch_max(done.target, Ordering::AcqRel);
+        if !work.sealed.is_empty() {
+            self.shared.dir().sealed().notify();
+        }
+        Ok(view.recovery_point())
+    }
+}

@@ -1,0 +1,250 @@
+//! The second step of appending: what was staged goes to the file.
+
+use std::io::IoSlice;
+use std::sync::atomic::Ordering;
+
+use odeon_kernel::locks::read;
+use odeon_model::Offset;
+
+use crate::config::{LogConfig, SyncMode};
+use crate::error::{At, Result};
+use crate::format::producer_snapshot;
+use crate::partition::preallocation::Spare;
+use crate::partition::segment::Segment;
+use crate::partition::shared::{Core, StagedBatch};
+use crate::partition::writer::LogWriter;
+
+/// What [`LogWriter::write`] did.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Written {
+    /// The log end, published.
+    pub log_end: Offset,
+    /// Bytes written.
+    pub bytes: u64,
+}
+
+impl LogWriter {
+    /// Takes back everything staged and not written.
+    ///
+    /// # Errors
+    /// `Fenced`, `Closed`, `Offline`.
+    pub fn discard_staged(&mut self) -> Result<()> {
+        let mut core = self.core()?;
+        self.shared.unstage(&mut core);
+        Ok(())
+    }
+
+    /// Writes everything staged and publishes the new log end. Blocks on the disk's cache, not on
+    /// the disk itself.
+    ///
+    /// # Errors
+    /// `Fenced`: nothing was written by this call. `Io`: what did not reach the log is taken back;
+    /// all but a full disk takes the directory offline. Batches before the failure may be in the
+    /// log: to the clients of this call the outcome is unknown. A disk is full for records before it is
+    /// for what else a node writes.
+    pub fn write(&mut self) -> Result<Written> {
+        let config = self.shared.config();
+        let mut core = self.core()?;
+        let core = &mut *core;
+        let mut written = Written {
+            log_end: self.shared.view.log_end(),
+            ..Written::default()
+        };
+        if core.staged.is_empty() {
+            return Ok(written);
+        }
+        if let Err(error) = self.take_room(&core.staged) {
+            self.shared.unstage(core);
+            return Err(error);
+        }
+        let batches = std::mem::take(&mut core.staged);
+        let mut rest = batches.as_slice();
+        let outcome = loop {
+            let Some((first, others)) = rest.split_first() else {
+                break Ok(());
+            };
+            let more = others
+                .iter()
+                .take_while(|batch| batch.opens.is_none())
+                .count();
+            let (group, behind) = rest.split_at(more + 1);
+            match self.write_group(core, first, group, &config) {
+                Ok(bytes) => written.bytes += bytes,
+                Err(error) => break Err(error),
+            }
+            rest = behind;
+        };
+        let unwritten = rest.len();
+        written.log_end = self.shared.view.log_end();
+        if let Err(error) = outcome {
+            let at = batches.len() - unwritten;
+            core.staged = batches.into_iter().skip(at).collect();
+            self.shared.unstage(core);
+            return self.shared.judge(Err(error));
+        }
+        core.projected.batches = 0;
+        Ok(written)
+    }
+
+    /// Takes the room for users' records; offsets and transactions are written as long as there is any.
+    fn take_room(&self, staged: &[StagedBatch]) -> Result<()> {
+        if self.shared.partition.is_internal() {
+            return Ok(());
+        }
+        let records = staged
+            .iter()
+            .filter(|staged| !staged.batch.header().is_control());
+        let bytes = records.map(|staged| staged.batch.size_bytes() as u64).sum();
+        let home = read(&self.shared.home);
+        let dir = home.dir.path();
+        let space = || home.place.disk.space_bytes(dir);
+        home.dir.room.take(bytes, space).at("writing to", dir)
+    }
+
+    /// Writes batches of one segment.
+    fn write_group(
+        &self,
+        core: &mut Core,
+        first: &StagedBatch,
+        group: &[StagedBatch],
+        config: &LogConfig,
+    ) -> Result<u64> {
+        let shared = &*self.shared;
+        if let Some(opening) = &first.opens {
+            let spare = core.reserve.spare.take();
+            self.open_segment(
+                core,
+                opening.base_offset,
+                opening.snapshot.as_deref(),
+                spare,
+            )?;
+        }
+        let Some(active) = shared.segments().last().cloned() else {
+            unreachable!("the first batch of a log opens a segment")
+        };
+        let start = active.size();
+        let bytes: u64 = group
+            .iter()
+            .map(|staged| staged.batch.size_bytes() as u64)
+            .sum();
+        let file = active.log.get()?;
+        shared.reserve_ahead(&mut core.reserve, &*file, (start, bytes), config);
+        let mut slices = Vec::with_capacity(group.len() * 2);
+        for staged in group {
+            slices.push(IoSlice::new(staged.batch.head()));
+            slices.push(IoSlice::new(staged.batch.body()));
+        }
+        core.touched = true;
+        core.unsynced.add(&active);
+        core.unsynced.size_bytes += bytes;
+        core.growth.add(bytes);
+        if let Err(error) = file.write_all_at(&slices, start) {
+            // Nothing of it may stay behind the end: the next write could be shorter.
+            if let Err(worse) = file.set_len(start) {
+                shared
+                    .dir()
+                    .fail(&format!("cannot take back a failed write: {worse}"));
+            }
+            core.reserve.release_active();
+            return Err(error).at("writing", &active.log.path());
+        }
+        let mut position = start;
+        let mut end = shared.view.log_end();
+        let generation = shared.generation.load(Ordering::Acquire);
+        let first_offset = first.batch.header().base_offset;
+        shared
+            .positions
+            .put(generation, first_offset, active.base_offset, start);
+        for staged in group {
+            let header = staged.batch.header();
+            let noted = active.note(position, header, config.index_interval_bytes);
+            let noted = noted.and_then(|()| match staged.txn {
+                Some(step) => shared.note_txn(&active, step),
+                None => Ok(()),
+            });
+            if let Err(error) = noted {
+                // The batches are in the file: an index that cannot be kept ends the directory.
+                shared.dir().fail(&format!("cannot keep an index: {error}"));
+                return Err(error);
+            }
+            shared.assign_epoch(header.partition_leader_epoch, header.base_offset);
+            position += header.size_bytes() as u64;
+            end = header.next_offset();
+        }
+        active.set_size(position);
+        shared
+            .positions
+            .put(generation, end, active.base_offset, position);
+        shared.view.log_end.store(end, Ordering::Release);
+        if config.sync == SyncMode::PageCache {
+            shared.view.flushed.store(end, Ordering::Release);
+        }
+        Ok(bytes)
+    }
+
+    /// Closes the active segment, if there is one, and opens the next, in the `spare` file if it can.
+    pub(crate) fn open_segment(
+        &self,
+        core: &mut Core,
+        base_offset: Offset,
+        snapshot: Option<&[u8]>,
+        spare: Option<Spare>,
+    ) -> Result<()> {
+        let shared = &*self.shared;
+        let old = shared.segments().last().cloned();
+        if let Some(old) = &old {
+            old.finish(false)?;
+        }
+        if let Some(bytes) = snapshot {
+            core.unsynced
+                .snapshots
+                .push(shared.place().save_snapshot(base_offset, bytes)?);
+            core.last_snapshot = Some(base_offset);
+        }
+        let (segment, claim) = Segment::create_in(&shared.place(), base_offset, "", spare)?;
+        // From here on the old one is closed.
+        if let Some(old) = old {
+            if core.reserve.active_bytes() > 0 {
+                old.note_surplus();
+            }
+            core.unsynced.add(&old);
+            core.unsynced.sealed.push(old);
+            if shared.config().compact {
+                shared.dir().note_grown(&shared.partition);
+            }
+        }
+        core.reserve.set_active(0, claim);
+        core.unsynced.add(&segment);
+        core.unsynced.folder = true;
+        core.touched = true;
+        shared.change_segments(|segments| segments.push(segment));
+        Ok(())
+    }
+
+    /// Closes the active segment unless it is empty, so that the next batch opens a new one.
+    /// True if it did.
+    ///
+    /// # Errors
+    /// `Fenced`, `Io`, `Closed`, `Offline`.
+    pub fn roll(&mut self) -> Result<bool> {
+        let mut core = self.core()?;
+        let rolled = self.roll_locked(&mut core);
+        self.shared.judge(rolled)
+    }
+
+    pub(crate) fn roll_locked(&self, core: &mut Core) -> Result<bool> {
+        if !core.staged.is_empty() {
+            // Staged batches have their places already.
+            return Ok(false);
+        }
+        let end = self.shared.view.log_end();
+        match self.shared.segments().last() {
+            Some(active) if active.size() > 0 => {}
+            _ => return Ok(false),
+        }
+        let snapshot = producer_snapshot::encode(&core.producers);
+        self.open_segment(core, end, Some(&snapshot), None)?;
+        self.shared.project(core);
+        Ok(true)
+    }
+}

@@ -1,0 +1,3 @@
+//! Offline inspection of log files.
+
+pub(crate) mod dump;
