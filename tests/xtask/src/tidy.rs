@@ -1,16 +1,16 @@
-//! `cargo xtask tidy`: the invariants of ARCHITECTURE.md as a check.
+//! `cargo xtask tidy`: checks the structural rules of the repository.
 //!
-//! | check | why |
+//! | check | rule |
 //! |---|---|
-//! | crate arrows | a room uses only the rooms below it |
-//! | owners | every file lies in a room; nothing new at the top |
-//! | seams | one crate names the Raft library, one the cluster library; no `mod.rs` |
-//! | biased | no `select!` of a node draws lots: the same seed gives the same history |
-//! | handlers | `NN_api.rs`, opening with its version table |
-//! | sizes | a file is read in one sitting |
-//! | words | nothing names the machine that it was written on |
+//! | dependencies | every crate is listed here and uses only the crates listed for it |
+//! | layers | a layer of `odeon-log` uses only the layers below it |
+//! | locations | no new top-level entries; no `mod.rs` |
+//! | libraries | some libraries, such as the Raft library, are used in one directory only |
+//! | biased | every `select!` in a node is `biased`, so that a simulation repeats from its seed |
+//! | handlers | a handler `NN_api.rs` starts with its table of versions |
+//! | sizes | limits on lines and columns |
+//! | paths | no file contains a path of a developer's machine |
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -49,11 +49,52 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "odeon-console",
-        &["actors", "metadata", "client", "kernel", "model"],
+        &["actors", "metadata", "connect", "client", "kernel", "model"],
     ),
+    (
+        "odeon",
+        &[
+            "console", "gateway", "connect", "client", "actors", "quorum", "metadata", "log",
+            "mesh", "kernel", "records", "protocol", "schema", "model",
+        ],
+    ),
+    ("odeon-testing", &["odeon"]),
+    (
+        "odeon-tests",
+        &[
+            "odeon",
+            "gateway",
+            "connect",
+            "connect-data",
+            "client",
+            "actors",
+            "metadata",
+            "log",
+            "mesh",
+            "kernel",
+            "records",
+            "protocol",
+            "schema",
+            "model",
+        ],
+    ),
+    ("xtask", &[]),
+    ("base2histogram", &[]),
 ];
 
-/// Crates that only one room may name.
+/// The modules of `odeon-log`, lowest first. A module may use itself and those before it.
+const LOG_LAYERS: &[&str] = &[
+    "config",
+    "lease",
+    "error",
+    "format",
+    "file_io",
+    "partition",
+    "directories",
+    "tools",
+];
+
+/// Libraries that only one directory may use.
 const SEAMS: &[(&str, &str)] = &[
     ("openraft", "actors/quorum/"),
     ("ractor_cluster", "actors/mesh/"),
@@ -62,7 +103,7 @@ const SEAMS: &[(&str, &str)] = &[
     ("actix_web", "broker/console/"),
 ];
 
-/// What may lie at the top.
+/// The allowed top-level files and directories.
 const TOP: &[&str] = &[
     "Cargo.toml",
     "Cargo.lock",
@@ -85,6 +126,7 @@ const TOP: &[&str] = &[
 /// Words that would tie the project to a machine.
 const MACHINE_WORDS: &[&str] = &["/work/", "../shared", ".library", "/root/"];
 
+const THIS_FILE: &str = "tests/xtask/src/tidy.rs";
 const LINES_MAX: usize = 450;
 const COLUMNS_MAX: usize = 120;
 
@@ -101,6 +143,7 @@ pub(crate) fn run() -> Result<(), String> {
         let name = file.to_string_lossy().into_owned();
         words(&name, &text, &mut faults);
         if name.ends_with(".rs") {
+            log_layers(&name, &text, &mut faults);
             seams(&name, &text, &mut faults);
             biased(&name, &text, &mut faults);
             handler(&name, &text, &mut faults);
@@ -108,11 +151,11 @@ pub(crate) fn run() -> Result<(), String> {
         }
     }
     if faults.is_empty() {
-        println!("tidy: {} files in order", files.len());
+        println!("tidy: checked {} files, no problems", files.len());
         return Ok(());
     }
     Err(format!(
-        "{} faults\n  {}",
+        "tidy found {} problems:\n  {}",
         faults.len(),
         faults.join("\n  ")
     ))
@@ -138,23 +181,71 @@ fn arrows(faults: &mut Vec<String>) -> Result<(), String> {
         .map_err(|error| format!("cargo metadata: {error}"))?;
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout)
         .map_err(|error| format!("cargo metadata: {error}"))?;
-    let allowed: BTreeMap<_, _> = ARROWS.iter().copied().collect();
     for package in metadata["packages"].as_array().into_iter().flatten() {
-        let name = package["name"].as_str().unwrap_or_default();
-        let Some(allowed) = allowed.get(name) else {
-            continue;
-        };
-        for dependency in package["dependencies"].as_array().into_iter().flatten() {
-            let used = dependency["name"].as_str().unwrap_or_default();
-            let Some(room) = used.strip_prefix("odeon-") else {
-                continue;
-            };
-            if dependency["kind"].is_null() && !allowed.contains(&room) {
-                faults.push(format!("{name} may not use {used}"));
+        let dependencies = package["dependencies"].as_array().into_iter().flatten();
+        let used = dependencies
+            .filter(|dependency| dependency["kind"].is_null())
+            .filter_map(|dependency| dependency["name"].as_str());
+        crate_dependencies(package["name"].as_str().unwrap_or_default(), used, faults);
+    }
+    Ok(())
+}
+
+fn crate_dependencies<'a>(
+    name: &str,
+    used: impl IntoIterator<Item = &'a str>,
+    faults: &mut Vec<String>,
+) {
+    let Some((_, allowed)) = ARROWS.iter().find(|(known, _)| *known == name) else {
+        faults.push(format!(
+            "{name}: unknown crate; add it and the crates that it may use to ARROWS in {THIS_FILE}"
+        ));
+        return;
+    };
+    for used in used.into_iter().filter(|used| used.starts_with("odeon")) {
+        if !allowed.contains(&used.strip_prefix("odeon-").unwrap_or(used)) {
+            faults.push(format!("{name}: must not depend on {used}"));
+        }
+    }
+}
+
+/// Checks the paths that start at the root of `odeon-log`. A re-export such as `crate::Log` is rejected too,
+/// because it hides the layer that it comes from.
+fn log_layers(name: &str, text: &str, faults: &mut Vec<String>) {
+    let Some(path) = name.strip_prefix("actors/log/src/") else {
+        return;
+    };
+    let module = path.split(['/', '.']).next().unwrap_or_default();
+    if matches!(module, "lib" | "tests") {
+        return;
+    }
+    let Some(level) = LOG_LAYERS.iter().position(|layer| *layer == module) else {
+        faults.push(format!(
+            "{name}: is in no layer; move it into one of LOG_LAYERS in {THIS_FILE}"
+        ));
+        return;
+    };
+    let up_to_root = "super::".repeat(path.split('/').count());
+    for (index, line) in text.lines().enumerate() {
+        let code = line.split("//").next().unwrap_or_default();
+        // Inside an inline module, which is indented, the same number of `super`s does not reach the root.
+        let relative = code
+            .strip_prefix("use ")
+            .and_then(|path| path.strip_prefix(&up_to_root));
+        for path in code.split("crate::").skip(1).chain(relative) {
+            let used = path
+                .split(|c: char| !c.is_alphanumeric() && c != '_')
+                .next()
+                .unwrap_or_default();
+            if !LOG_LAYERS[..=level].contains(&used) {
+                faults.push(format!(
+                    "{name}:{}: `{module}` must not use `crate::{used}`; it may use {}",
+                    index + 1,
+                    LOG_LAYERS[..=level].join(", ")
+                ));
             }
         }
     }
-    Ok(())
 }
 
 fn owner(file: &Path, faults: &mut Vec<String>) {
@@ -164,25 +255,27 @@ fn owner(file: &Path, faults: &mut Vec<String>) {
     let first = first.as_os_str().to_string_lossy();
     if !first.starts_with('.') && !TOP.contains(&&*first) {
         faults.push(format!(
-            "{}: no room at the top for '{first}'",
+            "{}: unexpected top-level entry '{first}'; move it, or add it to TOP in {THIS_FILE}",
             file.display()
         ));
     }
     if file.file_name().is_some_and(|name| name == "mod.rs") {
         faults.push(format!(
-            "{}: a module is foo.rs beside foo/, never mod.rs",
+            "{}: use foo.rs next to foo/ instead of foo/mod.rs",
             file.display()
         ));
     }
 }
 
 fn words(name: &str, text: &str, faults: &mut Vec<String>) {
-    if name == "tests/xtask/src/tidy.rs" {
+    if name == THIS_FILE {
         return;
     }
     for word in MACHINE_WORDS {
         if text.contains(word) {
-            faults.push(format!("{name}: names '{word}'"));
+            faults.push(format!(
+                "{name}: contains the machine-specific path '{word}'"
+            ));
         }
     }
 }
@@ -191,20 +284,23 @@ fn seams(name: &str, text: &str, faults: &mut Vec<String>) {
     if name.starts_with("tests/") || name.starts_with("examples/") {
         return;
     }
-    for (library, room) in SEAMS {
+    for (library, directory) in SEAMS {
         let named = text.lines().any(|line| {
             let code = line.split("//").next().unwrap_or_default();
             code.contains(&format!("{library}::")) || code.contains(&format!("use {library}"))
         });
-        if named && !name.starts_with(room) {
-            faults.push(format!("{name}: only {room} may name {library}"));
+        if named && !name.starts_with(directory) {
+            faults.push(format!("{name}: {library} may be used only in {directory}"));
         }
     }
 }
 
 fn biased(name: &str, text: &str, faults: &mut Vec<String>) {
-    let rooms = ["actors/", "broker/gateway/", "broker/src/node"];
-    if !rooms.iter().any(|room| name.starts_with(room)) {
+    let directories = ["actors/", "broker/gateway/", "broker/src/node"];
+    if !directories
+        .iter()
+        .any(|directory| name.starts_with(directory))
+    {
         return;
     }
     let next = text.lines().skip(1);
@@ -213,7 +309,10 @@ fn biased(name: &str, text: &str, faults: &mut Vec<String>) {
         .zip(next)
         .position(|(line, next)| line.contains("select! {") && next.trim() != "biased;");
     if let Some(number) = unfair {
-        faults.push(format!("{name}:{}: select! without biased", number + 1));
+        faults.push(format!(
+            "{name}:{}: select! must start with `biased;`",
+            number + 1
+        ));
     }
 }
 
@@ -231,7 +330,9 @@ fn handler(name: &str, text: &str, faults: &mut Vec<String>) {
             .take(20)
             .any(|line| line.starts_with("//! | version |"))
     {
-        faults.push(format!("{name}: opens with a table of its versions"));
+        faults.push(format!(
+            "{name}: a handler must start with a `//! | version |` table"
+        ));
     }
 }
 
@@ -245,7 +346,7 @@ fn sizes(name: &str, text: &str, faults: &mut Vec<String>) {
     let lines = text.lines().count();
     if lines > LINES_MAX {
         faults.push(format!(
-            "{name}: {lines} lines, more than one sitting ({LINES_MAX})"
+            "{name}: has {lines} lines; the limit is {LINES_MAX}"
         ));
     }
     if let Some(number) = text
@@ -253,8 +354,41 @@ fn sizes(name: &str, text: &str, faults: &mut Vec<String>) {
         .position(|line| line.chars().count() > COLUMNS_MAX)
     {
         faults.push(format!(
-            "{name}:{}: longer than {COLUMNS_MAX} columns",
+            "{name}:{}: line is longer than {COLUMNS_MAX} columns",
             number + 1
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_crates_and_upward_dependencies_are_reported() {
+        let mut faults = Vec::new();
+        crate_dependencies("odeon-log", ["odeon-kernel", "bytes"], &mut faults);
+        assert_eq!(faults, [""; 0]);
+        crate_dependencies("odeon-log", ["odeon"], &mut faults);
+        crate_dependencies("odeon-new", [], &mut faults);
+        assert_eq!(faults[0], "odeon-log: must not depend on odeon");
+        assert!(faults[1].starts_with("odeon-new: unknown crate"));
+    }
+
+    #[test]
+    fn a_log_layer_may_use_only_lower_layers() {
+        for (file, text, expected) in [
+            ("partition/log.rs", "use crate::format::names;", 0),
+            ("format/scan.rs", "/// See [`crate::Log`].", 0),
+            ("format/scan.rs", "use super::names;", 0),
+            ("format/scan.rs", "use crate::partition::log::Log;", 1),
+            ("format/scan.rs", "use super::super::partition::log;", 1),
+            ("format/scan.rs", "let log = crate::Log::new();", 1),
+            ("misc.rs", "", 1),
+        ] {
+            let mut faults = Vec::new();
+            log_layers(&format!("actors/log/src/{file}"), text, &mut faults);
+            assert_eq!(faults.len(), expected, "{file}: {text}: {faults:?}");
+        }
     }
 }
