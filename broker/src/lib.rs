@@ -6,6 +6,8 @@
 
 pub mod cli;
 mod defaults;
+#[cfg(any(test, doctest))]
+mod manual;
 mod node;
 
 pub use defaults::{cluster_properties, default_properties, ephemeral_properties};
@@ -14,8 +16,3 @@ pub use node::{
 };
 pub use odeon_gateway::authorizer::{Authorizer, Operation, Requester, Resource, ResourceKind};
 pub use odeon_model::config::{BrokerConfig, ConfigMap, HostPort};
-
-/// The README's examples, compiled with those of the documentation.
-#[cfg(doctest)]
-#[doc = include_str!("../../README.md")]
-struct Readme;

@@ -27,12 +27,12 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
         ConfigType::List,
         "match",
         "",
-        "Patterns of the clients that are meant, such as `client_id=app-.*`; empty for all clients.",
+        "Patterns that select the clients, such as `client_id=app-.*`; empty for all clients.",
     ),
     key(
         ConfigType::List,
         "metrics",
         "",
-        "How the names of the metrics begin that are pushed; `*` for all, empty for none.",
+        "Prefixes of the names of the metrics to push; `*` for all, empty for none.",
     ),
 ];

@@ -12,7 +12,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     int("consumer.assignment.interval.ms", text("1000"), "Shortest time between two assignments of a consumer group.").min(0).synonyms(&[same("group.consumer.assignment.interval.ms")]),
     boolean("consumer.assignor.offload.enable", text("true"), "Whether a consumer group's assignment is computed away from the coordinator's own thread.").internal().synonyms(&[same("group.consumer.assignor.offload.enable")]),
     int("consumer.heartbeat.interval.ms", text("5000"), "How often the members of a consumer group send heartbeats.").min(1).synonyms(&[same("group.consumer.heartbeat.interval.ms")]),
-    int("consumer.session.timeout.ms", text("45000"), "A consumer group member that stays silent for this time is removed.").min(1).synonyms(&[same("group.consumer.session.timeout.ms")]),
+    int("consumer.session.timeout.ms", text("45000"), "A consumer group member that sends no heartbeat for this time is removed.").min(1).synonyms(&[same("group.consumer.session.timeout.ms")]),
     boolean("errors.deadletterqueue.copy.record.enable", text("false"), "Whether the dead letter queue gets the record itself or only headers about it."),
     string("errors.deadletterqueue.topic.name", text(""), "Topic that takes the records a share group could not process; blank means none."),
     int("share.assignment.interval.ms", text("1000"), "Shortest time between two assignments of a share group.").min(0).synonyms(&[same("group.share.assignment.interval.ms")]),

@@ -72,21 +72,21 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     int(
         "max.connection.creation.rate",
         text("2147483647"),
-        "Most new connections per second; more are made to wait.",
+        "Maximum number of new connections per second; further ones are delayed.",
     )
     .min(0)
     .cluster_wide(),
     int(
         "max.connections",
         text("2147483647"),
-        "Most connections at a time.",
+        "Maximum number of open connections.",
     )
     .min(0)
     .cluster_wide(),
     int(
         "max.connections.per.ip",
         text("2147483647"),
-        "Most connections at a time from one address.",
+        "Maximum number of open connections from one IP address.",
     )
     .min(0)
     .cluster_wide(),
@@ -115,7 +115,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     long(
         "queued.max.request.bytes",
         text("-1"),
-        "Bytes of waiting requests above which no more are read; negative means no bound.",
+        "Maximum bytes of requests in flight on a node; 0 or less means 512 MiB.",
     ),
     int(
         "queued.max.requests",
@@ -127,7 +127,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     int(
         "request.timeout.ms",
         text("30000"),
-        "How long the node waits for the answers to its own requests.",
+        "How long the node waits for responses to its own requests.",
     )
     .high(),
     string(

@@ -1,0 +1,32 @@
+//! Tests that keep the manual true: its Rust examples compile, its references match the code, and its links resolve.
+//!
+//! `ODEON_UPDATE_DOCS=1 cargo test --workspace --lib manual` rewrites the generated parts of the pages.
+
+#[cfg(test)]
+mod apis;
+#[cfg(test)]
+mod commands;
+#[cfg(test)]
+mod links;
+#[cfg(test)]
+mod metrics;
+#[cfg(test)]
+mod page;
+#[cfg(test)]
+mod settings;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../README.md")]
+struct Readme;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/actors.md")]
+struct Actors;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/client.md")]
+struct Client;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/embedding.md")]
+struct Embedding;
