@@ -9,6 +9,7 @@ use clap::{Parser, Subcommand};
 mod adopt;
 mod codegen;
 mod compat;
+mod connect_data;
 mod counts;
 mod crash;
 mod failover;
@@ -44,6 +45,8 @@ enum Command {
     },
     /// Run other people's clients and suites against a node, or against Apache Kafka
     Compat(compat::Arguments),
+    /// Compare Connect's converters, transforms and predicates with Kafka's own classes on generated records
+    ConnectData(connect_data::Arguments),
     /// Take over directories that Apache Kafka wrote, cleanly stopped and killed
     Adopt,
     /// Kill a node with SIGKILL under load, again and again; librdkafka judges what is left
@@ -123,6 +126,7 @@ fn main() -> ExitCode {
         Command::Fuzz(arguments) => fuzz::run(&arguments),
         Command::Records { fixtures } => records::run(fixtures),
         Command::Compat(arguments) => compat::run(&arguments),
+        Command::ConnectData(arguments) => connect_data::run(&arguments),
         Command::Adopt => adopt::run(),
         Command::Crash { kills, seed } => crash::kills(kills, seed),
         Command::Chaos { rounds, seed } => crash::chaos(rounds, seed),

@@ -162,6 +162,11 @@ pub fn parse<C: Config>(properties: &Properties) -> Result<C, Vec<ConfigError>> 
     Err(errors)
 }
 
+/// The serde default of a boolean key that is true unless it is set.
+pub(crate) fn enabled() -> bool {
+    true
+}
+
 /// Presents coerced values to a struct's `Deserialize`, and notes whether it rejected one of them.
 struct Entries<'a> {
     entries: std::vec::IntoIter<(&'a str, Json)>,

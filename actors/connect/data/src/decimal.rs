@@ -8,6 +8,8 @@ use bytes::Bytes;
 use crate::DataError;
 
 const BILLION: u64 = 1_000_000_000;
+/// More digits than these never fit in [`Decimal::MAX_BYTES`].
+const MAX_DIGITS: usize = Decimal::MAX_BYTES * 5 / 2;
 
 /// An exact decimal number: an integer times ten to the power of minus `scale`.
 ///
@@ -68,6 +70,39 @@ impl Decimal {
         self.to_string().parse().unwrap_or(f64::NAN)
     }
 
+    /// Returns the same number with another scale, or `None` if that would lose digits or exceed the size limit.
+    pub fn with_scale(&self, scale: i32) -> Option<Self> {
+        let mut digits = self.digits();
+        let change = i64::from(scale) - i64::from(self.scale);
+        let zeros = usize::try_from(change.unsigned_abs()).ok()?;
+        if digits == "0" {
+            return Some(Self::new(0, scale));
+        } else if zeros > MAX_DIGITS {
+            return None;
+        } else if change >= 0 {
+            digits.push_str(&"0".repeat(zeros));
+        } else {
+            digits.truncate(digits.strip_suffix(&"0".repeat(zeros))?.len());
+        }
+        Self::from_digits(self.is_negative(), &digits, scale).ok()
+    }
+
+    /// Returns the low 64 bits of the integer part. Java: `BigDecimal.longValue`.
+    pub(crate) fn wrapping_i64(&self) -> i64 {
+        let digits = self.digits();
+        let whole = digits.len().saturating_sub(self.scale.max(0) as usize);
+        let append =
+            |sum: i64, digit: u8| sum.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
+        let magnitude = digits.bytes().take(whole).fold(0, append);
+        let magnitude =
+            magnitude.wrapping_mul(10i64.wrapping_pow(self.scale.min(0).unsigned_abs()));
+        if self.is_negative() {
+            magnitude.wrapping_neg()
+        } else {
+            magnitude
+        }
+    }
+
     pub(crate) fn is_negative(&self) -> bool {
         self.unscaled[0] >= 0x80
     }
@@ -104,7 +139,7 @@ impl Decimal {
     /// Creates a number from the ASCII digits of its unscaled value.
     pub(crate) fn from_digits(negative: bool, digits: &str, scale: i32) -> Result<Self, DataError> {
         let digits = digits.trim_start_matches('0');
-        if digits.len() > Self::MAX_BYTES * 5 / 2 {
+        if digits.len() > MAX_DIGITS {
             return Err(too_long());
         }
         let mut bytes = Vec::with_capacity(digits.len() / 2 + 2);

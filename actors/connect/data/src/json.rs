@@ -29,7 +29,7 @@ impl Value {
     /// keys than strings as an array of pairs.
     ///
     /// # Errors
-    /// None at present.
+    /// Serde reported an error; no value of this model causes one.
     pub fn to_json(&self) -> Result<Vec<u8>, DataError> {
         serde_json::to_vec(self).map_err(|error| DataError::new(error.to_string()))
     }
@@ -88,7 +88,14 @@ pub(crate) fn parse<'de, S: DeserializeSeed<'de>>(
     let parsed = seed
         .deserialize(&mut parser)
         .and_then(|value| parser.end().map(|()| value));
-    parsed.map_err(|error| DataError::new(format!("invalid JSON: {error}")))
+    parsed.map_err(|error| {
+        let problem = if error.is_data() {
+            "cannot convert JSON"
+        } else {
+            "invalid JSON"
+        };
+        DataError::new(format!("{problem}: {error}"))
+    })
 }
 
 /// Reads any value. Strings without escapes share the memory of `source`.

@@ -7,14 +7,18 @@
 //!
 //! The crate does no I/O.
 
+mod cache;
 pub mod config;
 mod converter;
 mod decimal;
 mod error;
+mod java;
 mod json;
 mod plugin;
+mod predicate;
 mod record;
 mod schema;
+mod transform;
 mod value;
 
 pub use bytes::Bytes;
@@ -22,18 +26,11 @@ pub use config::{Config, ConfigError, ConfigKey, KeyType, Password, Properties};
 pub use converter::converters;
 pub use decimal::Decimal;
 pub use error::DataError;
+pub use java::JavaRegex;
 pub use json::MAX_DEPTH;
 pub use plugin::{Converter, Factory, Predicate, Transform, unsupported};
+pub use predicate::predicates;
 pub use record::{Data, Header, Record};
 pub use schema::{Field, Logical, Schema, Type};
+pub use transform::transforms;
 pub use value::{Struct, Text, Value};
-
-/// Returns the built-in transforms.
-pub fn transforms() -> Vec<Factory<dyn Transform>> {
-    Vec::new()
-}
-
-/// Returns the built-in predicates.
-pub fn predicates() -> Vec<Factory<dyn Predicate>> {
-    Vec::new()
-}

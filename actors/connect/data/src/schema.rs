@@ -1,7 +1,9 @@
 //! Schemas: the types of values.
 
+use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};
 
+use crate::error::quoted;
 use crate::{DataError, Text, Value};
 
 /// The type of a value, with the schemas of its parts. Kafka: `Schema.Type`.
@@ -34,6 +36,22 @@ pub enum Type {
 }
 
 impl Type {
+    /// Returns a struct type, after checking that the names of its fields are unique and not empty.
+    pub(crate) fn checked_struct(fields: Vec<Field>) -> Result<Self, DataError> {
+        let mut names = HashSet::with_capacity(fields.len());
+        for field in &fields {
+            if field.name.is_empty() {
+                return Err(DataError::new("a field of a struct has an empty name"));
+            } else if !names.insert(&*field.name) {
+                return Err(DataError::new(format!(
+                    "a struct has two fields named {}",
+                    quoted(&field.name)
+                )));
+            }
+        }
+        Ok(Self::Struct(fields))
+    }
+
     /// Returns Kafka's name for the type, in lower case.
     pub fn name(&self) -> &'static str {
         match self {
@@ -344,6 +362,17 @@ impl Schema {
             "the schema requires {}, but the value is {found}",
             self.type_name()
         ))
+    }
+
+    /// Returns a required schema of another type with this one's name, version, description and parameters.
+    pub(crate) fn with_type(&self, kind: Type) -> Self {
+        Self {
+            name: self.name.clone(),
+            version: self.version,
+            doc: self.doc.clone(),
+            parameters: self.parameters.clone(),
+            ..Self::new(kind)
+        }
     }
 
     /// Returns the shared schema of a primitive type.

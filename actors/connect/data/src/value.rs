@@ -274,6 +274,13 @@ impl Struct {
         Ok(())
     }
 
+    /// Returns whether the struct has the fields of this schema.
+    pub(crate) fn conforms_to(&self, schema: &Arc<Schema>) -> bool {
+        Arc::ptr_eq(&self.schema, schema)
+            || (matches!(schema.kind, crate::Type::Struct(_))
+                && self.schema.fields() == schema.fields())
+    }
+
     pub(crate) fn index(&self, field: &str) -> Result<usize, DataError> {
         self.schema
             .position(field)

@@ -1,0 +1,11 @@
+//! The Java formats that Kafka's configuration and output use: regular expressions, date patterns and `toString`.
+
+mod calendar;
+mod date_pattern;
+mod regex;
+pub(crate) mod text;
+
+pub(crate) use calendar::DAY_MS;
+pub(crate) use date_pattern::DatePattern;
+pub use regex::JavaRegex;
+pub(crate) use regex::Replacement;
