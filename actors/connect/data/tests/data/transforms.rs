@@ -4,13 +4,15 @@ use odeon_connect_data::{Data, JavaRegex, Schema, Value};
 
 use crate::{apply, converter, decode, encode, json, try_transform};
 
+type Pairs = &'static [(&'static str, &'static str)];
+
 const KEEP_NULL: (&str, &str) = ("replace.null.with.default", "false");
 
 #[test]
 fn without_replacement_a_null_survives_every_transform_and_converter() {
     let input = r#"{"schema":{"type":"struct","fields":[{"field":"id","type":"int32"},
         {"field":"n","type":"int64","optional":true,"default":4242}]},"payload":{"id":1,"n":null}}"#;
-    let cases: [(&str, &[(&str, &str)]); 11] = [
+    let cases: [(&str, Pairs); 11] = [
         ("Cast$Value", &[("spec", "n:string")]),
         ("ExtractField$Value", &[("field", "n")]),
         ("Flatten$Value", &[]),
@@ -83,7 +85,7 @@ fn an_untranslatable_regular_expression_is_rejected_by_name() {
 
 #[test]
 fn a_bad_setting_is_rejected_with_its_key_before_any_record() {
-    let cases: [(&str, &[(&str, &str)], &str, &str); 5] = [
+    let cases: [(&str, Pairs, &str, &str); 5] = [
         (
             "RegexRouter",
             &[("regex", "(.*)"), ("replacement", "$2")],
