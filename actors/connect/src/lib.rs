@@ -2,6 +2,8 @@
 
 mod access;
 mod api;
+mod connectors;
+mod providers;
 
 pub use access::Access;
 pub use api::{
