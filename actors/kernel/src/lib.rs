@@ -9,6 +9,7 @@
 //! | [`seams`] | all of these as one thing, real or simulated |
 //! | [`system`] | the machine's name and limits |
 //! | [`task`] | spawning of tasks, the blocking pool |
+//! | [`isolated`] | a thread and runtime for code that may block |
 //! | [`supervisor`] | who restarts whom, and in which order all end |
 //! | [`slot`] | handles to permanent actors that survive their restarts |
 //! | [`sim`] | simulated time and disks |
@@ -22,6 +23,7 @@
 pub mod budget;
 pub mod clock;
 pub mod disk;
+pub mod isolated;
 pub mod locks;
 pub mod rng;
 pub mod seams;
@@ -37,6 +39,7 @@ pub mod watch;
 pub use budget::{ByteBudget, Permit};
 pub use clock::{Clock, SharedClock, SystemClock};
 pub use disk::{Disk, DiskFile, MemoryDisk, OpenMode, RealDisk, SharedDisk};
+pub use isolated::Isolated;
 pub use rng::Rng;
 pub use seams::{Ambient, Seams};
 pub use signal::{Signal, Waiter};

@@ -44,7 +44,7 @@ mod tree;
 pub use actor::{Supervisor, SupervisorMsg};
 pub use handle::{AddChildError, RootExit, RootSupervisor, SupervisorHandle};
 pub use options::{Counters, CountersNow, Intensity, StopOrder, Strategy, SupervisorOptions};
-pub use spec::{Backoff, Child, ChildSpec, Restart, Shutdown, StartError};
+pub use spec::{Backoff, Child, ChildSpec, Fatal, Restart, Shutdown, StartError};
 pub use tree::{ChildInfo, ChildState, SupervisionNode};
 
 /// How long a killed actor may take to end, and an ended one to drop its state, before the

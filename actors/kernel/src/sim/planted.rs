@@ -36,6 +36,10 @@ pub enum Bug {
     EagerTombstones,
     /// A consumer group gives a partition to its next member before the last one has let go of it.
     EagerHandover,
+    /// A source task reads its positions before it fences its predecessor.
+    PositionsBeforeFencing,
+    /// A sink task commits the offsets that it delivered, not those that the connector flushed.
+    CommitUnflushed,
 }
 
 thread_local! {

@@ -10,7 +10,7 @@ use ractor::{
 use super::handle::{AddChildError, RootExit, RootSupervisor, SupervisorHandle};
 use super::options::SupervisorOptions;
 use super::shell::Shell;
-use super::spec::{ChildSpec, Restart, Shutdown, StartError};
+use super::spec::{ChildSpec, Fatal, Restart, Shutdown, StartError};
 use super::state::{Exit, Key};
 use super::tree::{ChildInfo, SupervisionNode};
 
@@ -212,7 +212,11 @@ impl Actor for SupervisorActor {
                 shell.exited(cell.get_id(), exit);
             }
             SupervisionEvent::ActorFailed(cell, error) => {
-                shell.exited(cell.get_id(), Exit::Failure(error.to_string()));
+                let exit = match error.is::<Fatal>() {
+                    true => Exit::Fatal(error.to_string()),
+                    false => Exit::Failure(error.to_string()),
+                };
+                shell.exited(cell.get_id(), exit);
             }
             _ => {}
         }

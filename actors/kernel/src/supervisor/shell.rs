@@ -305,7 +305,7 @@ impl Shell {
                 let why = reason.as_deref().unwrap_or("");
                 tracing::debug!(supervisor, child = %record.name, actor = %id, why, "child ended");
             }
-            Exit::Failure(why) => {
+            Exit::Failure(why) | Exit::Fatal(why) => {
                 count(&self.options.counters.failures);
                 tracing::warn!(supervisor, child = %record.name, actor = %id, why, "child failed");
             }

@@ -73,6 +73,11 @@ impl Backoff {
     }
 }
 
+/// An error that an actor returns from a handler to fail without being restarted. It stays in the tree as failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Fatal(pub String);
+
 /// Why a start failed.
 pub type StartError = Box<dyn std::error::Error + Send + Sync>;
 

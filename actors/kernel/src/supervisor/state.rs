@@ -42,6 +42,8 @@ pub(crate) enum Effect {
 pub(crate) enum Exit {
     Normal(Option<String>),
     Failure(String),
+    /// A failure that no restart would repair.
+    Fatal(String),
 }
 
 /// A supervisor's mind.
@@ -188,7 +190,7 @@ impl Machine {
         };
         let why = match exit {
             Exit::Normal(reason) => reason.as_deref().unwrap_or("ended"),
-            Exit::Failure(reason) => reason,
+            Exit::Failure(reason) | Exit::Fatal(reason) => reason,
         };
         child.note_exit(why);
         if child.status != Status::Up {
@@ -198,6 +200,7 @@ impl Machine {
             (Restart::Temporary, _) => self.forget(key),
             (Restart::Transient, Exit::Normal(_)) if child.dynamic => self.forget(key),
             (Restart::Transient, Exit::Normal(_)) => child.status = Status::Done,
+            (_, Exit::Fatal(_)) => child.status = Status::Failed,
             _ => self.restart(key, why, now, true),
         }
     }

@@ -231,6 +231,19 @@ fn a_child_that_gives_up_is_left_alone_until_it_is_asked_for() {
 }
 
 #[test]
+fn a_fatal_error_leaves_a_child_failed_without_a_restart() {
+    let mut machine = machine(Strategy::OneForOne, 0);
+    let key = machine
+        .add(&"a".into(), Restart::Transient, None, true)
+        .unwrap();
+    machine.bring_up(key);
+    settle(&mut machine, at(0));
+    machine.exited(key, &Exit::Fatal("no".to_owned()), at(1));
+    assert_eq!(machine.effects(), []);
+    assert_eq!(states(&machine), [ChildState::Failed]);
+}
+
+#[test]
 fn in_a_group_a_pausing_child_holds_up_those_behind_it() {
     let mut machine = machine(Strategy::RestForOne, 0);
     let backoff = Backoff::new(at(1), at(5));
