@@ -16,6 +16,7 @@ use crate::error::check;
 use crate::{Client, ClientError, Cluster, Topic};
 
 mod configs;
+mod group_cleanup;
 mod groups;
 mod nodes;
 mod quotas;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use odeon_kernel::locks;
-use odeon_kernel::{Rng, SharedClock};
+use odeon_kernel::{Ambient, Rng, SharedClock};
 use odeon_model::config::HostPort;
 use odeon_model::{ErrorCode, NodeId, TopicPartition};
 use odeon_protocol::Request;
@@ -88,7 +88,7 @@ impl Client {
         let inner = Inner {
             pool: Pool::new(options.clone()),
             options,
-            rng: Rng::from_entropy(),
+            rng: Rng::from_seed(Ambient::current().rng.next_u64()),
             cluster: Mutex::default(),
             config,
         };

@@ -274,6 +274,7 @@ impl Consumer {
             let pause = deadline.left().min(next_try);
             let rebalances = self.rebalances();
             tokio::select! {
+                biased;
                 done = self.done.recv() => match done {
                     Some(done) => self.take(done)?,
                     None => return Err(ClientError::Closed),

@@ -1,6 +1,6 @@
 //! Connections by address: each is made once, by the first that needs it.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -34,7 +34,7 @@ impl Slot {
 /// what may wait long (a fetch, a join) has a pool of its own.
 pub(crate) struct Pool {
     options: ConnectionOptions,
-    slots: Mutex<HashMap<HostPort, Arc<Slot>>>,
+    slots: Mutex<BTreeMap<(String, u16), Arc<Slot>>>,
 }
 
 impl fmt::Debug for Pool {
@@ -89,10 +89,11 @@ impl Pool {
 
     fn slot(&self, address: &HostPort) -> Arc<Slot> {
         let mut slots = locks::lock(&self.slots);
-        if !slots.contains_key(address) {
+        let address = (address.host.clone(), address.port);
+        if !slots.contains_key(&address) {
             // Addresses of brokers that are gone must not pile up.
             slots.retain(|_, slot| slot.is_in_use());
         }
-        Arc::clone(slots.entry(address.clone()).or_default())
+        Arc::clone(slots.entry(address).or_default())
     }
 }

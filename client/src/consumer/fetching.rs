@@ -1,6 +1,6 @@
 //! Which fetches are under way, and what becomes of their answers.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ impl Consumer {
         idle: Vec<(TopicPartition, Place)>,
     ) -> Result<Duration, ClientError> {
         let mut again = LONG;
-        let mut by_leader: HashMap<NodeId, Wanted> = HashMap::new();
+        let mut by_leader: BTreeMap<NodeId, Wanted> = BTreeMap::new();
         let mut failure = Ok(());
         for (partition, next) in idle {
             match self.client.leader_now(&partition).await {

@@ -102,6 +102,7 @@ impl Sender {
             let pause = wake.map_or(Duration::from_secs(3600), |at| at.saturating_sub(now));
             let clock = Arc::clone(self.client.clock());
             tokio::select! {
+                biased;
                 event = self.events.recv() => self.take(event),
                 () = self.shared.wake.notified() => {}
                 () = clock.sleep(pause) => {}

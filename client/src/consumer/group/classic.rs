@@ -272,6 +272,7 @@ impl Member {
         self.publish();
         let (share, mut word) = (&self.standing.share, self.word.subscribe());
         tokio::select! {
+            biased;
             has_let_go = self.seat.held.wait_for(|held| held == share) => has_let_go.is_ok(),
             _ = word.wait_for(|word| *word == Word::Lost) => false,
         }
