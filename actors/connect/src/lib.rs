@@ -1,14 +1,43 @@
-//! Odeon Connect: source and sink connectors as supervised actors.
+//! Odeon Connect: source and sink connectors as supervised actors, with Kafka Connect's configuration and REST API.
+//!
+//! | to | use |
+//! |---|---|
+//! | write a connector | [`Source`] or [`Sink`], with a configuration struct |
+//! | bring your own ractor or actix actor | [`SourceMessage`] or [`SinkMessage`] |
+//! | write a converter, transform or predicate | [`data`] |
+//! | add any of them to a binary or a node | [`Plugin`] |
+//! | manage connectors from code | [`Worker::request`] |
+//!
+//! The manual's `docs/connect/writing.md` has complete examples, and `odeon_testing::ConnectorTest` tests a connector
+//! against an embedded broker.
 
 mod access;
 mod api;
+mod config;
 mod connectors;
+mod control;
+mod limits;
+mod plugin;
+mod positions;
 mod providers;
+#[cfg(test)]
+mod reference;
+mod rest;
+mod task;
+mod topics;
+mod worker;
 
 pub use access::Access;
 pub use api::{
     ConnectError, Offsets, Position, Reply, Result, Sink, SinkMessage, SinkRecord, Source,
     SourceBatch, SourceMessage, TaskContext,
 };
+pub use config::{NODE_KEY_PREFIX, WorkerConfig};
+pub use limits::MAX_REQUEST_BYTES;
+pub use odeon_client::TopicPartition;
 pub use odeon_connect_data as data;
 pub use odeon_connect_data::{ConfigError, Data, Password, Properties, Record, Schema, Value};
+pub use plugin::Plugin;
+pub use rest::{Request, Response};
+pub use serde_json::json;
+pub use worker::{Host, Worker};

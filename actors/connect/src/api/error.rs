@@ -64,17 +64,14 @@ impl From<ConnectError> for Box<dyn std::error::Error + Send + Sync> {
     }
 }
 
-/// A [`ConnectError`] as a standard error. It stays fatal when an actor returns it from `pre_start`.
+/// A [`ConnectError`] as a standard error. It stays fatal when an actor returns it from `pre_start` or `handle`.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Boxed(ConnectError);
 
 impl ConnectError {
-    /// Recovers the error from an actor's boxed one; any other error is retriable.
-    pub(crate) fn from_boxed(error: &(dyn std::error::Error + 'static)) -> Self {
-        match error.downcast_ref::<Boxed>() {
-            Some(Boxed(error)) => error.clone(),
-            None => Self::retriable(error),
-        }
+    /// Recovers the error from an actor's boxed one, if that is what it holds.
+    pub(crate) fn from_boxed(error: &(dyn std::error::Error + 'static)) -> Option<Self> {
+        error.downcast_ref::<Boxed>().map(|boxed| boxed.0.clone())
     }
 }

@@ -25,6 +25,9 @@ pub trait Source: Sized + Send + 'static {
     const MAX_TASKS: u32 = 1;
     /// Whether the connector uses local files, so that its tasks must stay on one host.
     const HOST_BOUND: bool = false;
+    /// Whether the source resumes exactly at its positions. If it may repeat records after a restart, set this to
+    /// false, so that a configuration with `exactly.once.support=required` is rejected.
+    const EXACTLY_ONCE: bool = true;
 
     /// The configuration: a struct that derives `Deserialize` and `JsonSchema`. The field `batch_size` has the key
     /// `batch.size`. Doc comments appear in validation responses and in `odeon connector plugins`.

@@ -139,6 +139,7 @@ enum Phase {
 
 impl Source for SingerSource {
     const NAME: &'static str = "SingerSource";
+    const EXACTLY_ONCE: bool = false;
     type Config = SingerSourceConfig;
 
     fn validate(config: &Self::Config, access: &Access) -> Result<(), ConfigError> {

@@ -1,0 +1,27 @@
+//! The control topic: configurations, workers, assignments and statuses, and the decisions made from them.
+//!
+//! | module | what |
+//! |---|---|
+//! | `record` | the topic's keys and values |
+//! | `state` | the last value of every key |
+//! | `liveness` | which workers have stopped sending heartbeats |
+//! | `planner` | which task runs on which worker |
+//! | `status` | what the REST API reports about a task |
+//! | `log` | reading and writing the topic: the only module here that does I/O |
+
+mod liveness;
+mod log;
+pub(crate) mod planner;
+mod record;
+mod state;
+pub(crate) mod status;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use liveness::Liveness;
+pub(crate) use log::{ControlLog, Read};
+pub(crate) use record::{
+    Assignment, ConnectorRecord, Counters, Entry, Location, Target, TaskId, TaskState, TaskStatus,
+    WorkerRecord,
+};
+pub(crate) use state::{State, Versioned};

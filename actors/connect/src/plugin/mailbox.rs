@@ -1,0 +1,175 @@
+//! The worker's side of a connector's actor: it sends messages and learns why the actor ended.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_kernel::{Ambient, clock, watch};
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
+
+use crate::task::{Cause, Failure};
+use crate::{ConnectError, Reply};
+
+/// How long after a dropped reply the actor's exit reason may arrive.
+const EXIT_REASON_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Holds why an actor ended, once it has.
+pub(super) type Exit = watch::Sender<Option<Failure>>;
+
+/// See [`Plugin::inject_crashes`](crate::Plugin::inject_crashes).
+pub(super) type ShouldCrash = Arc<dyn Fn() -> bool + Send + Sync>;
+
+/// A running connector actor. Dropping this kills it.
+pub(crate) struct Mailbox<M> {
+    send: Box<dyn Fn(M) + Send + Sync>,
+    exit: watch::Receiver<Option<Failure>>,
+    /// The ractor actor and its monitor; `None` for an actix actor, which ends with its thread.
+    cells: Option<(ActorCell, KillOnDrop)>,
+    should_crash: Option<ShouldCrash>,
+}
+
+struct KillOnDrop(ActorCell);
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        self.0.kill();
+    }
+}
+
+impl<M: Send + 'static> Mailbox<M> {
+    #[cfg(feature = "actix")]
+    pub(super) fn new(send: impl Fn(M) + Send + Sync + 'static, exit: &Exit) -> Self {
+        Self {
+            send: Box::new(send),
+            exit: exit.subscribe(),
+            cells: None,
+            should_crash: None,
+        }
+    }
+
+    /// Spawns `actor` on the calling thread's runtime, below `parent`.
+    pub(super) async fn spawn<A>(
+        actor: A,
+        arguments: A::Arguments,
+        parent: ActorCell,
+    ) -> Result<Self, Failure>
+    where
+        A: Actor<Msg: From<M>>,
+    {
+        let (sender, exit) = watch::channel(None);
+        let monitor = Monitor::spawn_linked(None, Monitor, sender, parent).await;
+        let monitor = KillOnDrop(monitor.map_err(failed_start)?.0.get_cell());
+        let spawned = A::spawn_linked(None, actor, arguments, monitor.0.clone()).await;
+        let (actor, _) = spawned.map_err(failed_start)?;
+        Ok(Self {
+            cells: Some((actor.get_cell(), monitor)),
+            // If the actor has ended, the message's reply port is dropped, which `call` notices.
+            send: Box::new(move |message| drop(actor.cast(message.into()))),
+            exit,
+            should_crash: None,
+        })
+    }
+
+    pub(super) fn with_crashes(mut self, should_crash: ShouldCrash) -> Self {
+        self.should_crash = Some(should_crash);
+        self
+    }
+
+    /// An injected crash stands for the death of the worker, so it is not held against the connector.
+    fn crash_point(&self) -> Result<(), Failure> {
+        match self
+            .should_crash
+            .as_ref()
+            .is_some_and(|should_crash| should_crash())
+        {
+            true => Err(Failure::new(
+                Cause::Infrastructure,
+                "a test crashed the task",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Sends a message and waits for its reply or for the actor's end.
+    pub(crate) async fn call<T>(&self, message: impl FnOnce(Reply<T>) -> M) -> Result<T, Failure> {
+        self.crash_point()?;
+        let (reply, result) = Reply::channel();
+        (self.send)(message(reply));
+        let result = tokio::select! {
+            biased;
+            result = result => result,
+            failure = self.ended() => return Err(failure),
+        };
+        if let Ok(result) = result {
+            let result = result?;
+            return self.crash_point().map(|()| result);
+        }
+        let clock = Ambient::current().clock;
+        let reason = clock::timeout(&*clock, EXIT_REASON_TIMEOUT, self.ended()).await;
+        let dropped = |_| Failure::crash("the connector dropped a message without a reply");
+        Err(reason.unwrap_or_else(dropped))
+    }
+
+    /// Completes when the actor has ended, with the reason. Cancel safe.
+    pub(crate) async fn ended(&self) -> Failure {
+        let mut exit = self.exit.clone();
+        let reason = exit.wait_for(Option::is_some).await;
+        let reason = reason.ok().and_then(|reason| reason.clone());
+        reason.unwrap_or_else(|| Failure::crash("the connector's actor was killed"))
+    }
+
+    /// Stops the actor in order, so that its `post_stop` runs.
+    pub(crate) async fn stop(&self) {
+        if let Some((actor, _)) = &self.cells {
+            actor.stop(None);
+            self.ended().await;
+        }
+    }
+}
+
+fn failed_start(error: SpawnErr) -> Failure {
+    match error {
+        SpawnErr::StartupFailed(error) => {
+            let known = ConnectError::from_boxed(&*error);
+            known
+                .unwrap_or_else(|| ConnectError::retriable(error))
+                .into()
+        }
+        other => ConnectError::retriable(other).into(),
+    }
+}
+
+/// The direct supervisor of a connector's actor. It runs on the connector's thread because ractor hands a stopped
+/// actor's state to its supervisor, and dropping that state runs the connector's code.
+struct Monitor;
+
+#[ractor::async_trait]
+impl Actor for Monitor {
+    type Msg = ();
+    type State = Exit;
+    type Arguments = Exit;
+
+    async fn pre_start(&self, _: ActorRef<()>, exit: Exit) -> Result<Exit, ActorProcessingErr> {
+        Ok(exit)
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        _: ActorRef<()>,
+        event: SupervisionEvent,
+        exit: &mut Exit,
+    ) -> Result<(), ActorProcessingErr> {
+        let failure = match event {
+            SupervisionEvent::ActorFailed(_, error) => match ConnectError::from_boxed(&*error) {
+                Some(error) => error.into(),
+                None => Failure::crash(format!("the connector panicked or failed: {error}")),
+            },
+            SupervisionEvent::ActorTerminated(_, _, reason) => {
+                let reason = reason.unwrap_or_else(|| "no reason given".to_owned());
+                Failure::crash(format!("the connector's actor stopped: {reason}"))
+            }
+            _ => return Ok(()),
+        };
+        exit.send_replace(Some(failure));
+        Ok(())
+    }
+}

@@ -1,0 +1,178 @@
+//! Validating a submitted configuration: by the plugins' descriptions, and by their code if this worker has it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_connect_data::{ConfigError, ConfigKey, Properties};
+use odeon_kernel::task::catch_panic;
+use odeon_kernel::{Isolated, clock};
+use tokio::sync::oneshot;
+
+use super::Response;
+use super::plugins::Known;
+use crate::config::ConnectorConfig;
+use crate::config::secrets::Secrets;
+use crate::config::validation::{Review, find, review};
+use crate::plugin::{PluginInfo, PluginKind};
+use crate::worker::Shared;
+
+/// How long plugins may take to validate a configuration.
+const PLUGIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// A class with this many blocked validations is not called again.
+const MAX_STUCK_THREADS: usize = 3;
+/// How long other nodes get to register after the control topic is created.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A configuration that may be stored.
+pub(super) struct Validated {
+    pub(super) plugin: PluginInfo,
+    pub(super) classes: Vec<String>,
+    pub(super) parsed: ConnectorConfig,
+    pub(super) warnings: Vec<String>,
+}
+
+pub(super) fn invalid(errors: &[ConfigError]) -> Response {
+    let lines: Vec<_> = errors.iter().map(ToString::to_string).collect();
+    let (count, lines) = (errors.len(), lines.join("\n"));
+    Response::error(
+        400,
+        format!(
+            "Connector configuration is invalid and contains the following {count} error(s):\n{lines}"
+        ),
+    )
+}
+
+pub(super) async fn for_storing(
+    worker: &Arc<Shared>,
+    config: &Properties,
+) -> Result<Validated, Response> {
+    let (plugin, review) = validate(worker, config).await?;
+    match review.config {
+        Some(parsed) if review.errors.is_empty() => Ok(Validated {
+            plugin,
+            classes: review.classes,
+            parsed,
+            warnings: review.warnings,
+        }),
+        _ => Err(invalid(&review.errors)),
+    }
+}
+
+/// Finds every error of a configuration. It fails only if the connector's class is unknown.
+pub(super) async fn validate(
+    worker: &Arc<Shared>,
+    config: &Properties,
+) -> Result<(PluginInfo, Review), Response> {
+    discover(worker, config).await?;
+    let known = Known::of(worker);
+    let plugins = known.plugins();
+    let class = config.get("connector.class").map_or("", String::as_str);
+    let plugin = find(&plugins, PluginKind::CONNECTORS, "connector.class", class)
+        .map_err(|error| invalid(&[error]))?;
+    let (properties, resolved, unresolved) = match worker.resolve(config).await {
+        Ok(resolved) => (resolved.properties, resolved.secrets, Vec::new()),
+        Err(errors) => (config.clone(), Vec::new(), errors),
+    };
+    let mut review = review(&properties, plugin, &plugins, &worker.config);
+    let is_unresolved = |key: &str| unresolved.iter().any(|error| error.key == key);
+    review.errors.retain(|error| !is_unresolved(&error.key));
+    // If another worker will run the connector, that worker's providers count, and its task reports what is wrong.
+    let is_local = |class: &String| worker.catalog.infos().any(|info| info.class == *class);
+    let runs_here = review.classes.iter().all(is_local) && !config.contains_key("odeon.host");
+    if runs_here && review.errors.is_empty() && unresolved.is_empty() {
+        review.errors = run_plugins(worker, &plugin.class, properties.clone()).await;
+    } else if runs_here || review.config.is_none() {
+        review.errors.extend(unresolved);
+    }
+    let keys: Vec<ConfigKey> = review.keys.iter().map(|(_, key)| key.clone()).collect();
+    let secrets = Secrets::new(&properties, &keys, resolved);
+    for error in &mut review.errors {
+        error.message = secrets.mask(&error.message);
+    }
+    Ok((plugin.clone(), review))
+}
+
+/// Before the first connector, nodes have not published their plugins. If this one lacks a plugin that the
+/// configuration names, it creates the control topic and waits for the other nodes to register.
+async fn discover(worker: &Shared, config: &Properties) -> Result<(), Response> {
+    let is_missing = |kinds, class: &str| {
+        !class.is_empty()
+            && odeon_connect_data::unsupported(class).is_none()
+            && !worker
+                .catalog
+                .infos()
+                .any(|info| info.matches(kinds, class))
+    };
+    let parts = crate::config::connector::parts(config, &worker.config);
+    let lacks_plugin = config
+        .get("connector.class")
+        .is_some_and(|class| is_missing(PluginKind::CONNECTORS, class))
+        || parts
+            .iter()
+            .any(|part| is_missing(PluginKind::ALL, &part.class));
+    if !lacks_plugin || worker.has_control_topic().await? {
+        return Ok(());
+    }
+    let brokers = worker.admin().await?.cluster().brokers.len();
+    if brokers > 1 {
+        worker.sync().await?;
+        let mut state = worker.state.subscribe();
+        let registered =
+            async { drop(state.wait_for(|state| state.workers.len() >= brokers).await) };
+        let _ = clock::timeout(&*worker.clock, DISCOVERY_TIMEOUT, registered).await;
+    }
+    Ok(())
+}
+
+/// Runs the plugins' own validation, on a thread that may block or panic without harm.
+async fn run_plugins(
+    worker: &Arc<Shared>,
+    class: &str,
+    properties: Properties,
+) -> Vec<ConfigError> {
+    let failed = |reason: String| {
+        vec![ConfigError::new(
+            "connector.class",
+            format!("{class} {reason}"),
+        )]
+    };
+    {
+        let mut stuck = worker.rest.stuck.lock().await;
+        let threads = stuck.entry(class.to_owned()).or_default();
+        threads.retain(|thread| !thread.is_finished());
+        if threads.len() >= MAX_STUCK_THREADS {
+            return failed(format!(
+                "is still blocked in {MAX_STUCK_THREADS} earlier validations"
+            ));
+        }
+    }
+    let ((reply, result), shared) = (oneshot::channel(), Arc::clone(worker));
+    let work = async move {
+        drop(reply.send(catch_panic(async { shared.check_plugins(&properties).map(drop) }).await))
+    };
+    let mut thread = match Isolated::spawn("odeon-validate", worker.blocking, work) {
+        Ok(thread) => thread,
+        Err(error) => return failed(format!("could not be validated: {error}")),
+    };
+    match clock::timeout(&*worker.clock, PLUGIN_TIMEOUT, result).await {
+        Ok(Ok(Ok(checked))) => checked.err().unwrap_or_default(),
+        Ok(Ok(Err(panic))) => failed(format!(
+            "panicked while it validated the configuration: {panic}"
+        )),
+        Ok(Err(_)) | Err(_) => {
+            thread.abandon();
+            worker
+                .rest
+                .stuck
+                .lock()
+                .await
+                .entry(class.to_owned())
+                .or_default()
+                .push(thread);
+            failed(format!(
+                "did not validate the configuration within {} s",
+                PLUGIN_TIMEOUT.as_secs()
+            ))
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! One task of a connector on its worker.
+//!
+//! | module | what |
+//! |---|---|
+//! | `actor` | `ConnectorWorker`, which runs the task and is restarted when it fails |
+//! | `health` | the task's state, and whether a failure restarts it |
+//! | `run` | what both directions need: configuration, client, deadlines |
+//! | `source`, `sink` | the Kafka side: transactions, the consumer group, commits |
+//! | `thread`, `source_thread`, `sink_thread` | the plugin side, on a thread of its own |
+//! | `pipeline`, `bad_records` | converters and transforms; `errors.*` |
+
+mod actor;
+mod bad_records;
+mod failure;
+mod health;
+mod pipeline;
+mod run;
+mod sink;
+mod sink_thread;
+mod source;
+mod source_thread;
+mod subscription;
+mod thread;
+
+pub(crate) use actor::Task;
+pub(crate) use failure::{Cause, Failure};
+pub(crate) use pipeline::Pipeline;

@@ -1,0 +1,219 @@
+//! `ConnectorWorker`: the actor of one task.
+//!
+//! - Supervised by `Tasks`, which restarts it with backoff.
+//! - Owns the task's Kafka clients and the connector's thread.
+//! - Receives the outcome of its own run. It runs no plugin code.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use odeon_kernel::supervisor::{Backoff, ChildSpec, Fatal, Restart, Shutdown};
+use odeon_kernel::task::catch_panic;
+use odeon_kernel::{Isolated, TaskGuard, locks, watch};
+use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
+
+use super::failure::Failure;
+use super::health::{Health, Verdict};
+use super::run;
+use crate::control::{ConnectorRecord, TaskId, TaskState, TaskStatus};
+use crate::limits::{MAX_TRACKED_TOPICS, STOP_TIMEOUT};
+use crate::worker::Shared;
+
+const FIRST_BACKOFF: Duration = Duration::from_millis(25);
+const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// A run of this length resets the backoff.
+const BACKOFF_RESET: Duration = Duration::from_secs(5);
+
+/// A task in one epoch: what its actor's incarnations share with each other and with `Membership`.
+pub(crate) struct Task {
+    pub(crate) id: TaskId,
+    pub(crate) epoch: i64,
+    pub(super) record: Arc<ConnectorRecord>,
+    pub(super) worker: Arc<Shared>,
+    progress: Mutex<Progress>,
+    /// Tells `Membership` that the state has changed.
+    notify: Box<dyn Fn() + Send + Sync>,
+}
+
+pub(super) struct Progress {
+    pub(super) health: Health,
+    /// Threads of earlier runs that may still be running.
+    pub(super) threads: Vec<Isolated>,
+    /// The topics used since `Membership` last asked.
+    topics: BTreeSet<Arc<str>>,
+}
+
+impl Task {
+    pub(crate) fn new(
+        id: TaskId,
+        epoch: i64,
+        record: Arc<ConnectorRecord>,
+        worker: Arc<Shared>,
+        notify: impl Fn() + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let progress = Mutex::new(Progress {
+            health: Health::new(epoch),
+            threads: Vec::new(),
+            topics: BTreeSet::new(),
+        });
+        let notify = Box::new(notify);
+        Arc::new(Self {
+            id,
+            epoch,
+            record,
+            worker,
+            progress,
+            notify,
+        })
+    }
+
+    /// The actor's name in the supervision tree.
+    pub(crate) fn actor_name(&self) -> String {
+        format!("ConnectorWorker {}", self.id)
+    }
+
+    pub(crate) fn child_spec(self: &Arc<Self>) -> ChildSpec {
+        let max = self.record.config.get("errors.retry.delay.max.ms");
+        let max = max.and_then(|max| max.trim().parse().ok());
+        let max = max.map_or(DEFAULT_MAX_BACKOFF, Duration::from_millis);
+        let backoff = Backoff {
+            reset_after: BACKOFF_RESET,
+            ..Backoff::new(FIRST_BACKOFF, max.max(FIRST_BACKOFF))
+        };
+        let task = Arc::clone(self);
+        let start = move |parent| {
+            let spawning =
+                ConnectorWorker::spawn_linked(None, ConnectorWorker, Arc::clone(&task), parent);
+            async { Ok(spawning.await?) }
+        };
+        let spec = ChildSpec::new(self.actor_name(), Restart::Transient, start);
+        spec.backoff(backoff)
+            .shutdown(Shutdown::After(STOP_TIMEOUT))
+    }
+
+    pub(crate) fn status(&self) -> TaskStatus {
+        self.progress().health.status().clone()
+    }
+
+    /// The topics that were used since the last call.
+    pub(crate) fn take_topics(&self) -> BTreeSet<Arc<str>> {
+        std::mem::take(&mut self.progress().topics)
+    }
+
+    pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
+        locks::lock(&self.progress)
+    }
+
+    pub(super) fn used_topic(&self, topic: &Arc<str>) {
+        let topics = &mut self.progress().topics;
+        if topics.len() < MAX_TRACKED_TOPICS && !topics.contains(topic) {
+            topics.insert(Arc::clone(topic));
+        }
+    }
+
+    /// Changes the task's health, and notifies `Membership` if the state or the error changed.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut Health) -> T) -> T {
+        let summary =
+            |status: &TaskStatus| (status.state, status.is_retrying, status.error.clone());
+        let mut progress = self.progress();
+        let before = summary(progress.health.status());
+        let result = change(&mut progress.health);
+        if summary(progress.health.status()) != before {
+            (self.notify)();
+        }
+        result
+    }
+
+    fn retry_timeout(&self) -> Option<Duration> {
+        let timeout = self.record.config.get("errors.retry.timeout")?;
+        timeout.trim().parse().ok().map(Duration::from_millis)
+    }
+}
+
+struct ConnectorWorker;
+
+/// The run has ended by itself.
+struct Failed(Failure);
+
+impl ractor::Message for Failed {}
+
+struct Running {
+    task: Arc<Task>,
+    stop: watch::Sender<bool>,
+    run: TaskGuard<()>,
+}
+
+#[ractor::async_trait]
+impl Actor for ConnectorWorker {
+    type Msg = Failed;
+    type State = Running;
+    type Arguments = Arc<Task>;
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Failed>,
+        task: Arc<Task>,
+    ) -> Result<Running, ActorProcessingErr> {
+        let now = task.worker.clock.monotonic();
+        task.update(|health| health.start(now));
+        let (stop, stopping) = watch::channel(false);
+        let (id, running) = (
+            task.id.clone(),
+            run::run(Arc::clone(&task), myself.get_cell(), stopping),
+        );
+        let run = TaskGuard::spawn(async move {
+            let crashed = |panic| Err(Failure::crash(format!("the task panicked: {panic}")));
+            if let Err(failure) = catch_panic(running).await.unwrap_or_else(crashed) {
+                let error = failure.message.clone();
+                if myself.cast(Failed(failure)).is_err() {
+                    tracing::warn!(task = %id, error, "connector task failed while it was stopping");
+                }
+            }
+        });
+        Ok(Running { task, stop, run })
+    }
+
+    async fn handle(
+        &self,
+        myself: ActorRef<Failed>,
+        Failed(failure): Failed,
+        state: &mut Running,
+    ) -> Result<(), ActorProcessingErr> {
+        let task = &state.task;
+        let now = task.worker.clock.monotonic();
+        let verdict = task.update(|health| health.failed(&failure, task.retry_timeout(), now));
+        let status = task.status();
+        let error = status.error.filter(|_| status.state == TaskState::Failed);
+        match (verdict, error) {
+            // The supervisor logs it.
+            (Verdict::Restart, error) => return Err(error.unwrap_or_default().into()),
+            (Verdict::GiveUp, Some(error)) => {
+                tracing::error!(task = %task.id, error, "connector task failed and will not restart by itself");
+                return Err(Fatal(error).into());
+            }
+            (Verdict::GiveUp, None) => myself.stop(Some(failure.message)),
+        }
+        Ok(())
+    }
+
+    /// The run learns of the end of the connector's actor through its mailbox, on the connector's thread.
+    async fn handle_supervisor_evt(
+        &self,
+        _: ActorRef<Failed>,
+        _: SupervisionEvent,
+        _: &mut Running,
+    ) -> Result<(), ActorProcessingErr> {
+        Ok(())
+    }
+
+    async fn post_stop(
+        &self,
+        _: ActorRef<Failed>,
+        state: &mut Running,
+    ) -> Result<(), ActorProcessingErr> {
+        state.stop.send_replace(true);
+        state.run.join().await;
+        Ok(())
+    }
+}

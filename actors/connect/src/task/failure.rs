@@ -1,0 +1,87 @@
+//! Why a run of a task ended.
+
+use odeon_client::{ClientError, ErrorCode};
+use odeon_connect_data::ConfigError;
+
+use crate::ConnectError;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The connector returned a retriable error, or a call into it timed out.
+    Connector,
+    /// The connector panicked, or its actor ended.
+    Crash,
+    /// The cluster is unavailable, or the task was fenced.
+    Infrastructure,
+    /// A restart would fail in the same way.
+    Fatal,
+    /// The task belongs to another worker now.
+    Reassigned,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Failure {
+    pub(crate) cause: Cause,
+    pub(crate) message: String,
+}
+
+impl Failure {
+    pub(crate) fn new(cause: Cause, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { cause, message }
+    }
+
+    pub(crate) fn crash(message: impl Into<String>) -> Self {
+        Self::new(Cause::Crash, message)
+    }
+
+    pub(crate) fn fatal(message: impl Into<String>) -> Self {
+        Self::new(Cause::Fatal, message)
+    }
+
+    pub(crate) fn invalid_config(errors: &[ConfigError]) -> Self {
+        let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
+        Self::fatal(format!(
+            "the configuration is invalid on this worker: {}",
+            errors.join("; ")
+        ))
+    }
+}
+
+impl From<ConnectError> for Failure {
+    fn from(error: ConnectError) -> Self {
+        let cause = if error.is_fatal() {
+            Cause::Fatal
+        } else {
+            Cause::Connector
+        };
+        Self::new(cause, error.to_string())
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        // Missing topics and permissions are retried: an operator may add them.
+        let is_fatal = matches!(
+            error.code(),
+            Some(
+                ErrorCode::MessageTooLarge
+                    | ErrorCode::RecordListTooLarge
+                    | ErrorCode::InvalidRecord
+                    | ErrorCode::InvalidTimestamp
+                    | ErrorCode::InvalidTopicException
+                    | ErrorCode::InvalidConfig
+                    | ErrorCode::InvalidTransactionTimeout
+                    | ErrorCode::InvalidSessionTimeout
+            )
+        ) || matches!(error, ClientError::InvalidConfig(_));
+        Self::new(
+            if is_fatal {
+                Cause::Fatal
+            } else {
+                Cause::Infrastructure
+            },
+            error.to_string(),
+        )
+    }
+}

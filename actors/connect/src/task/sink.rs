@@ -1,0 +1,306 @@
+//! The Kafka side of a sink task: it consumes as a static group member, and commits only what the sink has flushed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_client::{
+    Client, ClientError, ConsumedRecord, Consumer, Delivery, GroupConfig, Producer, Rebalance,
+    RebalanceListener,
+};
+use odeon_kernel::clock;
+use odeon_kernel::sim::{Bug, is_planted};
+use tokio::sync::mpsc;
+
+use super::bad_records::{BadRecord, ErrorHandler, tolerates};
+use super::failure::Failure;
+use super::health::Health;
+use super::run::Run;
+use super::sink_thread::SinkThread;
+use super::subscription::Subscription;
+use super::thread::PluginThread;
+use crate::config::connector::SinkConfig;
+use crate::plugin::Start;
+use crate::{Offsets, SinkMessage};
+
+/// The longest wait for records.
+const POLL_WAIT: Duration = Duration::from_millis(500);
+/// How long a check of the subscription may hold up consuming.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Dead letters in flight beyond this number are waited for.
+const MAX_PENDING_DEAD_LETTERS: usize = 10_000;
+
+pub(super) async fn run(
+    run: &Run,
+    start: &Start<SinkMessage>,
+    config: &SinkConfig,
+) -> Result<(), Failure> {
+    let Some(opened) = run
+        .unless_stopping(Box::pin(Sink::open(run, start, config)))
+        .await
+    else {
+        return Ok(());
+    };
+    let mut sink = opened?;
+    run.task.update(Health::opened);
+    while !run.is_stopping() {
+        Box::pin(sink.step()).await?;
+    }
+    sink.flush().await?;
+    sink.connector.thread.close(SinkMessage::Close).await
+}
+
+struct Sink<'a> {
+    run: &'a Run,
+    config: &'a SinkConfig,
+    client: Client,
+    consumer: Consumer,
+    group: GroupConfig,
+    rebalances: mpsc::UnboundedReceiver<Rebalance>,
+    subscription: Subscription,
+    connector: SinkThread,
+    errors: ErrorHandler,
+    dead_letters: Option<Producer>,
+    pending_dead_letters: Vec<Delivery>,
+    /// For each partition, the offset after everything that the sink has received.
+    delivered: Offsets,
+    committed: Offsets,
+    /// Records delivered since the last commit.
+    records: u64,
+    next_flush: Duration,
+}
+
+impl<'a> Sink<'a> {
+    async fn open(
+        run: &'a Run,
+        start: &Start<SinkMessage>,
+        config: &'a SinkConfig,
+    ) -> Result<Self, Failure> {
+        let client = run
+            .client("consumer", config.consumer.client_id.as_ref())
+            .await?;
+        let errors = ErrorHandler::new(run, &client).await?;
+        run.check_assignment().await?;
+        let connector = SinkThread::new(run, PluginThread::open(run, start, run.context()).await?);
+        let (changes, rebalances) = mpsc::unbounded_channel();
+        let group_id = run.task.record.sink_group.as_deref().unwrap_or_default();
+        let mut group = config.consumer.group(group_id, run.task.id.to_string());
+        group.listener = Some(RebalanceListener::new(move |change| {
+            drop(changes.send(change));
+            async {}
+        }));
+        let dead_letters = run
+            .config
+            .dead_letter_topic()
+            .map(|_| client.producer(run.config.producer.config()));
+        let mut sink = Self {
+            run,
+            config,
+            consumer: client.consumer(config.consumer.config()),
+            client,
+            group,
+            rebalances,
+            subscription: Subscription::default(),
+            connector,
+            errors,
+            dead_letters: dead_letters.transpose()?,
+            pending_dead_letters: Vec::new(),
+            delivered: Offsets::new(),
+            committed: Offsets::new(),
+            records: 0,
+            next_flush: Duration::ZERO,
+        };
+        let checking = sink.subscription.check(run, config, &sink.client, group_id);
+        run.kafka("look up the topics", checking).await?;
+        sink.subscribe();
+        Ok(sink)
+    }
+
+    fn subscribe(&mut self) {
+        self.group.topics.clone_from(&self.subscription.topics);
+        match self.group.topics.is_empty() {
+            true => self.consumer.assign([]),
+            false => self.consumer.subscribe(self.group.clone()),
+        }
+    }
+
+    async fn step(&mut self) -> Result<(), Failure> {
+        let run = self.run;
+        if run.now() >= self.subscription.next_check {
+            self.check_subscription().await?;
+        }
+        // The next poll may give partitions away, so their offsets are committed first.
+        if run.now() >= self.next_flush || !self.consumer.is_assigned() {
+            self.flush().await?;
+        }
+        let mut wait = POLL_WAIT;
+        if self.delivered != self.committed {
+            wait = wait.min(self.next_flush.saturating_sub(run.now()));
+        }
+        let polled = tokio::select! {
+            biased;
+            failure = self.connector.thread.ended() => return Err(failure),
+            polled = run.unless_stopping(self.consumer.poll(wait)) => polled,
+        };
+        let mut records = polled.transpose()?.unwrap_or_default();
+        let moved = self.apply_rebalances().await?;
+        records.retain(|record| !moved.contains_key(&record.partition));
+        let is_idle = records.is_empty();
+        self.deliver(records).await?;
+        // Positions also pass transaction markers and aborted records, which the sink never sees.
+        self.delivered = self.consumer.positions();
+        if is_idle && self.records == 0 && self.is_caught_up() {
+            run.task.update(|health| health.idle(None));
+        }
+        Ok(())
+    }
+
+    fn is_caught_up(&self) -> bool {
+        let is_fetched = |partition| self.consumer.high_watermark(partition).is_some();
+        self.consumer.is_assigned() && self.consumer.assignment().iter().all(is_fetched)
+    }
+
+    async fn check_subscription(&mut self) -> Result<(), Failure> {
+        let run = self.run;
+        let checking =
+            self.subscription
+                .check(run, self.config, &self.client, &self.group.group_id);
+        // A check that fails is repeated.
+        if let Ok(Ok(true)) = clock::timeout(run.clock(), CHECK_TIMEOUT, checking).await {
+            self.flush().await?;
+            run.check_assignment().await?;
+            self.consumer = self.client.consumer(self.config.consumer.config());
+            let revoked: Vec<_> = std::mem::take(&mut self.delivered).into_keys().collect();
+            self.committed.clear();
+            if !revoked.is_empty() {
+                self.connector.revoked(revoked).await?;
+            }
+            let (admin, member) = (self.client.admin(), run.task.id.to_string());
+            run.kafka(
+                "leave the group",
+                admin.remove_static_members(&self.group.group_id, &[&member]),
+            )
+            .await?;
+            self.subscribe();
+        }
+        Ok(())
+    }
+
+    /// Tells the sink what the last poll changed. Returns the partitions that it moved to other offsets.
+    async fn apply_rebalances(&mut self) -> Result<Offsets, Failure> {
+        let mut moved = Offsets::new();
+        while let Ok(change) = self.rebalances.try_recv() {
+            match change {
+                Rebalance::Assigned(partitions) => {
+                    let mut starts = self.connector.assigned(partitions.clone()).await?;
+                    starts.retain(|partition, _| partitions.contains(partition));
+                    for (partition, offset) in &starts {
+                        self.consumer
+                            .seek(partition, odeon_client::Start::At(*offset));
+                    }
+                    moved.append(&mut starts);
+                }
+                Rebalance::Revoked(partitions) | Rebalance::Lost(partitions) => {
+                    for partition in &partitions {
+                        self.delivered.remove(partition);
+                        self.committed.remove(partition);
+                    }
+                    self.connector.revoked(partitions).await?;
+                }
+            }
+        }
+        Ok(moved)
+    }
+
+    async fn deliver(&mut self, records: Vec<ConsumedRecord>) -> Result<(), Failure> {
+        let Some(partition) = records.first().map(|record| record.partition.clone()) else {
+            return Ok(());
+        };
+        self.run.task.used_topic(&Arc::clone(&partition.topic));
+        let mut records = records.into_iter();
+        while records.len() > 0 {
+            let chunk = records.by_ref().take(self.config.consumer.max_records());
+            let put = self.connector.put(chunk.collect()).await?;
+            self.records += put.delivered;
+            self.delivered
+                .extend(put.next_offset.map(|offset| (partition.clone(), offset)));
+            if let Some(bad) = put.bad.first().filter(|_| !tolerates(self.run)) {
+                // The records before it are committed, so that the group's offset points at the bad one.
+                self.flush().await?;
+                return Err(bad.failure());
+            }
+            self.skip(put.bad).await?;
+        }
+        Ok(())
+    }
+
+    /// Handles `bad` and the records that the sink has rejected.
+    async fn skip(&mut self, mut bad: Vec<BadRecord>) -> Result<(), Failure> {
+        let run = self.run;
+        bad.append(&mut self.connector.take_rejected());
+        for bad in bad {
+            if let Some((letter, producer)) = self
+                .errors
+                .handle(run, bad)?
+                .zip(self.dead_letters.as_ref())
+            {
+                self.pending_dead_letters.push(
+                    run.kafka("write a dead letter", producer.enqueue(letter))
+                        .await?,
+                );
+            }
+        }
+        if self.pending_dead_letters.len() > MAX_PENDING_DEAD_LETTERS {
+            self.await_dead_letters().await?;
+        }
+        Ok(())
+    }
+
+    async fn await_dead_letters(&mut self) -> Result<(), Failure> {
+        let pending = std::mem::take(&mut self.pending_dead_letters);
+        let acknowledged = async {
+            for mut delivery in pending {
+                delivery.wait().await?;
+            }
+            Ok::<_, ClientError>(())
+        };
+        self.run.kafka("write a dead letter", acknowledged).await
+    }
+
+    /// Has the sink flush, and commits what it reports as safe.
+    async fn flush(&mut self) -> Result<(), Failure> {
+        let run = self.run;
+        if self.delivered == self.committed {
+            return Ok(());
+        }
+        let mut safe = self.connector.flush(self.delivered.clone()).await?;
+        self.next_flush =
+            run.now() + Duration::from_millis(self.config.keys.odeon_flush_interval_ms);
+        if is_planted(Bug::CommitUnflushed) {
+            safe.clone_from(&self.delivered);
+        }
+        self.skip(Vec::new()).await?;
+        self.await_dead_letters().await?;
+        // A sink cannot commit what it has not received.
+        safe.retain(|partition, offset| {
+            self.delivered
+                .get(partition)
+                .is_some_and(|next| (0..=*next).contains(offset))
+        });
+        safe.retain(|partition, offset| self.committed.get(partition) != Some(offset));
+        if !safe.is_empty() {
+            run.kafka("commit offsets", self.consumer.commit_at(safe.clone()))
+                .await?;
+            self.committed.append(&mut safe);
+        }
+        let (records, skipped) = (
+            std::mem::take(&mut self.records),
+            std::mem::take(&mut self.errors.skipped),
+        );
+        if records + skipped > 0 {
+            let now_ms = run.clock().now_ms();
+            run.task
+                .update(|health| health.committed(records, skipped, None, now_ms));
+        }
+        Ok(())
+    }
+}

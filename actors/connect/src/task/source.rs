@@ -1,0 +1,275 @@
+//! The Kafka side of a source task: records and positions commit in one transaction.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, try_join};
+use odeon_client::{
+    Client, ClientError, Record, Transaction, TransactionalConfig, TransactionalProducer,
+};
+use odeon_kernel::clock;
+use odeon_kernel::sim::{Bug, is_planted};
+
+use super::bad_records::{ErrorHandler, tolerates};
+use super::failure::Failure;
+use super::run::Run;
+use super::source_thread::{Encoded, SourceThread};
+use super::thread::PluginThread;
+use crate::config::connector::SourceConfig;
+use crate::config::keys::Boundary;
+use crate::plugin::Start;
+use crate::positions::{self, End, Positions};
+use crate::{SourceMessage, topics};
+
+/// How long a transaction stays open while records keep coming.
+const TRANSACTION_LENGTH: Duration = Duration::from_millis(250);
+/// The first and the longest pause after an empty poll.
+const IDLE_PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+/// The set of topics known to exist is cleared at this size.
+const MAX_KNOWN_TOPICS: usize = 10_000;
+
+pub(super) async fn run(
+    run: &Run,
+    start: &Start<SourceMessage>,
+    config: &SourceConfig,
+) -> Result<(), Failure> {
+    let Some(opened) = run
+        .unless_stopping(Box::pin(open(run, start, config)))
+        .await
+    else {
+        return Ok(());
+    };
+    let (mut source, mut producer) = opened?;
+    run.task.update(super::health::Health::opened);
+    while let Some(batch) = run.unless_stopping(source.next_batch()).await {
+        source.transaction(&mut producer, batch?).await?;
+    }
+    source.connector.close(source.committed.into_vec()).await
+}
+
+async fn open<'a>(
+    run: &'a Run,
+    start: &Start<SourceMessage>,
+    config: &'a SourceConfig,
+) -> Result<(Source<'a>, TransactionalProducer), Failure> {
+    let (task, worker) = (&run.task, &run.task.worker);
+    let client = run
+        .client("producer", run.config.producer.client_id.as_ref())
+        .await?;
+    let topic = &task.record.offsets_topic;
+    run.kafka(
+        "create the offsets topic",
+        worker.ensure_offsets_topic(&client, topic),
+    )
+    .await?;
+    let errors = ErrorHandler::new(run, &client).await?;
+    let read_positions = || {
+        run.kafka(
+            "read the positions",
+            worker.positions(topic, &task.id.connector, End::Confirmed),
+        )
+    };
+    let too_early = match is_planted(Bug::PositionsBeforeFencing) {
+        true => Some(read_positions().await?),
+        false => None,
+    };
+    // The first check keeps a zombie from fencing its successor. Safety rests on what is read after the fencing:
+    // from then on the positions cannot change, and a planner that takes the task away fences this producer.
+    run.check_assignment().await?;
+    let transactional = TransactionalConfig {
+        timeout: run.config.producer.transaction_timeout(),
+        producer: run.config.producer.config(),
+        ..TransactionalConfig::new(worker.transactional_id(&task.id))
+    };
+    let producer = run
+        .kafka(
+            "initialize the transactional producer",
+            client.transactional_producer(transactional),
+        )
+        .await?;
+    let ((), positions) = try_join(run.confirm_assignment(), read_positions()).await?;
+
+    let context = run.context().with_positions(too_early.unwrap_or(positions));
+    let connector = SourceThread::new(run, PluginThread::open(run, start, context).await?);
+    let source = Source {
+        run,
+        config,
+        client,
+        connector,
+        errors,
+        poll: None,
+        committed: Positions::default(),
+        known_topics: BTreeSet::new(),
+    };
+    Ok((source, producer))
+}
+
+struct Source<'a> {
+    run: &'a Run,
+    config: &'a SourceConfig,
+    client: Client,
+    connector: SourceThread,
+    errors: ErrorHandler,
+    /// The poll in progress. There is at most one, which bounds the bytes in flight.
+    poll: Option<BoxFuture<'static, Result<Encoded, Failure>>>,
+    /// Committed positions that the connector has not been told about.
+    committed: Positions,
+    known_topics: BTreeSet<Arc<str>>,
+}
+
+impl Source<'_> {
+    fn start_poll(&mut self) -> &mut BoxFuture<'static, Result<Encoded, Failure>> {
+        let (connector, committed) = (&self.connector, &mut self.committed);
+        self.poll
+            .get_or_insert_with(|| connector.poll(std::mem::take(committed).into_vec()))
+    }
+
+    /// The result of the poll in progress, or of a new one. Cancel safe.
+    async fn polled(&mut self) -> Result<Encoded, Failure> {
+        let polled = self.start_poll().await;
+        self.poll = None;
+        let batch = polled?;
+        // Nothing of the batch may be written, because its positions are past the bad record.
+        match batch.bad.first().filter(|_| !tolerates(self.run)) {
+            Some(bad) => Err(bad.failure()),
+            None => Ok(batch),
+        }
+    }
+
+    /// Polls until there is something to write. Cancel safe.
+    async fn next_batch(&mut self) -> Result<Encoded, Failure> {
+        let mut pause = IDLE_PAUSES.0;
+        loop {
+            let batch = self.polled().await?;
+            if !batch.is_empty {
+                return Ok(batch);
+            }
+            self.run.task.update(|health| health.idle(batch.lag));
+            self.run.clock().sleep(pause).await;
+            pause = (pause * 2).min(IDLE_PAUSES.1);
+        }
+    }
+
+    /// Writes `batch` and those that follow it closely in one transaction.
+    async fn transaction(
+        &mut self,
+        producer: &mut TransactionalProducer,
+        mut batch: Encoded,
+    ) -> Result<(), Failure> {
+        let (run, keys) = (self.run, &self.config.keys);
+        let deadline = run.now()
+            + match keys.transaction_boundary {
+                Some(Boundary::Poll) => Duration::ZERO,
+                Some(Boundary::Interval) => {
+                    Duration::from_millis(keys.transaction_boundary_interval_ms)
+                }
+                None => TRANSACTION_LENGTH,
+            };
+        let transaction = run.kafka("begin a transaction", producer.begin()).await?;
+        let (mut positions, mut records, mut lag) = (Positions::default(), 0, None);
+        // A failed poll ends the task only after the batches before it are committed.
+        let mut failure = Ok(());
+        loop {
+            positions.extend(std::mem::take(&mut batch.positions));
+            records += batch.records.len() as u64;
+            lag = batch.lag.or(lag);
+            if !batch.is_empty {
+                // The connector reads on while this batch is written.
+                self.start_poll();
+                self.write(&transaction, batch).await?;
+            } else if keys.transaction_boundary == Some(Boundary::Interval) {
+                run.clock()
+                    .sleep(IDLE_PAUSES.1.min(deadline.saturating_sub(run.now())))
+                    .await;
+            } else {
+                break;
+            }
+            let left = deadline.saturating_sub(run.now());
+            if left.is_zero() {
+                break;
+            }
+            // Without an interval, records do not wait for a connector that waits for more.
+            let left = keys
+                .transaction_boundary
+                .map_or(left.min(POLL_LINGER), |_| left);
+            match run
+                .unless_stopping(clock::timeout(run.clock(), left, self.polled()))
+                .await
+            {
+                Some(Ok(Ok(next))) => batch = next,
+                Some(Ok(Err(failed))) => {
+                    failure = Err(failed);
+                    break;
+                }
+                Some(Err(clock::Elapsed)) | None => break,
+            }
+        }
+        // Positions go last: an open transaction in the offsets topic delays every task that starts.
+        let (topic, name) = (&run.task.record.offsets_topic, &run.task.id.connector);
+        let stored = positions
+            .iter()
+            .map(|position| positions::record(topic, name, position));
+        run.kafka(
+            "write the positions",
+            enqueue(&transaction, stored.collect()),
+        )
+        .await?;
+        run.kafka("commit a transaction", transaction.commit())
+            .await?;
+        self.committed.extend(positions.into_vec());
+        let (skipped, now_ms) = (
+            std::mem::take(&mut self.errors.skipped),
+            run.clock().now_ms(),
+        );
+        run.task
+            .update(|health| health.committed(records, skipped, lag, now_ms));
+        failure
+    }
+
+    async fn write(
+        &mut self,
+        transaction: &Transaction<'_>,
+        batch: Encoded,
+    ) -> Result<(), Failure> {
+        let (run, mut records) = (self.run, batch.records);
+        for same_topic in records.chunk_by(|a, b| a.topic == b.topic) {
+            self.prepare_topic(&same_topic[0].topic).await?;
+        }
+        for bad in batch.bad {
+            records.extend(self.errors.handle(run, bad)?);
+        }
+        run.kafka("write records", enqueue(transaction, records))
+            .await
+    }
+
+    /// Creates a topic at its first record, if the connector has a rule for it.
+    async fn prepare_topic(&mut self, topic: &Arc<str>) -> Result<(), Failure> {
+        let run = self.run;
+        run.task.used_topic(topic);
+        if self.known_topics.contains(topic) || !run.task.worker.config.keys.topic_creation_enable {
+            return Ok(());
+        }
+        if let Some(new) = self.config.topic_creation.topic(topic) {
+            run.kafka("create a topic", topics::ensure(&self.client, new))
+                .await?;
+        }
+        if self.known_topics.len() >= MAX_KNOWN_TOPICS {
+            self.known_topics.clear();
+        }
+        self.known_topics.insert(Arc::clone(topic));
+        Ok(())
+    }
+}
+
+/// How long an open transaction waits for the next batch.
+const POLL_LINGER: Duration = Duration::from_millis(25);
+
+async fn enqueue(transaction: &Transaction<'_>, records: Vec<Record>) -> Result<(), ClientError> {
+    for record in records {
+        transaction.enqueue(record).await?;
+        // A large batch must not hold up the broker's tasks on this runtime.
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(())
+}

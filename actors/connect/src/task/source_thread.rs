@@ -1,0 +1,174 @@
+//! The calls into a source, with the transforms and converters that run on its thread.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use odeon_client::Record;
+
+use super::bad_records::{BadRecord, batch_bytes, tolerates};
+use super::failure::Failure;
+use super::pipeline::RecordError;
+use super::run::Run;
+use super::thread::PluginThread;
+use super::{Pipeline, Task};
+use crate::api::SourceItem;
+use crate::config::{TOPIC_NAME_RULE, is_topic_name};
+use crate::{Position, SourceBatch, SourceMessage};
+
+/// A polled batch, ready to be produced.
+#[derive(Debug, Default)]
+pub(super) struct Encoded {
+    pub(super) records: Vec<Record>,
+    pub(super) bad: Vec<BadRecord>,
+    pub(super) positions: Vec<Position>,
+    pub(super) lag: Option<u64>,
+    /// Whether the source returned neither records nor positions.
+    pub(super) is_empty: bool,
+}
+
+/// What a record must satisfy to be produced.
+#[derive(Clone)]
+struct Rules {
+    task: Arc<Task>,
+    class: Arc<str>,
+    max_bytes: usize,
+    /// Whether a bad record is needed in its original form.
+    keeps_originals: bool,
+}
+
+pub(super) struct SourceThread {
+    pub(super) thread: PluginThread<SourceMessage>,
+    rules: Rules,
+}
+
+impl SourceThread {
+    pub(super) fn new(run: &Run, thread: PluginThread<SourceMessage>) -> Self {
+        let rules = Rules {
+            task: Arc::clone(&run.task),
+            class: run.config.common.connector_class.as_str().into(),
+            max_bytes: run.config.producer.config().max_request_bytes,
+            keeps_originals: tolerates(run),
+        };
+        Self { thread, rules }
+    }
+
+    /// Starts a poll, after reporting `committed` to the source.
+    pub(super) fn poll(
+        &self,
+        committed: Vec<Position>,
+    ) -> BoxFuture<'static, Result<Encoded, Failure>> {
+        let rules = self.rules.clone();
+        self.thread.call("poll", move |plugins| {
+            Box::pin(async move {
+                if !committed.is_empty() {
+                    plugins
+                        .connector
+                        .call(|reply| SourceMessage::Committed(committed, reply))
+                        .await?;
+                }
+                let batch = plugins.connector.call(SourceMessage::Poll).await?;
+                encode(batch, &mut plugins.pipeline, &rules)
+            })
+        })
+    }
+
+    /// Reports the last commit, after the poll in progress, and closes the source.
+    pub(super) async fn close(self, committed: Vec<Position>) -> Result<(), Failure> {
+        if !committed.is_empty() {
+            // The job is queued now; `close` waits for it.
+            drop(self.thread.call("committed", |plugins| {
+                Box::pin(
+                    plugins
+                        .connector
+                        .call(|reply| SourceMessage::Committed(committed, reply)),
+                )
+            }));
+        }
+        self.thread.close(SourceMessage::Close).await
+    }
+}
+
+fn encode(batch: SourceBatch, pipeline: &mut Pipeline, rules: &Rules) -> Result<Encoded, Failure> {
+    let size: usize = batch
+        .items
+        .iter()
+        .map(|item| item.record.size_bytes())
+        .sum();
+    if size > SourceBatch::MAX_BYTES {
+        let limit = SourceBatch::MAX_BYTES;
+        return Err(Failure::fatal(format!(
+            "the connector returned a batch of {size} bytes; the limit is {limit}"
+        )));
+    }
+    let is_valid = |one: &Position| {
+        one.partition.is_object() && (one.offset.is_object() || one.offset.is_null())
+    };
+    if !batch.positions.iter().all(is_valid) {
+        return Err(Failure::fatal(
+            "the connector returned a position whose partition or offset is not a JSON object",
+        ));
+    }
+    let mut encoded = Encoded {
+        is_empty: batch.is_empty(),
+        records: Vec::with_capacity(batch.items.len()),
+        bad: Vec::new(),
+        positions: batch.positions,
+        lag: batch.lag,
+    };
+    let error = |stage, message| RecordError {
+        stage,
+        class: Arc::clone(&rules.class),
+        message,
+    };
+    for SourceItem { record, rejection } in batch.items {
+        if let Some(reason) = rejection {
+            encoded
+                .bad
+                .push(BadRecord::polled(&record, error("TASK_POLL", reason)));
+            continue;
+        }
+        let (original, topic) = (
+            rules.keeps_originals.then(|| record.clone()),
+            Arc::clone(&record.topic),
+        );
+        let checked = pipeline.encode(record).and_then(|record| {
+            let problem = record
+                .as_ref()
+                .and_then(|record| rules.problem(record, encoded.records.last()));
+            problem.map_or(Ok(record), |problem| Err(error("KAFKA_PRODUCE", problem)))
+        });
+        match checked {
+            Ok(record) => encoded.records.extend(record),
+            Err(error) => {
+                let original = original.unwrap_or_else(|| odeon_connect_data::Record::to(topic));
+                encoded.bad.push(BadRecord::polled(&original, error));
+            }
+        }
+    }
+    Ok(encoded)
+}
+
+impl Rules {
+    /// Why the broker would reject `record`, which follows the accepted record `previous`.
+    fn problem(&self, record: &Record, previous: Option<&Record>) -> Option<String> {
+        let (size, topic) = (batch_bytes(record), &*record.topic);
+        if size > self.max_bytes {
+            let limit = self.max_bytes;
+            return Some(format!(
+                "it has {size} bytes, more than producer.override.max.request.size ({limit})"
+            ));
+        }
+        if record.timestamp_ms.is_some_and(|timestamp| timestamp < 0) {
+            return Some("its timestamp is negative".to_owned());
+        }
+        if previous.is_some_and(|previous| previous.topic == record.topic) {
+            return None;
+        }
+        if !is_topic_name(topic) {
+            return Some(format!("its topic is invalid: {TOPIC_NAME_RULE}"));
+        }
+        let is_own =
+            self.task.worker.config.is_own_topic(topic) || topic == self.task.record.offsets_topic;
+        is_own.then(|| "Connect keeps its own state in that topic".to_owned())
+    }
+}

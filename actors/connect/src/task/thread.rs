@@ -1,0 +1,207 @@
+//! The thread that runs a task's plugin code, and the deadline on every call into it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use odeon_kernel::task::catch_panic;
+use odeon_kernel::{Isolated, clock, watch};
+use ractor::ActorCell;
+use tokio::sync::{mpsc, oneshot};
+
+use super::failure::{Cause, Failure};
+use super::run::Run;
+use super::{Pipeline, Task};
+use crate::TaskContext;
+use crate::plugin::{Mailbox, Start};
+
+/// A task fails for good when this many of its threads are stuck.
+const MAX_STUCK_THREADS: usize = 3;
+/// How long a new run waits for the last run's thread to release its files and connections.
+const THREAD_EXIT_TIMEOUT: Duration = Duration::from_millis(500);
+/// The same for `close` when a task stops in order.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What lives on the thread.
+pub(super) struct Plugins<M> {
+    pub(super) connector: Mailbox<M>,
+    pub(super) pipeline: Pipeline,
+}
+
+type Job<M> = Box<dyn for<'a> FnOnce(&'a mut Plugins<M>) -> BoxFuture<'a, ()> + Send>;
+
+/// A handle to the thread. Dropping it cancels whatever runs there.
+pub(super) struct PluginThread<M> {
+    jobs: mpsc::UnboundedSender<Job<M>>,
+    /// Why the thread has ended by itself.
+    exit: watch::Receiver<Option<Failure>>,
+    thread: Option<Isolated>,
+    task: Arc<Task>,
+    call_timeout: Duration,
+}
+
+impl<M: Send + 'static> PluginThread<M> {
+    /// Starts the thread and opens the connector on it.
+    pub(super) async fn open(
+        run: &Run,
+        start: &Start<M>,
+        context: TaskContext,
+    ) -> Result<Self, Failure> {
+        let task = &run.task;
+        retire_threads(task).await?;
+        let (jobs, queue) = mpsc::unbounded_channel();
+        let (ended, exit) = watch::channel(None);
+        let serving = serve(
+            Arc::clone(task),
+            Arc::clone(start),
+            context,
+            run.supervisor.clone(),
+            queue,
+        );
+        let work = async move {
+            let panicked = |panic| Failure::crash(format!("the connector panicked: {panic}"));
+            ended.send_replace(Some(catch_panic(serving).await.unwrap_or_else(panicked)));
+        };
+        let thread = Isolated::spawn("odeon-connector", task.worker.blocking, work);
+        let no_thread = |error| {
+            Failure::new(
+                Cause::Connector,
+                format!("failed to start a thread: {error}"),
+            )
+        };
+        let thread = Self {
+            jobs,
+            exit,
+            thread: Some(thread.map_err(no_thread)?),
+            task: Arc::clone(task),
+            call_timeout: run.config.call_timeout(),
+        };
+        thread.call("open", |_| Box::pin(async { Ok(()) })).await?;
+        Ok(thread)
+    }
+
+    /// Starts `job` on the thread now. The returned future gives its result, or a failure at the deadline.
+    pub(super) fn call<T: Send + 'static>(
+        &self,
+        what: &'static str,
+        job: impl for<'a> FnOnce(&'a mut Plugins<M>) -> BoxFuture<'a, Result<T, Failure>>
+        + Send
+        + 'static,
+    ) -> BoxFuture<'static, Result<T, Failure>> {
+        let (reply, result) = oneshot::channel();
+        // If the thread has ended, the reply is dropped with the job.
+        drop(self.jobs.send(Box::new(move |plugins| {
+            Box::pin(async move { drop(reply.send(job(plugins).await)) })
+        })));
+        let (clock, limit, ended) = (
+            Arc::clone(&self.task.worker.clock),
+            self.call_timeout,
+            self.ended(),
+        );
+        let deadline = clock.monotonic() + limit;
+        Box::pin(async move {
+            let outcome = async {
+                match result.await {
+                    Ok(result) => result,
+                    Err(_) => Err(ended.await),
+                }
+            };
+            let left = deadline.saturating_sub(clock.monotonic());
+            clock::timeout(&*clock, left, outcome).await.unwrap_or_else(|_| {
+                let ms = limit.as_millis();
+                let message = format!("the connector's {what} did not return within {ms} ms (odeon.call.timeout.ms)");
+                Err(Failure::new(Cause::Connector, message))
+            })
+        })
+    }
+
+    /// Completes when the connector has ended by itself. Cancel safe.
+    pub(super) fn ended(&self) -> impl Future<Output = Failure> + Send + use<M> {
+        let mut exit = self.exit.clone();
+        async move {
+            let reason = exit.wait_for(Option::is_some).await;
+            let reason = reason.ok().and_then(|reason| reason.clone());
+            reason.unwrap_or_else(|| Failure::crash("the connector's thread ended"))
+        }
+    }
+
+    /// Sends the closing message after the calls in progress, and stops the connector's actor.
+    pub(super) async fn close(self, message: fn(crate::Reply<()>) -> M) -> Result<(), Failure> {
+        let closing = self.call("close", move |plugins| {
+            Box::pin(async move {
+                let closed = plugins.connector.call(message).await;
+                plugins.connector.stop().await;
+                closed
+            })
+        });
+        let closed = clock::timeout(&*self.task.worker.clock, CLOSE_TIMEOUT, closing).await;
+        closed.unwrap_or_else(|_| {
+            Err(Failure::new(
+                Cause::Connector,
+                "the connector did not close in time",
+            ))
+        })
+    }
+}
+
+impl<M> Drop for PluginThread<M> {
+    fn drop(&mut self) {
+        if let Some(mut thread) = self.thread.take() {
+            thread.cancel();
+            self.task.progress().threads.push(thread);
+        }
+    }
+}
+
+/// The thread's work. It returns why the connector cannot continue.
+async fn serve<M: Send + 'static>(
+    task: Arc<Task>,
+    start: Start<M>,
+    context: TaskContext,
+    supervisor: ActorCell,
+    mut queue: mpsc::UnboundedReceiver<Job<M>>,
+) -> Failure {
+    let pipeline = match task.worker.check_plugins(context.properties()) {
+        Ok(pipeline) => pipeline,
+        Err(errors) => return Failure::invalid_config(&errors),
+    };
+    let mut plugins = match start(context, supervisor).await {
+        Ok(connector) => Plugins {
+            connector,
+            pipeline,
+        },
+        Err(failure) => return failure,
+    };
+    loop {
+        let job = tokio::select! {
+            biased;
+            failure = plugins.connector.ended() => return failure,
+            job = queue.recv() => job,
+        };
+        match job {
+            Some(job) => job(&mut plugins).await,
+            None => return Failure::new(Cause::Reassigned, "the task has ended"),
+        }
+    }
+}
+
+/// Waits for the threads of earlier runs, and abandons those that are blocked or spinning.
+async fn retire_threads(task: &Task) -> Result<(), Failure> {
+    let exits: Vec<_> = task
+        .progress()
+        .threads
+        .iter()
+        .map(Isolated::finished)
+        .collect();
+    let _ = clock::timeout(&*task.worker.clock, THREAD_EXIT_TIMEOUT, join_all(exits)).await;
+    let threads = &mut task.progress().threads;
+    threads.retain(|thread| !thread.is_finished());
+    threads.iter_mut().for_each(Isolated::abandon);
+    match threads.len() < MAX_STUCK_THREADS {
+        true => Ok(()),
+        false => Err(Failure::fatal(format!(
+            "the connector has blocked {MAX_STUCK_THREADS} threads: its calls did not return within \
+             odeon.call.timeout.ms and could not be cancelled"
+        ))),
+    }
+}

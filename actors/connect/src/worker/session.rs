@@ -1,0 +1,129 @@
+//! The background work of `Membership`: joining the group, reading the control topic, and sending heartbeats.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use odeon_client::{Client, ClientConfig, ClientError};
+use ractor::ActorRef;
+
+use super::Shared;
+use super::membership::Message;
+use super::shared::Connection;
+use crate::control::{ControlLog, Entry};
+use crate::topics;
+
+/// Short, so that a frozen leader of the control topic delays a failover only briefly.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+const JOIN_BACKOFF: Duration = Duration::from_millis(250);
+/// A reader that was paused for this long starts over, because compaction may have removed tombstones that it missed.
+const MAX_READ_GAP: Duration = Duration::from_secs(3_600);
+
+/// Runs until the control topic can no longer be followed, and returns why.
+pub(super) async fn run(shared: &Shared, membership: &ActorRef<Message>) -> String {
+    let mut is_needed = shared.is_needed.subscribe();
+    tokio::select! {
+        biased;
+        () = async { drop(is_needed.wait_for(|is_needed| *is_needed).await) } => {}
+        () = shared.host.should_join(&shared.config.control_topic()) => {}
+    }
+    let (log, end) = join(shared).await;
+    shared
+        .connection
+        .send_replace(Connection::Open(Arc::clone(&log)));
+    let exits = shared.host.exited_workers().for_each(|id| {
+        drop(membership.cast(Message::Exited(id)));
+        async {}
+    });
+    tokio::select! {
+        biased;
+        reason = read(shared, &log, end, membership) => reason,
+        _ = async { tokio::join!(send_heartbeats(shared, &log), exits) } => unreachable!("heartbeats never end"),
+    }
+}
+
+/// Connects to the control topic, and finds its end.
+async fn join(shared: &Shared) -> (Arc<ControlLog>, i64) {
+    let (topic, mut last_error) = (shared.config.control_topic(), String::new());
+    loop {
+        let attempt = async {
+            let admin = shared.admin().await?;
+            let replicas = shared.config.keys.config_storage_replication_factor;
+            topics::ensure_compacted(admin, shared.new_topic(admin, &topic, 1, replicas)).await?;
+            let config = ClientConfig {
+                request_timeout: REQUEST_TIMEOUT,
+                ..shared.client_config("connect-control".to_owned())
+            };
+            let log = ControlLog::new(Client::with_config(config).await?, &topic)?;
+            let end = log.end().await?;
+            Ok::<_, ClientError>((Arc::new(log), end))
+        };
+        match Box::pin(attempt).await {
+            Ok(joined) => return joined,
+            Err(error) => {
+                if std::mem::replace(&mut last_error, error.to_string()) != last_error {
+                    tracing::warn!(topic, %error, "Connect worker cannot open its control topic; retrying");
+                }
+                shared.connection.send_replace(Connection::Failed(error));
+                shared.clock.sleep(JOIN_BACKOFF).await;
+            }
+        }
+    }
+}
+
+async fn read(
+    shared: &Shared,
+    log: &ControlLog,
+    end: i64,
+    membership: &ActorRef<Message>,
+) -> String {
+    let (mut reader, mut last_read) = (log.reader(), shared.clock.monotonic());
+    if end == 0 {
+        drop(membership.cast(Message::CaughtUp));
+    }
+    let mut position = 0;
+    loop {
+        let read = match reader.next().await {
+            Ok(read) => read,
+            Err(error) if error.is_retriable() => {
+                shared.clock.sleep(JOIN_BACKOFF).await;
+                continue;
+            }
+            Err(error) => return format!("failed to read the control topic: {error}"),
+        };
+        let now = shared.clock.monotonic();
+        if now > std::mem::replace(&mut last_read, now) + MAX_READ_GAP {
+            return "the worker was paused for over an hour, and reads the control topic again"
+                .to_owned();
+        }
+        let before = std::mem::replace(&mut position, read.position);
+        if position > before {
+            drop(membership.cast(Message::Read(read)));
+        }
+        if before < end && position >= end {
+            drop(membership.cast(Message::CaughtUp));
+        }
+    }
+}
+
+/// Sends one heartbeat at a time, while there are other workers and tasks to fail over.
+async fn send_heartbeats(shared: &Shared, log: &ControlLog) {
+    let (mut state, heartbeat) = (
+        shared.state.subscribe(),
+        [Entry::Heartbeat(shared.id.clone(), true)],
+    );
+    loop {
+        drop(
+            state
+                .wait_for(|state| {
+                    state.needs_heartbeats() && state.workers.contains_key(&shared.id)
+                })
+                .await,
+        );
+        let interval = shared.clock.sleep(shared.config.heartbeat_interval());
+        if let Err(error) = log.append(&heartbeat).await {
+            tracing::warn!(%error, "Connect worker failed to write a heartbeat; its tasks may move to other workers");
+        }
+        interval.await;
+    }
+}

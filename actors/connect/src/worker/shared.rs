@@ -1,0 +1,246 @@
+//! What a worker's actors and its REST API share: configuration, plugins, and the view of the control topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_client::{Client, ClientConfig, ClientError, NewTopic};
+use odeon_connect_data::{ConfigError, Properties};
+use odeon_kernel::{Blocking, SharedClock, watch};
+use tokio::sync::{Mutex, OnceCell};
+
+use super::Host;
+use crate::control::{ControlLog, Entry, Location, State, TaskId, WorkerRecord};
+use crate::plugin::Catalog;
+use crate::positions::{End, PositionReader};
+use crate::providers::Resolved;
+use crate::task::Pipeline;
+use crate::{Plugin, Position, WorkerConfig, rest, topics};
+
+/// The backoff of the worker's clients. It is short, because it adds to the time of a failover.
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
+
+pub(crate) struct Shared {
+    pub(crate) id: String,
+    pub(crate) config: WorkerConfig,
+    pub(crate) catalog: Catalog,
+    pub(crate) host: Arc<dyn Host>,
+    pub(crate) clock: SharedClock,
+    pub(crate) blocking: Blocking,
+    /// The control topic as far as it has been read. Only `Membership` changes this and the next two.
+    pub(crate) state: watch::Sender<State>,
+    /// The workers that this one counts as dead.
+    pub(crate) dead: watch::Sender<BTreeSet<String>>,
+    pub(super) connection: watch::Sender<Connection>,
+    /// Whether a REST request needs the worker to join its group.
+    pub(super) is_needed: watch::Sender<bool>,
+    pub(crate) rest: rest::Guards,
+    admin: OnceCell<Client>,
+    readers: Mutex<BTreeMap<String, Arc<Mutex<PositionReader>>>>,
+}
+
+/// The worker's connection to the control topic.
+#[derive(Debug, Clone)]
+pub(super) enum Connection {
+    None,
+    /// The last attempt failed, and another follows.
+    Failed(ClientError),
+    Open(Arc<ControlLog>),
+}
+
+impl Shared {
+    pub(super) fn new(
+        config: WorkerConfig,
+        plugins: Vec<Plugin>,
+        host: Arc<dyn Host>,
+        clock: SharedClock,
+    ) -> Self {
+        Self {
+            id: host.worker_id(),
+            blocking: host.blocking(),
+            config,
+            catalog: Catalog::new(plugins),
+            host,
+            clock,
+            state: watch::Sender::new(State::default()),
+            dead: watch::Sender::new(BTreeSet::new()),
+            connection: watch::Sender::new(Connection::None),
+            is_needed: watch::Sender::new(false),
+            rest: rest::Guards::default(),
+            admin: OnceCell::new(),
+            readers: Mutex::default(),
+        }
+    }
+
+    /// What this worker publishes about itself.
+    pub(crate) fn record(&self) -> WorkerRecord {
+        WorkerRecord {
+            name: self.host.worker_name(),
+            location: Location {
+                host: self.host.host_name(),
+                dir: self.config.file_dir().map(|dir| dir.display().to_string()),
+                node: self.host.node_id(),
+            },
+            plugins: self.catalog.infos().cloned().collect(),
+        }
+    }
+
+    pub(super) fn client_config(&self, client_id: String) -> ClientConfig {
+        ClientConfig {
+            client_id,
+            retry_backoff: RETRY_BACKOFF.0,
+            retry_backoff_max: RETRY_BACKOFF.1,
+            clock: Arc::clone(&self.clock),
+            ..self.host.client_config()
+        }
+    }
+
+    /// Connects a new client.
+    pub(crate) async fn connect(&self, client_id: String) -> Result<Client, ClientError> {
+        Client::with_config(self.client_config(client_id)).await
+    }
+
+    /// The client for administrative requests.
+    pub(crate) async fn admin(&self) -> Result<&Client, ClientError> {
+        self.admin
+            .get_or_try_init(|| self.connect("connect-admin".to_owned()))
+            .await
+    }
+
+    /// Whether the group has a control topic. If it has none, it has no connectors either.
+    pub(crate) async fn has_control_topic(&self) -> Result<bool, ClientError> {
+        if matches!(*self.connection.borrow(), Connection::Open(_)) {
+            return Ok(true);
+        }
+        topics::exists(self.admin().await?, &self.config.control_topic()).await
+    }
+
+    /// The control topic, which is created if it does not exist.
+    async fn log(&self) -> Result<Arc<ControlLog>, ClientError> {
+        self.is_needed
+            .send_if_modified(|is_needed| !std::mem::replace(is_needed, true));
+        let mut connection = self.connection.subscribe();
+        loop {
+            let now = connection.borrow_and_update().clone();
+            match now {
+                Connection::Open(log) => return Ok(log),
+                Connection::Failed(error) if !error.is_retriable() => return Err(error),
+                _ => connection
+                    .changed()
+                    .await
+                    .map_err(|_| ClientError::Closed)?,
+            }
+        }
+    }
+
+    async fn applied(&self, position: i64) {
+        drop(
+            self.state
+                .subscribe()
+                .wait_for(|state| state.position >= position)
+                .await,
+        );
+    }
+
+    /// Waits until `state` has every record that the control topic has now. The caller sets a timeout.
+    pub(crate) async fn sync(&self) -> Result<(), ClientError> {
+        self.applied(self.log().await?.end().await?).await;
+        Ok(())
+    }
+
+    /// Appends to the control topic, and waits until `state` has the records.
+    pub(crate) async fn write(&self, entries: &[Entry]) -> Result<(), ClientError> {
+        self.applied(self.log().await?.append(entries).await?).await;
+        Ok(())
+    }
+
+    /// The description of a topic that Connect creates for itself. -1 leaves a number to the broker.
+    pub(crate) fn new_topic(
+        &self,
+        client: &Client,
+        name: &str,
+        partitions: i32,
+        replicas: Option<i16>,
+    ) -> NewTopic {
+        let brokers = i16::try_from(client.cluster().brokers.len().clamp(1, 3)).unwrap_or(1);
+        let replicas = replicas
+            .or(self.host.replication_factor())
+            .unwrap_or(brokers);
+        NewTopic {
+            partitions: Some(partitions).filter(|count| *count != -1),
+            replication_factor: Some(replicas).filter(|count| *count != -1),
+            ..NewTopic::named(name)
+        }
+    }
+
+    pub(crate) async fn ensure_offsets_topic(
+        &self,
+        client: &Client,
+        name: &str,
+    ) -> Result<(), ClientError> {
+        let keys = &self.config.keys;
+        let (partitions, replicas) = (
+            keys.offset_storage_partitions,
+            keys.offset_storage_replication_factor,
+        );
+        topics::ensure_compacted(client, self.new_topic(client, name, partitions, replicas)).await
+    }
+
+    /// A source's committed positions in the offsets topic `topic`.
+    pub(crate) async fn positions(
+        &self,
+        topic: &str,
+        connector: &str,
+        end: End,
+    ) -> Result<Vec<Position>, ClientError> {
+        let client = self.admin().await?;
+        let new = || Arc::new(Mutex::new(PositionReader::new(client.clone(), topic)));
+        let reader = Arc::clone(
+            self.readers
+                .lock()
+                .await
+                .entry(topic.to_owned())
+                .or_insert_with(new),
+        );
+        reader.lock().await.read(connector, end).await
+    }
+
+    pub(crate) fn transactional_id(&self, task: &TaskId) -> String {
+        format!("{}-{task}", self.config.group())
+    }
+
+    /// Replaces the `${provider:...}` references of a configuration.
+    pub(crate) async fn resolve(
+        self: &Arc<Self>,
+        config: &Properties,
+    ) -> Result<Resolved, Vec<ConfigError>> {
+        if !config.values().any(|value| value.contains("${")) {
+            return self.config.providers.resolve(config);
+        }
+        let (worker, config) = (Arc::clone(self), config.clone());
+        self.blocking
+            .run(move || worker.config.providers.resolve(&config))
+            .await
+    }
+
+    /// Has the connector validate its configuration, and creates its converters and transforms. This runs plugin
+    /// code, so it belongs on a thread of its own.
+    pub(crate) fn check_plugins(
+        &self,
+        properties: &Properties,
+    ) -> Result<Pipeline, Vec<ConfigError>> {
+        let connector = properties
+            .get("connector.class")
+            .and_then(|class| self.catalog.connector(class));
+        let validated = connector.map_or(Ok(()), |connector| {
+            (connector.validate)(properties, &self.config.access)
+        });
+        match (
+            validated,
+            Pipeline::new(properties, &self.catalog, &self.config),
+        ) {
+            (Ok(()), pipeline) => pipeline,
+            (Err(errors), pipeline) => Err([errors, pipeline.err().unwrap_or_default()].concat()),
+        }
+    }
+}
