@@ -8,8 +8,11 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use odeon_client::{Client, ClientConfig, parse_addresses};
+use odeon_connect::Plugin;
 
 mod cluster;
+mod connect;
+mod connector;
 mod consume;
 mod dump_log;
 mod failure;
@@ -23,6 +26,7 @@ mod output;
 mod produce;
 mod signal;
 mod start;
+mod text_file;
 mod topic;
 
 use failure::Failure;
@@ -69,6 +73,11 @@ enum Command {
     /// List, describe and delete groups, and set their offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// Create, inspect and control connectors.
+    #[command(subcommand)]
+    Connector(connector::ConnectorCommand),
+    /// Run a Connect worker without a broker.
+    Connect(connect::ConnectArgs),
     /// Show how the cluster is.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -114,6 +123,15 @@ impl ClusterArgs {
 
 /// Runs the command line of this process to its end.
 pub fn run() -> ExitCode {
+    run_with([])
+}
+
+/// As [`run`], with more plugins for the Connect worker of a node or of `odeon connect`.
+pub fn run_with(plugins: impl IntoIterator<Item = Plugin>) -> ExitCode {
+    run_command(plugins.into_iter().collect())
+}
+
+fn run_command(plugins: Vec<Plugin>) -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => {
@@ -123,7 +141,7 @@ pub fn run() -> ExitCode {
         }
     };
     let command = cli.command.unwrap_or(Command::Start(cli.start));
-    let is_node = matches!(command, Command::Start(_));
+    let is_node = matches!(command, Command::Start(_) | Command::Connect(_));
     if let Err(failure) = logging::start(is_node) {
         return failure.report();
     }
@@ -134,7 +152,7 @@ pub fn run() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return Failure::new(format!("no threads: {error}")).report(),
     };
-    let result = runtime.block_on(execute(command));
+    let result = runtime.block_on(execute(command, plugins));
     // A read of standard input cannot be taken back: do not wait for it.
     runtime.shutdown_background();
     match result {
@@ -143,9 +161,11 @@ pub fn run() -> ExitCode {
     }
 }
 
-async fn execute(command: Command) -> Result<(), Failure> {
+async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> {
     match command {
-        Command::Start(args) => Box::pin(start::run(args)).await,
+        Command::Start(args) => Box::pin(start::run(args, plugins)).await,
+        Command::Connect(args) => Box::pin(connect::run(args, plugins)).await,
+        Command::Connector(command) => interruptible(connector::run(command)).await,
         Command::Topic(command) => topic::run(command).await,
         Command::Produce(args) => Box::pin(produce::run(args)).await,
         Command::Consume(args) => Box::pin(consume::run(args)).await,

@@ -5,6 +5,7 @@
 //! gets a broker by one line from `odeon-testing`.
 
 pub mod cli;
+mod connect;
 mod defaults;
 #[cfg(any(test, doctest))]
 mod manual;

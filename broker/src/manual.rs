@@ -30,3 +30,7 @@ struct Client;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/embedding.md")]
 struct Embedding;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/connect/writing.md")]
+struct WritingConnectors;

@@ -13,7 +13,8 @@
 //! |  `- BrokerActor
 //! `- Edge                     one_for_one with back-off
 //!    |- Gateway LISTENER ...
-//!    `- Console
+//!    |- Console
+//!    `- Connect               the Connect worker: see `odeon-connect`
 //! ```
 //!
 //! Two runtimes: `system`, one thread, for the quorum, the controller and the heartbeats, so that
@@ -37,6 +38,7 @@ use odeon_quorum::{StartError, bootstrap};
 
 mod adopt;
 mod builder;
+mod connect;
 mod find;
 mod local;
 mod mesh;
@@ -48,6 +50,7 @@ mod tree;
 
 pub use adopt::{AdoptError, AdoptedTopic, TopicAdoption};
 pub use builder::NodeBuilder;
+pub(crate) use connect::ConnectOptions;
 pub use mesh::MeshSource;
 use runtime::SystemRuntime;
 
@@ -163,6 +166,7 @@ pub struct Node {
     root: RootSupervisor,
     listeners: Vec<(String, SocketAddr)>,
     console: Option<SocketAddr>,
+    connect: Option<connect::NodeWorker>,
     data_dirs: Vec<PathBuf>,
     status: Watch<BrokerStatus>,
     stopping: Arc<watch::Sender<bool>>,
@@ -187,6 +191,13 @@ impl Node {
     /// # Errors
     /// See [`NodeError`]; nothing keeps running then.
     pub async fn start(options: NodeOptions) -> Result<Self, NodeError> {
+        Self::start_with(options, ConnectOptions::default()).await
+    }
+
+    pub(crate) async fn start_with(
+        options: NodeOptions,
+        connect: ConnectOptions,
+    ) -> Result<Self, NodeError> {
         odeon_kernel::system::raise_descriptor_limit();
         open::check_supported(&options.config, &options.mesh)?;
         let bound = if options.serves {
@@ -198,21 +209,23 @@ impl Node {
             Some((host, port)) => Some(open::bind_one("console", host, *port).await?),
             None => None,
         };
+        let connect = connect::prepare(&options, connect).await?;
         let mut seams = Seams::real();
         if let Some(capacity_bytes) = options.memory_bytes {
             seams.disk = Arc::new(MemoryDisk::new(seams.clock.clone(), capacity_bytes));
         }
-        Self::start_bound(options, seams, bound, console).await
+        Self::start_bound(options, seams, bound, console, connect).await
     }
 
     /// Starts a node that listens nowhere, on the disk, the clock and the runtime given; clients
-    /// come through [`Node::serve`]. For a simulation, or a service that accepts by itself.
+    /// come through [`Node::serve`]. For a simulation, or a service that accepts by itself. It runs no
+    /// Connect worker.
     ///
     /// # Errors
     /// See [`NodeError`]; nothing keeps running then.
     pub async fn start_on(seams: Seams, options: NodeOptions) -> Result<Self, NodeError> {
         open::check_supported(&options.config, &options.mesh)?;
-        Self::start_bound(options, seams, Vec::new(), None).await
+        Self::start_bound(options, seams, Vec::new(), None, None).await
     }
 
     async fn start_bound(
@@ -220,6 +233,7 @@ impl Node {
         seams: Seams,
         mut bound: Vec<open::Bound>,
         console: Option<Listening>,
+        connect: Option<connect::Prepared>,
     ) -> Result<Self, NodeError> {
         let Seams {
             disk,
@@ -297,7 +311,8 @@ impl Node {
             authorizer: options.authorizer,
             system: system.handle.clone(),
         };
-        let grown = tree::start_tree(tree).await?;
+        let life = watch::Sender::new(());
+        let grown = tree::start_tree(tree, connect, life.subscribe()).await?;
         let node = Self {
             handle: grown.handle,
             gateway: grown.gateway,
@@ -307,7 +322,8 @@ impl Node {
             data_dirs,
             status: grown.status,
             stopping: grown.stopping,
-            life: watch::Sender::new(()),
+            connect: grown.connect,
+            life,
             membership,
             disk,
             rng,
@@ -389,6 +405,7 @@ impl Node {
     ///
     /// Not cancel safe: what is left of the node is dropped without order.
     pub async fn stop(self) -> usize {
+        self.stop_connect().await;
         stop::hand_over(&self.handle, &self.stopping, &self.status).await;
         self.handle.quorum.resign().await;
         self.abandon().await
@@ -397,6 +414,7 @@ impl Node {
     /// As [`Node::stop`], but without handing anything over: for a node that nobody can reach, or the last ones
     /// of a cluster that is to end.
     pub async fn abandon(self) -> usize {
+        self.stop_connect().await;
         let Self {
             handle,
             root,

@@ -18,20 +18,22 @@
 //! nobody.
 
 use std::fmt;
-use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::mpsc;
 use std::time::Duration;
 
-use actix_web::dev::ServerHandle;
+use actix_web::dev::{Server, ServerHandle};
 use actix_web::guard::{GuardContext, fn_guard};
-use actix_web::http::header::{ContentType, HOST};
+use actix_web::http::header::ContentType;
 use actix_web::{App, HttpResponse, HttpServer, web};
 use odeon_kernel::supervisor::{SupervisionNode, SupervisorHandle};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use serde_json::{Value, json};
 
+mod connect_rest;
 mod kill;
+mod server;
+
+pub use connect_rest::ConnectRest;
 
 /// How many children of one supervisor `/tree` shows.
 const CHILDREN_SHOWN: usize = 1_000;
@@ -106,21 +108,10 @@ impl Actor for Console {
         arguments: ConsoleArguments,
     ) -> Result<ConsoleState, ActorProcessingErr> {
         let socket = arguments.socket.try_clone()?;
-        let (started, starting) = mpsc::channel();
-        let sources = arguments.sources;
-        std::thread::Builder::new()
-            .name("odeon-console".to_owned())
-            .spawn(move || {
-                let outcome = actix_rt::System::new().block_on(serve(socket, sources, started));
-                let text = outcome
-                    .err()
-                    .map_or_else(|| "stopped".to_owned(), |e| e.to_string());
-                let _ = myself.cast(ConsoleMsg::Ended(text));
-            })?;
-        let server = odeon_kernel::Blocking::Pool
-            .run(move || starting.recv())
-            .await??;
-        Ok(ConsoleState { server })
+        server::start("odeon-console", myself, move || {
+            serve(socket, arguments.sources)
+        })
+        .await
     }
 
     async fn handle(
@@ -133,18 +124,11 @@ impl Actor for Console {
     }
 }
 
-async fn serve(
-    socket: std::net::TcpListener,
-    sources: Sources,
-    started: mpsc::Sender<std::io::Result<ServerHandle>>,
-) -> std::io::Result<()> {
+fn serve(socket: std::net::TcpListener, sources: Sources) -> std::io::Result<Server> {
     let is_private = socket.local_addr()?.ip().is_loopback();
     let bound = HttpServer::new(move || {
-        let asked = move |request: &GuardContext<'_>| {
-            let host = request.head().headers().get(HOST);
-            let host = host.and_then(|host| host.to_str().ok());
-            !is_private || host.is_none_or(is_own_name)
-        };
+        let asked =
+            move |request: &GuardContext<'_>| !is_private || server::has_own_host(request.head());
         let routes = web::scope("")
             .guard(fn_guard(asked))
             .route("/", web::get().to(index))
@@ -160,27 +144,7 @@ async fn serve(
     .disable_signals()
     .shutdown_timeout(1)
     .listen(socket);
-    match bound {
-        Ok(server) => {
-            let server = server.run();
-            let _ = started.send(Ok(server.handle()));
-            server.await
-        }
-        Err(error) => {
-            let _ = started.send(Err(error));
-            Ok(())
-        }
-    }
-}
-
-/// Whether a `Host` is an address or `localhost`, with or without a port.
-fn is_own_name(host: &str) -> bool {
-    let name = match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
-        _ => host,
-    };
-    let address = name.trim_start_matches('[').trim_end_matches(']');
-    name.eq_ignore_ascii_case("localhost") || address.parse::<IpAddr>().is_ok()
+    Ok(bound?.run())
 }
 
 async fn index() -> HttpResponse {
@@ -228,25 +192,4 @@ fn node_json(node: &SupervisionNode) -> Value {
         "children": children,
         "left_out": node.omitted,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn another_sites_name_is_none_of_ours() {
-        for own in [
-            "localhost",
-            "LOCALHOST:9644",
-            "127.0.0.1:9644",
-            "[::1]:9644",
-            "[::1]",
-        ] {
-            assert!(is_own_name(own), "{own}");
-        }
-        for other in ["evil.example:9644", "localhost.evil.example", "", ":9644"] {
-            assert!(!is_own_name(other), "{other}");
-        }
-    }
 }

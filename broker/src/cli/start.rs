@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use odeon_client::{parse_address, parse_addresses};
+use odeon_connect::Plugin;
 use odeon_kernel::system::parent_process;
 use odeon_kernel::{Clock, Disk, RealDisk, SystemClock};
 use odeon_log::LogError;
@@ -16,7 +17,9 @@ use serde_json::json;
 use super::signal::Interrupts;
 use super::topic::parse_pair;
 use super::{Failure, output};
+use crate::connect::Rest;
 use crate::defaults::{MEMORY_BYTES, is_every_interface, set_over};
+use crate::node::ConnectOptions;
 use crate::{
     MeshSource, Node, NodeError, NodeOptions, cluster_properties, default_properties,
     ephemeral_properties,
@@ -69,6 +72,10 @@ pub(super) struct StartArgs {
     /// port when --listen has port 0].
     #[arg(long, value_name = "HOST:PORT|off")]
     console: Option<String>,
+    /// The address of Connect's REST API, or `off` [default: 127.0.0.1, at the first free port from 8083; off with
+    /// --ephemeral].
+    #[arg(long, value_name = "HOST:PORT|off")]
+    connect: Option<String>,
     /// Set a key of the configuration; goes before the file; may be given more than once.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
@@ -97,6 +104,7 @@ pub(super) fn node_config(
         cluster: None,
         node: None,
         console: None,
+        connect: None,
         set,
         ephemeral: false,
         request_log: false,
@@ -106,7 +114,7 @@ pub(super) fn node_config(
 }
 
 /// Runs a node until it is told to stop, or fails.
-pub(super) async fn run(args: StartArgs) -> Result<(), Failure> {
+pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Failure> {
     let mut interrupts = Interrupts::new()?;
     let parent = parent_process();
     let settings = settings(&args)?;
@@ -115,6 +123,14 @@ pub(super) async fn run(args: StartArgs) -> Result<(), Failure> {
         tracing::warn!("unknown keys of the configuration are ignored: {keys}");
     }
     let durability = durability(&settings.config);
+    let default_rest = match &args.listen {
+        _ if args.ephemeral => Rest::IfConfigured,
+        // Whoever lets the system choose the ports does not expect a well-known one to be taken.
+        Some(listen) if listen.ends_with(":0") => Rest::AnyPort,
+        _ => Rest::Default,
+    };
+    let rest = super::connect::rest(args.connect.as_deref(), default_rest)?;
+    let connect = ConnectOptions { plugins, rest };
     let options = NodeOptions {
         mesh: MeshSource::of_process(&settings.config),
         console: settings.console.map(|one| (one.host, one.port)),
@@ -123,7 +139,7 @@ pub(super) async fn run(args: StartArgs) -> Result<(), Failure> {
         ..NodeOptions::new(settings.config)
     };
     let mut node = tokio::select! {
-        node = Box::pin(start(options, args.console.is_some())) => node.map_err(failed_start)?,
+        node = Box::pin(start(options, connect, args.console.is_some())) => node.map_err(failed_start)?,
         signal = interrupts.next() => {
             tracing::info!(signal, "stopped before the node was ready");
             return Err(Failure::interrupted());
@@ -161,8 +177,12 @@ async fn orphaned(parent: Option<i32>) {
 
 /// Starts the node. A port of the console that nobody chose is no reason to fail: another node on
 /// this machine has it, and any other port will do.
-async fn start(mut options: NodeOptions, console_was_chosen: bool) -> Result<Node, NodeError> {
-    match Node::start(options.clone()).await {
+async fn start(
+    mut options: NodeOptions,
+    connect: ConnectOptions,
+    console_was_chosen: bool,
+) -> Result<Node, NodeError> {
+    match Node::start_with(options.clone(), connect.clone()).await {
         Err(NodeError::Listen {
             listener, source, ..
         }) if listener == CONSOLE && is_taken(&source) && !console_was_chosen => {
@@ -170,7 +190,7 @@ async fn start(mut options: NodeOptions, console_was_chosen: bool) -> Result<Nod
                 tracing::warn!("the console's port {port} is taken: it gets any other on {host}");
                 *port = 0;
             }
-            Node::start(options).await
+            Node::start_with(options, connect).await
         }
         result => result,
     }
@@ -189,6 +209,9 @@ pub(super) fn failed_start(error: NodeError) -> Failure {
     let text = error.to_string();
     let failure = Failure::new(format!("the node cannot start: {text}"));
     match error {
+        NodeError::Listen { listener, .. } if listener == crate::connect::LISTENER => {
+            failure.hint("Use --connect to choose another address, or `--connect off`.")
+        }
         NodeError::Listen { source, .. } if is_taken(&source) => failure.hint(
             "Another program listens there; --listen or --console names another port, and with \
                  --cluster the address there, on all nodes.",
@@ -216,6 +239,7 @@ fn ready_json(node: &Node) -> serde_json::Value {
         "bootstrap": node.bootstrap(),
         "listeners": listeners,
         "console": node.console().map(|address| address.to_string()),
+        "connect": node.connect_rest(),
         "data": data,
         "pid": std::process::id(),
     })
@@ -229,6 +253,9 @@ fn ready_text(node: &Node, durability: Durability) -> String {
     }
     if let Some(console) = node.console() {
         text.push_str(&format!("  console    http://{console}/\n"));
+    }
+    if let Some(worker) = node.connect() {
+        text.push_str(&super::connect::ready_lines(worker, node.connect_rest()));
     }
     for dir in node.data_dirs() {
         text.push_str(&format!("  data       {}\n", absolute(&dir).display()));

@@ -4,12 +4,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
+use odeon_connect::Plugin;
 use odeon_gateway::Authorizer;
 use odeon_kernel::{SystemClock, TaskGuard};
 use odeon_mesh::LocalNetwork;
 use odeon_model::config::{BrokerConfig, ConfigMap, HostPort};
 
-use super::{MeshSource, Node, NodeError, NodeOptions};
+use super::{ConnectOptions, MeshSource, Node, NodeError, NodeOptions};
+use crate::connect::Rest;
 use crate::defaults::{
     MEMORY_BYTES, default_properties, ephemeral_properties, replica_properties, set_over,
 };
@@ -44,6 +46,7 @@ pub struct NodeBuilder {
     console_port: Option<u16>,
     properties: ConfigMap,
     authorizer: Option<Arc<dyn Authorizer>>,
+    connect: ConnectOptions,
 }
 
 #[derive(Debug, Clone)]
@@ -62,6 +65,7 @@ impl Default for NodeBuilder {
             console_port: None,
             properties: ConfigMap::new(),
             authorizer: None,
+            connect: ConnectOptions::default(),
         }
     }
 }
@@ -91,6 +95,19 @@ impl NodeBuilder {
     /// Shows health, metrics and the live tree of actors at this port of 127.0.0.1; 0 for any free one.
     pub fn console(mut self, port: u16) -> Self {
         self.console_port = Some(port);
+        self
+    }
+
+    /// Adds a connector, converter, transform or predicate to the node's Connect worker: see [`Node::connect`].
+    pub fn plugin(mut self, plugin: Plugin) -> Self {
+        self.connect.plugins.push(plugin);
+        self
+    }
+
+    /// Serves Kafka Connect's REST API at this port of 127.0.0.1; 0 for any free one. Default: no port, unless
+    /// `odeon.connect.listeners` is set.
+    pub fn connect_rest(mut self, port: u16) -> Self {
+        self.connect.rest = Rest::local(port);
         self
     }
 
@@ -136,7 +153,7 @@ impl NodeBuilder {
     /// See [`NodeError`]; nothing keeps running then.
     pub async fn start(self) -> Result<Node, NodeError> {
         let options = self.options(ConfigMap::new(), "", MeshSource::Alone)?;
-        Box::pin(Node::start(options)).await
+        Box::pin(Node::start_with(options, self.connect)).await
     }
 
     /// Starts a cluster of so many nodes, numbered from 1, all of them broker and controller. They talk
@@ -178,10 +195,18 @@ impl NodeBuilder {
             let mut one = self.clone();
             if id > 1 {
                 (one.port, one.console_port) = (0, self.console_port.map(|_| 0));
+                if one.connect.rest != Rest::default()
+                    || one.properties.contains_key("odeon.connect.listeners")
+                {
+                    one.connect.rest = Rest::local(0);
+                }
             }
             let mesh = MeshSource::Local(network.clone());
             let options = one.options(properties, &format!("node-{id}"), mesh)?;
-            starting.push(TaskGuard::spawn(Box::pin(Node::start(options))));
+            starting.push(TaskGuard::spawn(Box::pin(Node::start_with(
+                options,
+                one.connect,
+            ))));
         }
         // All at once: one that fails is heard of while the others wait for it.
         try_join_all(starting.iter_mut().map(|node| async move {

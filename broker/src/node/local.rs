@@ -55,15 +55,23 @@ impl Node {
     /// Its requests are worked on by the runtime that calls this, as those of a client that comes from this
     /// machine by the first listener: the same authorizer, limits and quotas. It ends with the node.
     pub fn client_config(&self) -> ClientConfig {
-        let address = address(&self.handle);
-        ClientConfig {
-            transport: Some(Arc::new(LocalPath {
-                gateway: Arc::downgrade(&self.gateway),
-                life: self.life.subscribe(),
-                runtime: Handle::current(),
-            })),
-            ..ClientConfig::new(address.into_iter().collect())
-        }
+        client_config(&self.gateway, self.life.subscribe(), Handle::current())
+    }
+}
+
+/// The settings of a client in the node's process. Its requests run on `runtime` until `life` ends.
+pub(super) fn client_config(
+    gateway: &Arc<GatewayState>,
+    life: watch::Receiver<()>,
+    runtime: Handle,
+) -> ClientConfig {
+    ClientConfig {
+        transport: Some(Arc::new(LocalPath {
+            gateway: Arc::downgrade(gateway),
+            life,
+            runtime,
+        })),
+        ..ClientConfig::new(address(&gateway.node).into_iter().collect())
     }
 }
 

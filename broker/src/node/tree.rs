@@ -32,6 +32,7 @@ use odeon_model::config::BrokerConfig;
 use odeon_quorum::Quorum;
 
 use super::NodeError;
+use super::connect::{NodeWorker, Prepared};
 use super::open::Bound;
 
 mod coordinators;
@@ -76,11 +77,16 @@ pub(super) struct RunningTree {
     pub(super) root: RootSupervisor,
     pub(super) listeners: Vec<(String, SocketAddr)>,
     pub(super) console: Option<SocketAddr>,
+    pub(super) connect: Option<NodeWorker>,
     pub(super) status: Watch<BrokerStatus>,
     pub(super) stopping: Arc<watch::Sender<bool>>,
 }
 
-pub(super) async fn start_tree(parts: TreeArguments) -> Result<RunningTree, NodeError> {
+pub(super) async fn start_tree(
+    parts: TreeArguments,
+    connect: Option<Prepared>,
+    life: watch::Receiver<()>,
+) -> Result<RunningTree, NodeError> {
     let clock = parts.clock.clone();
     let new_handle = || SupervisorHandle::new(clock.clone());
     let counters: Arc<Counters> = Arc::default();
@@ -165,9 +171,11 @@ pub(super) async fn start_tree(parts: TreeArguments) -> Result<RunningTree, Node
     );
     // The root is needed by the console below it: its handle is known before it runs.
     let root_handle = new_handle();
+    let connect = connect.map(|prepared| NodeWorker::new(prepared, &gateway, life));
     let edge = edge(
         &parts,
         &gateway,
+        connect.clone(),
         &root_handle,
         watch.clone(),
         options("Edge"),
@@ -191,6 +199,7 @@ pub(super) async fn start_tree(parts: TreeArguments) -> Result<RunningTree, Node
         root,
         listeners,
         console,
+        connect,
         status: watch,
         stopping,
     })
@@ -313,6 +322,7 @@ fn endpoints(parts: &TreeArguments) -> Vec<Endpoint> {
 fn edge(
     parts: &TreeArguments,
     gateway: &Arc<GatewayState>,
+    connect: Option<NodeWorker>,
     root: &SupervisorHandle,
     status: Watch<BrokerStatus>,
     options: SupervisorOptions,
@@ -349,7 +359,7 @@ fn edge(
         sources,
     });
     let clock = parts.clock.clone();
-    Supervisor::child(handle, options, Restart::Permanent, move || {
+    Supervisor::child(handle, options.clone(), Restart::Permanent, move || {
         let backoff = || Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
         let listeners = arguments.clone().into_iter().map(|(name, arguments)| {
             let name = format!("Gateway {name}");
@@ -366,7 +376,8 @@ fn edge(
             })
             .backoff(backoff())
         });
-        listeners.chain(console).collect()
+        let connect = connect.as_ref().map(|connect| connect.child_spec(&options));
+        listeners.chain(console).chain(connect).collect()
     })
 }
 

@@ -16,6 +16,10 @@ use odeon::{Node, NodeBuilder, NodeError};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
+mod connector;
+
+pub use connector::{ConnectorReport, ConnectorTest};
+
 /// A broker with the settings of [`Node::builder`].
 ///
 /// # Panics

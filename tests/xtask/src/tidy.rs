@@ -58,7 +58,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "mesh", "kernel", "records", "protocol", "schema", "model",
         ],
     ),
-    ("odeon-testing", &["odeon"]),
+    ("odeon-unruly", &["odeon", "connect"]),
+    ("odeon-testing", &["odeon", "connect", "client", "kernel"]),
     (
         "odeon-tests",
         &[

@@ -325,6 +325,8 @@ impl BrokerConfig {
                 Some(def) => {
                     validate(def, text)?;
                 }
+                // The node's Connect worker validates these.
+                None if name.starts_with("odeon.connect.") => {}
                 None => unknown.push(shorten(name)),
             }
         }

@@ -1,0 +1,143 @@
+//! The HTTP server of Connect's REST API. The routes are in `odeon-connect`.
+
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_web::http::header::{
+    AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE,
+};
+use actix_web::http::{Method, StatusCode};
+use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
+use odeon_connect::{MAX_REQUEST_BYTES, Request, Response, Worker};
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+
+use crate::{ConsoleMsg, ConsoleState, server};
+
+/// Further connections wait until one closes.
+const MAX_CONNECTIONS: usize = 512;
+/// How long a client may take to send a body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The actor that serves a worker's REST API on a socket.
+#[derive(Debug)]
+pub struct ConnectRest;
+
+#[ractor::async_trait]
+impl Actor for ConnectRest {
+    type Msg = ConsoleMsg;
+    type State = ConsoleState;
+    type Arguments = (Arc<TcpListener>, Worker);
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<ConsoleMsg>,
+        (socket, worker): Self::Arguments,
+    ) -> Result<ConsoleState, ActorProcessingErr> {
+        let socket = socket.try_clone()?;
+        let app = move || {
+            App::new()
+                .app_data(web::Data::new(worker.clone()))
+                .default_service(web::to(serve))
+        };
+        let create = move || {
+            let server = HttpServer::new(app)
+                .workers(1)
+                .max_connections(MAX_CONNECTIONS);
+            Ok(server
+                .disable_signals()
+                .shutdown_timeout(1)
+                .listen(socket)?
+                .run())
+        };
+        server::start("odeon-rest", myself, create).await
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<ConsoleMsg>,
+        ConsoleMsg::Ended(reason): ConsoleMsg,
+        _: &mut ConsoleState,
+    ) -> Result<(), ActorProcessingErr> {
+        Err(format!("the HTTP server of Connect's REST API ended: {reason}").into())
+    }
+}
+
+async fn serve(
+    http: HttpRequest,
+    payload: web::Payload,
+    worker: web::Data<Worker>,
+) -> HttpResponse {
+    let response = match read(&http, payload, &worker).await {
+        Ok(request) => worker.request(request).await,
+        Err(response) => response,
+    };
+    let status = StatusCode::from_u16(response.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let mut builder = HttpResponse::build(status);
+    builder.insert_header(("x-content-type-options", "nosniff"));
+    if status == StatusCode::UNAUTHORIZED {
+        builder.insert_header((WWW_AUTHENTICATE, "Basic realm=\"Odeon Connect\""));
+    }
+    match response.body.is_null() {
+        true => builder.finish(),
+        false => builder.json(response.body),
+    }
+}
+
+/// Reads a request, and rejects one that a web page could have made a browser send.
+async fn read(
+    http: &HttpRequest,
+    payload: web::Payload,
+    worker: &Worker,
+) -> Result<Request, Response> {
+    let header = |name| {
+        http.headers()
+            .get(name)
+            .and_then(|value| value.to_str().ok())
+    };
+    if !worker.config().has_credentials() && !server::has_own_host(http.head()) {
+        return Err(Response::error(
+            403,
+            "Without credentials, the Host header must be an IP address or localhost",
+        ));
+    }
+    if http.method() != Method::GET && http.headers().contains_key(ORIGIN) {
+        return Err(Response::error(
+            403,
+            "Requests with an Origin header cannot change connectors",
+        ));
+    }
+    if header(CONTENT_LENGTH).and_then(|length| length.parse().ok()) > Some(MAX_REQUEST_BYTES) {
+        return Err(Response::too_large());
+    }
+    let body =
+        match actix_rt::time::timeout(BODY_TIMEOUT, payload.to_bytes_limited(MAX_REQUEST_BYTES))
+            .await
+        {
+            Ok(Ok(Ok(body))) => body,
+            Ok(Ok(Err(error))) => {
+                return Err(Response::error(
+                    400,
+                    format!("Failed to read the body: {error}"),
+                ));
+            }
+            Ok(Err(_)) => return Err(Response::too_large()),
+            Err(_) => return Err(Response::error(408, "The body did not arrive in time")),
+        };
+    let media_type = header(CONTENT_TYPE).and_then(|value| value.split(';').next());
+    if !body.is_empty()
+        && !media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case("application/json"))
+    {
+        return Err(Response::error(
+            415,
+            "The request needs the header Content-Type: application/json",
+        ));
+    }
+    let target = http
+        .uri()
+        .path_and_query()
+        .map_or("/", |target| target.as_str());
+    Ok(Request::new(http.method().as_str(), target)
+        .body(body)
+        .remote(header(AUTHORIZATION)))
+}

@@ -1,0 +1,82 @@
+//! An HTTP server on a thread of its own, owned by an actor.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::mpsc;
+
+use actix_web::dev::{RequestHead, Server};
+use actix_web::http::header::HOST;
+use ractor::{ActorProcessingErr, ActorRef};
+
+use crate::{ConsoleMsg, ConsoleState};
+
+/// Starts the server that `create` returns. `owner` gets a message if the server ends by itself.
+pub(crate) async fn start(
+    thread: &str,
+    owner: ActorRef<ConsoleMsg>,
+    create: impl FnOnce() -> io::Result<Server> + Send + 'static,
+) -> Result<ConsoleState, ActorProcessingErr> {
+    let (started, starting) = mpsc::channel();
+    let serve = async move || match create() {
+        Ok(server) => {
+            let _ = started.send(Ok(server.handle()));
+            server.await
+        }
+        Err(error) => {
+            let _ = started.send(Err(error));
+            Ok(())
+        }
+    };
+    std::thread::Builder::new()
+        .name(thread.to_owned())
+        .spawn(move || {
+            let outcome = actix_rt::System::new().block_on(serve());
+            let reason = outcome
+                .err()
+                .map_or_else(|| "stopped".to_owned(), |error| error.to_string());
+            let _ = owner.cast(ConsoleMsg::Ended(reason));
+        })?;
+    let server = odeon_kernel::Blocking::Pool
+        .run(move || starting.recv())
+        .await??;
+    Ok(ConsoleState { server })
+}
+
+/// Whether a request names the server by an address or as `localhost`. A server on loopback accepts no other name,
+/// because a web page can make its own name resolve to loopback.
+pub(crate) fn has_own_host(request: &RequestHead) -> bool {
+    let host = request.headers().get(HOST);
+    host.and_then(|host| host.to_str().ok())
+        .is_none_or(is_own_name)
+}
+
+/// Whether a `Host` is an address or `localhost`, with or without a port.
+fn is_own_name(host: &str) -> bool {
+    let name = match host.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
+        _ => host,
+    };
+    let address = name.trim_start_matches('[').trim_end_matches(']');
+    name.eq_ignore_ascii_case("localhost") || address.parse::<IpAddr>().is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_sites_name_is_none_of_ours() {
+        for own in [
+            "localhost",
+            "LOCALHOST:9644",
+            "127.0.0.1:9644",
+            "[::1]:9644",
+            "[::1]",
+        ] {
+            assert!(is_own_name(own), "{own}");
+        }
+        for other in ["evil.example:9644", "localhost.evil.example", "", ":9644"] {
+            assert!(!is_own_name(other), "{other}");
+        }
+    }
+}

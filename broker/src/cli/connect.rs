@@ -1,0 +1,179 @@
+//! `odeon connect`: a Connect worker without a broker.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use odeon_client::{ClientConfig, parse_address};
+use odeon_connect::{Host, Plugin, Properties, Worker};
+use odeon_gateway::Listening;
+use odeon_kernel::Seams;
+use odeon_kernel::supervisor::{RootExit, Supervisor, SupervisorOptions};
+use odeon_model::parse_properties;
+use serde_json::json;
+
+use super::signal::Interrupts;
+use super::topic::parse_pair;
+use super::{Failure, output, text_file};
+use crate::NodeError;
+use crate::connect::{self, Rest};
+
+const EXAMPLES: &str = "\
+Every node already runs a worker. A separate one adds your own plugins, isolates connectors from the
+brokers, or serves an Apache Kafka cluster.
+
+Examples:
+  odeon connect --config connect-distributed.properties
+  odeon connect --bootstrap kafka-1:9092 --set group.id=etl";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct ConnectArgs {
+    /// Read the settings from Kafka Connect's connect-distributed.properties.
+    #[arg(long, short = 'c', value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The brokers to connect to (bootstrap.servers) [default: localhost:9092].
+    #[arg(long, short = 'b', value_name = "HOST:PORT,...")]
+    bootstrap: Option<String>,
+    /// The address of the REST API (listeners), or `off` [default: 127.0.0.1, at the first free port from 8083].
+    #[arg(long, short = 'l', value_name = "HOST:PORT|off")]
+    listen: Option<String>,
+    /// Set a configuration property, overriding --config. Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
+    set: Vec<(String, String)>,
+    /// When the worker is ready, print one line of JSON instead of text.
+    #[arg(long)]
+    json: bool,
+}
+
+/// The REST listener that an option names, or `default` without the option.
+pub(super) fn rest(option: Option<&str>, default: Rest) -> Result<Rest, Failure> {
+    let Some(text) = option else {
+        return Ok(default);
+    };
+    if text == "off" {
+        return Ok(Rest::Off);
+    }
+    let mut address = parse_address(text)?;
+    if !text.ends_with(&format!(":{}", address.port)) {
+        address.port = connect::DEFAULT_PORT;
+    }
+    Ok(Rest::At(address))
+}
+
+#[derive(Debug)]
+struct Process {
+    id: String,
+    name: String,
+    client: ClientConfig,
+}
+
+impl Host for Process {
+    fn worker_id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn worker_name(&self) -> String {
+        self.name.clone()
+    }
+
+    fn client_config(&self) -> ClientConfig {
+        self.client.clone()
+    }
+}
+
+fn properties(args: &ConnectArgs) -> Result<Properties, Failure> {
+    let mut properties = match &args.config {
+        Some(file) => parse_properties(&text_file::read(file)?)
+            .map_err(|error| Failure::usage(format!("{}, {error}", file.display())))?,
+        None => Properties::new(),
+    };
+    properties.extend(
+        args.bootstrap
+            .clone()
+            .map(|servers| ("bootstrap.servers".to_owned(), servers)),
+    );
+    properties.extend(args.set.iter().cloned());
+    Ok(properties)
+}
+
+fn failed_start(error: NodeError) -> Failure {
+    match error {
+        NodeError::Unsupported(message) => Failure::usage(message),
+        other => Failure::new(other.to_string()).hint("Use --listen to choose another address."),
+    }
+}
+
+/// Runs a worker until it is told to stop.
+pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), Failure> {
+    let mut interrupts = Interrupts::new()?;
+    odeon_kernel::system::raise_descriptor_limit();
+    let config = connect::worker_config(&properties(&args)?, &[]).map_err(failed_start)?;
+    let listening = rest(args.listen.as_deref(), Rest::Default)?
+        .bind(&config)
+        .await
+        .map_err(failed_start)?;
+    let address = listening.as_ref().map(Listening::address);
+    let Seams { clock, rng, .. } = Seams::real();
+    let unnamed = || {
+        format!(
+            "{}:pid-{}",
+            odeon_kernel::system::host_name(),
+            std::process::id()
+        )
+    };
+    let host = Process {
+        id: format!("worker-{:016x}", rng.next_u64()),
+        name: address.map_or_else(unnamed, connect::worker_name),
+        client: config.client_config(),
+    };
+    let worker = Worker::new(config, plugins, Arc::new(host), clock.clone());
+    let options = SupervisorOptions::new("Worker", clock);
+    let children = vec![connect::child_spec(&worker, listening, &options)];
+    let root = Supervisor::start_root(options, children).await;
+    let mut root =
+        root.map_err(|error| Failure::new(format!("failed to start the worker: {error}")))?;
+    let announce = async {
+        worker.joined().await;
+        let (group, files) = (worker.config().group(), worker.config().file_dir());
+        if args.json {
+            output::json(
+                &json!({"group": group, "connect": address, "files": files, "pid": std::process::id()}),
+            )?;
+        } else {
+            let version = env!("CARGO_PKG_VERSION");
+            let lines = ready_lines(&worker, address);
+            output::line(&format!(
+                "Odeon Connect {version} is ready.\n  group      {group}\n{}",
+                lines.trim_end()
+            ))?;
+        }
+        std::future::pending().await
+    };
+    let signal = tokio::select! {
+        failed = announce => return failed,
+        signal = interrupts.next() => signal,
+        exit = root.ended() => match exit {
+            RootExit::Failed(reason) => return Err(Failure::new(format!("the worker failed: {reason}"))),
+            RootExit::Stopped => return Ok(()),
+        },
+    };
+    tracing::info!(
+        signal,
+        "stopping the Connect worker; a second signal aborts"
+    );
+    tokio::select! {
+        _ = root.shutdown() => Ok(()),
+        _ = interrupts.next() => Err(Failure::new("aborted by a second signal")),
+    }
+}
+
+/// The lines about Connect in the message of a node or worker that is ready.
+pub(super) fn ready_lines(worker: &Worker, address: Option<std::net::SocketAddr>) -> String {
+    let rest = address.map(|address| format!("  connect    http://{address}/\n"));
+    let files = worker
+        .config()
+        .file_dir()
+        .map(|dir| format!("  files      {}\n", dir.display()));
+    rest.into_iter().chain(files).collect()
+}

@@ -1,0 +1,209 @@
+//! `odeon connector`: manages connectors through a worker's REST API.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use odeon_kernel::Blocking;
+use serde_json::Value;
+
+use super::{Failure, output, text_file};
+
+mod api;
+mod create;
+mod show;
+
+use api::{Api, ApiArgs, path};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ConnectorCommand {
+    /// Create a connector from a JSON file, a properties file or options, and wait until it runs.
+    Create(create::CreateArgs),
+    /// Change a connector's configuration. Its tasks restart unless nothing changes.
+    Update(create::UpdateArgs),
+    /// List connectors and the states of their tasks.
+    List(ListArgs),
+    /// Show a connector's tasks, lag, last errors and configuration. Passwords are hidden.
+    Describe(ShowArgs),
+    /// Pause a connector's tasks. They stay assigned to their workers.
+    Pause(NameArgs),
+    /// Resume a paused or stopped connector.
+    Resume(NameArgs),
+    /// Stop a connector and release its tasks, so that its offsets can change.
+    Stop(NameArgs),
+    /// Restart a connector's tasks.
+    Restart(RestartArgs),
+    /// Delete a connector. Its offsets stay, and a new connector of the same name resumes from them.
+    Delete(NameArgs),
+    /// Show a connector's committed offsets.
+    Offsets(ShowArgs),
+    /// Delete or set a stopped connector's offsets. Shows what would change; --execute does it.
+    ResetOffsets(ResetArgs),
+    /// List the plugins of all workers, or show the configuration keys of one.
+    Plugins(PluginsArgs),
+    /// List the workers and their tasks.
+    Workers(ListArgs),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ListArgs {
+    #[command(flatten)]
+    api: ApiArgs,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct NameArgs {
+    /// The connector.
+    name: String,
+    #[command(flatten)]
+    api: ApiArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ShowArgs {
+    /// The connector.
+    name: String,
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RestartArgs {
+    #[command(flatten)]
+    connector: NameArgs,
+    /// Restart only this task.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "only_failed")]
+    task: Option<u32>,
+    /// Restart only the tasks that have failed.
+    #[arg(long)]
+    only_failed: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ResetArgs {
+    #[command(flatten)]
+    connector: NameArgs,
+    /// Set the offsets in this file instead of deleting all. `odeon connector offsets --json` prints its format.
+    #[arg(long, short = 'f', value_name = "FILE|-")]
+    file: Option<PathBuf>,
+    /// Make the change.
+    #[arg(long)]
+    execute: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct PluginsArgs {
+    /// The plugin whose keys to show.
+    plugin: Option<String>,
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+pub(super) async fn run(command: ConnectorCommand) -> Result<(), Failure> {
+    Blocking::Pool.run(move || execute(command)).await
+}
+
+fn execute(command: ConnectorCommand) -> Result<(), Failure> {
+    match command {
+        ConnectorCommand::Create(args) => create::create(&args),
+        ConnectorCommand::Update(args) => create::update(&args),
+        ConnectorCommand::List(args) => print(&args, "/connectors?expand=status", show::connectors),
+        ConnectorCommand::Describe(args) => print(
+            &args.list,
+            &format!("/odeon{}", path(&args.name)),
+            show::connector,
+        ),
+        ConnectorCommand::Offsets(args) => print(
+            &args.list,
+            &format!("{}/offsets", path(&args.name)),
+            show::offsets,
+        ),
+        ConnectorCommand::Workers(args) => print(&args, "/odeon/workers", show::workers),
+        ConnectorCommand::Plugins(args) => plugins(&args),
+        ConnectorCommand::Pause(args) => change(&args, "PUT", "/pause", "pausing"),
+        ConnectorCommand::Resume(args) => change(&args, "PUT", "/resume", "resuming"),
+        ConnectorCommand::Stop(args) => change(&args, "PUT", "/stop", "stopping"),
+        ConnectorCommand::Delete(args) => change(&args, "DELETE", "", "deleted"),
+        ConnectorCommand::Restart(args) => {
+            let all = || format!("/restart?includeTasks=true&onlyFailed={}", args.only_failed);
+            let route = args
+                .task
+                .map_or_else(all, |task| format!("/tasks/{task}/restart"));
+            change(&args.connector, "POST", &route, "restarting")
+        }
+        ConnectorCommand::ResetOffsets(args) => reset_offsets(&args),
+    }
+}
+
+fn print(
+    args: &ListArgs,
+    route: &str,
+    as_text: fn(&Value) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let body = Api::new(&args.api)?.get(route)?;
+    if args.json {
+        output::json(&body)
+    } else {
+        as_text(&body)
+    }
+}
+
+fn change(args: &NameArgs, method: &str, route: &str, verb: &str) -> Result<(), Failure> {
+    Api::new(&args.api)?.send(method, &(path(&args.name) + route), None)?;
+    output::line(&format!("{verb} connector {}", show::printable(&args.name)))
+}
+
+fn plugins(args: &PluginsArgs) -> Result<(), Failure> {
+    let Some(name) = &args.plugin else {
+        return print(&args.list, "/odeon/plugins", show::plugins);
+    };
+    let all = Api::new(&args.list.api)?.get("/odeon/plugins")?;
+    let is_named = |plugin: &&Value| {
+        plugin["class"] == **name || show::items(&plugin["aliases"]).any(|alias| alias == name)
+    };
+    let unknown = || {
+        Failure::new(format!("no worker has the plugin {name}"))
+            .hint("`odeon connector plugins` lists them.")
+    };
+    let plugin = show::items(&all).find(is_named).ok_or_else(unknown)?;
+    if args.list.json {
+        output::json(plugin)
+    } else {
+        show::plugin(plugin)
+    }
+}
+
+fn reset_offsets(args: &ResetArgs) -> Result<(), Failure> {
+    let (api, name) = (Api::new(&args.connector.api)?, &args.connector.name);
+    let route = format!("{}/offsets", path(name));
+    let wanted = args.file.as_ref().map(|file| {
+        let invalid =
+            |error| Failure::usage(format!("{} is not valid JSON: {error}", file.display()));
+        serde_json::from_str::<Value>(&text_file::read(file)?).map_err(invalid)
+    });
+    let wanted = wanted.transpose()?;
+    if !args.execute {
+        show::offsets(&wanted.clone().map_or_else(|| api.get(&route), Ok)?)?;
+        let verb = if wanted.is_some() { "set" } else { "deleted" };
+        output::note(&format!(
+            "Nothing was changed. With --execute these offsets are {verb}."
+        ));
+        return Ok(());
+    }
+    if api.get(&format!("{}/status", path(name)))?["connector"]["state"] != "STOPPED" {
+        let failure = Failure::new(format!("connector {name} is not stopped"));
+        return Err(failure.hint("Stop it with `odeon connector stop`, and resume it afterwards."));
+    }
+    api.send(
+        if wanted.is_some() { "PATCH" } else { "DELETE" },
+        &route,
+        wanted.as_ref(),
+    )?;
+    let verb = if wanted.is_some() { "set" } else { "deleted" };
+    output::line(&format!(
+        "{verb} the offsets of connector {}",
+        show::printable(name)
+    ))
+}

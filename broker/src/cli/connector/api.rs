@@ -1,0 +1,147 @@
+//! A blocking client of Connect's REST API.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use clap::Args;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
+use super::show::printable;
+use crate::cli::{Failure, text_file};
+
+/// The largest response that is read.
+const MAX_RESPONSE_BYTES: u64 = 256 << 20;
+
+/// How to reach a worker.
+#[derive(Debug, Args)]
+pub(super) struct ApiArgs {
+    /// The REST API of any worker. A node prints its address when it is ready.
+    #[arg(
+        long,
+        short = 'u',
+        value_name = "URL",
+        default_value = "http://127.0.0.1:8083"
+    )]
+    url: String,
+    /// A file with a `user:password` line, for a worker that requires credentials.
+    #[arg(long, value_name = "FILE")]
+    credentials: Option<PathBuf>,
+    /// How long to wait, in seconds.
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    timeout: u64,
+}
+
+/// The route of a connector.
+pub(super) fn path(connector: &str) -> String {
+    format!(
+        "/connectors/{}",
+        utf8_percent_encode(connector, NON_ALPHANUMERIC)
+    )
+}
+
+pub(super) struct Api {
+    agent: ureq::Agent,
+    url: String,
+    authorization: Option<String>,
+    pub(super) timeout: Duration,
+}
+
+impl Api {
+    pub(super) fn new(args: &ApiArgs) -> Result<Self, Failure> {
+        let url = args.url.trim_end_matches('/');
+        let address = url.strip_prefix("http://").unwrap_or(url);
+        if address.contains("://") || address.contains('@') {
+            let failure = Failure::usage("--url must be http://HOST:PORT");
+            return Err(
+                failure.hint("A user and password go into the file that --credentials names.")
+            );
+        }
+        let authorization = args.credentials.as_ref().map(|file| {
+            let text = text_file::read(file)?;
+            let line = text
+                .lines()
+                .map(str::trim)
+                .find(|line| !line.is_empty() && !line.starts_with('#'));
+            let missing =
+                || Failure::usage(format!("{} has no user:password line", file.display()));
+            let (user, password) = line
+                .and_then(|line| line.split_once(':'))
+                .ok_or_else(missing)?;
+            Ok::<_, Failure>(format!(
+                "Basic {}",
+                STANDARD.encode(format!("{}:{}", user.trim(), password.trim()))
+            ))
+        });
+        let timeout = Duration::from_secs(args.timeout);
+        let config = ureq::Agent::config_builder()
+            .timeout_global(Some(timeout))
+            .http_status_as_error(false);
+        Ok(Self {
+            // Configurations contain passwords, which neither a proxy nor the target of a redirect may see.
+            agent: config.proxy(None).max_redirects(0).build().into(),
+            url: format!("http://{address}"),
+            authorization: authorization.transpose()?,
+            timeout,
+        })
+    }
+
+    pub(super) fn get(&self, route: &str) -> Result<Value, Failure> {
+        self.send("GET", route, None)
+    }
+
+    /// Returns the body of a successful response, or null if it has none.
+    pub(super) fn send(
+        &self,
+        method: &str,
+        route: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, Failure> {
+        let url = &self.url;
+        let mut request = ureq::http::Request::builder()
+            .method(method)
+            .uri(format!("{url}{route}"));
+        if let Some(authorization) = &self.authorization {
+            request = request.header("authorization", authorization);
+        }
+        let request = request
+            .header("content-type", "application/json")
+            .body(body.map(Value::to_string).unwrap_or_default());
+        let request = request
+            .map_err(|error| Failure::usage(format!("--url {url} is not valid: {error}")))?;
+        let unreachable = |error: ureq::Error| {
+            Failure::new(format!("no response from the Connect worker at {url}: {error}"))
+                .hint("`odeon` starts a node and prints its Connect address; --url selects another worker.")
+        };
+        let mut response = self.agent.run(request).map_err(unreachable)?;
+        let bytes = response
+            .body_mut()
+            .with_config()
+            .limit(MAX_RESPONSE_BYTES)
+            .read_to_vec()
+            .map_err(unreachable)?;
+        let body = if bytes.is_empty() {
+            Ok(Value::Null)
+        } else {
+            serde_json::from_slice(&bytes)
+        };
+        let status = response.status().as_u16();
+        let message = match body {
+            Ok(body) if response.status().is_success() => return Ok(body),
+            Ok(body) if body["message"].is_string() => {
+                let lines = body["message"].as_str().unwrap_or_default().lines();
+                lines.map(printable).collect::<Vec<_>>().join("\n       ")
+            }
+            _ => format!("{url} responded with status {status}, and is not a Connect worker"),
+        };
+        Err(match status {
+            400 => Failure::usage(message),
+            401 => Failure::new(message)
+                .hint("Use --credentials to name a file with a user:password line."),
+            _ => Failure::new(message),
+        })
+    }
+}

@@ -1,0 +1,233 @@
+//! The Connect worker inside a node.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream};
+use odeon_client::ClientConfig;
+use odeon_connect::{Host, NODE_KEY_PREFIX, Plugin, Worker, WorkerConfig};
+use odeon_gateway::{GatewayState, Listening};
+use odeon_kernel::supervisor::{ChildSpec, SupervisorOptions};
+use odeon_kernel::watch;
+use odeon_mesh::{Incarnation, LinkEvent, incarnation_of};
+use odeon_metadata::MetadataImage;
+use odeon_model::NodeId;
+use tokio::runtime::Handle;
+
+use super::{Node, NodeError, NodeOptions, local};
+use crate::connect::{self, Rest};
+
+/// What a node's worker is started with, beside the node's `odeon.connect.*` keys.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ConnectOptions {
+    pub(crate) plugins: Vec<Plugin>,
+    pub(crate) rest: Rest,
+}
+
+/// A worker's validated configuration and its open socket, before the node starts.
+pub(super) struct Prepared {
+    config: WorkerConfig,
+    plugins: Vec<Plugin>,
+    rest: Option<Listening>,
+}
+
+/// `None` for a node that runs no worker: one that serves no clients, or has `odeon.connect.enable=false`.
+pub(super) async fn prepare(
+    node: &NodeOptions,
+    options: ConnectOptions,
+) -> Result<Option<Prepared>, NodeError> {
+    if !node.serves || !node.config.roles.broker {
+        return Ok(None);
+    }
+    let own = node
+        .config
+        .properties
+        .iter()
+        .filter(|(key, _)| key.starts_with(NODE_KEY_PREFIX));
+    let properties = own
+        .map(|(key, value)| (key.clone(), value.clone()))
+        .collect();
+    let metadata_dir = node.config.properties.get("metadata.log.dir");
+    let data_dirs: Vec<_> = node
+        .config
+        .log_dirs
+        .iter()
+        .chain(metadata_dir)
+        .map(PathBuf::from)
+        .collect();
+    let config = connect::worker_config(&properties, &data_dirs)?;
+    if !config.is_enabled() {
+        return Ok(None);
+    }
+    let rest = options.rest.bind(&config).await?;
+    let plugins = options.plugins;
+    Ok(Some(Prepared {
+        config,
+        plugins,
+        rest,
+    }))
+}
+
+/// A node's worker.
+#[derive(Debug, Clone)]
+pub(super) struct NodeWorker {
+    pub(super) worker: Worker,
+    rest: Option<Listening>,
+}
+
+impl NodeWorker {
+    /// `life` ends with the node.
+    pub(super) fn new(
+        prepared: Prepared,
+        gateway: &Arc<GatewayState>,
+        life: watch::Receiver<()>,
+    ) -> Self {
+        let node = &gateway.node;
+        let address = prepared.rest.as_ref().map(Listening::address);
+        let replicas = node.broker_number("offsets.topic.replication.factor");
+        let host = NodeHost {
+            node_id: node.node_id,
+            incarnation: incarnation_of(node.incarnation_id),
+            name: address.map_or_else(|| format!("node-{}", node.node_id), connect::worker_name),
+            replication_factor: replicas.and_then(|replicas| replicas.try_into().ok()),
+            gateway: Arc::downgrade(gateway),
+            life,
+            runtime: Handle::current(),
+        };
+        Self {
+            worker: Worker::new(
+                prepared.config,
+                prepared.plugins,
+                Arc::new(host),
+                node.clock.clone(),
+            ),
+            rest: prepared.rest,
+        }
+    }
+
+    pub(super) fn child_spec(&self, options: &SupervisorOptions) -> ChildSpec {
+        connect::child_spec(&self.worker, self.rest.clone(), options)
+    }
+}
+
+impl Node {
+    /// As [`Node::start`], with more plugins for the node's Connect worker.
+    ///
+    /// # Errors
+    /// See [`NodeError`]; nothing keeps running then.
+    pub async fn start_with_plugins(
+        options: NodeOptions,
+        plugins: Vec<Plugin>,
+    ) -> Result<Self, NodeError> {
+        let rest = Rest::default();
+        Box::pin(Self::start_with(options, ConnectOptions { plugins, rest })).await
+    }
+
+    /// The node's Connect worker, which manages connectors through [`Worker::request`]. `None` if the node is only a
+    /// controller, serves no clients, or has `odeon.connect.enable=false`.
+    pub fn connect(&self) -> Option<&Worker> {
+        self.connect.as_ref().map(|connect| &connect.worker)
+    }
+
+    /// Where Connect's REST API listens, if it does.
+    pub fn connect_rest(&self) -> Option<SocketAddr> {
+        self.connect.as_ref()?.rest.as_ref().map(Listening::address)
+    }
+
+    /// Stops the node's tasks in order. They need the node's broker for their last commits.
+    pub(super) async fn stop_connect(&self) {
+        if let Some(worker) = self.connect() {
+            worker.stop().await;
+        }
+    }
+}
+
+/// Holds the node only weakly, so that a clone of the worker does not keep a stopped node's files open.
+struct NodeHost {
+    node_id: NodeId,
+    incarnation: Incarnation,
+    name: String,
+    replication_factor: Option<i16>,
+    gateway: Weak<GatewayState>,
+    life: watch::Receiver<()>,
+    runtime: Handle,
+}
+
+/// A worker's id follows from its node's incarnation, which is what the mesh reports when a node dies.
+fn worker_id(node_id: NodeId, incarnation: Incarnation) -> String {
+    format!("node-{node_id}-{incarnation:016x}")
+}
+
+impl Host for NodeHost {
+    fn worker_id(&self) -> String {
+        worker_id(self.node_id, self.incarnation)
+    }
+
+    fn worker_name(&self) -> String {
+        self.name.clone()
+    }
+
+    fn client_config(&self) -> ClientConfig {
+        match self.gateway.upgrade() {
+            Some(gateway) => {
+                local::client_config(&gateway, self.life.clone(), self.runtime.clone())
+            }
+            None => ClientConfig::new(Vec::new()),
+        }
+    }
+
+    fn node_id(&self) -> Option<i32> {
+        Some(self.node_id)
+    }
+
+    fn replication_factor(&self) -> Option<i16> {
+        self.replication_factor
+    }
+
+    fn should_join(&self, control_topic: &str) -> BoxFuture<'static, ()> {
+        let (topic, node_id) = (control_topic.to_owned(), self.node_id);
+        let node = self
+            .gateway
+            .upgrade()
+            .map(|gateway| (gateway.node.image.clone(), gateway.node.incarnation_id));
+        Box::pin(async move {
+            if let Some((mut image, incarnation_id)) = node {
+                let is_ready = |image: &MetadataImage| {
+                    let own = image
+                        .broker(node_id)
+                        .filter(|own| own.incarnation_id == incarnation_id);
+                    own.is_some_and(|own| own.is_active()) && image.topic(&topic).is_some()
+                };
+                if image.wait_for(is_ready).await.is_ok() {
+                    return;
+                }
+            }
+            std::future::pending().await
+        })
+    }
+
+    fn exited_workers(&self) -> BoxStream<'static, String> {
+        let links = self
+            .gateway
+            .upgrade()
+            .map(|gateway| gateway.node.mesh.links());
+        Box::pin(stream::unfold(links, |mut links| async move {
+            loop {
+                if let LinkEvent::Dead(node_id, incarnation) = links.as_mut()?.recv().await? {
+                    return Some((worker_id(node_id, incarnation), links));
+                }
+            }
+        }))
+    }
+}
+
+impl fmt::Debug for NodeHost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeHost")
+            .field("node_id", &self.node_id)
+            .finish_non_exhaustive()
+    }
+}
