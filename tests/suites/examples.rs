@@ -66,6 +66,16 @@ fn embedded_in_a_test_prints_what_it_says() {
     check("embedded_in_a_test");
 }
 
+#[test]
+fn custom_source_prints_what_it_says() {
+    check("custom_source");
+}
+
+#[test]
+fn connector_actor_prints_what_it_says() {
+    check("connector_actor");
+}
+
 /// The body of an HTTP answer.
 fn ask(address: &str, what: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();

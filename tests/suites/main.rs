@@ -14,6 +14,7 @@ mod adopt;
 mod cli;
 mod client;
 mod cluster;
+mod connect;
 mod crash;
 mod delivery;
 mod embedded;

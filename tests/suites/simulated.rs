@@ -12,4 +12,5 @@
 )]
 
 mod clustersim;
+mod connectsim;
 mod counted;

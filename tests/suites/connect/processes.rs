@@ -1,0 +1,266 @@
+//! The binary: nodes, `odeon connect` and `odeon connector`.
+
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use odeon_tests::process::{binary, free_port_pairs};
+
+use super::*;
+
+/// A node or a worker, which is killed when this is dropped.
+struct Process {
+    child: Child,
+    ready: Value,
+}
+
+impl Process {
+    fn start(dir: &Path, arguments: &[&str]) -> Self {
+        let log = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(dir.join("log"))
+            .unwrap();
+        let mut command = Command::new(binary());
+        command
+            .args(arguments)
+            .arg("--json")
+            .current_dir(dir)
+            .stdout(Stdio::piped())
+            .stderr(log);
+        let mut process = Self {
+            child: command.spawn().unwrap(),
+            ready: Value::Null,
+        };
+        let mut line = String::new();
+        BufReader::new(process.child.stdout.take().unwrap())
+            .read_line(&mut line)
+            .unwrap();
+        let failed = |_| panic!("{}", std::fs::read_to_string(dir.join("log")).unwrap());
+        process.ready = serde_json::from_str(&line).unwrap_or_else(failed);
+        process
+    }
+
+    fn address(&self, which: &str) -> &str {
+        self.ready[which].as_str().unwrap()
+    }
+
+    /// Runs `odeon connector`. Returns its exit code and everything it printed.
+    fn try_connector(&self, arguments: &[&str]) -> (i32, String) {
+        let mut command = Command::new(binary());
+        command.arg("connector").args(arguments).args([
+            "--url",
+            self.address("connect"),
+            "--timeout",
+            "90",
+        ]);
+        let output = command.output().unwrap();
+        (
+            output.status.code().unwrap(),
+            String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+        )
+    }
+
+    fn connector(&self, arguments: &[&str]) -> String {
+        let (code, printed) = self.try_connector(arguments);
+        assert_eq!(code, 0, "{arguments:?}: {printed}");
+        printed
+    }
+
+    fn signal(&self, signal: &str) {
+        assert!(
+            Command::new("kill")
+                .args([signal, &self.child.id().to_string()])
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+fn append(path: &Path, text: &str) {
+    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+    std::fs::File::options()
+        .create(true)
+        .append(true)
+        .open(path)
+        .unwrap()
+        .write_all(text.as_bytes())
+        .unwrap();
+}
+
+const NODE: &[&str] = &[
+    "--listen",
+    "127.0.0.1:0",
+    "--set",
+    "offsets.topic.num.partitions=1",
+    "--set",
+    "transaction.state.log.num.partitions=1",
+];
+const READER: &[&str] = &[
+    "create",
+    "reader",
+    "--class",
+    "FileStreamSource",
+    "--set",
+    "file=in.txt",
+    "--set",
+    "topic=lines",
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn text_flows_from_a_file_through_a_topic_into_a_file_and_resumes_after_a_kill() {
+    let dir = TempDir::new().unwrap();
+    let (input, output) = (
+        dir.path().join("odeon-files/in.txt"),
+        dir.path().join("odeon-files/out.txt"),
+    );
+    append(&input, "Grüße\nПривет\n");
+    let node = Process::start(dir.path(), NODE);
+    assert_eq!(
+        node.connector(READER),
+        "created connector reader\n1 task is running\n"
+    );
+    let sink = dir.path().join("sink.properties");
+    append(
+        &sink,
+        "\u{feff}name=writer\r\nconnector.class=FileStreamSink\r\ntopics=lines\r\nfile=out.txt\r\nmy.password=pw\r\n",
+    );
+    let created = node.connector(&["create", "--file", sink.to_str().unwrap()]);
+    assert!(
+        created.ends_with("warning: my.password is not a known key and has no effect\n"),
+        "{created}"
+    );
+    until_file_is(output.clone(), "Grüße\nПривет\n").await;
+    let described = until(async || {
+        let described = node.connector(&["describe", "writer"]);
+        if described.contains("lag     0\n") {
+            Ok(described)
+        } else {
+            Err(described)
+        }
+    })
+    .await;
+    assert!(
+        described.contains("[hidden]") && !described.contains(" pw"),
+        "{described}"
+    );
+
+    drop(node);
+    append(&input, "你好\n");
+    let node = Process::start(dir.path(), NODE);
+    until_file_is(output.clone(), "Grüße\nПривет\n你好\n").await;
+
+    assert_eq!(
+        node.try_connector(&["reset-offsets", "reader", "--execute"])
+            .0,
+        1
+    );
+    node.connector(&["stop", "reader"]);
+    assert!(
+        node.connector(&["reset-offsets", "reader"])
+            .contains("Nothing was changed")
+    );
+    assert!(
+        node.connector(&["offsets", "reader"])
+            .contains(r#"{"position":28}"#)
+    );
+    node.connector(&["reset-offsets", "reader", "--execute"]);
+    node.connector(&["resume", "reader"]);
+    until_file_is(output, &"Grüße\nПривет\n你好\n".repeat(2)).await;
+
+    let (code, printed) = node.try_connector(&[
+        "update",
+        "reader",
+        "--set",
+        "file=../odeon-data/meta.properties",
+    ]);
+    assert!(
+        code == 2 && printed.contains("odeon.connect.file.dirs"),
+        "{printed}"
+    );
+    assert!(
+        node.connector(&["plugins", "FileStreamSink"])
+            .contains("\nfile (string")
+    );
+    node.connector(&["delete", "reader"]);
+    let listed = node.connector(&["list"]);
+    assert!(
+        listed.contains("writer") && !listed.contains("reader"),
+        "{listed}"
+    );
+}
+
+#[test]
+fn nodes_on_one_machine_get_different_rest_ports_and_an_ephemeral_one_gets_none() {
+    let dirs = [TempDir::new().unwrap(), TempDir::new().unwrap()];
+    let start = |(dir, port): (&TempDir, u16)| {
+        Process::start(
+            dir.path(),
+            &["--listen", &format!("127.0.0.1:{port}"), "--console", "off"],
+        )
+    };
+    let nodes: Vec<_> = dirs.iter().zip(free_port_pairs::<2>()).map(start).collect();
+    assert_ne!(nodes[0].address("connect"), nodes[1].address("connect"));
+    assert_eq!(
+        Process::start(dirs[0].path(), &["--ephemeral"]).ready["connect"],
+        Value::Null
+    );
+    let requested = Process::start(dirs[0].path(), &["--ephemeral", "--connect", "127.0.0.1:0"]);
+    assert_eq!(requested.connector(&["list", "--json"]), "{}\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frozen_worker_that_wakes_after_its_task_has_moved_writes_nothing() {
+    let dir = TempDir::new().unwrap();
+    let node = Process::start(
+        dir.path(),
+        &["--ephemeral", "--set", "odeon.connect.enable=false"],
+    );
+    let properties = format!(
+        "bootstrap.servers={}\nlisteners=http://127.0.0.1:0\nvalue.converter=StringConverter\n",
+        node.address("bootstrap")
+    );
+    append(&dir.path().join("worker.properties"), &properties);
+    let start = || Process::start(dir.path(), &["connect", "--config", "worker.properties"]);
+    let (input, client) = (
+        dir.path().join("odeon-files/in.txt"),
+        Client::connect(node.address("bootstrap")).await.unwrap(),
+    );
+    append(&input, "0\n");
+    let frozen = start();
+    frozen.connector(READER);
+    assert_counts(&client, "lines", 1).await;
+    frozen.signal("-STOP");
+    let successor = start();
+    append(&input, "1\n2\n");
+    assert_counts(&client, "lines", 3).await;
+
+    // The frozen task is at line 1, and reads on when it wakes.
+    frozen.signal("-CONT");
+    until(async || {
+        let workers: Value =
+            serde_json::from_str(&successor.connector(&["workers", "--json"])).unwrap();
+        if workers.as_array().unwrap().len() == 2 {
+            Ok(())
+        } else {
+            Err(workers)
+        }
+    })
+    .await;
+    append(&input, "3\n");
+    assert_counts(&client, "lines", 4).await;
+    let mut uncommitted = client.consumer(ConsumerConfig::default());
+    uncommitted.assign([(TopicPartition::new("lines", 0), Start::At(0))]);
+    assert_eq!(
+        values(&uncommitted.poll(TIMEOUT).await.unwrap()),
+        ["0", "1", "2", "3"]
+    );
+}
