@@ -9,6 +9,7 @@ use clap::{Parser, Subcommand};
 mod adopt;
 mod codegen;
 mod compat;
+mod connect;
 mod connect_data;
 mod counts;
 mod crash;
@@ -47,6 +48,8 @@ enum Command {
     Compat(compat::Arguments),
     /// Compare Connect's converters, transforms and predicates with Kafka's own classes on generated records
     ConnectData(connect_data::Arguments),
+    /// Test and measure Connect with real processes, Apache Kafka and a Singer tap
+    Connect(connect::Arguments),
     /// Take over directories that Apache Kafka wrote, cleanly stopped and killed
     Adopt,
     /// Kill a node with SIGKILL under load, again and again; librdkafka judges what is left
@@ -127,6 +130,7 @@ fn main() -> ExitCode {
         Command::Records { fixtures } => records::run(fixtures),
         Command::Compat(arguments) => compat::run(&arguments),
         Command::ConnectData(arguments) => connect_data::run(&arguments),
+        Command::Connect(arguments) => connect::run(&arguments),
         Command::Adopt => adopt::run(),
         Command::Crash { kills, seed } => crash::kills(kills, seed),
         Command::Chaos { rounds, seed } => crash::chaos(rounds, seed),
