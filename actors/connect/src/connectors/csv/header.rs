@@ -116,6 +116,14 @@ pub(in crate::connectors) fn find_header(
                 "line {line} should be the header, but has numbers or dates; {ADVICE}"
             ));
         }
+        if given.is_none() && is_second_header(&rows[index + 1..]) {
+            tracing::warn!(
+                file = name,
+                line,
+                "the row after the CSV header looks like a second header or units, and is sent as a record; \
+                 set csv.header.line to skip the header's first row, or with csv.columns to skip both"
+            );
+        }
         let mut above = texts[first.min(line - 1)..line - 1].iter();
         if let Some(title) = above.find(|text| text.contains(char::is_alphanumeric)) {
             let mut before = rows[..index].iter().map(|row| row.lines.len());
@@ -220,6 +228,26 @@ fn looks_like_data(cells: &[Text]) -> bool {
         is_number(cell) && parts.is_some_and(|(_, rest)| rest.parse::<u64>().is_ok())
     };
     cells.first().is_some_and(is_number) || cells.iter().any(is_fraction)
+}
+
+/// Whether the first of these rows has no number, and has text in a column that otherwise holds only numbers.
+fn is_second_header(rows: &[Row]) -> bool {
+    let is_number = |cell: &Text| cell.replace(',', ".").parse::<f64>().is_ok();
+    let [first, rest @ ..] = rows else {
+        return false;
+    };
+    let is_numeric = |column: usize| {
+        rest.iter()
+            .all(|row| row.cells.get(column).is_some_and(is_number))
+    };
+    let mut texts = first
+        .cells
+        .iter()
+        .enumerate()
+        .filter(|(_, cell)| !cell.is_empty());
+    rest.len() >= 2
+        && !first.cells.iter().any(is_number)
+        && texts.any(|(column, _)| is_numeric(column))
 }
 
 /// Makes names unique: a blank third name becomes `column_3`, and the second `id` becomes `id_2`.

@@ -19,6 +19,9 @@ const KEEP_WITHOUT_DIRECTORY: Duration = Duration::from_secs(600);
 /// A pass that moves or deletes a position is followed by another, which picks up the files that this has freed.
 const MAX_PASSES: usize = 4;
 
+/// The files of the directories that one listing has searched, by inode.
+type Directories = HashMap<PathBuf, HashMap<u64, (PathBuf, Stamp)>>;
+
 impl FileSource {
     /// Updates the files and queues the families with unread data. Returns the number of entries examined.
     pub(super) fn scan(&mut self) -> io::Result<usize> {
@@ -47,25 +50,12 @@ impl FileSource {
             if same_inode.any(|(_, stamp)| is_same(stamp)) {
                 continue;
             }
-            let in_place = fs::metadata(&file.path).map(|it| (file.path.clone(), Stamp::of(&it)));
-            let mut found = in_place.ok().filter(|(_, stamp)| is_same(stamp));
-            // If the origin is a link, the file was rotated beside the link's target.
-            for beside in [
-                Some(file.path.clone()),
-                self.access.resolve(&file.origin).ok(),
-            ] {
-                let (None, Some(dir)) = (&found, beside.as_deref().and_then(Path::parent)) else {
-                    continue;
-                };
-                if !directories.contains_key(dir) {
-                    let files = listing::all_files(dir, &self.access)?.into_iter();
-                    let files = files.map(|(path, stamp)| (stamp.inode, (path, stamp)));
-                    directories.insert(dir.to_owned(), files.collect::<HashMap<_, _>>());
-                }
-                let same_inode = directories[dir].get(&file.stamp.inode);
-                found = same_inode.filter(|(_, stamp)| is_same(stamp)).cloned();
-            }
-            if let Some((path, stamp)) = found.filter(|(it, _)| self.access.resolve(it).is_ok()) {
+            let in_place = fs::metadata(&file.path).map(|it| Stamp::of(&it));
+            let found = match in_place.ok().filter(is_same) {
+                Some(stamp) => Some((file.path.clone(), stamp)),
+                None => self.find_renamed(file, &mut directories)?,
+            };
+            if let Some((path, stamp)) = found {
                 let origin = file.origin.clone();
                 listed.entry(stamp.inode).or_default().push((0, stamp));
                 listing.entries.push(Entry {
@@ -76,6 +66,28 @@ impl FileSource {
             }
         }
         Ok(listing)
+    }
+
+    /// Searches a file's directory for its inode. If the origin is a link, the file was rotated beside its target.
+    fn find_renamed(
+        &self,
+        file: &Followed,
+        directories: &mut Directories,
+    ) -> io::Result<Option<(PathBuf, Stamp)>> {
+        let target = self.access.resolve(&file.origin).ok();
+        let paths = [&file.path].into_iter().chain(&target);
+        for dir in paths.filter_map(|path| path.parent()) {
+            if !directories.contains_key(dir) {
+                let files = listing::all_files(dir, &self.access)?.into_iter();
+                let files = files.map(|(path, stamp)| (stamp.inode, (path, stamp)));
+                directories.insert(dir.to_owned(), files.collect());
+            }
+            let found = directories[dir].get(&file.stamp.inode);
+            if let Some(found) = found.filter(|(_, stamp)| stamp.is_same_file(&file.stamp)) {
+                return Ok(Some(found.clone()));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns whether a position was moved or deleted.

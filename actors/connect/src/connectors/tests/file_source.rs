@@ -55,6 +55,18 @@ fn globs_and_links_reach_neither_the_data_directory_nor_outside() {
 }
 
 #[test]
+fn file_behind_a_link_is_finished_after_it_is_rotated_beside_the_target() {
+    let mut fixture = Fixture::new();
+    fixture.append("pod/0.txt", "one\n");
+    symlink("pod/0.txt", fixture.path("app.log")).unwrap();
+    assert_eq!(fixture.run(&[]), ["one"]);
+    fixture.append("pod/0.txt", "two\n");
+    fixture.rename("pod/0.txt", "pod/0.old");
+    fixture.append("pod/0.txt", "three\n");
+    assert_eq!(fixture.run(&[]), ["two", "three"]);
+}
+
+#[test]
 fn invalid_settings_name_their_key() {
     let fixture = Fixture::new();
     fixture.append("dir/file", "");
