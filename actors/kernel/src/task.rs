@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
@@ -20,6 +21,9 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
+    // Tokio's task code is generic over the future, about 180 functions for each type. Boxing costs one
+    // allocation, and all futures with the same output then share that code.
+    let future: Pin<Box<dyn Future<Output = F::Output> + Send>> = Box::pin(future);
     tokio::spawn(future)
 }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use odeon_kernel::clock::SharedClock;
 use odeon_kernel::locks;
 use odeon_kernel::{Blocking, spawn, watch};
@@ -105,7 +106,13 @@ impl Quorum {
     /// # Errors
     /// When the configuration is wrong, or the log is another replica's, cannot be read, or lost
     /// what had been durable.
-    pub async fn start(config: QuorumConfig) -> Result<Self, StartError> {
+    // The body of an `async fn` is compiled in the crate that awaits it. Boxing keeps the Raft engine here.
+    #[inline(never)]
+    pub fn start(config: QuorumConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::start_engine(config))
+    }
+
+    async fn start_engine(config: QuorumConfig) -> Result<Self, StartError> {
         check(&config)?;
         let own = config.replica();
         let cluster_id: Arc<str> = config.cluster_id.as_str().into();
