@@ -9,6 +9,7 @@
 //! | `known` | what they were promised and saw |
 //! | `monitor` | what nodes show of themselves, looked at all the time |
 //! | `invariants` | what must hold, one file each |
+//! | `reassignment` | a directed scenario for a race that random faults rarely reach |
 //! | `counts` | what happened in a run, so that a test can tell that something did |
 //!
 //! A run: faults under load for a simulated minute, then everything is made good, and within a
@@ -34,6 +35,7 @@ mod known;
 mod load;
 mod money;
 mod monitor;
+mod reassignment;
 mod tests;
 
 use counts::Counts;

@@ -206,15 +206,39 @@ mod tests {
     }
 
     #[test]
-    fn damaged_entries_are_refused_without_a_panic() {
-        let entry = encode(&[config(1, 50), config(2, 50)]).unwrap().remove(0);
+    fn an_entry_truncated_inside_a_record_is_rejected() {
+        let records = [config(1, 50), config(2, 50)];
+        let entry = encode(&records).unwrap().remove(0);
+        let first_end = encode(&records[..1]).unwrap()[0].len();
         for end in 2..entry.len() {
-            let _ = decode(entry.slice(..end));
+            let decoded = decode(entry.slice(..end));
+            if end == first_end {
+                // Only the Raft log's checksum can detect a truncation between two records.
+                assert_eq!(decoded.unwrap(), records[..1]);
+            } else {
+                let is_rejected =
+                    matches!(decoded, Err(EntryError::Record(RecordError::Damaged(_))));
+                assert!(is_rejected, "truncated to {end} bytes: {decoded:?}");
+            }
         }
+    }
+
+    #[test]
+    fn a_corrupted_byte_is_rejected_in_the_framing_and_changes_one_record_in_a_value() {
+        let records = [config(1, 50), config(2, 50)];
+        let entry = encode(&records).unwrap().remove(0);
+        let mut accepted = 0;
         for position in 0..entry.len() {
             let mut bytes = entry.to_vec();
             bytes[position] ^= 0xff;
-            let _ = decode(bytes.into());
+            if let Ok(decoded) = decode(bytes.into()) {
+                assert_eq!(decoded.len(), 2, "byte {position}");
+                let intact = decoded.iter().filter(|record| records.contains(record));
+                assert_eq!(intact.count(), 1, "byte {position}");
+                accepted += 1;
+            }
         }
+        // Only the Raft log's checksum protects values: the resource type, and the three strings.
+        assert_eq!(accepted, 2 * (1 + "t".len() + "k1".len() + 50));
     }
 }

@@ -213,13 +213,6 @@ fn a_replica_that_is_not_heard_is_found() {
     finds(Plant::Bug(Bug::UnheardReplica), 9);
 }
 
-/// Rare: one seed in hundreds finds it, and each change of a node's histories makes that another one.
-#[test]
-#[ignore = "the seed that finds it is to be looked for anew, by ODEON_SIM_FROM and ODEON_SIM_FIND"]
-fn a_leader_may_not_acknowledge_while_it_is_deposed_by_its_own_alteration() {
-    finds(Plant::Bug(Bug::RevertedIsr), 374);
-}
-
 #[test]
 #[ignore = "quick with optimizations only: cargo xtask sim --bugs"]
 fn a_tombstone_that_compaction_drops_too_early_is_found() {

@@ -107,13 +107,38 @@ proptest! {
     }
 
     #[test]
-    fn garbage_is_an_error_and_never_a_panic(bytes: Vec<u8>, cut in 0usize..60, flip in 0usize..60) {
-        let _ = decode::<Message>(&bytes, 1 << 20);
-        let mut good = encode(&message(20), 1 << 20).unwrap().to_vec();
-        if let Some(byte) = good.get_mut(flip) {
-            *byte ^= 0x55;
+    fn random_bytes_are_rejected_also_after_a_valid_message(bytes in prop::collection::vec(any::<u8>(), 1..100)) {
+        let mut extended = encode(&message(20), 1 << 20).unwrap().to_vec();
+        extended.extend(&bytes);
+        // 0x94 starts an array of four fields, which a few random inputs complete to a message.
+        for input in [&bytes, &extended].into_iter().filter(|input| input[0] != 0x94) {
+            let decoded = decode::<Message>(input, 1 << 20);
+            prop_assert!(matches!(decoded, Err(CodecError::Decode(_))), "{decoded:?}");
         }
-        good.truncate(cut);
-        let _ = decode::<Message>(&good, 1 << 20);
+    }
+}
+
+#[test]
+fn a_truncated_message_is_rejected() {
+    let bytes = encode(&message(20), 1 << 20).unwrap();
+    for end in 0..bytes.len() {
+        let decoded = decode::<Message>(&bytes[..end], 1 << 20);
+        assert!(
+            matches!(decoded, Err(CodecError::Decode(_))),
+            "{end}: {decoded:?}"
+        );
+    }
+}
+
+#[test]
+fn a_corrupted_byte_is_rejected_or_changes_the_message() {
+    let bytes = encode(&message(20), 1 << 20).unwrap();
+    for position in 0..bytes.len() {
+        let mut corrupted = bytes.to_vec();
+        corrupted[position] ^= 0x55;
+        match decode::<Message>(&corrupted, 1 << 20) {
+            Ok(decoded) => assert_ne!(decoded, message(20), "byte {position}"),
+            Err(error) => assert!(matches!(error, CodecError::Decode(_)), "{error}"),
+        }
     }
 }
