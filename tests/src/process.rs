@@ -47,6 +47,7 @@ pub struct NodeProcess {
     place: Place,
     ports: [u16; 2],
     settings: Vec<(String, String)>,
+    program: PathBuf,
     child: Option<Child>,
     /// Its log directory's file system, if it has one of its own.
     mount: Option<Mount>,
@@ -180,6 +181,7 @@ impl NodeProcess {
             place,
             ports,
             settings: settings.iter().map(owned).collect(),
+            program: binary().to_owned(),
             child: None,
             mount: None,
         }
@@ -188,6 +190,11 @@ impl NodeProcess {
     /// The node's id.
     pub fn id(&self) -> i32 {
         self.id
+    }
+
+    /// Sets the binary that the next start runs. The default is [`binary`].
+    pub fn set_binary(&mut self, binary: &Path) {
+        binary.clone_into(&mut self.program);
     }
 
     /// Whether its process runs.
@@ -335,11 +342,11 @@ impl NodeProcess {
             .append(true)
             .open(home.join("node.log"));
         let mut command = match &self.place.namespace {
-            None => Command::new(binary()),
+            None => Command::new(&self.program),
             Some(namespace) => {
                 // It becomes the node's process itself.
                 let mut ip = Command::new("ip");
-                ip.args(["netns", "exec", namespace]).arg(binary());
+                ip.args(["netns", "exec", namespace]).arg(&self.program);
                 ip
             }
         };

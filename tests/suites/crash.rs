@@ -7,6 +7,7 @@
 //! | `copy` | the same, or they stand still or lose their leaders | what our client copies in transactions |
 //! | `cut` | the only replica with some records | our consumer, which read them |
 //! | `rolling` | the processes of a cluster in turn, in order | the same |
+//! | `upgrade` | the same, from the released binary to this build | the same |
 //! | `steady` | nobody, under full load and with disks that block | the cluster's own metadata and logs |
 //! | `restart` | the process, right after an acknowledgement, or in order | one connection |
 //! | `power` | the machine: unsynced sectors, lengths, names | a model of what was promised |
@@ -23,8 +24,9 @@ mod kills;
 mod load;
 mod power;
 mod restart;
-mod rolling;
+pub(crate) mod rolling;
 mod steady;
+mod upgrade;
 
 /// A number that the environment may set, for longer runs.
 fn number(name: &str, otherwise: u64) -> u64 {

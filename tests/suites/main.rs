@@ -24,3 +24,4 @@ mod gateway;
 mod processes;
 mod sim;
 mod transactions;
+mod upgrade;

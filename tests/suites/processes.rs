@@ -8,9 +8,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_client::{Client, ClientConfig, NewTopic, ProducerConfig, Record, parse_addresses};
+use odeon_client::{
+    Client, ClientConfig, Isolation, NewTopic, ProducerConfig, Record, parse_addresses,
+};
 use odeon_tests::process::{ClusterProcess, binary, says};
 use tokio::time::timeout;
+
+use crate::upgrade::read_partition;
 
 /// Longer than anything here may take, a session time-out included.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -117,7 +121,16 @@ fn a_cluster_that_was_killed_as_a_whole_comes_back() {
         cluster.node(id).kill();
     }
     cluster.start_all();
-    runtime.block_on(async { produce(&client(&cluster).await, "kept", 0, "y").await });
+    runtime.block_on(async {
+        let client = client(&cluster).await;
+        produce(&client, "kept", 0, "y").await;
+        let records = read_partition(&client, "kept", 0, Isolation::ReadUncommitted).await;
+        let records: Vec<_> = records
+            .into_iter()
+            .map(|record| (record.offset, record.value))
+            .collect();
+        assert_eq!(records, [(0, Some("x".into())), (1, Some("y".into()))]);
+    });
 }
 
 #[test]

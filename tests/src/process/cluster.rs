@@ -71,6 +71,20 @@ impl ClusterProcess {
         nodes: i32,
         settings: &[(&str, &str)],
     ) -> io::Result<Self> {
+        let mut cluster = Self::prepare(surroundings, nodes, settings)?;
+        cluster.start_all();
+        Ok(cluster)
+    }
+
+    /// Creates the nodes' directories and chooses their ports, without starting them.
+    ///
+    /// # Errors
+    /// This machine does not allow the surroundings.
+    pub fn prepare(
+        surroundings: Surroundings,
+        nodes: i32,
+        settings: &[(&str, &str)],
+    ) -> io::Result<Self> {
         let network = match surroundings.network {
             true => Some(Network::new(nodes)?),
             false => None,
@@ -104,9 +118,7 @@ impl ClusterProcess {
             Ok(node)
         };
         let nodes = places.into_iter().map(prepare).collect::<io::Result<_>>()?;
-        let mut cluster = Self { nodes, network };
-        cluster.start_all();
-        Ok(cluster)
+        Ok(Self { nodes, network })
     }
 
     /// The network of their own.

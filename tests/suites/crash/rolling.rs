@@ -11,7 +11,7 @@ use super::load::{Load, Shape};
 const TIMES: u32 = 2;
 
 /// Waits until all replicas are in sync, as one does before the next node.
-fn until_whole(cluster: &ClusterProcess) {
+pub(crate) fn until_whole(cluster: &ClusterProcess) {
     let begun = Instant::now();
     loop {
         let status = cluster.says(&["cluster", "status"]);
