@@ -39,8 +39,8 @@ const QUICK: &[&str] = &[
 /// What `cargo xtask compat` understands.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The suites, by the names of their directories in tests/compat; `quick` for those that CI
-    /// runs, `mainjob` for the main job on real input; all suites when none is named
+    /// The suites, by the names of their directories in tests/compat; `quick` for the five
+    /// fastest, `mainjob` for the main job on real input; all suites when none is named
     clients: Vec<String>,
     /// A broker that runs already, instead of a node of our own
     #[arg(long, value_name = "HOST:PORT")]
