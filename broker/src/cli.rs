@@ -11,6 +11,7 @@ use odeon_client::{Client, ClientConfig, parse_addresses};
 use odeon_connect::Plugin;
 
 mod cluster;
+mod completions;
 mod connect;
 mod connector;
 mod consume;
@@ -86,6 +87,8 @@ enum Command {
     Node(node::NodeCommand),
     /// Show and check what is in the files of partitions.
     DumpLog(dump_log::DumpLogArgs),
+    /// Print a shell completion script.
+    Completions(completions::CompletionsArgs),
 }
 
 /// How to reach the cluster, for all client commands.
@@ -173,6 +176,7 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
         Command::Cluster(command) => interruptible(cluster::run(command)).await,
         Command::Node(command) => interruptible(node::run(command)).await,
         Command::DumpLog(args) => dump_log::run(&args),
+        Command::Completions(args) => completions::run(&args),
     }
 }
 

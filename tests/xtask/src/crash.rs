@@ -64,7 +64,7 @@ pub(crate) fn power(seeds: u64) -> Result<()> {
 }
 
 /// Of the suites, with the artefacts of `cargo test --workspace`.
-fn suite(name: &str) -> Command {
+pub(crate) fn suite(name: &str) -> Command {
     test(&["--workspace", "--test", "suites", name])
 }
 

@@ -17,11 +17,14 @@ mod failover;
 mod fuzz;
 mod groups;
 mod nodes;
+mod package;
 mod records;
 mod release;
+mod released;
 mod sh;
 mod sim;
 mod tidy;
+mod upgrade;
 mod versus;
 mod wire;
 
@@ -120,6 +123,12 @@ enum Command {
     Tidy,
     /// Judge dependencies by licences and advisories, and the version by what has changed in the libraries' API
     Release(release::Arguments),
+    /// Check that the examples of the released commit compile unchanged against the current libraries
+    ReleasedExamples,
+    /// Upgrade a cluster from the released commit to the current build, node by node under load
+    Upgrade(upgrade::Arguments),
+    /// Build a tarball and a Debian package in target/packages
+    Package(package::Arguments),
 }
 
 fn main() -> ExitCode {
@@ -150,6 +159,9 @@ fn main() -> ExitCode {
         Command::Counts(arguments) => counts::run(&arguments),
         Command::Tidy => tidy::run().map_err(Into::into),
         Command::Release(arguments) => release::run(&arguments),
+        Command::ReleasedExamples => released::check_examples(),
+        Command::Upgrade(arguments) => upgrade::run(&arguments),
+        Command::Package(arguments) => package::run(&arguments),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

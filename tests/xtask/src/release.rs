@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use crate::released;
 use crate::sh::{self, Result};
 
 /// What services build on; the other packages are parts of these.
@@ -14,8 +15,9 @@ const SEMVER: (&str, &str) = ("cargo-semver-checks", "0.51.0");
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The revision that the public API is compared with [default: the newest tag v*]
-    since: Option<String>,
+    /// The revision that the public API is compared with
+    #[arg(default_value = released::COMMIT)]
+    since: String,
     /// Only what `deny.toml` says of licences, sources and single crates: needs no advisories, and so no network
     #[arg(long, conflicts_with = "since")]
     licences: bool,
@@ -31,13 +33,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if arguments.licences {
         return Ok(());
     }
-    match arguments.since.clone().or_else(newest_release) {
-        Some(since) => compare(&since),
-        None => {
-            println!("nothing is released yet, there is no tag v*: any version will do");
-            Ok(())
-        }
-    }
+    compare(&arguments.since)
 }
 
 /// Says what has changed in the libraries' public API, and fails if their version hides it.
@@ -48,15 +44,6 @@ fn compare(since: &str) -> Result<()> {
         check.args(["--package", library]);
     }
     sh::run(check.current_dir(sh::root()))
-}
-
-/// The newest one that leads to what is checked out.
-fn newest_release() -> Option<String> {
-    let mut git = Command::new("git");
-    git.args(["describe", "--tags", "--abbrev=0", "--match", "v*"]);
-    let told = git.current_dir(sh::root()).output().ok()?;
-    let tag = String::from_utf8(told.stdout).ok()?;
-    told.status.success().then(|| tag.trim().to_owned())
 }
 
 /// A program of Cargo's registry, in exactly this version.

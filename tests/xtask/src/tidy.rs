@@ -111,6 +111,7 @@ const TOP: &[&str] = &[
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
+    "Dockerfile",
     "LICENSE",
     "clippy.toml",
     "deny.toml",

@@ -66,7 +66,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let row = rows.first().copied();
     let row = row.ok_or("no row has that in its name; `versus --list` names them")?;
     // Not the guided build, in which one function has swallowed many parts.
-    let bench = super::prepare(compat::odeon("dist")?, 1, arguments.seconds, 1.0)?;
+    let bench = super::prepare(compat::odeon("profiling")?, 1, arguments.seconds, 1.0)?;
     let [kafka, odeon] = bench.makes();
     let make = if arguments.kafka { kafka } else { odeon };
     let mut rival = Rival::start(&bench, make, row.nodes)?;

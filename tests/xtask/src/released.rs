@@ -1,0 +1,109 @@
+//! The released commit, which later builds stay compatible with: its source, its binary and its examples.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::compat::broker::fresh;
+use crate::sh::{self, Result};
+
+/// The commit of release 0.1.0.
+pub(crate) const COMMIT: &str = "df8bc90";
+
+/// The crates that the released examples import.
+const IMPORTS: [&str; 7] = [
+    "actix",
+    "actix_web",
+    "odeon",
+    "odeon_client",
+    "odeon_testing",
+    "ractor",
+    "tokio",
+];
+
+/// Extracts the released source below the target directory.
+fn source() -> Result<PathBuf> {
+    let source = fresh(&std::path::absolute(sh::target().join("released/source"))?)?;
+    let archive = source.with_extension("tar");
+    let mut git = Command::new("git");
+    git.args(["archive", COMMIT, "--output"]).arg(&archive);
+    sh::run(git.current_dir(sh::root())).map_err(|error| {
+        format!(
+            "cannot read commit {COMMIT}; a shallow clone needs `git fetch --unshallow`: {error}"
+        )
+    })?;
+    sh::run(
+        Command::new("tar")
+            .arg("-xf")
+            .arg(&archive)
+            .current_dir(&source),
+    )?;
+    Ok(source)
+}
+
+/// Returns the binary that `ODEON_RELEASED_BINARY` names, or builds the released one.
+pub(crate) fn binary() -> Result<PathBuf> {
+    if let Some(given) = std::env::var_os("ODEON_RELEASED_BINARY") {
+        return Ok(std::path::absolute(given)?);
+    }
+    let source = source()?;
+    let target = source.with_file_name("target");
+    eprintln!("building commit {COMMIT}");
+    let mut cargo = Command::new("cargo");
+    cargo.args([
+        "build",
+        "--quiet",
+        "--locked",
+        "--workspace",
+        "--bin",
+        "odeon",
+        "--target-dir",
+    ]);
+    sh::run(cargo.arg(&target).current_dir(&source))?;
+    Ok(target.join("debug/odeon"))
+}
+
+/// `cargo xtask released-examples`: type-checks each released example against the libraries that
+/// `cargo test --workspace` builds. It calls rustc directly, so nothing else is compiled or linked.
+pub(crate) fn check_examples() -> Result<()> {
+    let libraries = libraries()?;
+    let source = source()?;
+    let mut count = 0;
+    for example in fs::read_dir(source.join("examples"))? {
+        let mut rustc = Command::new("rustc");
+        rustc.args(["--edition=2024", "--emit=metadata", "--allow=deprecated"]);
+        rustc.arg(example?.path()).arg("--out-dir").arg(&source);
+        rustc.arg(format!(
+            "-Ldependency={}",
+            sh::target().join("debug/deps").display()
+        ));
+        for (name, file) in &libraries {
+            rustc.arg(format!("--extern={name}={file}"));
+        }
+        sh::run(rustc.current_dir(sh::root()))?;
+        count += 1;
+    }
+    println!("the {count} examples of {COMMIT} compile unchanged");
+    Ok(())
+}
+
+/// Builds the current examples, and returns the library file of each of [`IMPORTS`].
+fn libraries() -> Result<BTreeMap<String, String>> {
+    let mut cargo = Command::new("cargo");
+    cargo.args(["build", "--quiet", "--workspace", "--examples"]);
+    cargo.arg("--message-format=json-render-diagnostics");
+    let messages = String::from_utf8(sh::output(cargo.current_dir(sh::root()))?)?;
+    let mut libraries = BTreeMap::new();
+    for line in messages.lines() {
+        let message: Value = serde_json::from_str(line)?;
+        let name = message["target"]["name"].as_str().unwrap_or_default();
+        let file = message["filenames"][0].as_str().unwrap_or_default();
+        if IMPORTS.contains(&name) && file.ends_with(".rlib") {
+            libraries.insert(name.to_owned(), file.to_owned());
+        }
+    }
+    Ok(libraries)
+}

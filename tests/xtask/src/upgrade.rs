@@ -1,0 +1,23 @@
+//! `cargo xtask upgrade`: runs the upgrade tests that need the released binary.
+
+use crate::sh::{self, Result};
+use crate::{crash, released};
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Set ODEON_RELEASED_BINARY to use an existing build of the released commit."
+)]
+pub(crate) struct Arguments {
+    /// Rewrite the data fixture in tests/suites/upgrade with the released binary instead
+    #[arg(long)]
+    write_fixture: bool,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<()> {
+    let mut cargo = crash::suite(match arguments.write_fixture {
+        true => "upgrade::write_fixture",
+        false => "crash::upgrade",
+    });
+    cargo.env("ODEON_RELEASED_BINARY", released::binary()?);
+    sh::run(cargo.arg("--ignored"))
+}
