@@ -80,7 +80,9 @@ class Server:
         except OSError:
             return 0, None
         with response:
-            return response.status, json.loads(response.read() or "null")
+            # Kafka's worker responds with HTML while it starts.
+            is_json = response.headers.get_content_type() == "application/json"
+            return response.status, json.loads(response.read() or "null") if is_json else None
 
     def put(self, name: str, config: dict[str, Any]) -> None:
         status, body = self.request("PUT", f"/connectors/{name}/config", config)
