@@ -78,10 +78,9 @@ def compare(lab: Lab) -> None:
     kafka, odeon = (walk(lab, lab.worker(name, name, kafka=name == "kafka")) for name in ("kafka", "odeon"))
     differences = 0
     for (request, expected, their_shape), (_, status, our_shape) in zip(kafka, odeon, strict=True):
-        # The plugins' keys differ, and so do the lists of values, errors and dependents that are empty.
-        varying = ("recommended_values[]", "dependents[]", "default_value: str", "value.value: str")
-        differing = sorted(one for one in their_shape ^ our_shape if not one.removesuffix(": str").endswith(varying[:2]))
-        differing = [one for one in differing if not one.endswith(varying)]
+        # Kafka lists no tasks in the response to a creation, because it has not started them yet.
+        is_exempt = status == 201 and expected == 201
+        differing = sorted(one for one in their_shape ^ our_shape if not (is_exempt and one.startswith(".tasks[]")))
         if status != expected or differing:
             differences += 1
             print(f"{request}: Kafka {expected}, Odeon {status}; only one has {differing}")

@@ -291,7 +291,6 @@ pub(super) async fn restart(worker: &Shared, name: &str, request: &Request) -> O
                     .and_then(|index| u32::try_from(index).ok()),
             );
             task.insert("state".to_owned(), json!("RESTARTING"));
-            task.remove("trace");
         }
     }
     reassign(worker, name, &indexes).await?;

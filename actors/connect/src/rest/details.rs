@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use odeon_client::{ClientError, Isolation, OffsetSpec, TopicPartition};
+use odeon_client::{
+    ClientError, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, Start, TopicPartition,
+};
 use odeon_kernel::clock;
 use serde_json::json;
 
@@ -17,6 +19,7 @@ use crate::worker::Shared;
 
 /// A lag that takes longer to find is reported as unknown.
 const LAG_TIMEOUT: Duration = Duration::from_secs(3);
+const LAG_POLL: Duration = Duration::from_millis(5);
 
 /// A connector with its lag, counters and warnings, and its configuration without secrets.
 pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
@@ -88,14 +91,14 @@ pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
     }))
 }
 
-/// The offsets between the group's commits and the ends of the sink's topics.
+/// The offsets from the first record that the sink has not committed to the end of each partition.
 async fn sink_lag(
     worker: &Shared,
     group: &str,
     record: &ConnectorRecord,
 ) -> Result<u64, ClientError> {
-    let (admin, committed) = (
-        worker.admin().await?.admin(),
+    let (client, committed) = (
+        worker.admin().await?,
         offsets::of_group(worker, group).await?,
     );
     let mut names: Vec<&str> = match record
@@ -110,45 +113,49 @@ async fn sink_lag(
             .collect(),
     };
     names.dedup();
-    let mut partitions = Vec::new();
-    for topic in admin
+    let mut starts = Vec::new();
+    for topic in client
+        .admin()
         .describe_topics(&names)
         .await?
         .into_iter()
         .filter_map(|(_, topic)| topic.ok())
     {
-        partitions.extend(
-            topic
-                .partitions
-                .iter()
-                .map(|one| TopicPartition::new(topic.name.clone(), one.index)),
-        );
-    }
-    let all = |spec| {
-        partitions
+        for partition in topic
+            .partitions
             .iter()
-            .map(|partition| (partition.clone(), spec))
-            .collect()
-    };
-    let starts = admin
-        .list_offsets(&all(OffsetSpec::Earliest), Isolation::ReadCommitted)
-        .await?;
-    let ends = admin
-        .list_offsets(&all(OffsetSpec::Latest), Isolation::ReadCommitted)
-        .await?;
-    let lag = |partition: &TopicPartition| {
-        let (start, end) = (
-            starts.get(partition)?.as_ref()?.offset,
-            ends.get(partition)?.as_ref()?.offset,
-        );
-        u64::try_from(
-            end - committed
-                .get(partition)
-                .map_or(start, |offset| start.max(*offset)),
-        )
-        .ok()
-    };
-    Ok(partitions.iter().filter_map(lag).sum())
+            .map(|one| TopicPartition::new(topic.name.clone(), one.index))
+        {
+            let start = committed
+                .get(&partition)
+                .map_or(Start::Find(OffsetSpec::Earliest), |offset| {
+                    Start::At(*offset)
+                });
+            starts.push((partition, start));
+        }
+    }
+    // A commit ends at the last record, and the transaction marker after it is no lag. Only a fetch tells them apart.
+    let mut consumer = client.consumer(ConsumerConfig {
+        isolation: Isolation::ReadCommitted,
+        reset: OffsetReset::Earliest,
+        max_wait: LAG_POLL,
+        max_partition_bytes: 16 << 10,
+        ..ConsumerConfig::default()
+    });
+    consumer.assign(starts);
+    let (mut ends, mut lag) = (consumer.end_offsets().await?, 0);
+    loop {
+        ends.retain(|partition, end| consumer.position(partition) < Some(*end));
+        if ends.is_empty() {
+            return Ok(lag);
+        }
+        if let Some(first) = consumer.poll(LAG_POLL).await?.first() {
+            lag += ends
+                .remove(&first.partition)
+                .map_or(0, |end| (end - first.offset).max(0).unsigned_abs());
+            consumer.pause([&first.partition]);
+        }
+    }
 }
 
 /// The live workers of the group.

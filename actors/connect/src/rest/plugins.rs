@@ -92,7 +92,7 @@ fn definition(group: &str, order: usize, key: &ConfigKey) -> Json {
         "width": "NONE",
         "display_name": key.name,
         "dependents": [],
-        "order": order + 1,
+        "order_in_group": order + 1,
     })
 }
 
@@ -121,7 +121,14 @@ pub(super) async fn validate(worker: &Arc<Shared>, class: &str, request: &Reques
         .entry("connector.class".to_owned())
         .or_insert_with(|| class.to_owned())
         .clone();
-    let (plugin, mut review) = Box::pin(validation::validate(worker, &config)).await?;
+    // Kafka reports an unknown class on this route, and only here, as 500.
+    let unknown_class = |error: Response| match (error.status, error.body["message"].as_str()) {
+        (400, Some(message)) => Response::error(500, message),
+        _ => error,
+    };
+    let (plugin, mut review) = Box::pin(validation::validate(worker, &config))
+        .await
+        .map_err(unknown_class)?;
     if !plugin.matches(PluginKind::CONNECTORS, class) {
         return Err(Response::error(
             400,

@@ -144,10 +144,9 @@ impl<'a> Sink<'a> {
         let mut records = polled.transpose()?.unwrap_or_default();
         let moved = self.apply_rebalances().await?;
         records.retain(|record| !moved.contains_key(&record.partition));
+        self.delivered.extend(moved);
         let is_idle = records.is_empty();
         self.deliver(records).await?;
-        // Positions also pass transaction markers and aborted records, which the sink never sees.
-        self.delivered = self.consumer.positions();
         if is_idle && self.records == 0 && self.is_caught_up() {
             run.task.update(|health| health.idle(None));
         }
