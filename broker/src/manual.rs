@@ -1,6 +1,6 @@
 //! Tests that keep the manual true: its Rust examples compile, its references match the code, and its links resolve.
 //!
-//! `ODEON_UPDATE_DOCS=1 cargo test --workspace --lib manual` rewrites the generated parts of the pages.
+//! `ODEON_UPDATE_DOCS=1 cargo test --workspace --lib is_current` rewrites the generated parts of the pages.
 
 #[cfg(test)]
 mod apis;

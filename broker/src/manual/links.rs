@@ -64,7 +64,6 @@ fn a_missing_file_or_heading_does_not_resolve() {
 }
 
 #[test]
-#[ignore = "some of the linked pages are not written yet"]
 fn every_relative_link_resolves() {
     let mut broken = Vec::new();
     for path in page::all() {

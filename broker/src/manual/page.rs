@@ -57,7 +57,7 @@ pub(super) fn assert_current(page: &str, sections: &[(&str, String)]) {
         .take_while(|(found, expected)| found == expected)
         .count();
     panic!(
-        "{page} is stale from line {}; run `ODEON_UPDATE_DOCS=1 cargo test --workspace --lib manual`\n   \
+        "{page} is stale from line {}; run `ODEON_UPDATE_DOCS=1 cargo test --workspace --lib is_current`\n   \
          found: {}\nexpected: {}",
         equal + 1,
         found.lines().nth(equal).unwrap_or_default(),
