@@ -142,7 +142,7 @@ impl CleanerArguments {
                         to = done.offsets.end,
                         bytes_before = done.bytes_before,
                         bytes_after = done.bytes_after,
-                        "compacted"
+                        "compacted a partition's log"
                     );
                     return Ok(());
                 }
@@ -244,7 +244,7 @@ impl Actor for Cleaner {
         if let CleanerMsg::Ended(partition, trouble) = message {
             let now_ms = state.arguments.clock.now_ms();
             let retry_ms = trouble.map(|Trouble { why, retry }| {
-                tracing::error!(%partition, why, "a log cannot be compacted");
+                tracing::error!(%partition, why, "failed to compact a partition's log");
                 now_ms + i64::try_from(retry.as_millis()).unwrap_or(0)
             });
             state.running.remove(&partition);

@@ -116,7 +116,7 @@ impl MoverState {
                 Ok(MoveStep::Done | MoveStep::Gone) => continue,
                 Err(error) => {
                     let partition = current.partition();
-                    tracing::error!(%partition, %error, "a replica cannot be moved now");
+                    tracing::error!(%partition, %error, "failed to move a replica to another log directory");
                     RETRY
                 }
             };

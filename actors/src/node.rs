@@ -137,7 +137,10 @@ impl NodeParts {
             .await
             .is_err()
         {
-            tracing::warn!("created partitions are not led yet");
+            tracing::warn!(
+                ?topics,
+                "timed out waiting for this broker to become the leader of newly created partitions"
+            );
         }
     }
 

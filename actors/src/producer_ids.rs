@@ -45,7 +45,10 @@ impl ProducerIds {
             None => match controller.allocate_producer_ids().await {
                 Ok(block) => block,
                 Err(refusal) => {
-                    tracing::warn!(code = ?refusal.code, "there are no producer ids");
+                    tracing::warn!(
+                        code = ?refusal.code,
+                        "failed to allocate producer ids from the controller; the client will retry"
+                    );
                     return Err(ErrorCode::CoordinatorLoadInProgress);
                 }
             },

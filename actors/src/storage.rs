@@ -68,7 +68,7 @@ impl StorageArguments {
         let failed = self.logs.directories().map(|dir| dir.offline_reason());
         match failed.collect::<Option<Vec<String>>>() {
             None => Ok(()),
-            Some(why) => Err(format!("no log directory works any more: {}", why.join("; ")).into()),
+            Some(why) => Err(format!("all log directories have failed: {}", why.join("; ")).into()),
         }
     }
 }

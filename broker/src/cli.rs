@@ -1,7 +1,7 @@
-//! The command line: `odeon` runs a node, its subcommands are a client for people.
+//! The command line: `odeon` runs a node, and its subcommands are a Kafka client.
 //!
-//! Results go to standard output, everything else to standard error. Exit codes: 0 all went well,
-//! 1 something failed, 2 the command line or the configuration is not valid, 130 interrupted.
+//! Results go to standard output and everything else to standard error. Exit codes: 0 for success, 1 for a
+//! failure, 2 for an invalid command line or configuration, 130 when interrupted.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -34,17 +34,17 @@ use failure::Failure;
 
 const EXAMPLES: &str = "\
 Examples:
-  odeon                                        a node on 127.0.0.1:9092, data in ./odeon-data
-  odeon --config server.properties             a node as a Kafka configuration file says
-  odeon --cluster a:9092,b:9092,c:9092 --node 1   a node of three
+  odeon                                           run a node on 127.0.0.1:9092 (data: ./odeon-data)
+  odeon --config server.properties                run a node with a Kafka configuration file
+  odeon --cluster a:9092,b:9092,c:9092 --node 1   run node 1 of a three-node cluster
   odeon topic create orders --partitions 12
   seq 1000 | odeon produce orders
   odeon consume orders --from beginning --until-end
   odeon group describe billing";
 
-/// A Kafka-compatible broker, and a client for it and any other Kafka.
+/// A Kafka-compatible broker, and a command-line client for any Kafka cluster.
 ///
-/// Without a subcommand a node is started, as by `odeon start`.
+/// Without a subcommand, `odeon` starts a node, like `odeon start`.
 #[derive(Debug, Parser)]
 #[command(
     name = "odeon",
@@ -64,14 +64,14 @@ struct Cli {
 enum Command {
     /// Start a node (the default).
     Start(start::StartArgs),
-    /// Create, list, describe, change and delete topics.
+    /// Create, list, describe, alter, delete and import topics.
     #[command(subcommand)]
     Topic(topic::TopicCommand),
-    /// Write lines of standard input or a file to a topic, a record each.
+    /// Send each line of standard input or a file to a topic as one record.
     Produce(produce::ProduceArgs),
-    /// Print the records of topics.
+    /// Read records from topics and print them.
     Consume(consume::ConsumeArgs),
-    /// List, describe and delete groups, and set their offsets.
+    /// List, describe and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),
     /// Create, inspect and control connectors.
@@ -79,22 +79,22 @@ enum Command {
     Connector(connector::ConnectorCommand),
     /// Run a Connect worker without a broker.
     Connect(connect::ConnectArgs),
-    /// Show how the cluster is.
+    /// Show the status of the cluster.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// List nodes, take the load off one, take one out, kill an actor.
+    /// List, drain and decommission nodes, or kill an actor to test recovery.
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Show and check what is in the files of partitions.
+    /// Print and verify the files of a partition's log.
     DumpLog(dump_log::DumpLogArgs),
     /// Print a shell completion script.
     Completions(completions::CompletionsArgs),
 }
 
-/// How to reach the cluster, for all client commands.
+/// Connection options for all client commands.
 #[derive(Debug, Clone, Args)]
 struct ClusterArgs {
-    /// Brokers to begin with; the others are learned from them.
+    /// Brokers to connect to first (bootstrap.servers). The client discovers the others from them.
     #[arg(
         long,
         short = 'b',
@@ -102,7 +102,7 @@ struct ClusterArgs {
         default_value = "127.0.0.1:9092"
     )]
     bootstrap: String,
-    /// How long to try before giving up, in seconds.
+    /// How long to retry a request before failing, in seconds (1 to 86400).
     #[arg(
         long,
         value_name = "SECONDS",
@@ -153,7 +153,9 @@ fn run_command(plugins: Vec<Plugin>) -> ExitCode {
         .build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
-        Err(error) => return Failure::new(format!("no threads: {error}")).report(),
+        Err(error) => {
+            return Failure::new(format!("failed to start the async runtime: {error}")).report();
+        }
     };
     let result = runtime.block_on(execute(command, plugins));
     // A read of standard input cannot be taken back: do not wait for it.

@@ -5,11 +5,11 @@ use odeon_model::config::{ConfigMap, HostPort};
 /// What a node in memory holds at most, in bytes, unless it is told otherwise.
 pub(crate) const MEMORY_BYTES: u64 = 1 << 30;
 
-/// The properties of a lone node: broker and controller, one plaintext listener at `listen` (port
-/// 0 lets the system choose), all data below `data`, every internal topic with one replica. What is
-/// not here has Kafka's default.
+/// Returns the configuration of a single node that is both broker and controller. It has one plaintext listener
+/// at `listen` (port 0 selects a free port), stores its data in `data`, and keeps one replica of each internal
+/// topic. Other properties have Kafka's defaults.
 ///
-/// The controller listens on a port of the system's choice: a quorum of one voter has no callers. See
+/// The controller listens on a free port, because no other node connects to it. See
 /// [`NodeOptions`](crate::NodeOptions).
 pub fn default_properties(listen: &HostPort, data: &str) -> ConfigMap {
     let address = if is_every_interface(&listen.host) {
@@ -45,8 +45,8 @@ pub fn default_properties(listen: &HostPort, data: &str) -> ConfigMap {
         .collect()
 }
 
-/// The properties of a lone node that keeps nothing. As [`default_properties`], but internal topics have
-/// one partition: fifty are there to be spread over brokers and years.
+/// Returns the configuration of a single throwaway node. It is like [`default_properties`], but internal topics
+/// have one partition instead of 50.
 pub fn ephemeral_properties(listen: &HostPort) -> ConfigMap {
     let mut properties = default_properties(listen, "memory");
     for name in [
@@ -58,11 +58,11 @@ pub fn ephemeral_properties(listen: &HostPort) -> ConfigMap {
     properties
 }
 
-/// The properties of node `node` (from 1 on) of a cluster whose nodes are all broker and controller
-/// and serve clients at `nodes`. Controllers talk at the port above each. Topics have three
-/// replicas, two of which must have a record before it is acknowledged, if there are so many nodes.
+/// Returns the configuration of node number `node` (starting at 1) in a cluster whose nodes serve clients at
+/// `nodes`. Every node is both broker and controller, and uses the next higher port for its controller. Topics
+/// have three replicas and `min.insync.replicas=2`, if the cluster has enough nodes.
 ///
-/// `None` when there is no such node, or a port above is none.
+/// Returns `None` if `node` is out of range or a controller port would be invalid.
 ///
 /// ```
 /// use odeon::HostPort;

@@ -1,8 +1,8 @@
-//! Odeon: a Kafka-compatible broker built of actors.
+//! Odeon: a Kafka-compatible broker built from actors.
 //!
-//! [`Node`] is a whole node: the binary `odeon` runs one, and a service or a test embeds one by
-//! [`Node::builder`]. Clients, and actors that records are delivered to, are made with `odeon-client`; a test
-//! gets a broker by one line from `odeon-testing`.
+//! [`Node`] is a complete node. The `odeon` binary runs one, and a service or a test can embed one with
+//! [`Node::builder`]. Use `odeon-client` to produce, consume and deliver records to actors, and `odeon-testing`
+//! to start a broker in a test.
 
 pub mod cli;
 mod connect;

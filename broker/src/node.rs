@@ -57,7 +57,7 @@ use runtime::SystemRuntime;
 /// Longer than any node runs.
 const NEVER: Duration = Duration::from_secs(365 * 86_400);
 
-/// What a node is started with, for those to whom [`NodeBuilder`] leaves too little choice.
+/// The full set of options for starting a node, for cases that [`NodeBuilder`] does not cover.
 ///
 /// ```
 /// # #[tokio::main]
@@ -67,7 +67,7 @@ const NEVER: Duration = Duration::from_secs(365 * 86_400);
 /// # let folder = tempfile::tempdir()?;
 /// # let data = folder.path().to_str().unwrap();
 /// let listen = HostPort { host: "127.0.0.1".to_owned(), port: 0 };
-/// // Or what a `server.properties` says.
+/// // Or use the properties of a `server.properties` file.
 /// let properties = default_properties(&listen, data);
 /// let (config, unknown_keys) = BrokerConfig::from_properties(&properties)?;
 /// let node = Node::start(NodeOptions::new(config)).await?;
@@ -77,25 +77,24 @@ const NEVER: Duration = Duration::from_secs(365 * 86_400);
 /// ```
 #[derive(Debug, Clone)]
 pub struct NodeOptions {
-    /// The settings, from a `server.properties` or the defaults.
+    /// The broker configuration, from a `server.properties` file or the defaults.
     pub config: BrokerConfig,
-    /// Keeps all data in memory, at most so many bytes, instead of in the log directories.
+    /// Keeps all data in memory, up to this many bytes, instead of in `log.dirs`. Default: `None`.
     pub memory_bytes: Option<u64>,
-    /// Whether clients are served; without, no socket is opened.
+    /// Whether the node opens its client listeners. Default: `true`.
     pub serves: bool,
-    /// Where the console listens; `None` for no console.
+    /// The host and port of the HTTP console. Default: `None`, for no console.
     pub console: Option<(String, u16)>,
-    /// Whether every request is logged, for finding out what a client asks.
+    /// Whether to log every request. Default: `false`.
     pub request_log: bool,
-    /// Who may do what.
+    /// Authorizes requests, like Kafka's `authorizer.class.name`. Default: allows everything.
     pub authorizer: Arc<dyn Authorizer>,
-    /// How it reaches the cluster's other nodes.
+    /// How the node reaches the other nodes of its cluster. Default: [`MeshSource::Alone`].
     pub mesh: MeshSource,
 }
 
 impl NodeOptions {
-    /// A node by itself, without a console, without a request log, where everybody may do
-    /// everything.
+    /// Returns the options for a standalone node without a console or request log, which allows every request.
     pub fn new(config: BrokerConfig) -> Self {
         Self {
             config,
@@ -109,24 +108,24 @@ impl NodeOptions {
     }
 }
 
-/// Why a node does not run.
+/// Why a node failed to start, or stopped.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
-    /// An address cannot be listened on.
+    /// A listener cannot bind its address.
     #[error("cannot listen on {address} ({listener}): {source}")]
     Listen {
         /// Host and port.
         address: String,
         /// The listener's name.
         listener: String,
-        /// The system's answer.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// A setting is not valid.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A setting asks for something this node does not do.
+    /// The configuration requires a feature that this node does not support.
     #[error("{0}")]
     Unsupported(String),
     /// A log directory cannot be used.
@@ -135,10 +134,10 @@ pub enum NodeError {
     /// The metadata quorum cannot start.
     #[error("the metadata quorum cannot start: {0}")]
     Quorum(#[from] StartError),
-    /// The system runtime cannot start.
-    #[error("a thread cannot start: {0}")]
+    /// The runtime for the node's system actors cannot start.
+    #[error("failed to start the system runtime: {0}")]
     Runtime(std::io::Error),
-    /// The actors cannot start, or ended.
+    /// The node's actors failed to start, or stopped unexpectedly.
     #[error("the node failed: {0}")]
     Failed(String),
     /// The node did not become ready in time.
@@ -146,7 +145,7 @@ pub enum NodeError {
     NotReady(Duration),
 }
 
-/// A running node. Dropping it stops it without order; [`Node::stop`] is the right way.
+/// A running node. Use [`Node::stop`] for a clean shutdown; dropping the node is an unclean shutdown.
 ///
 /// ```
 /// # #[tokio::main]
@@ -179,17 +178,17 @@ pub struct Node {
 }
 
 impl Node {
-    /// Makes a node that lives in this process.
+    /// Returns a builder for a node that runs in this process.
     pub fn builder() -> NodeBuilder {
         NodeBuilder::default()
     }
 
-    /// Starts a node and returns once it serves: registered, unfenced, every listener open.
+    /// Starts a node and returns when it is ready: registered, unfenced and listening.
     ///
-    /// Not cancel safe: a node that is starting is dropped without order.
+    /// Not cancel safe: cancelling shuts the node down uncleanly.
     ///
     /// # Errors
-    /// See [`NodeError`]; nothing keeps running then.
+    /// See [`NodeError`]. Nothing is left running after an error.
     pub async fn start(options: NodeOptions) -> Result<Self, NodeError> {
         Self::start_with(options, ConnectOptions::default()).await
     }
@@ -217,12 +216,12 @@ impl Node {
         Self::start_bound(options, seams, bound, console, connect).await
     }
 
-    /// Starts a node that listens nowhere, on the disk, the clock and the runtime given; clients
-    /// come through [`Node::serve`]. For a simulation, or a service that accepts by itself. It runs no
+    /// Starts a node without listeners, on the given disk, clock and runtime. Clients connect through
+    /// [`Node::serve`]. Use it in a simulation, or in a service that accepts connections itself. It runs no
     /// Connect worker.
     ///
     /// # Errors
-    /// See [`NodeError`]; nothing keeps running then.
+    /// See [`NodeError`]. Nothing is left running after an error.
     pub async fn start_on(seams: Seams, options: NodeOptions) -> Result<Self, NodeError> {
         open::check_supported(&options.config, &options.mesh)?;
         Self::start_bound(options, seams, Vec::new(), None, None).await
@@ -343,13 +342,13 @@ impl Node {
         Ok(node)
     }
 
-    /// The listeners by name, with the ports really bound.
+    /// Returns each listener's name and bound address.
     pub fn listeners(&self) -> Vec<(String, SocketAddr)> {
         self.listeners.clone()
     }
 
-    /// Where clients on this machine connect, as `HOST:PORT`: the first listener for them. Empty if the
-    /// node serves none.
+    /// Returns the `HOST:PORT` at which local clients connect (`bootstrap.servers`). It is that of the first
+    /// client listener, or empty if there is none.
     pub fn bootstrap(&self) -> String {
         let first = open::client_listeners(&self.handle.config).next();
         let mut listeners = self.listeners.iter();
@@ -363,35 +362,35 @@ impl Node {
         address.to_string()
     }
 
-    /// Where the console listens.
+    /// Returns the console's address, if the console is enabled.
     pub fn console(&self) -> Option<SocketAddr> {
         self.console
     }
 
-    /// The log directories.
+    /// Returns the log directories (`log.dirs`).
     pub fn data_dirs(&self) -> Vec<PathBuf> {
         self.data_dirs.clone()
     }
 
-    /// The node's views and handles.
+    /// Returns the handles of the node's actors and their published state.
     pub fn handle(&self) -> &NodeHandle {
         &self.handle
     }
 
-    /// What the connections share: the authorizer, the request counters.
+    /// Returns the state that connections share, such as the authorizer and the request counters.
     pub fn gateway(&self) -> &Arc<GatewayState> {
         &self.gateway
     }
 
-    /// The top of the supervision tree.
+    /// Returns the root of the supervision tree.
     pub fn supervisor(&self) -> &SupervisorHandle {
         self.root.handle()
     }
 
-    /// Waits until the node ended by itself. Cancel safe.
+    /// Waits until the node stops. Cancel safe.
     ///
     /// # Errors
-    /// [`NodeError::Failed`] with the reason, always unless it was stopped.
+    /// [`NodeError::Failed`] with the reason, unless the node was asked to stop.
     pub async fn ended(&mut self) -> Result<(), NodeError> {
         match self.root.ended().await {
             RootExit::Stopped => Ok(()),
@@ -399,11 +398,11 @@ impl Node {
         }
     }
 
-    /// Stops in order: what this broker leads is handed over to others, and so is the lead of the
-    /// quorum; then end edge, roles, then the log directories are closed cleanly, then the quorum.
-    /// Returns how many log directories were left clean.
+    /// Shuts the node down cleanly. It hands over partition and quorum leadership, stops the listeners and the
+    /// broker and controller roles, closes the log directories, and stops the quorum. Returns the number of log
+    /// directories that were closed cleanly.
     ///
-    /// Not cancel safe: what is left of the node is dropped without order.
+    /// Not cancel safe: cancelling makes the shutdown unclean.
     pub async fn stop(self) -> usize {
         self.stop_connect().await;
         stop::hand_over(&self.handle, &self.stopping, &self.status).await;
@@ -411,8 +410,8 @@ impl Node {
         self.abandon().await
     }
 
-    /// As [`Node::stop`], but without handing anything over: for a node that nobody can reach, or the last ones
-    /// of a cluster that is to end.
+    /// Like [`Node::stop`], but without handing over leadership. Use it for a node that is cut off, or when the
+    /// whole cluster is shutting down.
     pub async fn abandon(self) -> usize {
         self.stop_connect().await;
         let Self {
@@ -426,7 +425,7 @@ impl Node {
         } = self;
         drop(life);
         let exit = root.shutdown().await;
-        tracing::debug!(?exit, "the tree has stopped");
+        tracing::debug!(?exit, "supervision tree stopped");
         let logs = handle.logs.clone();
         let broker_epoch = match status.get().broker_epoch {
             // It took no part, so what counted before still does.

@@ -4,10 +4,11 @@ use odeon_model::config::HostPort;
 
 use crate::ClientError;
 
-/// The port of an address that names none.
+/// The port that is used when an address has none.
 pub const DEFAULT_PORT: u16 = 9092;
 
-/// Reads `HOST:PORT,...`; a missing port is 9092, an IPv6 host with a port stands in brackets.
+/// Parses a comma-separated list of `HOST:PORT`. The default port is 9092. An IPv6 host with a port is written
+/// in brackets.
 ///
 /// ```
 /// let addresses = odeon_client::parse_addresses("kafka-1:9094, kafka-2, [::1]:9092").unwrap();
@@ -15,7 +16,7 @@ pub const DEFAULT_PORT: u16 = 9092;
 /// ```
 ///
 /// # Errors
-/// [`ClientError::InvalidAddress`] for the first part that is not an address, or for no part.
+/// [`ClientError::InvalidAddress`] for the first invalid address, or if the list is empty.
 pub fn parse_addresses(text: &str) -> Result<Vec<HostPort>, ClientError> {
     let parts = text
         .split(',')
@@ -28,7 +29,7 @@ pub fn parse_addresses(text: &str) -> Result<Vec<HostPort>, ClientError> {
     Ok(addresses)
 }
 
-/// Reads one `HOST:PORT`; a missing port is 9092.
+/// Parses one `HOST:PORT`. The default port is 9092.
 ///
 /// # Errors
 /// [`ClientError::InvalidAddress`].

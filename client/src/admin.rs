@@ -27,23 +27,24 @@ pub use groups::{DescribedGroup, GroupListing, GroupMember};
 pub use nodes::{Placement, QuorumReplica, QuorumState, RegisteredBroker};
 pub use quotas::ClientQuotas;
 
-/// A topic to be created: see [`Admin`].
+/// A topic to create with [`Admin::create_topics`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its partitions; the brokers' `num.partitions` when none are given.
+    /// The number of partitions. Default: `None`, which uses the broker's `num.partitions`.
     pub partitions: Option<i32>,
-    /// Its replicas; the brokers' `default.replication.factor` when none are given.
+    /// The replication factor. Default: `None`, which uses the broker's `default.replication.factor`.
     pub replication_factor: Option<i16>,
-    /// The brokers of each partition, the preferred leader first; chosen by the cluster when empty.
+    /// The replicas of each partition, preferred leader first. Default: empty, which lets the cluster assign
+    /// them.
     pub assignment: Vec<(PartitionId, Vec<NodeId>)>,
-    /// Its configs.
+    /// Topic configuration properties, such as `retention.ms`. Default: none.
     pub configs: Vec<(String, String)>,
 }
 
 impl NewTopic {
-    /// A topic whose settings are the brokers' defaults.
+    /// Describes a topic that uses the broker's defaults.
     pub fn named(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -58,23 +59,22 @@ impl NewTopic {
 /// A topic that was created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id; zero when the broker does not tell.
+    /// The topic id, or zero if the broker does not report it.
     pub id: TopicId,
-    /// Its partitions; -1 when the broker does not tell.
+    /// The number of partitions, or -1 if the broker does not report it.
     pub partitions: i32,
-    /// Its replicas; -1 when the broker does not tell.
+    /// The replication factor, or -1 if the broker does not report it.
     pub replication_factor: i16,
 }
 
-/// What became of each named thing, in the order of the answer.
+/// One result for each named resource, in the order of the response.
 pub type Results<T> = Vec<(String, Result<T, ClientError>)>;
 
-/// Calls that describe and change a cluster. Any broker takes them; those about a group go to its
-/// coordinator.
+/// The admin client: describes and changes topics, groups, configuration and brokers. Group requests go to the
+/// group's coordinator; any broker accepts the others.
 ///
-/// A call whose answer is lost is made again. If it was heard the first time, the cluster may say so: that a
-/// topic to be created exists, or one to be deleted does not.
-/// A change whose call is dropped may have been made all the same.
+/// A request whose response is lost is retried. If the first attempt succeeded, the retry may fail, for example
+/// because the topic to create already exists. Dropping a future does not cancel a change that was already sent.
 ///
 /// ```
 /// # #[tokio::main]
@@ -92,7 +92,7 @@ pub type Results<T> = Vec<(String, Result<T, ClientError>)>;
 /// for (name, created) in admin.create_topics(&[orders], false).await? {
 ///     println!("{name} has {} partitions", created?.partitions);
 /// }
-/// // The group begins there, or goes back to it.
+/// // The group starts at this offset, or rewinds to it.
 /// let begin = (TopicPartition::new("orders", 0), 0);
 /// admin.alter_group_offsets("billing", &[begin].into()).await?;
 /// # Ok(())
@@ -146,7 +146,7 @@ impl Admin {
             // lost its answer, as we may lose the broker's.
             if matches!(code, ErrorCode::NotController | ErrorCode::RequestTimedOut) {
                 return Err(ClientError::refused(
-                    "ask the controller",
+                    "send a request to the controller",
                     code.code(),
                     None,
                 ));
@@ -168,18 +168,18 @@ impl Admin {
             .await
     }
 
-    /// The cluster with all its topics, as of now.
+    /// Fetches current metadata for the cluster and all its topics.
     ///
     /// # Errors
-    /// The cluster does not answer.
+    /// The cluster does not respond.
     pub async fn cluster(&self) -> Result<Arc<Cluster>, ClientError> {
         Ok(self.client.refresh(None, false).await?.0)
     }
 
-    /// Topics by name, as of now. Each topic has its own result.
+    /// Fetches current metadata for the named topics. Each topic has its own result.
     ///
     /// # Errors
-    /// The cluster does not answer.
+    /// The cluster does not respond.
     pub async fn describe_topics(
         &self,
         names: &[&str],
@@ -196,11 +196,10 @@ impl Admin {
         Ok(results.collect())
     }
 
-    /// Creates topics, or with `validate_only` says whether they could be created. Each topic has
-    /// its own result.
+    /// Creates topics or, with `validate_only`, checks that they can be created. Each topic has its own result.
     ///
     /// # Errors
-    /// The cluster does not answer.
+    /// The cluster does not respond.
     pub async fn create_topics(
         &self,
         topics: &[NewTopic],
@@ -255,10 +254,10 @@ impl Admin {
         Ok(results.collect())
     }
 
-    /// Deletes topics. Each has its own result.
+    /// Deletes topics. Each topic has its own result.
     ///
     /// # Errors
-    /// The cluster does not answer.
+    /// The cluster does not respond.
     pub async fn delete_topics(&self, names: &[&str]) -> Result<Results<()>, ClientError> {
         let request = |version| {
             let mut request = DeleteTopicsRequest {
@@ -294,10 +293,10 @@ impl Admin {
         Ok(results.collect())
     }
 
-    /// Raises a topic's number of partitions to `count`.
+    /// Increases a topic's number of partitions to `count`.
     ///
     /// # Errors
-    /// The cluster refuses or does not answer.
+    /// The cluster rejects the request or does not respond.
     pub async fn create_partitions(&self, topic: &str, count: i32) -> Result<(), ClientError> {
         let request = CreatePartitionsRequest {
             topics: vec![CreatePartitionsTopic {

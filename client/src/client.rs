@@ -23,10 +23,10 @@ mod config;
 
 pub use config::ClientConfig;
 
-/// A client of one cluster, against any Kafka since 3.0: producers, consumers and admin calls start here, and
-/// share what it knows of the cluster. Clones are the same client.
+/// A client of one cluster (Odeon, or Kafka 3.0 or later). It creates producers, consumers and admin clients,
+/// which share its cluster metadata. Clones refer to the same client.
 ///
-/// Needs a tokio runtime with I/O and timers.
+/// Requires a tokio runtime with I/O and timers enabled.
 ///
 /// ```
 /// # #[tokio::main]
@@ -63,25 +63,26 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// Connects to the cluster with a broker at one of `bootstrap` (`HOST:PORT,...`).
+    /// Connects to a cluster with the default configuration. `bootstrap` is a comma-separated list of
+    /// `HOST:PORT` (`bootstrap.servers`).
     ///
     /// Cancel safe.
     ///
     /// # Errors
-    /// No valid address, or no broker that answers.
+    /// An address is invalid, or no broker responds.
     pub async fn connect(bootstrap: &str) -> Result<Self, ClientError> {
         Self::with_config(ClientConfig::new(parse_addresses(bootstrap)?)).await
     }
 
-    /// Connects as `config` says.
+    /// Connects to a cluster with the given configuration.
     ///
     /// Cancel safe.
     ///
     /// # Errors
-    /// No broker answers, or [`ClientError::InvalidConfig`].
+    /// No broker responds, or [`ClientError::InvalidConfig`].
     pub async fn with_config(config: ClientConfig) -> Result<Self, ClientError> {
         if config.bootstrap.is_empty() {
-            let message = "an address to connect to is wanted".to_owned();
+            let message = "at least one bootstrap address is required".to_owned();
             return Err(ClientError::InvalidConfig(message));
         }
         let options = config.connection_options()?;
@@ -99,7 +100,7 @@ impl Client {
         Ok(client)
     }
 
-    /// The calls that describe and change the cluster.
+    /// Returns an admin client.
     pub fn admin(&self) -> Admin {
         Admin::new(self.clone())
     }
@@ -112,13 +113,13 @@ impl Client {
         Producer::start(self.clone(), config, None)
     }
 
-    /// Takes a transactional id over and starts a producer of transactions: see [`Transaction`].
-    /// Whoever had the id before is shut out, and what that left open is aborted.
+    /// Starts a transactional producer: see [`Transaction`]. Any earlier producer with the same transactional id
+    /// is fenced, and its open transaction is aborted.
     ///
     /// Cancel safe.
     ///
     /// # Errors
-    /// [`ClientError::InvalidConfig`], the cluster refuses, or it does not answer in time.
+    /// [`ClientError::InvalidConfig`], or the cluster rejects the request or does not respond in time.
     ///
     /// [`Transaction`]: crate::Transaction
     pub async fn transactional_producer(
@@ -128,12 +129,12 @@ impl Client {
         TransactionalProducer::take_over(self.clone(), config).await
     }
 
-    /// A consumer that reads nothing yet: assign partitions to it, or let it join a group.
+    /// Creates a consumer. It reads nothing until you call [`Consumer::assign`] or [`Consumer::subscribe`].
     pub fn consumer(&self, config: ConsumerConfig) -> Consumer {
         Consumer::new(self.clone(), config)
     }
 
-    /// Delivers what a group is given to an actor, batch by batch: see [`Subscription`].
+    /// Joins a consumer group and delivers its records to an actor in batches: see [`Subscription`].
     ///
     /// ```
     /// use odeon_client::{Client, Delivered, DeliveryConfig, GroupConfig, Subscription};
@@ -181,12 +182,12 @@ impl Client {
         Subscription::start(self.clone(), config, to)
     }
 
-    /// The cluster, as far as it is known now.
+    /// Returns the cached cluster metadata.
     pub fn cluster(&self) -> Arc<Cluster> {
         Arc::clone(&self.lock())
     }
 
-    /// How this client behaves.
+    /// Returns the client's configuration.
     pub fn config(&self) -> &ClientConfig {
         &self.inner.config
     }
@@ -259,13 +260,13 @@ impl Client {
         })
     }
 
-    /// A topic; the cluster is asked when it is not known or known for long. A topic that does not
-    /// exist is asked for again for a while: it may have been created a moment ago.
+    /// Returns a topic's metadata, and fetches it if it is not cached or is stale. An unknown topic is retried
+    /// for [`ClientConfig::unknown_topic_timeout`], because it may just have been created.
     ///
     /// Cancel safe.
     ///
     /// # Errors
-    /// The topic does not exist, or the cluster does not answer.
+    /// The topic does not exist, or the cluster does not respond.
     pub async fn topic(&self, name: &str, auto_create: bool) -> Result<Arc<Topic>, ClientError> {
         if let Some(topic) = self.known_topic(name) {
             return Ok(topic);

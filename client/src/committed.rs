@@ -26,14 +26,14 @@ const LAST_VERSION_WITH_NAMES: i16 = 9;
 pub struct CommittedOffset {
     /// The offset of the next record to read.
     pub offset: Offset,
-    /// The leader's epoch of the last record read; -1 when it is not known.
+    /// The leader epoch of the last record read, or -1 if unknown.
     pub leader_epoch: LeaderEpoch,
-    /// What the committer noted beside it.
+    /// Application-defined text that is stored with the offset.
     pub metadata: String,
 }
 
 impl CommittedOffset {
-    /// An offset alone.
+    /// Creates a committed offset without a leader epoch or metadata.
     pub fn at(offset: Offset) -> Self {
         Self {
             offset,
@@ -67,8 +67,8 @@ impl Committer {
     }
 }
 
-/// Who a consumer is in its group, for a transaction that commits its offsets: one that has lost its
-/// partitions meanwhile commits nothing (KIP-447). See [`Consumer::group_metadata`].
+/// A consumer's identity in its group, for committing offsets in a transaction. The coordinator uses it to
+/// reject commits from a consumer that has lost its partitions (KIP-447). See [`Consumer::group_metadata`].
 ///
 /// [`Consumer::group_metadata`]: crate::Consumer::group_metadata
 #[derive(Debug, Clone)]
@@ -78,7 +78,7 @@ pub struct GroupMetadata {
 }
 
 impl GroupMetadata {
-    /// The group.
+    /// Returns the group id.
     pub fn group_id(&self) -> &str {
         &self.coordinator.key
     }

@@ -111,7 +111,7 @@ impl Link {
     fn overfull(&self) -> ClientError {
         ClientError::Disconnected {
             address: Arc::clone(&self.address),
-            reason: format!("{MAX_IN_FLIGHT} requests wait for answers already").into(),
+            reason: format!("{MAX_IN_FLIGHT} requests are already in flight").into(),
         }
     }
 
@@ -172,7 +172,7 @@ impl Connection {
         };
         let connection = clock::timeout(&*options.clock, options.connect_timeout, dial)
             .await
-            .map_err(|_| failed(format!("no answer within {:?}", options.connect_timeout)))?
+            .map_err(|_| failed(format!("timed out after {:?}", options.connect_timeout)))?
             .map_err(|error: std::io::Error| match tls::is_about_trust(&error) {
                 false => failed(error.to_string()),
                 true => ClientError::Distrusted {
@@ -382,7 +382,7 @@ impl Connection {
         queued.map_err(|_| {
             // As when the runtime has ended that it was made in: from now on the pool makes a new one.
             let link = &self.inner.link;
-            link.fail("its tasks have ended");
+            link.fail("the connection's I/O tasks stopped");
             link.failure()
         })
     }
@@ -396,14 +396,14 @@ impl Connection {
         match clock::timeout(&*self.inner.options.clock, timeout, answer).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(_)) => {
-                self.inner.link.fail("the broker ended it");
+                self.inner.link.fail("closed by the broker");
                 Err(self.inner.link.failure())
             }
             Err(_) => {
-                let what = format!("{api:?} at {}", self.address());
+                let what = format!("the response to {api:?} from {}", self.address());
                 self.inner
                     .link
-                    .fail(format!("no answer to {api:?} in time"));
+                    .fail(format!("the {api:?} request timed out"));
                 Err(ClientError::Timeout {
                     what,
                     timeout_ms: timeout.as_millis(),

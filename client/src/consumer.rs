@@ -100,9 +100,8 @@ struct Done {
     answer: Result<FetchResponse, ClientError>,
 }
 
-/// Reads records: as a member of a group, which shares the partitions of its topics among its members, or from
-/// partitions of the user's choice (see [`Start`]). Each broker is asked for all its partitions at once, ahead of
-/// the next poll.
+/// Reads records, either as a member of a consumer group or from manually assigned partitions (see [`Start`]).
+/// The consumer prefetches in the background, with one fetch request for all partitions of a broker.
 ///
 /// ```
 /// # #[tokio::main]
@@ -131,8 +130,8 @@ struct Done {
 /// # }
 /// ```
 ///
-/// One that is dropped without [`close`](Self::close) stays in its group until its session times out, and what it
-/// has read since the last commit is read again by others.
+/// A consumer that is dropped without [`close`](Self::close) stays in its group until its session times out.
+/// Other members then read the records after its last commit again.
 #[derive(Debug)]
 pub struct Consumer {
     client: Client,
@@ -184,7 +183,7 @@ impl Consumer {
         }
     }
 
-    /// Reads these partitions, and no others any more. A group that it is in is left, with the next poll.
+    /// Replaces the assignment with these partitions. If the consumer is in a group, it leaves at the next poll.
     pub fn assign(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, Start)>) {
         if let Some(farewell) = self.part() {
             self.former.get_or_insert(farewell);
@@ -195,20 +194,21 @@ impl Consumer {
         self.positions = positions.collect();
     }
 
-    /// The partitions that are read now.
+    /// Returns the partitions that are currently assigned.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.positions.keys().cloned().collect()
     }
 
-    /// The end of a partition as of its last fetch.
+    /// Returns a partition's high watermark as of its last fetch.
     pub fn high_watermark(&self, partition: &TopicPartition) -> Option<Offset> {
         self.positions.get(partition)?.high_watermark
     }
 
-    /// The offsets behind the last records that can be read now. Cancel safe.
+    /// Returns the end offset of each assigned partition: the offset after the last readable record. Cancel
+    /// safe.
     ///
     /// # Errors
-    /// The cluster does not answer.
+    /// The cluster does not respond.
     pub async fn end_offsets(&self) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
         let partitions = self.positions.keys().cloned();
         let wanted = partitions.map(|one| (one, OffsetSpec::Latest)).collect();
@@ -222,18 +222,18 @@ impl Consumer {
             .collect())
     }
 
-    /// The next records, all of one partition; none when nothing comes within `max_wait`, or when the
-    /// group is about to take partitions from this consumer. In a group this joins, lets go of partitions and
-    /// takes new ones, waits for the group's listener, and commits from time to time what earlier polls returned.
+    /// Returns the next records, all from one partition. The result is empty if nothing arrives within
+    /// `max_wait`, or if the group is about to revoke partitions from this consumer. In a group, polling also
+    /// joins, rebalances, runs the rebalance listener, and periodically commits what earlier polls returned.
     ///
-    /// What may pass is tried again with the next poll and only logged: a topic that is not there yet, a
-    /// partition without a leader, a coordinator that does not answer. The others go on meanwhile.
+    /// Transient failures are logged and retried at the next poll, while other partitions continue. Examples are
+    /// a topic that does not exist yet, a partition without a leader and an unavailable coordinator.
     ///
     /// Cancel safe.
     ///
     /// # Errors
-    /// What cannot be helped by trying again: a topic that is not allowed, a position outside the log
-    /// without a reset, a damaged batch, a group that refuses.
+    /// A failure that retrying cannot fix: the topic is not authorized, a position is out of range with
+    /// [`OffsetReset::Error`], a batch is corrupt, or the group rejects the member.
     pub async fn poll(&mut self, max_wait: Duration) -> Result<Vec<ConsumedRecord>, ClientError> {
         let deadline = Deadline::after(self.client.clock(), max_wait);
         let _attending = self.group.as_ref().map(Group::attend);
@@ -254,7 +254,11 @@ impl Consumer {
                 let records = self.read(&fetched)?;
                 if !records.is_empty() {
                     if let Ok(Err(error)) = &asked {
-                        tracing::warn!(%error, "some partitions are not read");
+                        tracing::warn!(
+                            %error,
+                            group = self.group_id(),
+                            "failed to fetch from some partitions; the others continue"
+                        );
                     }
                     return Ok(records);
                 }

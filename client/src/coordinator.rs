@@ -167,7 +167,10 @@ impl Coordinator {
                     if is_about_coordinator(code) {
                         self.forget();
                     }
-                    let what = format!("ask the coordinator of {} '{}'", self.kind, self.key);
+                    let what = format!(
+                        "send a request to the coordinator of {} '{}'",
+                        self.kind, self.key
+                    );
                     ClientError::refused(what, code.code(), None)
                 }
                 Err(error) => {

@@ -30,32 +30,32 @@ use crate::{
 /// The longest wait for records before the group is looked after again.
 const POLL: Duration = Duration::from_secs(1);
 
-/// Records of one partition, in their order.
+/// Records of one partition, in offset order.
 #[derive(Debug, Clone)]
 pub struct Batch {
     /// The partition.
     pub partition: TopicPartition,
-    /// Its next records; never none.
+    /// The records; never empty.
     pub records: Vec<ConsumedRecord>,
 }
 
-/// A batch as it reaches a [`ractor`] actor: as its message, or as what its messages are made `From`.
+/// A batch for a [`ractor`] actor. The actor's message type is this type or implements `From` for it.
 #[derive(Debug)]
 pub struct Delivered {
     /// The records.
     pub batch: Batch,
-    /// To be answered when they are done with, which commits them. Dropped without an answer it ends
-    /// the delivery.
+    /// Reply on this port after processing the records, which commits their offsets. Dropping the port without a
+    /// reply ends the subscription.
     pub done: RpcReplyPort<()>,
 }
 
 impl ractor::Message for Delivered {}
 
-/// Who takes batches.
+/// A receiver of batches.
 ///
-/// Implemented for every [`ActorRef`] whose messages are made from [`Delivered`], and with the feature
-/// `actix` for `actix::Recipient<Batch>`, where returning from the handler is the answer. Anything else can be
-/// one as well:
+/// Implemented for every [`ActorRef`] whose message type implements `From<Delivered>`. With the `actix` feature
+/// it is also implemented for `actix::Recipient<Batch>`, where returning from the handler acknowledges the
+/// batch. You can implement it for your own types:
 ///
 /// ```
 /// # #[tokio::main]
@@ -69,7 +69,7 @@ impl ractor::Message for Delivered {}
 /// impl Recipient for Printer {
 ///     fn deliver(&self, batch: Batch) -> impl Future<Output = bool> + Send + 'static {
 ///         println!("{} records of {}", batch.records.len(), batch.partition);
-///         async { true } // done, and to be committed
+///         async { true } // processed: commit the offsets
 ///     }
 /// }
 ///
@@ -80,7 +80,8 @@ impl ractor::Message for Delivered {}
 /// # }
 /// ```
 pub trait Recipient: Send + Sync + 'static {
-    /// Hands a batch over. Completes when it is done with; `false` if it never will be.
+    /// Delivers a batch. Resolves to `true` when the batch has been processed, or to `false` if it never will
+    /// be.
     fn deliver(&self, batch: Batch) -> impl Future<Output = bool> + Send + 'static;
 }
 
@@ -115,23 +116,27 @@ impl Recipient for actix::Recipient<Batch> {
     }
 }
 
-/// What is delivered, and how much at once: see [`Client::deliver`].
+/// Configuration for [`Client::deliver`]. Each field gives its default and the matching Kafka property, if there
+/// is one.
 #[derive(Debug, Clone)]
 pub struct DeliveryConfig {
-    /// The group and its topics. Its `auto_commit_interval` has no meaning here: answers commit.
+    /// The group and its topics. `auto_commit_interval` is ignored: offsets are committed when the actor
+    /// acknowledges a batch.
     pub group: GroupConfig,
-    /// How records are read.
+    /// The consumer's configuration. Default: that of [`ConsumerConfig`], with
+    /// [`OffsetReset::Earliest`](crate::OffsetReset::Earliest).
     pub consumer: ConsumerConfig,
-    /// Batches that the actor has and has not answered, at most (4).
+    /// The maximum number of delivered batches that the actor has not acknowledged. No Kafka property.
+    /// Default: 4.
     pub max_unanswered: usize,
-    /// Records of a batch, at most (500). An actor that takes longer for one than the group's
-    /// `rebalance_timeout` loses its partitions to others.
+    /// The maximum number of records in a batch (`max.poll.records`). An actor that takes longer than the
+    /// group's `rebalance_timeout` for one batch loses its partitions. Default: 500.
     pub max_records: usize,
 }
 
 impl DeliveryConfig {
-    /// The defaults for a group. One without offsets begins with the first record there is: nothing that was
-    /// written for the actor is left out.
+    /// Returns the default configuration for a group. A group without committed offsets starts at the earliest
+    /// record, so the actor misses nothing.
     pub fn new(group: GroupConfig) -> Self {
         Self {
             group,
@@ -145,8 +150,10 @@ impl DeliveryConfig {
     }
 }
 
-/// A delivery that goes on until this is dropped: see [`Client::deliver`]. An actor keeps it in its state: when
-/// the actor ends, so does the delivery, and its next life begins where it stopped answering.
+/// A running delivery from [`Client::deliver`]. Dropping it stops the delivery.
+///
+/// Keep it in the actor's state, so that the delivery stops with the actor. After a restart, delivery resumes
+/// from the last committed offset (at-least-once).
 #[derive(Debug)]
 pub struct Subscription {
     /// Its end is the word to stop: then the task settles what is open and leaves the group, so that
@@ -162,8 +169,8 @@ impl Subscription {
         Self { stop, task }
     }
 
-    /// Delivers nothing more, waits until what was delivered is answered, commits it and leaves the
-    /// group. Cancel safe: it is done without a listener then.
+    /// Stops delivering, waits for pending acknowledgements, commits them and leaves the group. Cancel safe: the
+    /// shutdown continues in the background.
     pub async fn stop(self) {
         let Self { stop, task } = self;
         drop(stop);
@@ -192,10 +199,10 @@ async fn run(
         let Err(error) = ended else { break };
         let group = &config.group.group_id;
         if error.code() == Some(ErrorCode::FencedInstanceId) {
-            tracing::error!(%error, group, "a delivery ends: another has its instance id");
+            tracing::error!(%error, group, "delivery stopped: another consumer has the same group instance id");
             break;
         }
-        tracing::warn!(%error, group, "a delivery begins anew");
+        tracing::warn!(%error, group, "delivery failed; restarting from the committed offsets");
         tokio::select! {
             biased;
             _ = &mut stopped => break,
@@ -317,7 +324,7 @@ impl Courier {
             Ok(records) => self.waiting = records.into_iter(),
             // One partition may be in trouble; the others go on.
             Err(error) if self.consumer.is_member() && !self.consumer.must_rebalance() => {
-                tracing::warn!(%error, "not delivered for now");
+                tracing::warn!(%error, group = self.consumer.group_id(), "poll failed during delivery; retrying");
                 let pause = self.client.config().retry_backoff;
                 self.client.clock().sleep(pause).await;
             }
@@ -401,7 +408,11 @@ impl Courier {
         };
         let in_time = clock::timeout(&*clock, patience, all).await.is_ok();
         if let Err(error) = self.commit().await {
-            tracing::warn!(%error, "what is done is not committed, and delivered again");
+            tracing::warn!(
+                %error,
+                group = self.consumer.group_id(),
+                "failed to commit acknowledged batches; they will be delivered again"
+            );
         }
         if in_time {
             return Ok(());
@@ -413,8 +424,9 @@ impl Courier {
     /// Leaves the group; what the actor is still at remains.
     async fn close(mut self) -> Late {
         let settled = self.settle().await;
+        let group = self.consumer.group_id().map(str::to_owned);
         if let Err(error) = settled.and(Box::pin(self.consumer.close()).await) {
-            tracing::debug!(%error, "the group is not left in order");
+            tracing::debug!(%error, group, "failed to leave the consumer group cleanly");
         }
         self.late
     }

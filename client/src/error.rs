@@ -6,10 +6,10 @@ use odeon_model::{ErrorCode, Offset, TopicPartition};
 use odeon_protocol::{ApiKey, DecodeError, EncodeError};
 use odeon_records::RecordsError;
 
-/// Why a client could not do what it was asked. Cheap to clone: one failure may end many calls.
+/// An error from a client, producer or consumer. It is cheap to clone, because one failure may end many calls.
 ///
-/// [`code`](Self::code) is what the cluster answered, [`is_retriable`](Self::is_retriable) whether the same call may
-/// succeed later.
+/// [`code`](Self::code) returns the Kafka error code, and [`is_retriable`](Self::is_retriable) tells whether the
+/// same call may succeed later.
 ///
 /// ```
 /// # #[tokio::main]
@@ -27,104 +27,104 @@ use odeon_records::RecordsError;
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// A text is not an address.
-    #[error("'{0}' is not an address: HOST:PORT is wanted")]
+    /// A string is not a valid `HOST:PORT` address.
+    #[error("invalid address '{0}': expected HOST:PORT")]
     InvalidAddress(String),
-    /// A setting is not valid, or contradicts another one.
+    /// A setting is invalid or conflicts with another one.
     #[error("{0}")]
     InvalidConfig(String),
-    /// No connection could be made.
+    /// A connection could not be established.
     #[error("cannot connect to {address}: {reason}")]
     Connect {
-        /// Where to.
+        /// The broker's address.
         address: Arc<str>,
-        /// What the system said.
+        /// The underlying error.
         reason: Arc<str>,
     },
-    /// A broker cannot show who it is, or what it says to prove it makes no sense.
+    /// The broker failed to prove its identity, or its authentication messages are invalid.
     #[error("{address} is not trusted: {reason}")]
     Distrusted {
-        /// The broker.
+        /// The broker's address.
         address: Arc<str>,
-        /// What is wrong.
+        /// Why the verification failed.
         reason: Arc<str>,
     },
-    /// None of the bootstrap addresses and known brokers answers.
-    #[error("no broker answers at {addresses}: {last}")]
+    /// None of the bootstrap addresses and known brokers responded.
+    #[error("no broker is reachable at {addresses}: {last}")]
     NoBroker {
         /// The addresses that were tried.
         addresses: String,
-        /// What happened at the last one.
+        /// The error of the last attempt.
         last: Box<ClientError>,
     },
-    /// The connection ended while requests were under way.
-    #[error("the connection to {address} ended: {reason}")]
+    /// The connection was closed while requests were in flight.
+    #[error("lost the connection to {address}: {reason}")]
     Disconnected {
-        /// The other side.
+        /// The broker's address.
         address: Arc<str>,
-        /// Why, as far as it is known.
+        /// The cause, if known.
         reason: Arc<str>,
     },
-    /// No answer came in time.
-    #[error("no answer to {what} within {timeout_ms} ms")]
+    /// An operation timed out.
+    #[error("timed out after {timeout_ms} ms waiting for {what}")]
     Timeout {
-        /// What was waited for.
+        /// What the client was waiting for.
         what: String,
-        /// How long.
+        /// The timeout, in milliseconds.
         timeout_ms: u128,
     },
-    /// The broker does not have the API, or none of its versions that this client has.
-    #[error("{address} has no version of {api:?} that this client knows")]
+    /// The broker does not support the API, or none of the versions that this client supports.
+    #[error("{address} supports no version of {api:?} that this client supports")]
     Unsupported {
-        /// The broker.
+        /// The broker's address.
         address: Arc<str>,
         /// The API.
         api: ApiKey,
     },
-    /// A response is not what the protocol says.
-    #[error("{address} sent an answer that does not parse: {reason}")]
+    /// A response violates the protocol.
+    #[error("{address} sent a malformed response: {reason}")]
     Malformed {
-        /// The broker.
+        /// The broker's address.
         address: Arc<str>,
-        /// What is wrong with it.
+        /// The decoding error.
         reason: Arc<str>,
     },
-    /// A request cannot be written in the version that the broker has.
-    #[error("the request cannot be written: {0}")]
+    /// A request cannot be encoded in the API version that the broker supports.
+    #[error("cannot encode the request: {0}")]
     Encode(#[from] EncodeError),
-    /// A record batch cannot be read or written.
+    /// A record batch cannot be encoded or decoded.
     #[error("record batch: {0}")]
     Records(#[from] RecordsError),
-    /// A partition's records cannot be read from an offset on. [`Consumer::seek`](crate::Consumer::seek) goes on
-    /// elsewhere; the whole batch is lost, so the next offsets may fail as well.
-    #[error("{partition} is damaged at offset {offset}: {source}")]
+    /// A partition has a corrupt batch. Use [`Consumer::seek`](crate::Consumer::seek) to skip it. The whole
+    /// batch is unreadable, so the following offsets may fail too.
+    #[error("{partition} is corrupt at offset {offset}: {source}")]
     Damaged {
         /// The partition.
         partition: TopicPartition,
-        /// That of the first record that cannot be read.
+        /// The offset of the first unreadable record.
         offset: Offset,
-        /// What is wrong.
+        /// The decoding error.
         source: RecordsError,
     },
-    /// The cluster answered with an error code.
-    #[error("{what}: {}{}", .code, detail(.message.as_deref()))]
+    /// The cluster responded with an error code.
+    #[error("{what}: {}: {}", .code.name(), explanation(*.code, .message.as_deref()))]
     Refused {
-        /// What was asked for.
+        /// The operation that failed.
         what: String,
-        /// The code.
+        /// The Kafka error code.
         code: ErrorCode,
-        /// The cluster's own words, if it sent any.
+        /// The broker's error message, if it sent one.
         message: Option<String>,
     },
-    /// A partition has no such index, or no leader is known.
-    #[error("{0} does not exist, or nobody leads it now")]
+    /// A partition does not exist or has no leader.
+    #[error("partition {0} does not exist or has no leader")]
     NoLeader(TopicPartition),
-    /// A record is larger than a request may be.
+    /// A record exceeds the maximum request size.
     #[error("a record of {bytes} bytes is larger than the limit of {limit} bytes")]
     RecordTooLarge {
-        /// The record's size.
+        /// The record's size, in bytes.
         bytes: usize,
-        /// The limit.
+        /// The limit, in bytes.
         limit: usize,
     },
     /// A record was not delivered within the delivery timeout.
@@ -132,28 +132,28 @@ pub enum ClientError {
     Expired {
         /// The record's partition.
         partition: TopicPartition,
-        /// The delivery timeout.
+        /// The delivery timeout, in milliseconds.
         timeout_ms: u128,
-        /// What the last attempt ended with.
+        /// The error of the last attempt.
         last: Option<String>,
     },
-    /// What was done in a transaction is or will be aborted: nobody who reads committed records sees
-    /// any of it. It may be done anew in the next transaction.
+    /// The transaction is or will be aborted, so `read_committed` consumers see none of its records. The work
+    /// can be retried in the next transaction.
     #[error("the transaction is aborted{}", because(.cause.as_deref()))]
     TransactionAborted {
-        /// What made it impossible to commit; none if it was aborted as asked.
+        /// The error that prevented the commit, or `None` if the application aborted the transaction.
         cause: Option<Box<ClientError>>,
     },
-    /// A transactional producer cannot go on. Another one has taken its id over, it has taken longer
-    /// than its transactions may, or the cluster does not let it write in any.
-    #[error("the transactional producer is shut out: {0}")]
+    /// A transactional producer cannot continue: another producer took its transactional id, a transaction timed
+    /// out, or the cluster does not authorize it.
+    #[error("the transactional producer is fenced: {0}")]
     ProducerFenced(Box<ClientError>),
-    /// The producer is an actor of another node, which says this.
+    /// A [`ProducerActor`](crate::ProducerActor) on another node reported an error.
     #[error("{reason}")]
     Remote {
-        /// What went wrong there.
+        /// The remote error message.
         reason: Arc<str>,
-        /// Whether the same call may succeed later without a change.
+        /// Whether retrying the same call may succeed.
         retriable: bool,
     },
     /// The client, producer or consumer was closed.
@@ -161,9 +161,16 @@ pub enum ClientError {
     Closed,
 }
 
+/// The broker's message is at least as specific as the standard text of the code, so it replaces that text.
+fn explanation(code: ErrorCode, message: Option<&str>) -> &str {
+    message
+        .filter(|text| !text.is_empty())
+        .unwrap_or(code.message())
+}
+
 fn detail(message: Option<&str>) -> String {
     match message {
-        Some(message) if !message.is_empty() => format!(" ({message})"),
+        Some(message) if !message.is_empty() => format!("; last error: {message}"),
         _ => String::new(),
     }
 }
@@ -200,7 +207,7 @@ impl ClientError {
         }
     }
 
-    /// The cluster's error code, if that is what this is or comes from.
+    /// Returns the Kafka error code of this error or of its cause, if there is one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused { code, .. } => Some(*code),
@@ -211,7 +218,7 @@ impl ClientError {
         }
     }
 
-    /// Whether the same call may succeed later without a change.
+    /// Returns whether retrying the same call may succeed.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Refused { code, .. } => code.is_retriable(),
@@ -254,12 +261,14 @@ mod tests {
     #[test]
     fn an_error_says_what_was_asked_and_what_the_cluster_said() {
         let error = ClientError::refused("create topic a", 36, Some("it is there".to_owned()));
-        let text = error.to_string();
-        assert!(
-            text.starts_with("create topic a: TOPIC_ALREADY_EXISTS"),
-            "{text}"
+        assert_eq!(
+            error.to_string(),
+            "create topic a: TOPIC_ALREADY_EXISTS: it is there"
         );
-        assert!(text.ends_with("(it is there)"), "{text}");
+        assert_eq!(
+            ClientError::refused("create topic a", 36, None).to_string(),
+            "create topic a: TOPIC_ALREADY_EXISTS: the topic already exists"
+        );
         assert_eq!(error.code(), Some(ErrorCode::TopicAlreadyExists));
         assert!(!error.is_retriable());
     }

@@ -1,5 +1,5 @@
-//! A client of any Kafka cluster since 3.0: producer, consumer, admin calls. Records in the formats before Kafka
-//! 0.11, which old logs may still have, are not read.
+//! A Kafka client with a producer, a consumer and an admin client. It works with Odeon and with Kafka 3.0 or
+//! later. It does not read the message formats from before Kafka 0.11, which old logs may still contain.
 //!
 //! ```
 //! # #[tokio::main]
@@ -17,29 +17,14 @@
 //! # }
 //! ```
 //!
-//! | for | there is |
+//! | Task | API |
 //! |---|---|
-//! | writing | [`Producer`], with transactions [`TransactionalProducer`], as an actor [`ProducerActor`] |
-//! | reading | [`Consumer`], to an actor's mailbox [`Client::deliver`] |
-//! | topics, configs, groups, offsets, quotas, nodes | [`Admin`] |
-//! | TLS, SASL, time-outs | [`ClientConfig`] |
-//! | what goes wrong | [`ClientError`] |
-//!
-//! What the modules do:
-//!
-//! | module | what |
-//! |---|---|
-//! | `connection` | one socket: TLS, SASL, frames, versions, pipelined requests, deadlines |
-//! | `connection::transport` | what takes its place for a broker in this process |
-//! | `pool` | connections by address |
-//! | `client`, `metadata` | brokers, topics, leaders; who to ask, when to ask again |
-//! | `producer` | batches by partition, sequences, retries in order; transactions; a producer as an actor |
-//! | `consumer` | positions, fetches, groups under both protocols |
-//! | `delivery` | records to an actor's mailbox, commits by its answers |
-//! | `admin`, `offsets` | what describes and changes topics, configs, groups, offsets |
-//! | [`partitioner`] | the Java producer's choice of partition |
-//!
-//! Time comes from a [`odeon_kernel::Clock`], tasks start through the kernel.
+//! | Produce records | [`Producer`], [`TransactionalProducer`], [`ProducerActor`] |
+//! | Consume records | [`Consumer`]; [`Client::deliver`] sends them to an actor |
+//! | Manage topics, configs, groups, offsets, quotas and brokers | [`Admin`] |
+//! | Configure TLS, SASL and timeouts | [`ClientConfig`] |
+//! | Choose partitions | [`partitioner`] |
+//! | Handle errors | [`ClientError`] |
 
 mod address;
 mod admin;

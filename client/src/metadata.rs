@@ -13,49 +13,49 @@ use odeon_protocol::messages::metadata_response::{
 
 use crate::ClientError;
 
-/// A broker as clients reach it.
+/// A broker in the cluster metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Broker {
-    /// Its node id.
+    /// The node id.
     pub id: NodeId,
-    /// Where it is, on the listener that was asked.
+    /// The advertised address, for the listener that the client uses.
     pub address: HostPort,
-    /// Its rack, if it has one.
+    /// The rack (`broker.rack`), if set.
     pub rack: Option<String>,
 }
 
-/// A partition.
+/// The metadata of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Partition {
-    /// Its index.
+    /// The partition index.
     pub index: PartitionId,
-    /// The broker that leads it, if one does.
+    /// The leader, if there is one.
     pub leader: Option<NodeId>,
-    /// The leader's epoch; -1 when the broker does not tell.
+    /// The leader epoch, or -1 if the broker does not report it.
     pub leader_epoch: LeaderEpoch,
-    /// The brokers that hold it, the preferred leader first.
+    /// The replicas, preferred leader first.
     pub replicas: Vec<NodeId>,
-    /// Those that are in sync.
+    /// The in-sync replicas.
     pub isr: Vec<NodeId>,
-    /// Those that are offline.
+    /// The offline replicas.
     pub offline_replicas: Vec<NodeId>,
 }
 
-/// A topic.
+/// The metadata of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topic {
-    /// Its name.
+    /// The topic name.
     pub name: Arc<str>,
-    /// Its id; zero when the broker does not tell.
+    /// The topic id, or zero if the broker does not report it.
     pub id: TopicId,
-    /// Whether it is one of the cluster's own topics.
+    /// Whether this is an internal topic, such as `__consumer_offsets`.
     pub internal: bool,
-    /// Its partitions, by rising index.
+    /// The partitions, sorted by index.
     pub partitions: Vec<Partition>,
 }
 
 impl Topic {
-    /// The partition of that index.
+    /// Returns the partition with this index.
     pub fn partition(&self, index: PartitionId) -> Option<&Partition> {
         let at = self
             .partitions
@@ -93,7 +93,8 @@ impl Partition {
     }
 }
 
-/// A snapshot of the cluster. Topics are those that were asked for, each as of its last answer.
+/// A snapshot of the cluster metadata. It contains the topics that the client has requested, each as of its
+/// latest response.
 ///
 /// ```
 /// # #[tokio::main]
@@ -110,9 +111,9 @@ impl Partition {
 /// ```
 #[derive(Debug, Clone, Default)]
 pub struct Cluster {
-    /// The cluster's id.
+    /// The cluster id.
     pub id: Option<String>,
-    /// The broker to send changes to, if one is named.
+    /// The broker that accepts controller requests, if the cluster names one.
     pub controller: Option<NodeId>,
     /// The brokers.
     pub brokers: BTreeMap<NodeId, Broker>,
@@ -127,7 +128,7 @@ struct Known {
 }
 
 impl Cluster {
-    /// Where a broker is.
+    /// Returns a broker's address.
     pub fn address(&self, id: NodeId) -> Option<&HostPort> {
         self.brokers.get(&id).map(|broker| &broker.address)
     }
@@ -136,11 +137,11 @@ impl Cluster {
     pub(crate) fn reach(&self, id: NodeId) -> Result<&HostPort, ClientError> {
         self.address(id).ok_or_else(|| ClientError::Connect {
             address: format!("broker {id}").into(),
-            reason: "the cluster does not have it now".into(),
+            reason: "the broker is not in the current cluster metadata".into(),
         })
     }
 
-    /// A topic, as last seen.
+    /// Returns a topic's cached metadata.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name).map(|known| &known.topic)
     }
@@ -151,7 +152,7 @@ impl Cluster {
         (known.learned >= since).then_some(&known.topic)
     }
 
-    /// All topics known, by name.
+    /// Returns all cached topics, sorted by name.
     pub fn topics(&self) -> Vec<Arc<Topic>> {
         let mut topics: Vec<_> = self
             .topics
@@ -162,7 +163,7 @@ impl Cluster {
         topics
     }
 
-    /// The broker that leads a partition, and its address.
+    /// Returns the id and address of a partition's leader.
     pub fn leader(&self, topic: &str, partition: PartitionId) -> Option<(NodeId, &HostPort)> {
         let leader = self.topic(topic)?.partition(partition)?.leader?;
         Some((leader, self.address(leader)?))

@@ -13,7 +13,7 @@ use crate::metadata::by_topic;
 use crate::retry::{Deadline, to_the_end};
 use crate::{Client, ClientError, Isolation, Topic};
 
-/// Which offset of a partition is wanted.
+/// Selects the offset to look up in a partition.
 ///
 /// ```
 /// # #[tokio::main]
@@ -33,13 +33,13 @@ use crate::{Client, ClientError, Isolation, Topic};
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
-    /// The first that can be read.
+    /// The log start offset.
     Earliest,
-    /// The one behind the last that can be read.
+    /// The offset after the last readable record.
     Latest,
-    /// That of the record with the largest timestamp.
+    /// The offset of the record with the largest timestamp.
     MaxTimestamp,
-    /// The first whose record's timestamp, in ms since 1970, is this or later.
+    /// The first offset whose timestamp is at or after this time, in milliseconds since the Unix epoch.
     Timestamp(i64),
 }
 
@@ -54,14 +54,14 @@ impl OffsetSpec {
     }
 }
 
-/// An offset that was found.
+/// The result of an offset lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FoundOffset {
     /// The offset.
     pub offset: Offset,
-    /// The record's timestamp, when one was asked for; -1 otherwise.
+    /// The record's timestamp for a lookup by timestamp; otherwise -1.
     pub timestamp_ms: i64,
-    /// The epoch of the leader that wrote it; -1 when the broker does not tell.
+    /// The epoch of the leader that wrote the record, or -1 if the broker does not report it.
     pub leader_epoch: LeaderEpoch,
 }
 
@@ -124,7 +124,7 @@ impl Client {
             let in_time = clock::timeout(&**self.clock(), limit, asked).await;
             in_time.unwrap_or_else(|_| {
                 Err(ClientError::Timeout {
-                    what: format!("offsets of broker {leader}"),
+                    what: format!("offsets from broker {leader}"),
                     timeout_ms: limit.as_millis(),
                 })
             })

@@ -1,4 +1,4 @@
-//! Which partition a record goes to: the choice of Kafka's Java producer, or the user's own.
+//! Chooses the partition of a record, either like Kafka's Java producer or with a custom function.
 //!
 //! Source: `org.apache.kafka.clients.producer.internals.BuiltInPartitioner`,
 //! `org.apache.kafka.common.utils.Utils.murmur2`.
@@ -34,7 +34,7 @@ pub fn murmur2(data: &[u8]) -> i32 {
     (hash ^ (hash >> 15)).cast_signed()
 }
 
-/// The partition of a keyed record, as the Java producer chooses it.
+/// Returns the partition that the Java producer chooses for a key.
 ///
 /// ```
 /// use odeon_client::partitioner::partition_for_key;
@@ -51,7 +51,7 @@ pub fn partition_for_key(key: &[u8], partitions: u32) -> PartitionId {
 
 type Choose = dyn Fn(&Record, &Topic) -> Option<PartitionId> + Send + Sync;
 
-/// A choice of partitions of the user's own, for records that name none (`partitioner.class`).
+/// A custom partitioner for records without an explicit partition (`partitioner.class`).
 ///
 /// ```
 /// # #[tokio::main]
@@ -61,7 +61,7 @@ type Choose = dyn Fn(&Record, &Topic) -> Option<PartitionId> + Send + Sync;
 /// use odeon_client::ProducerConfig;
 /// use odeon_client::partitioner::{Partitioner, partition_for_key};
 ///
-/// // What is urgent has the first partition for itself, where there are others.
+/// // Reserve the first partition for urgent records, if there are several partitions.
 /// let config = ProducerConfig {
 ///     partitioner: Some(Partitioner::new(|record, topic| {
 ///         let others = topic.partitions.len().saturating_sub(1) as u32;
@@ -84,9 +84,9 @@ type Choose = dyn Fn(&Record, &Topic) -> Option<PartitionId> + Send + Sync;
 pub struct Partitioner(Arc<Choose>);
 
 impl Partitioner {
-    /// Asks `choose` for the partition of each record; `None` leaves the choice to the producer. It is asked
-    /// while the record is taken in, and must not block. A partition that the topic does not have is an error
-    /// of that record.
+    /// Creates a partitioner that calls `choose` for each record. `None` falls back to the default partitioner.
+    /// `choose` runs while the record is enqueued and must not block. If it returns a partition that does not
+    /// exist, the record fails.
     pub fn new(
         choose: impl Fn(&Record, &Topic) -> Option<PartitionId> + Send + Sync + 'static,
     ) -> Self {

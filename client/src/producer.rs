@@ -34,14 +34,14 @@ use routes::Routes;
 use sender::Sender;
 pub use transaction::{Transaction, TransactionalConfig, TransactionalProducer};
 
-/// Whose word a producer waits for.
+/// The acknowledgements that a producer waits for (`acks`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Acks {
-    /// Nobody's: records may be lost.
+    /// No acknowledgement (`acks=0`). Records may be lost without an error.
     None,
-    /// The leader's.
+    /// The leader's acknowledgement (`acks=1`).
     Leader,
-    /// That of all in-sync replicas.
+    /// The acknowledgement of all in-sync replicas (`acks=all`).
     #[default]
     All,
 }
@@ -56,7 +56,7 @@ impl Acks {
     }
 }
 
-/// How a producer behaves. In brackets is what holds without another word.
+/// Producer configuration. Each field gives its default and the matching Kafka property.
 ///
 /// ```
 /// use std::time::Duration;
@@ -71,32 +71,36 @@ impl Acks {
 /// ```
 #[derive(Debug, Clone)]
 pub struct ProducerConfig {
-    /// Whose word to wait for (all).
+    /// The acknowledgements to wait for (`acks`). Default: [`Acks::All`].
     pub acks: Acks,
-    /// Whether brokers drop doubles, by producer id and sequence numbers; unset: with acks all.
+    /// Enables idempotence (`enable.idempotence`): brokers discard duplicate batches caused by retries.
+    /// Default: `None`, which enables it when `acks` is [`Acks::All`].
     pub idempotence: Option<bool>,
-    /// Which partitions records go to that name none (as with Java's producer: by the key's hash, and
-    /// without a key to one after the other, a batch each).
+    /// Chooses the partition of records without one (`partitioner.class`). Default: `None`, which works like the
+    /// Java producer: it hashes the key, and switches partitions after each batch for records without a key.
     pub partitioner: Option<Partitioner>,
-    /// How batches are compressed (not at all).
+    /// The compression codec (`compression.type`). Default: no compression.
     pub compression: Codec,
-    /// How long a batch waits for more records (5 ms).
+    /// How long a batch waits for more records (`linger.ms`). Default: 5 ms.
     pub linger: Duration,
-    /// The size up to which records join a batch, in bytes (256 KiB). Where a topic takes no batches of that
-    /// size (`max.message.bytes`), smaller ones are made; but with acks none nobody tells.
+    /// The maximum size of a batch, in bytes (`batch.size`). A batch that exceeds the topic's
+    /// `max.message.bytes` is split and sent again, except with [`Acks::None`], where the broker reports no
+    /// error. Default: 256 KiB.
     pub batch_bytes: usize,
-    /// The memory for records on their way, in bytes (32 MiB).
+    /// The memory for records that are buffered or in flight, in bytes (`buffer.memory`). Default: 32 MiB.
     pub buffer_bytes: usize,
-    /// The largest request, and so the largest record, in bytes (1 MiB).
+    /// The maximum size of a request, and therefore of a record, in bytes (`max.request.size`). Default: 1 MiB.
     pub max_request_bytes: usize,
-    /// Most requests to one broker that wait for an answer, 1 to 5 with idempotence (5).
+    /// The maximum number of unacknowledged requests per broker (`max.in.flight.requests.per.connection`). Must
+    /// be 1 to 5 with idempotence. Default: 5.
     pub max_in_flight: usize,
-    /// How long a broker may take to answer (30 s).
+    /// The timeout for one produce request (`request.timeout.ms`). Default: 30 s.
     pub request_timeout: Duration,
-    /// How long a record may wait to be sent, also once more (120 s). The answer may take `request_timeout`
-    /// longer, but no more than this again.
+    /// How long a record may wait to be sent or retried (`delivery.timeout.ms`). The response to the last
+    /// attempt may take up to `request_timeout` longer, or `delivery_timeout` if that is smaller.
+    /// Default: 120 s.
     pub delivery_timeout: Duration,
-    /// How long `send` may wait for memory (60 s).
+    /// How long `send` and `enqueue` wait for buffer memory (`max.block.ms`). Default: 60 s.
     pub max_block: Duration,
 }
 
@@ -127,10 +131,10 @@ impl ProducerConfig {
     fn check(&self) -> Result<(), ClientError> {
         let wrong = |message: &str| Err(ClientError::InvalidConfig(message.to_owned()));
         if self.is_idempotent() && self.acks != Acks::All {
-            return wrong("idempotence needs acks=all");
+            return wrong("idempotence requires acks=all");
         }
         if self.is_idempotent() && !(1..=5).contains(&self.max_in_flight) {
-            return wrong("idempotence needs 1 to 5 requests in flight");
+            return wrong("idempotence requires max_in_flight to be from 1 to 5");
         }
         if self.max_in_flight == 0 || self.batch_bytes == 0 {
             return wrong("max_in_flight and batch_bytes must be at least 1");
@@ -172,10 +176,11 @@ impl Drop for Urgent<'_> {
     }
 }
 
-/// Writes records. Records of a partition are written in the order they were given; without idempotence that holds
-/// only with `max_in_flight` 1, for a batch that is sent again comes behind those that were under way with it.
+/// Writes records to topics. The records of a partition are written in the order in which they were enqueued.
+/// Without idempotence this holds only if `max_in_flight` is 1, because a retried batch is written after the
+/// other batches in flight.
 ///
-/// Those that are enqueued leave together, many in a batch:
+/// Enqueue several records before waiting, so that they are sent in one batch:
 ///
 /// ```
 /// # #[tokio::main]
@@ -198,7 +203,7 @@ impl Drop for Urgent<'_> {
 /// # }
 /// ```
 ///
-/// Dropping it gives up what is not sent yet; [`Producer::close`] sends it first.
+/// Dropping the producer discards unsent records. [`Producer::close`] sends them first.
 pub struct Producer {
     client: Client,
     config: ProducerConfig,
@@ -245,9 +250,9 @@ impl Producer {
         })
     }
 
-    /// Writes a record and waits until it is written.
+    /// Sends a record and waits for its acknowledgement.
     ///
-    /// Not cancel safe: the record may be written all the same.
+    /// Not cancel safe: the record may still be written.
     ///
     /// # Errors
     /// As [`Producer::enqueue`] and [`Delivery::wait`].
@@ -255,13 +260,13 @@ impl Producer {
         self.enqueue(record).await?.wait().await
     }
 
-    /// Takes a record in; it is sent when its batch is full or has lingered. Waits for the topic's
-    /// metadata, which may create the topic, and for memory.
+    /// Adds a record to a batch, which is sent when it is full or `linger` has passed. Waits for buffer memory
+    /// and for the topic's metadata; the metadata request may create the topic.
     ///
-    /// Cancel safe: the record is not taken in then.
+    /// Cancel safe: if the call is cancelled, the record is not enqueued.
     ///
     /// # Errors
-    /// The topic or partition does not exist, the record is too large, or there was no memory for
+    /// The topic or partition does not exist, the record is too large, or no buffer memory became free within
     /// [`ProducerConfig::max_block`].
     pub async fn enqueue(&self, record: Record) -> Result<Delivery, ClientError> {
         let partition = self.place(&record).await?;
@@ -333,13 +338,13 @@ impl Producer {
         clock::timeout(&**self.client.clock(), limit, wait)
             .await
             .map_err(|_| ClientError::Timeout {
-                what: "the wait for the producer's memory".to_owned(),
+                what: "producer buffer memory".to_owned(),
                 timeout_ms: limit.as_millis(),
             })
     }
 
-    /// Sends what was taken in up to now, and waits until all of it is written or given up; the
-    /// deliveries say which.
+    /// Sends all enqueued records and waits until each is acknowledged or has failed. Each [`Delivery`] has the
+    /// result for its record.
     ///
     /// Cancel safe.
     pub async fn flush(&self) {
@@ -352,9 +357,9 @@ impl Producer {
         }
     }
 
-    /// Takes no more records, and waits until all is written or given up.
+    /// Closes the producer and waits until every enqueued record is acknowledged or has failed.
     ///
-    /// Not cancel safe: records not sent by then are given up.
+    /// Not cancel safe: cancelling discards the unsent records.
     pub async fn close(mut self) {
         self.shared.lock().closed = true;
         self.shared.wake.notify_one();

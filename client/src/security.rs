@@ -6,8 +6,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-/// TLS to the brokers (`security.protocol=SSL`, with [`Sasl`] `SASL_SSL`). A broker's certificate must be
-/// for the host that it is reached at.
+/// TLS configuration (`security.protocol=SSL`, or `SASL_SSL` together with [`Sasl`]). A broker's certificate
+/// must be valid for the host name that the client connects to.
 ///
 /// ```no_run
 /// # fn example() -> std::io::Result<()> {
@@ -23,19 +23,19 @@ use std::sync::Arc;
 /// ```
 #[derive(Debug, Clone, Default)]
 pub struct TlsConfig {
-    /// The authorities to trust, as PEM (`ssl.truststore.certificates`); none trusts those that this
-    /// machine does.
+    /// The trusted CA certificates, as PEM (`ssl.truststore.certificates`). Default: `None`, which uses the
+    /// system's trust store.
     pub authorities: Option<Vec<u8>>,
-    /// What this client shows to brokers that ask for it (`ssl.client.auth`).
+    /// The client certificate for mutual TLS, for brokers that set `ssl.client.auth`. Default: `None`.
     pub certificate: Option<ClientCertificate>,
 }
 
 /// A certificate and its key, for [`TlsConfig::certificate`].
 #[derive(Clone)]
 pub struct ClientCertificate {
-    /// The certificate and those between it and its authority, as PEM (`ssl.keystore.certificate.chain`).
+    /// The certificate followed by its intermediate certificates, as PEM (`ssl.keystore.certificate.chain`).
     pub chain: Vec<u8>,
-    /// Its private key, as PEM without a password (`ssl.keystore.key`).
+    /// The unencrypted private key, as PEM (`ssl.keystore.key`).
     pub key: Vec<u8>,
 }
 
@@ -45,7 +45,7 @@ impl fmt::Debug for ClientCertificate {
     }
 }
 
-/// Who a client is, and how it proves that (`sasl.mechanism`).
+/// A SASL mechanism and its credentials (`sasl.mechanism`, `sasl.jaas.config`).
 ///
 /// ```
 /// use odeon_client::{ClientConfig, Sasl, parse_addresses};
@@ -85,7 +85,7 @@ pub(crate) type TokenSource =
     Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Token> + Send>> + Send + Sync>;
 
 impl Sasl {
-    /// `PLAIN`: the broker is told the password, and without TLS whoever listens.
+    /// `PLAIN`: sends the password to the broker. Without TLS, anyone on the network can read it.
     pub fn plain(username: impl Into<String>, password: impl Into<String>) -> Self {
         let credentials = Credentials::new(username, password);
         Self {
@@ -109,8 +109,8 @@ impl Sasl {
         }
     }
 
-    /// `OAUTHBEARER`: a token of somebody whom the brokers trust. It is asked for with each connection, and
-    /// again when a broker wants a newer one; `tokens` may keep it for as long as it is valid.
+    /// `OAUTHBEARER`: authenticates with a token from an issuer that the brokers trust. `tokens` is called for
+    /// each connection and each re-authentication; it may cache a token while the token is valid.
     ///
     /// ```
     /// use odeon_client::Sasl;

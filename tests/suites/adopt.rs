@@ -194,5 +194,8 @@ fn files_are_shown_as_they_are_and_damage_ends_with_an_error() {
     let damaged = fails("dump-log", &[path(&folder)]);
     assert!(damaged.contains("1 fault in"), "{damaged}");
     let unknown = fails("dump-log", &[path(&node.home().join("node.log"))]);
-    assert!(unknown.contains("is no file of a partition"), "{unknown}");
+    assert!(
+        unknown.contains("is not a known type of log file"),
+        "{unknown}"
+    );
 }

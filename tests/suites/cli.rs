@@ -318,7 +318,7 @@ fn an_actor_is_killed_by_its_path_where_the_node_allows_it() {
     let (code, told) = kill(&console, "Roles/Broker/Replicas/t-1");
     assert_eq!(code, Some(1), "{told}");
     assert!(
-        told.contains("no actor 't-1' in Replicas, which has t-0"),
+        told.contains("no actor 't-1' in Replicas; its children: t-0"),
         "{told}"
     );
     assert_eq!(restarts(), before);

@@ -235,6 +235,6 @@ async fn the_users_partitioner_is_asked_for_records_that_name_no_partition() {
     }
     let refused = producer.send(record("5")).await.unwrap_err();
     let text = refused.to_string();
-    assert!(text.contains("go from 0 to 4"), "{text}");
+    assert!(text.contains("has partitions 0 to 4"), "{text}");
     producer.close().await;
 }

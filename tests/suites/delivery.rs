@@ -399,7 +399,7 @@ async fn an_actor_takes_no_more_records_than_its_producer_has_memory_for() {
         .unwrap();
     let refused = call!(orders, Produce, record).unwrap();
     let text = refused.unwrap_err().to_string();
-    assert!(text.contains("the producer's memory"), "{text}");
+    assert!(text.contains("producer buffer memory"), "{text}");
     let answer = first.try_recv();
     assert!(matches!(answer, Err(TryRecvError::Empty)), "{answer:?}");
     orders.stop(None);

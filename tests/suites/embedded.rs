@@ -171,7 +171,7 @@ async fn the_data_of_a_cluster_is_not_taken_for_that_of_a_lone_node() {
     }
     let alone = Node::builder().data(folder.path().join("node-1"));
     let error = alone.start().await.unwrap_err().to_string();
-    assert!(error.contains("[2, 3] vote as well"), "{error}");
+    assert!(error.contains("other voters [2, 3]"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

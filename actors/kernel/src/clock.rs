@@ -23,7 +23,7 @@ pub type SharedClock = Arc<dyn Clock>;
 
 /// The time ran out before the work was done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the deadline has passed")]
+#[error("timed out")]
 pub struct Elapsed;
 
 /// Runs `work` for at most `limit`. Work that is ready at the limit wins.

@@ -33,10 +33,10 @@ pub enum SlotError {
     #[error("the actor is not running")]
     Unavailable,
     /// The actor ended before it answered: it may or may not have done the work.
-    #[error("the actor ended without an answer")]
+    #[error("the actor stopped without replying")]
     NoReply,
     /// No answer came in time: the actor may or may not do the work.
-    #[error("the actor did not answer before the deadline")]
+    #[error("the actor did not reply before the deadline")]
     DeadlineExceeded,
 }
 

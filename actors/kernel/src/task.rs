@@ -139,7 +139,7 @@ pub async fn catch_panic<F: Future>(future: F) -> Result<F::Output, String> {
 fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "a panic without a text".to_owned())
+        .unwrap_or_else(|| "panic without a message".to_owned())
 }
 
 /// Runs blocking work (syncs, cold reads, heavy compression, foreign code) off the actors' threads.

@@ -73,7 +73,7 @@ impl<T: Debug> Debug for View<T> {
 
 /// The publisher is gone: no further value will come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the publisher of this view has ended")]
+#[error("the publisher of this view has stopped")]
 pub struct ViewClosed;
 
 /// The reading end. Cheap to clone; a clone has seen what its original has seen.

@@ -15,7 +15,7 @@ use crate::lease::Lease;
 #[non_exhaustive]
 pub enum LogError {
     /// The operating system refused.
-    #[error("{doing} {}: {source}", path.display())]
+    #[error("error {doing} {}: {source}", path.display())]
     Io {
         /// What was tried.
         doing: &'static str,
@@ -121,7 +121,9 @@ pub enum LogError {
         max_bytes: usize,
     },
     /// A copied batch does not continue this log.
-    #[error("a batch at {base_offset} cannot be appended to {partition}, which ends at {log_end}")]
+    #[error(
+        "cannot append a batch at offset {base_offset} to {partition}, whose log end offset is {log_end}"
+    )]
     UnexpectedOffset {
         /// Where.
         partition: TopicPartition,
@@ -131,7 +133,7 @@ pub enum LogError {
         log_end: Offset,
     },
     /// An offset outside the log.
-    #[error("offset {offset} is outside {log_start}..={log_end} of {partition}")]
+    #[error("offset {offset} is outside the range {log_start} to {log_end} of {partition}")]
     OffsetOutOfRange {
         /// Where.
         partition: TopicPartition,
@@ -157,7 +159,7 @@ pub enum LogError {
         dir: PathBuf,
     },
     /// `meta.properties` belongs to another node or cluster.
-    #[error("{} says {key}={found}, but this node has {key}={wanted}", path.display())]
+    #[error("{} has {key}={found}, but this node expects {key}={wanted}", path.display())]
     WrongOwner {
         /// The file.
         path: PathBuf,
@@ -169,7 +171,7 @@ pub enum LogError {
         wanted: String,
     },
     /// The folder holds another topic of the same name.
-    #[error("{} holds topic id {found}, not {wanted}", path.display())]
+    #[error("{} has topic id {found}, expected {wanted}", path.display())]
     WrongTopicId {
         /// The partition's folder.
         path: PathBuf,
@@ -179,19 +181,19 @@ pub enum LogError {
         wanted: Uuid,
     },
     /// There is no such log.
-    #[error("there is no log of {partition}")]
+    #[error("no log exists for {partition}")]
     NoSuchLog {
         /// Which one.
         partition: TopicPartition,
     },
     /// A file that is no part of a log.
-    #[error("{} is no file of a partition", path.display())]
+    #[error("{} is not a known type of log file", path.display())]
     UnknownFile {
         /// Which one.
         path: PathBuf,
     },
     /// There is such a log already.
-    #[error("there is a log of {partition} already")]
+    #[error("a log for {partition} already exists")]
     Exists {
         /// Which one.
         partition: TopicPartition,
@@ -200,13 +202,13 @@ pub enum LogError {
     #[error("no log directory is online")]
     NoDirectory,
     /// Not one of `log.dirs`.
-    #[error("log directory {} is not among the configured ones", dir.display())]
+    #[error("log directory {} is not in log.dirs", dir.display())]
     NoSuchDirectory {
         /// What was named.
         dir: PathBuf,
     },
     /// A name that no folder can have.
-    #[error("{partition} cannot be a folder's name")]
+    #[error("{partition} is not a valid partition directory name")]
     BadName {
         /// Which one.
         partition: TopicPartition,
@@ -253,7 +255,7 @@ pub type Result<T, E = LogError> = std::result::Result<T, E>;
 pub fn later_if_full<T: Default>(result: Result<T>) -> Result<T> {
     match result {
         Err(error) if error.is_out_of_room() || error.is_out_of_descriptors() => {
-            tracing::warn!(%error, "put off");
+            tracing::warn!(%error, "log operation postponed: out of disk space or file descriptors");
             Ok(T::default())
         }
         other => other,

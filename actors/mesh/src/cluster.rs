@@ -310,7 +310,7 @@ impl Inner {
             // Actors live on the runtime that they are started on.
             self.runtime.spawn(async move {
                 if let Err(error) = supervisor.add_child(spec).await {
-                    tracing::warn!(node, %error, "no supervisor for a link");
+                    tracing::warn!(node, %error, "failed to start the supervisor for the link to a node");
                 }
             });
             peer
@@ -335,9 +335,13 @@ impl Inner {
             _ => {}
         }
         match event {
-            LinkEvent::Up(node, _) => tracing::info!(node, "linked"),
-            LinkEvent::Down(node, _) => tracing::info!(node, "the link is lost"),
-            LinkEvent::Dead(node, _) => tracing::info!(node, "the process is proved to be gone"),
+            LinkEvent::Up(node, _) => tracing::info!(node, "connected to a cluster node"),
+            LinkEvent::Down(node, _) => {
+                tracing::info!(node, "lost the connection to a cluster node")
+            }
+            LinkEvent::Dead(node, _) => {
+                tracing::warn!(node, "a cluster node is down: its process has exited")
+            }
         }
         listeners.retain(|listener| listener.send(event).is_ok());
     }

@@ -28,16 +28,16 @@ pub const MAX_NESTING: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// It is larger than allowed.
-    #[error("a message of more than {max_bytes} bytes")]
+    #[error("the message exceeds {max_bytes} bytes")]
     TooLarge {
         /// The limit.
         max_bytes: usize,
     },
     /// The type cannot be put into MessagePack.
-    #[error("not encodable: {0}")]
+    #[error("cannot encode the message: {0}")]
     Encode(String),
     /// The bytes are no such message.
-    #[error("not decodable: {0}")]
+    #[error("cannot decode the message: {0}")]
     Decode(String),
 }
 
@@ -74,7 +74,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], max_bytes: usize) -> Result<T, 
         T::deserialize(&mut rest).map_err(|error| CodecError::Decode(error.to_string()))?;
     match rest.get_ref().len() {
         0 => Ok(message),
-        left => Err(CodecError::Decode(format!("{left} bytes too many"))),
+        left => Err(CodecError::Decode(format!("{left} trailing bytes"))),
     }
 }
 

@@ -95,13 +95,13 @@ pub enum MeshError {
     #[error("the link to node {0} was lost")]
     LinkLost(NodeId),
     /// No answer came in time.
-    #[error("no answer before the deadline")]
+    #[error("no response before the deadline")]
     DeadlineExceeded,
     /// The node does not offer this service.
     #[error("the node does not offer the service '{0}'")]
     UnknownService(String),
     /// The service refused the request, and says why.
-    #[error("refused: {0}")]
+    #[error("rejected: {0}")]
     Refused(String),
     /// The service failed on the request; it may have done a part of it.
     #[error("the service failed: {0}")]

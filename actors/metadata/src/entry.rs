@@ -40,8 +40,8 @@ pub enum EntryError {
     },
     /// The entry is of a format that this software does not know.
     #[error(
-        "the metadata log holds an entry of format {0}, this software reads {FORMAT}. Run a newer \
-         release"
+        "the metadata log has an entry in format {0}, but this release reads format {FORMAT}. \
+             Run a newer release"
     )]
     UnknownFormat(u8),
     /// A record of the entry cannot be read.

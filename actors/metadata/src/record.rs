@@ -34,14 +34,14 @@ const FRAME_VERSION: u32 = 1;
 pub enum RecordError {
     /// The frame is of a version that this software does not know.
     #[error(
-        "the metadata log holds a record with frame version {0}; this software reads version 1. \
-         Run a newer release"
+        "the metadata log has a record with frame version {0}, but this release reads version \
+             1. Run a newer release"
     )]
     UnknownFrame(u32),
     /// The record is of a type that this software does not know.
     #[error(
-        "the metadata log holds a record of type {api_key}, version {version}, that this software \
-         does not know. Run a release that supports the cluster's metadata.version"
+        "the metadata log has a record of unknown type {api_key}, version {version}. Run a \
+             release that supports the cluster's metadata.version"
     )]
     UnknownType {
         /// The record's API key.
@@ -51,8 +51,8 @@ pub enum RecordError {
     },
     /// The record's type is known, its version is not.
     #[error(
-        "the metadata log holds {name} version {version}, this software knows up to {newest}. Run \
-         a release that supports the cluster's metadata.version"
+        "the metadata log has {name} version {version}, but this release reads up to version \
+             {newest}. Run a release that supports the cluster's metadata.version"
     )]
     UnknownVersion {
         /// The record's name.
@@ -63,7 +63,7 @@ pub enum RecordError {
         newest: i16,
     },
     /// The bytes are damaged.
-    #[error("the metadata log holds a damaged record: {0}")]
+    #[error("the metadata log has a corrupt record: {0}")]
     Damaged(#[from] DecodeError),
 }
 

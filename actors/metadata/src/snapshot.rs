@@ -27,11 +27,11 @@ const FORMAT: u8 = 1;
 pub enum SnapshotError {
     /// The snapshot is of a format that this software does not know.
     #[error(
-        "the metadata snapshot is of format {0}, this software reads {FORMAT}. Run a newer release"
+        "the metadata snapshot has format {0}, but this release reads format {FORMAT}. Run a newer release"
     )]
     UnknownFormat(u8),
     /// The head is damaged.
-    #[error("the metadata snapshot is damaged: {0}")]
+    #[error("the metadata snapshot is corrupt: {0}")]
     Damaged(String),
     /// A record cannot be read.
     #[error(transparent)]
@@ -72,8 +72,9 @@ pub fn decode(bytes: Bytes) -> Result<MetadataImage, SnapshotError> {
     let term = decoder.i64().map_err(damaged)? as u64;
     let length = decoder.uvarint().map_err(damaged)? as usize;
     let cluster_id = decoder.take(length).map_err(damaged)?;
-    let cluster_id = std::str::from_utf8(&cluster_id)
-        .map_err(|error| SnapshotError::Damaged(format!("the cluster id is not text: {error}")))?;
+    let cluster_id = std::str::from_utf8(&cluster_id).map_err(|error| {
+        SnapshotError::Damaged(format!("the cluster id is not valid UTF-8: {error}"))
+    })?;
     let mut image = MetadataImage::new(cluster_id);
     for record in entry::read_frames(&mut decoder)? {
         image.apply(&record);

@@ -132,7 +132,10 @@ impl Applicant {
                 Verdict::Conflict(why) => return Err(StartError::Foreign(why)),
                 Verdict::Wait(missing) => {
                     if rounds % ROUNDS_A_WORD == ROUNDS_A_WORD - 1 {
-                        tracing::warn!(?missing, "waiting for voters to found or find the cluster");
+                        tracing::warn!(
+                            ?missing,
+                            "waiting for the other quorum voters before bootstrapping or joining the cluster"
+                        );
                     }
                 }
             }
@@ -173,7 +176,7 @@ impl Applicant {
             })
         };
         let voters = self.voters.iter().filter_map(voter).collect();
-        tracing::info!(cluster_id, ?voters, "founds the cluster");
+        tracing::info!(cluster_id, ?voters, "bootstrapping a new cluster");
         Founding { cluster_id, voters }
     }
 }

@@ -221,7 +221,7 @@ pub(crate) fn check(config: &QuorumConfig) -> Result<(), StartError> {
         if voter.node_id == own.node_id && voter.replica() != own {
             let (listed, found) = (voter.directory_id, own.directory_id);
             return wrong(format!(
-                "this node votes with directory {listed}, but has {found}"
+                "this node is listed as a voter with directory id {listed}, but its directory id is {found}"
             ));
         }
     }

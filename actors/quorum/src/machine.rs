@@ -74,7 +74,9 @@ impl fmt::Debug for Machine {
 fn guarded<T>(what: &str, work: impl FnOnce() -> T) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
         let message = panic_message(panic.as_ref());
-        io::Error::other(format!("the state machine refused {what}: {message}"))
+        io::Error::other(format!(
+            "the metadata state machine panicked on {what}: {message}"
+        ))
     })
 }
 
@@ -171,7 +173,9 @@ impl RaftStateMachine<Types> for Machine {
         let inner = locks::get_mut(&mut self.inner);
         Builder {
             meta,
-            job: Mutex::new(Some(guarded("to be frozen", || inner.snapshot_job()))),
+            job: Mutex::new(Some(guarded("starting a snapshot", || {
+                inner.snapshot_job()
+            }))),
             snapshots: self.snapshots.clone(),
             blocking: self.blocking,
         }
@@ -194,7 +198,9 @@ impl RaftStateMachine<Types> for Machine {
             .last_log_id
             .map_or((0, 0), |id| (id.index, id.leader_id.term));
         let inner = locks::get_mut(&mut self.inner);
-        guarded("a snapshot", || inner.restore(index, term, &snapshot))?;
+        guarded("restoring a snapshot", || {
+            inner.restore(index, term, &snapshot)
+        })?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.bytes_since_snapshot = 0;
@@ -225,7 +231,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let job = job.ok_or_else(|| io::Error::other("a snapshot is built once"))??;
         let (snapshots, meta) = (self.snapshots.clone(), self.meta.clone());
         let work = move || -> io::Result<Snapshot> {
-            let snapshot = guarded("to be encoded", job)?;
+            let snapshot = guarded("encoding a snapshot", job)?;
             snapshots.save(&meta, &snapshot)?;
             Ok(Snapshot { meta, snapshot })
         };

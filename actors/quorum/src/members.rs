@@ -47,7 +47,7 @@ const MAX_LAG: u64 = 100;
 #[non_exhaustive]
 pub enum MemberError {
     /// No leader is known, or none answers.
-    #[error("there is no leader at the moment (known: {leader:?})")]
+    #[error("the metadata quorum has no active leader (last known: {leader:?})")]
     NoLeader {
         /// The node that is said to lead.
         leader: Option<i32>,
@@ -245,7 +245,7 @@ fn decide(question: &Question, metrics: &Metrics) -> Result<Option<(Change, bool
         }
         Question::AddVoter { replica } => {
             if let Some(voter) = voters.iter().find(|voter| voter.node_id == replica.node_id) {
-                let text = format!("node {} votes already, as {voter}", voter.node_id);
+                let text = format!("node {} is already a voter, as {voter}", voter.node_id);
                 return Err(MemberError::DuplicateVoter(text));
             }
             caught_up(metrics, *replica)?;
@@ -272,7 +272,7 @@ fn follow(
     endpoint: &str,
 ) -> Result<Option<(Change, bool)>, MemberError> {
     if endpoint.len() > MAX_ENDPOINT_BYTES {
-        let text = format!("an endpoint of {} bytes", endpoint.len());
+        let text = format!("an endpoint of {} bytes is too long", endpoint.len());
         return Err(MemberError::Refused(text));
     }
     let known = members.nodes().find(|(id, _)| **id == replica);
@@ -280,7 +280,7 @@ fn follow(
         return Ok(None);
     }
     if members.nodes().count() >= MAX_MEMBERS && known.is_none() {
-        let text = format!("the quorum has {MAX_MEMBERS} members already");
+        let text = format!("the quorum already has the maximum of {MAX_MEMBERS} members");
         return Err(MemberError::Refused(text));
     }
     let older = namesakes(members.learner_ids(), replica);
@@ -308,6 +308,6 @@ fn caught_up(metrics: &Metrics, replica: ReplicaId) -> Result<(), MemberError> {
     if held.is_some_and(|held| held + MAX_LAG >= end) {
         return Ok(());
     }
-    let text = format!("{replica} has not caught up: it holds entries up to {held:?} of {end}");
+    let text = format!("{replica} has not caught up: it has entries up to {held:?} of {end}");
     Err(MemberError::NotNow(text))
 }

@@ -29,7 +29,7 @@ pub type CallFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// A call to another node was not answered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("no answer from node {to}: {why}")]
+#[error("no response from node {to}: {why}")]
 pub struct CallError {
     /// The node that was called.
     pub to: i32,

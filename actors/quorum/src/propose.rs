@@ -38,13 +38,13 @@ pub enum ProposeError {
         leader: Option<i32>,
     },
     /// This node leads, but in another term than the proposal was decided in. Nothing was applied.
-    #[error("the term the proposal was decided in is over")]
+    #[error("the term of the proposal has ended")]
     TermChanged,
     /// The entry is larger than [`MAX_ENTRY_BYTES`]. Nothing was written.
     #[error("an entry of {0} bytes is larger than {MAX_ENTRY_BYTES}")]
     TooLarge(usize),
     /// Too many proposals wait already. Nothing was written.
-    #[error("too many proposals wait")]
+    #[error("too many proposals are pending")]
     Overloaded,
     /// It may or may not be committed, now or later. Before deciding anything again in the same
     /// term, wait for [`Quorum::barrier`](crate::Quorum::barrier).

@@ -44,7 +44,7 @@ pub enum ReadError {
         leader: Option<i32>,
     },
     /// No majority confirmed that this node still leads.
-    #[error("no majority confirms that this node leads")]
+    #[error("a majority of voters did not confirm this node's leadership")]
     NoQuorum,
     /// The quorum has ended.
     #[error("the quorum has stopped")]
@@ -395,7 +395,7 @@ impl Quorum {
         shared.stopping.send_replace(true);
         shared.parts.peers.retire();
         if let Err(error) = shared.parts.raft.shutdown().await {
-            tracing::warn!(%error, "the Raft engine did not end well");
+            tracing::warn!(%error, "the Raft engine did not shut down cleanly");
         }
         let tasks = std::mem::take(&mut *locks::lock(&shared.tasks));
         for task in tasks {
@@ -403,7 +403,7 @@ impl Quorum {
             let _ = task.await;
         }
         if let Err(error) = shared.parts.store.drain().await {
-            tracing::warn!(%error, "the quorum's log did not end well");
+            tracing::warn!(%error, "the metadata log did not close cleanly");
         }
         let snapshots = shared.parts.snapshots.clone();
         shared.parts.blocking.run(move || snapshots.close()).await;

@@ -112,7 +112,7 @@ impl Observer {
                 () = self.clock.sleep(self.patience) => true,
             };
             if !changed {
-                return self.fail(Some("the Raft engine has ended".into()));
+                return self.fail(Some("the Raft engine stopped".into()));
             }
         }
     }
@@ -164,7 +164,7 @@ impl Observer {
             role.ready = false;
         });
         if !*self.stopping.borrow() {
-            tracing::error!(failure, "the quorum has failed");
+            tracing::error!(failure, "the metadata quorum failed on this node");
             self.failed.send_replace(failure);
         }
     }

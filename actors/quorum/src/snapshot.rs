@@ -35,7 +35,7 @@ pub(crate) struct SnapshotStore {
 }
 
 fn damaged(path: &Path, what: &str) -> io::Error {
-    let text = format!("the snapshot {} is damaged: {what}", path.display());
+    let text = format!("the snapshot {} is corrupt: {what}", path.display());
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
@@ -67,7 +67,7 @@ impl SnapshotStore {
             }
             match read(&disk, &path) {
                 Ok((meta, _)) => current = Some((meta, path)),
-                Err(error) => tracing::error!(%error, "a snapshot is not used"),
+                Err(error) => tracing::error!(%error, "ignoring an unusable metadata snapshot"),
             }
         }
         Ok(Self {
@@ -111,7 +111,7 @@ impl SnapshotStore {
     pub(crate) fn save(&self, meta: &SnapshotMeta, data: &[u8]) -> io::Result<()> {
         let mut current = self.current();
         if self.is_closed.load(Ordering::Relaxed) {
-            return Err(io::Error::other("the replica has ended"));
+            return Err(io::Error::other("the replica has stopped"));
         }
         if current
             .as_ref()
@@ -171,25 +171,27 @@ fn read(disk: &SharedDisk, path: &Path) -> io::Result<(SnapshotMeta, Bytes)> {
     let wrong = |what: &str| damaged(path, what);
     let rest = bytes
         .strip_prefix(MAGIC)
-        .ok_or_else(|| wrong("it starts with other bytes"))?;
+        .ok_or_else(|| wrong("wrong magic bytes"))?;
     let (meta_len, rest) = rest
         .split_first_chunk::<4>()
-        .ok_or_else(|| wrong("it is cut"))?;
+        .ok_or_else(|| wrong("the file is truncated"))?;
     let (data_len, rest) = rest
         .split_first_chunk::<8>()
-        .ok_or_else(|| wrong("it is cut"))?;
+        .ok_or_else(|| wrong("the file is truncated"))?;
     let (sum, rest) = rest
         .split_first_chunk::<4>()
-        .ok_or_else(|| wrong("it is cut"))?;
+        .ok_or_else(|| wrong("the file is truncated"))?;
     let meta_len = u32::from_le_bytes(*meta_len) as usize;
     let expected = u64::from_le_bytes(*data_len).checked_add(meta_len as u64);
     if expected != Some(rest.len() as u64) {
-        return Err(wrong("its length is wrong"));
+        return Err(wrong("wrong length"));
     }
     if crc32fast::hash(rest) != u32::from_le_bytes(*sum) {
-        return Err(wrong("its checksum is wrong"));
+        return Err(wrong("checksum mismatch"));
     }
-    let meta_bytes = rest.get(..meta_len).ok_or_else(|| wrong("it is cut"))?;
+    let meta_bytes = rest
+        .get(..meta_len)
+        .ok_or_else(|| wrong("the file is truncated"))?;
     let stored: StoredSnapshotMeta =
         rmp_serde::from_slice(meta_bytes).map_err(|error| wrong(&error.to_string()))?;
     let meta = SnapshotMeta::try_from(stored).map_err(|error| wrong(&error))?;

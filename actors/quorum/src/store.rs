@@ -89,7 +89,7 @@ pub(crate) struct LogStore {
 pub(crate) enum OpenError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("{path} belongs to {what} {found}, this node is configured for {expected}")]
+    #[error("{path} belongs to {what} {found}, but this node is configured for {expected}")]
     Foreign {
         path: String,
         what: &'static str,
@@ -121,7 +121,10 @@ impl LogStore {
             None if recovery::holds_anything(&disk, dir)? => {
                 // Starting with no vote would allow a second one in a term.
                 let path = HardState::path(dir);
-                let text = format!("{} is missing, but a log is there", path.display());
+                let text = format!(
+                    "{} is missing, although a metadata log exists",
+                    path.display()
+                );
                 return Err(OpenError::Io(io::Error::new(
                     io::ErrorKind::InvalidData,
                     text,
@@ -197,7 +200,7 @@ impl LogStore {
         self.desk.send(change, Box::new(done));
         receiver
             .await
-            .map_err(|_| io::Error::other("the Raft log's writer has ended"))?
+            .map_err(|_| io::Error::other("the Raft log's writer has stopped"))?
     }
 
     async fn read(

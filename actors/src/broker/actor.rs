@@ -44,7 +44,7 @@ enum LeadError {
     Log(#[from] LogError),
     #[error(transparent)]
     Start(#[from] AddChildError),
-    #[error("nothing fetches from node {0}")]
+    #[error("no replica fetcher is running for node {0}")]
     NoFetcher(NodeId),
 }
 
@@ -301,7 +301,7 @@ impl BrokerState {
         let is_wanted = move |name: &_, topic_id| !is_stray(node, &known, name, topic_id);
         let sort_out = move || logs.set_failed_aside(is_wanted);
         if let Err(error) = self.arguments.blocking.run(sort_out).await {
-            tracing::error!(%error, "logs that could not be loaded stay where they are");
+            tracing::error!(%error, "failed to set aside logs that could not be loaded; they stay in place");
         }
         for log in self.arguments.logs.logs() {
             let (name, topic_id) = (log.partition(), log.topic_id());
@@ -315,7 +315,7 @@ impl BrokerState {
                 let (logs, partition) = (self.arguments.logs.clone(), name.clone());
                 let moved = move || set_aside(&logs, &partition, topic_id);
                 if let Err(error) = self.arguments.blocking.run(moved).await {
-                    tracing::error!(partition = %name, %error, "a stray log stays where it is");
+                    tracing::error!(partition = %name, %error, "failed to rename a stray log; it stays in place");
                 }
             }
         }
@@ -328,7 +328,8 @@ impl BrokerState {
                 && self.is_out_of_reach(which, partition)
             {
                 let partition = which.name();
-                tracing::warn!(%partition, "its directory failed, and others count on it: it waits");
+                tracing::warn!(%partition, "partition is offline on this broker: its log directory failed, and the \
+                     replica cannot safely be recreated");
             }
         }
     }
@@ -355,13 +356,13 @@ impl BrokerState {
             }
             Action::Lead(which, partition) => {
                 if let Err(error) = self.lead(wanted, which, partition).await {
-                    tracing::error!(partition = %which.name(), %error, "a partition could not be led");
+                    tracing::error!(partition = %which.name(), %error, "failed to become the leader of a partition");
                     return Some(action);
                 }
             }
             Action::Follow(which, partition) => {
                 if let Err(error) = self.follow(wanted, which, partition).await {
-                    tracing::error!(partition = %which.name(), %error, "a partition could not be followed");
+                    tracing::error!(partition = %which.name(), %error, "failed to become a follower of a partition");
                     return Some(action);
                 }
             }

@@ -70,7 +70,7 @@ async fn tell_once(arguments: &BrokerArguments, news: &[(TopicPartition, Uuid)])
     match arguments.controller.assign_directories(request).await {
         Ok(()) => LATER,
         Err(refusal) => {
-            tracing::debug!(%refusal, "the directories of replicas were not noted");
+            tracing::debug!(%refusal, "failed to report the log directories of replicas to the controller; retrying");
             RETRY
         }
     }
@@ -91,11 +91,14 @@ pub(super) async fn tell_losses(arguments: &BrokerArguments, broker_epoch: Broke
         replicas: lost.collect(),
     };
     if let Err(refusal) = arguments.controller.assign_directories(request).await {
-        tracing::debug!(%refusal, "the loss of records was not noted");
+        tracing::debug!(%refusal, "failed to report replicas with lost records to the controller; retrying");
         return false;
     }
     let replicas = losses.len();
-    tracing::warn!(replicas, "they lost records: others lead that have them");
+    tracing::warn!(
+        replicas,
+        "reported replicas with lost records to the controller; replicas with complete logs will lead"
+    );
     let logs = arguments.logs.clone();
     let told = move || logs.losses_told(&losses);
     arguments.blocking.run(told).await;

@@ -31,8 +31,8 @@ pub(super) fn set_aside(
         %partition,
         %topic_id,
         folder = %folder.display(),
-        "no partition of this broker has this log: it is a stray, and kept; remove it by hand, or \
-         take it back with `odeon topic adopt`"
+        "kept a stray log that belongs to no partition of this broker; delete it manually, or \
+             import it with `odeon topic adopt`"
     );
     Ok(())
 }

@@ -93,11 +93,14 @@ impl Session {
                     return false;
                 }
                 self.broker_epoch = epoch;
-                tracing::info!(broker_epoch = epoch, "registered");
+                tracing::info!(
+                    broker_epoch = epoch,
+                    "broker registered with the controller"
+                );
                 true
             }
             Err(refusal) => {
-                tracing::debug!(%refusal, "registration was refused");
+                tracing::debug!(%refusal, "broker registration failed; retrying");
                 false
             }
         }
@@ -127,7 +130,7 @@ impl Session {
                 }
             }
             Err(refusal) => {
-                tracing::debug!(%refusal, "a heartbeat was refused");
+                tracing::debug!(%refusal, "broker heartbeat failed");
                 if refusal.code == ErrorCode::StaleBrokerEpoch {
                     self.broker_epoch = -1;
                 }

@@ -240,7 +240,7 @@ impl ControllerState {
                 version,
                 oldest,
                 newest,
-                "this metadata.version is not supported"
+                "the cluster's metadata.version is not supported by this release"
             );
             return;
         }
@@ -284,7 +284,7 @@ impl ControllerState {
     }
 
     fn fail(&mut self, myself: &ActorRef<ControllerMsg>, error: &ProposeError) {
-        tracing::warn!(%error, "the controller could not write");
+        tracing::warn!(%error, "the controller failed to write to the metadata log and is going on standby");
         self.stand_by(match error {
             ProposeError::Unknown => perhaps(),
             // Nothing was written, so the client may simply try again, here or elsewhere.
@@ -349,7 +349,10 @@ impl ControllerState {
             Err(error) => {
                 // Every command bounds its records, so this is a bug. The proposed image holds
                 // what cannot be written: begin again from what is committed.
-                tracing::error!(%error, "decided records cannot be written");
+                tracing::error!(
+                    %error,
+                    "the controller failed to encode metadata records and is going on standby; this is a bug"
+                );
                 let bug = Refusal::new(ErrorCode::UnknownServerError, error.to_string());
                 self.stand_by(bug);
                 return self.fail(myself, &ProposeError::TermChanged);
@@ -399,11 +402,14 @@ impl ControllerState {
         let mut draft = Draft::new(active.shell.state());
         let fenced = active.decisions.fence_silent_brokers(&mut draft, now);
         if !fenced.is_empty() {
-            tracing::warn!(brokers = ?fenced, "fenced: no heartbeat for a whole session");
+            tracing::warn!(brokers = ?fenced, "fenced brokers that sent no heartbeat within broker.session.timeout.ms");
         }
         let moved = active.decisions.balance_leaders(&mut draft, now);
         if moved > 0 {
-            tracing::info!(moved, "leaders go back to preferred replicas");
+            tracing::info!(
+                moved,
+                "moved partition leadership back to preferred replicas"
+            );
         }
         if !draft.records.is_empty() {
             self.stage(myself, draft.records, Box::new(|_| {}));

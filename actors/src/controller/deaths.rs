@@ -46,9 +46,16 @@ async fn tell_one(arguments: &ControllerArguments, id: NodeId, incarnation: Inca
         return;
     };
     match arguments.controller.broker_died(id, incarnation_id).await {
-        Ok(was_live) => tracing::info!(broker = id, was_live, "a broker's process is gone"),
+        Ok(true) => tracing::warn!(
+            broker = id,
+            "a broker's process has exited unexpectedly; the controller has fenced it"
+        ),
+        Ok(false) => tracing::info!(
+            broker = id,
+            "a broker's process has exited; it was already fenced"
+        ),
         Err(refusal) => {
-            tracing::warn!(broker = id, %refusal, "a death was not told");
+            tracing::warn!(broker = id, %refusal, "failed to report a broker's exit to the controller");
         }
     }
 }

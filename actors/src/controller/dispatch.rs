@@ -24,7 +24,7 @@ pub(super) fn not_controller() -> Refusal {
 pub(super) fn overloaded() -> Refusal {
     Refusal::new(
         ErrorCode::ThrottlingQuotaExceeded,
-        "Too many requests wait for the controller",
+        "Too many requests are waiting for the controller",
     )
 }
 

@@ -264,6 +264,9 @@ impl ControllerHandle {
 }
 
 fn unexpected(outcome: &Outcome) -> Refusal {
-    tracing::error!(?outcome, "the controller answered something else");
+    tracing::error!(
+        ?outcome,
+        "received an unexpected response from the controller"
+    );
     ErrorCode::UnknownServerError.into()
 }

@@ -130,7 +130,7 @@ impl Courier {
     /// As two commands, one after the other.
     async fn deliver_halves(&self, mut first: Command) -> Result<Outcome, Refusal> {
         let Some(second) = first.split() else {
-            let message = format!("A command takes at most {MAX_COMMAND_BYTES} bytes");
+            let message = format!("A controller request must not exceed {MAX_COMMAND_BYTES} bytes");
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         };
         let mut outcome = self.deliver(first).await?;
@@ -172,7 +172,7 @@ impl Courier {
             Err(MeshError::TooLarge { .. }) => return Attempt::Perhaps,
             Err(error) if error.may_have_acted() => return Attempt::Perhaps,
             Err(error) => {
-                tracing::debug!(%error, controller = id, "a command was not sent");
+                tracing::debug!(%error, controller = id, "failed to send a request to the controller");
                 return Attempt::NotDone;
             }
         };
@@ -181,7 +181,7 @@ impl Courier {
         match answer {
             Ok(answer) => answer.into(),
             Err(error) => {
-                tracing::warn!(%error, controller = id, "an answer cannot be read");
+                tracing::warn!(%error, controller = id, "failed to decode a response from the controller");
                 Attempt::Perhaps
             }
         }
@@ -197,7 +197,7 @@ impl Courier {
         {
             tracing::warn!(
                 index,
-                "this node is slow to apply what the controller decided"
+                "timed out waiting for this node to apply a metadata change; its metadata may be stale"
             );
         }
     }
@@ -256,7 +256,7 @@ async fn answer(
     command: Command,
 ) -> Result<Decided, Refusal> {
     if let Some(speaker) = command.speaker().filter(|speaker| *speaker != from) {
-        let message = format!("Node {from} cannot speak for node {speaker}");
+        let message = format!("Node {from} cannot send a request on behalf of node {speaker}");
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     // Who is kept waiting with its heartbeat is taken for dead.

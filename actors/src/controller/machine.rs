@@ -38,7 +38,7 @@ impl StateMachine for ImageStateMachine {
             tracing::warn!(
                 index,
                 ignored,
-                "metadata records refer to nothing and were ignored"
+                "ignored metadata records that refer to unknown resources"
             );
         }
         self.view.publish(self.image.clone());

@@ -268,8 +268,7 @@ impl Decisions {
         };
         if broker.epoch != epoch {
             let expected = broker.epoch;
-            let message =
-                format!("Broker epoch {epoch} is stale, the registration's is {expected}");
+            let message = format!("Broker epoch {epoch} is stale; the current epoch is {expected}");
             return Err(Refusal::new(ErrorCode::StaleBrokerEpoch, message));
         }
         Ok(())

@@ -90,7 +90,7 @@ impl Journal {
     /// sent.
     pub(crate) fn committed(&mut self, appended: Appended) -> Result<(), CoordinatorLogError> {
         let offset = u64::try_from(appended.result?)
-            .map_err(|_| CoordinatorLogError::Failed("an append has no offset".to_owned()))?;
+            .map_err(|_| CoordinatorLogError::Failed("the append returned no offset".to_owned()))?;
         self.ledger.appended(appended.ticket, offset);
         for releases in self.ledger.committed(offset).replies {
             release(Some(releases));

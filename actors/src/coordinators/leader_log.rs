@@ -34,7 +34,8 @@ impl CoordinatorLog for LeaderLog {
                 let receiver = receiver.map_err(|error: odeon_records::RecordsError| {
                     CoordinatorLogError::Failed(error.to_string())
                 })?;
-                let ended = || CoordinatorLogError::Failed("the leader ended".to_owned());
+                let ended =
+                    || CoordinatorLogError::Failed("the partition leader stopped".to_owned());
                 let appended = receiver.await.map_err(|_| ended())?;
                 last_offset = appended.map_err(|error| refusal(error.code))?.last_offset;
             }

@@ -52,7 +52,7 @@ pub struct LogChunk {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CoordinatorLogError {
     /// This node does not lead the partition any more.
-    #[error("this node does not lead the partition any more")]
+    #[error("this node no longer leads the partition")]
     NotLeader,
     /// Something else; whether anything was written is not known.
     #[error("{0}")]
@@ -61,7 +61,7 @@ pub enum CoordinatorLogError {
 
 impl From<RecordsError> for CoordinatorLogError {
     fn from(error: RecordsError) -> Self {
-        Self::Failed(format!("the log has a batch that cannot be read: {error}"))
+        Self::Failed(format!("the log has an unreadable batch: {error}"))
     }
 }
 
@@ -145,7 +145,7 @@ pub(crate) async fn replay(
         }
         if chunk.next.is_some() && chunk.next <= from {
             return Err(CoordinatorLogError::Failed(
-                "the log does not move on".to_owned(),
+                "reading the log made no progress".to_owned(),
             ));
         }
         from = chunk.next;

@@ -96,7 +96,7 @@ impl<H: Coordinator> Running<H> {
                 self.handles.insert(partition, handle);
             }
             Err(error) => {
-                tracing::error!(kind = self.kind, partition, %error, "a coordinator did not start");
+                tracing::error!(kind = self.kind, partition, %error, "failed to start a coordinator");
             }
         }
     }

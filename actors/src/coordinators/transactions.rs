@@ -105,7 +105,7 @@ impl TransactionRouter {
             odeon_mesh::call(mesh, leader, SERVICE, &request, DEADLINE, MAX_MESSAGE_BYTES).await;
         let missing: Result<Vec<(Arc<str>, PartitionId)>, ErrorCode> =
             asked.unwrap_or_else(|error| {
-                tracing::debug!(%error, leader, "a transaction coordinator did not answer");
+                tracing::debug!(%error, leader, "a transaction coordinator did not respond");
                 Err(ErrorCode::CoordinatorNotAvailable)
             });
         let missing = missing?.into_iter();

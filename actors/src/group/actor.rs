@@ -67,7 +67,11 @@ impl Actor for GroupCoordinator {
         myself: ActorRef<GroupMessage>,
         arguments: GroupArguments,
     ) -> Result<CoordinatorState, ActorProcessingErr> {
-        let reading = log::load(arguments.log.clone(), arguments.config.clone());
+        let reading = log::load(
+            arguments.partition,
+            arguments.log.clone(),
+            arguments.config.clone(),
+        );
         let loaded = |loaded| GroupMessage(Command::Loaded(loaded));
         Ok(CoordinatorState {
             journal: Journal::new(arguments.log.clone()),

@@ -166,7 +166,7 @@ impl ClassicGroup {
                 tracing::error!(
                     group = &*self.id,
                     ?size,
-                    "the group is too large for the log"
+                    "cannot store the group's metadata: it exceeds the maximum batch size of __consumer_offsets"
                 );
                 Err(ErrorCode::UnknownServerError)
             }

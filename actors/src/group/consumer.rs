@@ -100,7 +100,10 @@ impl ConsumerGroup {
         let encoded = record.encode(&self.id).ok();
         let max_bytes = turn.config.max_record_bytes();
         let Some(encoded) = encoded.filter(|encoded| encoded.size_bytes() <= max_bytes) else {
-            tracing::error!(group = &*self.id, "a record is too large for the log");
+            tracing::error!(
+                group = &*self.id,
+                "cannot store a group record: it exceeds the maximum batch size of __consumer_offsets"
+            );
             return Err(ErrorCode::UnknownServerError);
         };
         turn.effects.records.push(encoded);

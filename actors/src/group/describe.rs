@@ -18,7 +18,7 @@ pub fn describe_record(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Stri
             topic,
             partition,
             value: None,
-        }) => format!("group={group} {topic}-{partition}: no offset any more"),
+        }) => format!("group={group} {topic}-{partition}: offset deleted"),
         Some(GroupRecord::Offset {
             group,
             topic,
@@ -32,7 +32,7 @@ pub fn describe_record(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Stri
             committed.metadata
         ),
         Some(GroupRecord::Group { group, value: None }) => {
-            format!("group={group}: no group any more")
+            format!("group={group}: group deleted")
         }
         Some(GroupRecord::Group {
             group,
@@ -59,24 +59,24 @@ pub fn describe_record(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Stri
 fn describe_consumer(record: &ConsumerRecord) -> String {
     match record {
         ConsumerRecord::Epoch(Some(value)) => format!("epoch={}", value.epoch),
-        ConsumerRecord::Epoch(None) => "no consumer group any more".to_owned(),
-        ConsumerRecord::PartitionMetadata => "no partition metadata any more".to_owned(),
+        ConsumerRecord::Epoch(None) => "consumer group deleted".to_owned(),
+        ConsumerRecord::PartitionMetadata => "partition metadata deleted".to_owned(),
         ConsumerRecord::TargetEpoch(value) => match value {
             Some(value) => format!("target epoch={}", value.assignment_epoch),
-            None => "no target any more".to_owned(),
+            None => "target assignment deleted".to_owned(),
         },
         ConsumerRecord::Member(id, value) => match value {
             Some(value) => format!(
-                "member={id} reads {:?} {:?}",
+                "member={id} subscribes to {:?} {:?}",
                 value.subscribed_topic_names,
                 value.subscribed_topic_regex.as_deref().unwrap_or_default()
             ),
-            None => format!("member={id} is out"),
+            None => format!("member={id} removed"),
         },
         ConsumerRecord::Target(id, value) => {
             let topics = value.iter().flat_map(|value| &value.topic_partitions);
             let count: usize = topics.map(|topic| topic.partitions.len()).sum();
-            format!("member={id} shall have {count} partitions")
+            format!("member={id} has a target of {count} partitions")
         }
         ConsumerRecord::Current(id, value) => match value {
             Some(value) => {
@@ -87,11 +87,11 @@ fn describe_consumer(record: &ConsumerRecord) -> String {
                     value.member_epoch
                 )
             }
-            None => format!("member={id} has nothing"),
+            None => format!("member={id} assignment deleted"),
         },
         ConsumerRecord::Pattern(pattern, value) => match value {
-            Some(value) => format!("{pattern:?} stands for {:?}", value.topics),
-            None => format!("nobody reads {pattern:?}"),
+            Some(value) => format!("{pattern:?} matches {:?}", value.topics),
+            None => format!("pattern {pattern:?} deleted"),
         },
     }
 }

@@ -209,7 +209,7 @@ impl GroupHandle {
 }
 
 fn unanswered(error: SlotError) -> ErrorCode {
-    tracing::debug!(%error, "a group coordinator did not answer");
+    tracing::debug!(%error, "a group coordinator did not respond");
     ErrorCode::CoordinatorNotAvailable
 }
 

@@ -14,10 +14,12 @@ use crate::transaction::message::TransactionVersion;
 
 /// Rebuilds all groups from the log.
 pub(crate) async fn load(
+    partition: i32,
     log: Arc<dyn CoordinatorLog>,
     config: GroupConfig,
 ) -> Result<Groups, CoordinatorLogError> {
     let mut replayed = Replay {
+        partition,
         groups: Groups::new(config),
         ..Replay::default()
     };
@@ -28,18 +30,23 @@ pub(crate) async fn load(
         skipped,
         ..
     } = replayed;
-    tracing::info!(
-        groups = groups.len(),
-        records,
-        skipped,
-        "read the groups from the log"
-    );
+    // The first group request creates 50 empty partitions, which are not worth a line each.
+    if records > 0 || skipped > 0 {
+        tracing::info!(
+            partition,
+            groups = groups.len(),
+            records,
+            skipped,
+            "group coordinator loaded a partition of __consumer_offsets"
+        );
+    }
     Ok(groups)
 }
 
 /// The groups as far as the log was read.
 #[derive(Debug, Default)]
 struct Replay {
+    partition: i32,
     groups: Groups,
     records: u64,
     skipped: u64,
@@ -88,7 +95,11 @@ impl Replay {
             Ok(false) => self.skipped += 1,
             Err(error) => {
                 self.skipped += 1;
-                tracing::warn!(%error, "a record of the group log cannot be read");
+                tracing::warn!(
+                    %error,
+                    partition = self.partition,
+                    "skipped an unreadable record in __consumer_offsets"
+                );
             }
         }
     }

@@ -147,7 +147,10 @@ impl IsrChanger {
             (one.reply)(answers.next().unwrap_or_else(unknown));
         }
         if let Some(code) = failed {
-            tracing::debug!(?code, "an ISR was not altered");
+            tracing::debug!(
+                ?code,
+                "AlterPartition request failed; the leaders will retry their ISR changes"
+            );
             inner.clock.sleep(RETRY).await;
         }
     }

@@ -82,7 +82,11 @@ impl Actor for TransactionCoordinator {
         myself: ActorRef<TransactionMessage>,
         arguments: TransactionArguments,
     ) -> Result<CoordinatorState, ActorProcessingErr> {
-        let reading = log::load(arguments.log.clone(), arguments.config.clone());
+        let reading = log::load(
+            arguments.partition,
+            arguments.log.clone(),
+            arguments.config.clone(),
+        );
         let loaded = |loaded| TransactionMessage(Command::Loaded(loaded));
         Ok(CoordinatorState {
             journal: Journal::new(arguments.log.clone()),

@@ -11,7 +11,7 @@ use super::record::decode;
 /// Key or value are not in the format that their versions name.
 pub fn describe_record(key: &Bytes, value: Option<&Bytes>) -> Result<Option<String>, DecodeError> {
     let text = decode(key, value)?.map(|(id, transaction)| match transaction {
-        None => format!("transactionalId={id}: forgotten"),
+        None => format!("transactionalId={id}: deleted"),
         Some(transaction) => {
             let partitions = transaction.partitions.iter().map(ToString::to_string);
             format!(

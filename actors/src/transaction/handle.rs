@@ -78,7 +78,7 @@ impl TransactionHandle {
         let command = |port| TransactionMessage(command(port));
         let answer = self.slot.call(command, self.limit).await;
         answer.unwrap_or_else(|error: SlotError| {
-            tracing::debug!(%error, "a transaction coordinator did not answer");
+            tracing::debug!(%error, "a transaction coordinator did not respond");
             Err(ErrorCode::CoordinatorNotAvailable)
         })
     }

@@ -11,6 +11,7 @@ use crate::coordinators::{CoordinatorLog, CoordinatorLogError};
 
 /// Rebuilds all ids from the log.
 pub(super) async fn load(
+    partition: i32,
     log: Arc<dyn CoordinatorLog>,
     config: TransactionConfig,
 ) -> Result<Transactions, CoordinatorLogError> {
@@ -24,13 +25,19 @@ pub(super) async fn load(
             let Some(key) = record.key else { continue };
             // As with groups: all others of this partition are worth more than one that is foreign.
             if let Err(error) = transactions.apply(&key, record.value.as_ref()) {
-                tracing::warn!(%error, "a record of the transaction log cannot be read");
+                tracing::warn!(%error, partition, "skipped an unreadable record in __transaction_state");
             }
         }
         Ok(())
     })
     .await?;
     let ids = transactions.len();
-    tracing::info!(ids, "read the transactional ids from the log");
+    if ids > 0 {
+        tracing::info!(
+            partition,
+            transactional_ids = ids,
+            "transaction coordinator loaded a partition of __transaction_state"
+        );
+    }
     Ok(transactions)
 }

@@ -203,7 +203,7 @@ impl MarkerWriter {
         let (mesh, max_bytes) = (&*self.mesh, MAX_MESSAGE_BYTES);
         let written = odeon_mesh::call(mesh, leader, SERVICE, marker, DEADLINE, max_bytes).await;
         written.unwrap_or_else(|error| {
-            tracing::debug!(%error, leader, "markers may not be written");
+            tracing::debug!(%error, leader, "request to write transaction markers failed; the outcome is unknown");
             Vec::new()
         })
     }
@@ -218,12 +218,12 @@ fn is_done(ending: &Ending, partition: &TopicPartition, code: ErrorCode) -> bool
             tracing::warn!(
                 transactional_id = &*ending.transactional_id,
                 %partition,
-                "a partition has gone on without its transaction's marker"
+                "partition rejected a transaction marker because it has seen a newer epoch; not retrying"
             );
             true
         }
         code => {
-            tracing::debug!(%partition, code = code.name(), "a marker is to be written again");
+            tracing::debug!(%partition, code = code.name(), "failed to write a transaction marker; retrying");
             false
         }
     }

@@ -272,7 +272,7 @@ impl Transactions {
             if one.is_overdue(turn.now.wall_ms) {
                 tracing::info!(
                     transactional_id = &**id,
-                    "a transaction took too long and is aborted"
+                    "aborting a transaction that exceeded its timeout"
                 );
                 one.time_out(turn, id);
             }

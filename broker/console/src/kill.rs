@@ -20,10 +20,11 @@ pub(super) async fn kill(
     asked: web::Json<Kill>,
 ) -> HttpResponse {
     if request.headers().contains_key(ORIGIN) {
-        return HttpResponse::Forbidden().json(json!({"error": "no web page kills actors"}));
+        return HttpResponse::Forbidden()
+            .json(json!({"error": "requests from web pages are not allowed to kill actors"}));
     }
     if !sources.may_kill {
-        let error = "this node kills no actors: odeon.developer.kill.actors is not set";
+        let error = "killing actors is disabled: odeon.developer.kill.actors is not set";
         return HttpResponse::Forbidden().json(json!({"error": error}));
     }
     let path = asked.actor.trim_matches('/');
@@ -57,14 +58,20 @@ fn whats_missing(top: &SupervisionNode, path: &str) -> String {
                     false => "",
                 };
                 let has = match names.is_empty() {
-                    true => "nothing".to_owned(),
+                    true => "none".to_owned(),
                     false => names.join(", ") + more,
                 };
-                return format!("there is no actor '{name}' in {}, which has {has}", at.name);
+                return format!(
+                    "there is no actor '{name}' in {}; its children: {has}",
+                    at.name
+                );
             }
         }
     }
-    format!("the actor {path} does not run: it is {:?}", at.state)
+    format!(
+        "the actor {path} is not running: its state is {:?}",
+        at.state
+    )
 }
 
 #[cfg(test)]
@@ -92,18 +99,21 @@ mod tests {
         let roles = node("Roles", vec![node("Broker", vec![]), node("Other", vec![])]);
         let top = node("Node", vec![roles]);
         let told = [
-            ("Role", "there is no actor 'Role' in Node, which has Roles"),
+            (
+                "Role",
+                "there is no actor 'Role' in Node; its children: Roles",
+            ),
             (
                 "Roles/Brok/x",
-                "there is no actor 'Brok' in Roles, which has Broker, Other",
+                "there is no actor 'Brok' in Roles; its children: Broker, Other",
             ),
             (
                 "Roles/Broker/x",
-                "there is no actor 'x' in Broker, which has nothing",
+                "there is no actor 'x' in Broker; its children: none",
             ),
             (
                 "Roles/Broker",
-                "the actor Roles/Broker does not run: it is BackingOff",
+                "the actor Roles/Broker is not running: its state is BackingOff",
             ),
         ];
         for (path, text) in told {

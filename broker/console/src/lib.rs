@@ -120,7 +120,7 @@ impl Actor for Console {
         ConsoleMsg::Ended(reason): ConsoleMsg,
         _: &mut ConsoleState,
     ) -> Result<(), ActorProcessingErr> {
-        Err(format!("the HTTP server ended: {reason}").into())
+        Err(format!("the HTTP server stopped: {reason}").into())
     }
 }
 

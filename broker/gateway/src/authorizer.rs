@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-/// What a request wants to do (the codes of Kafka's `AclOperation`).
+/// The operation that a request performs (Kafka's `AclOperation`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(i8)]
 #[expect(missing_docs, reason = "Kafka's own names")]
@@ -19,7 +19,7 @@ pub enum Operation {
     IdempotentWrite = 12,
 }
 
-/// What kind of thing is touched (the codes of Kafka's `ResourceType`).
+/// The type of a resource (Kafka's `ResourceType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(i8)]
 #[expect(missing_docs, reason = "Kafka's own names")]
@@ -30,12 +30,12 @@ pub enum ResourceKind {
     TransactionalId = 5,
 }
 
-/// A thing that is touched. The cluster's name is always `kafka-cluster`.
+/// A resource that a request accesses. The cluster's name is always `kafka-cluster`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Resource<'a> {
-    /// Its kind.
+    /// The resource type.
     pub kind: ResourceKind,
-    /// Its name.
+    /// The resource name.
     pub name: &'a str,
 }
 
@@ -71,7 +71,7 @@ impl<'a> Resource<'a> {
     }
 }
 
-/// Who asks.
+/// The client that sent a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Requester<'a> {
     /// `User:NAME`, or `User:ANONYMOUS` on an unauthenticated listener.
@@ -80,9 +80,9 @@ pub struct Requester<'a> {
     pub host: &'a str,
 }
 
-/// Decides whether a requester may do something. Called on every request, so it must not block.
+/// Decides whether a client may perform an operation. It is called for every request, so it must not block.
 pub trait Authorizer: Send + Sync + Debug + 'static {
-    /// Whether `requester` may do `operation` to `resource`.
+    /// Returns whether `requester` may perform `operation` on `resource`.
     fn allows(
         &self,
         requester: Requester<'_>,
@@ -91,7 +91,7 @@ pub trait Authorizer: Send + Sync + Debug + 'static {
     ) -> bool;
 }
 
-/// Everybody may do everything: the default until an authorizer is configured.
+/// Allows every operation. This is the default authorizer.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct AllowAll;
 

@@ -297,7 +297,7 @@ impl<W: Outlet> Connection<W> {
             self.count_error();
         }
         if !matches!(error, FrameError::Closed) {
-            tracing::debug!(host = self.peer.host, %error, "connection ended");
+            tracing::debug!(host = self.peer.host, %error, "client connection closed");
         }
     }
 

@@ -90,7 +90,7 @@ impl Request {
             tracing::debug!(
                 api = api.name(),
                 version,
-                "a version that is not served was asked"
+                "client requested an unsupported API version"
             );
             return None;
         }
@@ -211,7 +211,7 @@ where
 }
 
 fn broken(api: ApiKey, context: &RequestContext, error: &dyn std::fmt::Display) -> Outcome {
-    tracing::debug!(api = api.name(), version = context.api_version, %error, "a request was broken");
+    tracing::debug!(api = api.name(), version = context.api_version, %error, "received a malformed request");
     Outcome::Close
 }
 
@@ -306,7 +306,7 @@ fn encode<A: Response>(
         // A name that is not UTF-8 grows when it is read, and then it fits into no answer.
         Err(error @ EncodeError::StringTooLong(_)) => broken(api, context, &error),
         Err(error) => {
-            tracing::error!(api = api.name(), version, %error, "an answer did not encode");
+            tracing::error!(api = api.name(), version, %error, "failed to encode a response");
             Outcome::Close
         }
     }

@@ -39,7 +39,7 @@ pub enum FrameError {
     #[error("read failed: {0}")]
     Io(#[from] io::Error),
     /// The announced length is negative or over the limit.
-    #[error("frame of {announced} bytes refused, the limit is {limit_bytes}")]
+    #[error("rejected a request of {announced} bytes: the limit is {limit_bytes}")]
     Size {
         /// The announced length.
         announced: i32,
@@ -213,7 +213,7 @@ pub(crate) async fn admit(budget: &ByteBudget, size: usize) -> Permit {
 }
 
 fn stalled(_: Elapsed) -> io::Error {
-    let text = format!("no byte of a request came for {STALL:?}");
+    let text = format!("the request stalled: no data arrived for {STALL:?}");
     io::Error::new(io::ErrorKind::TimedOut, text)
 }
 

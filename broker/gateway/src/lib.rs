@@ -7,10 +7,10 @@
 //! | module | what |
 //! |---|---|
 //! | [`listener`] | accepts, limits, starts connections |
-//! | [`port_demux`] | gives connections that are not for Kafka away |
+//! | [`port_demux`] | hands non-Kafka connections on a shared port to the mesh |
 //! | [`connection`] | one client: read, order, answer |
 //! | [`local`] | clients in this process: values instead of frames |
-//! | [`response_writer`] | answers on their way out |
+//! | [`response_writer`] | writes responses, with zero-copy for records |
 //! | [`frame`] | length-prefixed frames under a byte budget |
 //! | [`dispatch`] | from an API key and version to a handler |
 //! | [`context`] | what a handler knows about its request |
@@ -21,7 +21,7 @@
 //! | [`response`] | what quotas and counters need of a response |
 //! | [`handlers`] | one file a Kafka API |
 //! | [`session`] | incremental fetch sessions (KIP-227) |
-//! | [`fetch_size`] | how much an answer is worth on a client's link |
+//! | [`fetch_size`] | the size of a fetch response for a client's round-trip time |
 
 pub mod authorizer;
 pub mod connection;

@@ -232,7 +232,7 @@ impl Actor for Listener {
                     }
                     Err(error) => {
                         // Out of descriptors, usually: others will close theirs.
-                        tracing::warn!(%error, "accept failed");
+                        tracing::warn!(%error, "failed to accept a client connection");
                         clock.sleep(Duration::from_millis(100)).await;
                     }
                 }
@@ -262,7 +262,7 @@ impl Actor for Listener {
         let is_too_many = state.connections.len() >= limits.connections || from_ip >= limits.of(ip);
         if is_too_many || has_last_descriptor(&stream) {
             metrics.connections_refused.fetch_add(1, Ordering::Relaxed);
-            tracing::debug!(%address, "connection refused: too many");
+            tracing::debug!(%address, "rejected a client connection: the connection limit is reached");
             return Ok(());
         }
         if ip.is_loopback() {
@@ -289,7 +289,7 @@ impl Actor for Listener {
                 state.connections.insert(connection.get_id(), ip);
                 *state.by_ip.entry(ip).or_default() += 1;
             }
-            Err(error) => tracing::debug!(%address, %error, "a connection did not start"),
+            Err(error) => tracing::debug!(%address, %error, "failed to start a client connection"),
         }
         Ok(())
     }
@@ -302,7 +302,7 @@ impl Actor for Listener {
     ) -> Result<(), ActorProcessingErr> {
         match event {
             SupervisionEvent::ActorFailed(connection, error) => {
-                tracing::error!(%error, "a connection failed");
+                tracing::error!(%error, "a client connection failed");
                 state.forget(&connection);
             }
             SupervisionEvent::ActorTerminated(connection, _, _) => state.forget(&connection),

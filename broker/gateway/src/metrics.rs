@@ -107,12 +107,12 @@ impl RequestMetrics {
             fn(&ApiCounters) -> &AtomicU64,
         );
         let columns: [Column; 6] = [
-            ("odeon_requests_total", "Requests answered.", 1.0, |c| {
+            ("odeon_requests_total", "Requests handled.", 1.0, |c| {
                 &c.requests
             }),
             (
                 "odeon_request_errors_total",
-                "Requests answered with an error, of all or of a part.",
+                "Requests whose response has at least one error.",
                 1.0,
                 |c| &c.errors,
             ),
@@ -130,13 +130,13 @@ impl RequestMetrics {
             ),
             (
                 "odeon_request_queue_seconds_total",
-                "Time until the handler started: behind others of the same connection.",
+                "Time that requests waited for earlier requests of the same connection.",
                 1e6,
                 |c| &c.queue_us,
             ),
             (
                 "odeon_request_seconds_total",
-                "Time until the answer.",
+                "Time until the response was ready.",
                 1e6,
                 |c| &c.total_us,
             ),
@@ -175,13 +175,13 @@ impl RequestMetrics {
         gauge(
             "odeon_connections_refused_total",
             "counter",
-            "Connections refused by a limit.",
+            "Connections rejected by a limit.",
             &self.connections_refused,
         );
         gauge(
             "odeon_protocol_errors_total",
             "counter",
-            "Connections closed for a broken frame or an unknown API.",
+            "Connections closed because of a malformed frame or an unknown API.",
             &self.protocol_errors,
         );
         out

@@ -90,7 +90,7 @@ async fn sort_all(
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "accept failed");
+                tracing::warn!(%error, "failed to accept a connection");
                 clock.sleep(Duration::from_millis(100)).await;
             }
         }

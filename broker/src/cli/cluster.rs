@@ -14,7 +14,7 @@ use super::{ClusterArgs, Failure, output};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show nodes, leaders, what is under-replicated, and how far the metadata quorum is.
+    /// Show the nodes, leader counts, under-replicated partitions and the state of the metadata quorum.
     Status(StatusArgs),
 }
 

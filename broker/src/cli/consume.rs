@@ -22,15 +22,15 @@ const POLL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub(super) struct ConsumeArgs {
-    /// The topics.
+    /// Topics to read.
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
     #[command(flatten)]
     cluster: ClusterArgs,
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, help = from_help())]
     from: Option<Place>,
-    /// Read as a member of this group: its members share the partitions, and go on where the group
-    /// has been.
+    /// Read as a member of this consumer group. Members divide the partitions among themselves and resume from
+    /// the group's committed offsets.
     #[arg(long, short = 'g', value_name = "GROUP")]
     group: Option<String>,
     /// Read only these partitions.
@@ -42,13 +42,13 @@ pub(super) struct ConsumeArgs {
         conflicts_with = "group"
     )]
     partitions: Vec<i32>,
-    /// Stop after so many records.
+    /// Stop after this many records.
     #[arg(long, short = 'n', value_name = "COUNT")]
     max: Option<u64>,
-    /// Stop at what was the end when this command began.
+    /// Stop at the end offsets that the partitions had when the command started.
     #[arg(long, short = 'e')]
     until_end: bool,
-    /// Leave out records of transactions that are not committed.
+    /// Skip records of open and aborted transactions (isolation.level=read_committed).
     #[arg(long)]
     committed: bool,
     #[arg(long, value_name = "PATTERN", default_value = "%s\\n", conflicts_with = "json", help = format_help())]
@@ -60,13 +60,13 @@ pub(super) struct ConsumeArgs {
 
 fn from_help() -> String {
     format!(
-        "Where to begin: {PLACE_HELP} [default: end]. In a group, where to begin without a \
-         committed offset: `beginning` or `end`"
+        "Where to start: {PLACE_HELP} [default: end]. With --group, only `beginning` and \
+             `end` are allowed, and apply to partitions without a committed offset"
     )
 }
 
 fn format_help() -> String {
-    format!("How to print a record: {FORMAT_HELP}")
+    format!("Output format for each record: {FORMAT_HELP}")
 }
 
 pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
@@ -260,10 +260,10 @@ fn reset(args: &ConsumeArgs) -> Result<OffsetReset, Failure> {
         (None | Some(Place::End), _) => Ok(OffsetReset::Latest),
         (Some(_), None) => Ok(OffsetReset::Earliest),
         (Some(_), Some(_)) => Err(Failure::usage(
-            "in a group, --from is `beginning` or `end`, and only for partitions without a \
-             committed offset",
+            "with --group, --from must be `beginning` or `end`; it applies only to partitions \
+                 without a committed offset",
         )
-        .hint("`odeon group reset-offsets` sets a group's offsets.")),
+        .hint("Use `odeon group reset-offsets` to change a group's offsets.")),
     }
 }
 
@@ -279,7 +279,9 @@ async fn starts(
         for index in &args.partitions {
             if topic.partition(*index).is_none() {
                 let count = topic.partitions.len();
-                let message = format!("topic '{name}' has no partition {index}; it has {count}");
+                let message = format!(
+                    "topic '{name}' has no partition {index}; its partition count is {count}"
+                );
                 return Err(Failure::usage(message));
             }
         }

@@ -23,25 +23,25 @@ Examples:
   odeon dump-log --quiet odeon-data/orders-*
 
 Reads segments (.log), indexes, producer snapshots, leader-epoch-checkpoint, partition.metadata and
-the checkpoints of a log directory. Nothing is changed; a node may be running. Exit code 1 says that
-something is damaged.";
+the checkpoints of a log directory. It changes nothing, so the node can be running. Exit code 1
+means that a fault was found.";
 
 #[derive(Debug, Args)]
 #[command(after_help = DUMP_HELP)]
 pub(super) struct DumpLogArgs {
-    /// Files, or directories of partitions.
+    /// Log files or partition directories.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Print the records of each batch too, and check that they can be read.
+    /// Also decode, verify and print the records of each batch.
     #[arg(long)]
     deep: bool,
-    /// Print the records of __consumer_offsets in words.
+    /// Decode and print records of __consumer_offsets.
     #[arg(long)]
     offsets_decoder: bool,
-    /// Print the records of __transaction_state in words.
+    /// Decode and print records of __transaction_state.
     #[arg(long)]
     transaction_log_decoder: bool,
-    /// Print only what is wrong.
+    /// Print only the faults that are found.
     #[arg(long, short = 'q')]
     quiet: bool,
 }
@@ -158,7 +158,7 @@ impl Printer<'_> {
                 Err(error) => {
                     let base = header.base_offset;
                     self.fault(&format!(
-                        "the records of the batch at offset {base}: {error}"
+                        "cannot read the records of the batch at offset {base}: {error}"
                     ));
                 }
             }
@@ -203,8 +203,8 @@ impl Printer<'_> {
         if let Some(words) = words {
             let words = match words {
                 Ok(Some(words)) => words,
-                Ok(None) => "a record of a kind that is not known here".to_owned(),
-                Err(error) => format!("not a record of that topic: {error}"),
+                Ok(None) => "unknown record type".to_owned(),
+                Err(error) => format!("cannot decode the record: {error}"),
             };
             return format!("{text} {words}");
         }

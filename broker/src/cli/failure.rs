@@ -83,7 +83,7 @@ impl From<ClientError> for Failure {
                 Self { code: 2, ..failure }
             }
             ClientError::Connect { .. } | ClientError::NoBroker { .. } => failure
-                .hint("Does a node run there? `odeon` starts one; --bootstrap names another."),
+                .hint("Check that a node is running there. `odeon` starts one; --bootstrap selects another address."),
             _ => failure,
         }
     }

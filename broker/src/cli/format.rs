@@ -4,8 +4,9 @@ use odeon_client::ConsumedRecord;
 use serde_json::{Map, Value, json};
 
 /// The tokens of a pattern, for `--help`.
-pub(super) const FORMAT_HELP: &str = "%t topic, %p partition, %o offset, %T timestamp, %k key, \
-    %s value, %S value's bytes, %h headers, %% percent, \\n newline, \\t tab, \\xHH byte";
+pub(super) const FORMAT_HELP: &str = "%t topic, %p partition, %o offset, %T timestamp, %k key, %s value, \
+     %S value size in bytes, \
+     %h headers, %% percent, \\n newline, \\t tab, \\xHH byte";
 
 /// A pattern that was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,7 +91,7 @@ fn escape(characters: &mut std::str::Chars<'_>) -> Result<u8, String> {
 
 fn unknown(sign: char, character: Option<char>) -> String {
     let shown = character.map(String::from).unwrap_or_default();
-    format!("'{sign}{shown}' means nothing; known are {FORMAT_HELP}")
+    format!("unknown placeholder '{sign}{shown}'; expected one of: {FORMAT_HELP}")
 }
 
 /// Reads a text with the escapes of a pattern, such as a separator.

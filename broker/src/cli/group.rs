@@ -12,13 +12,13 @@ use super::{ClusterArgs, Failure, output};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum GroupCommand {
-    /// List groups.
+    /// List consumer groups.
     List(ListArgs),
     /// Show a group's members, offsets and lag.
     Describe(DescribeArgs),
-    /// Delete groups without members, and their offsets.
+    /// Delete empty groups and their committed offsets.
     Delete(DeleteArgs),
-    /// Set a group's committed offsets. Shows what would be done; --execute does it.
+    /// Reset a group's committed offsets. Without --execute, only shows the new offsets.
     ResetOffsets(ResetArgs),
 }
 
@@ -33,7 +33,7 @@ pub(super) struct ListArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct DescribeArgs {
-    /// The group.
+    /// Id of the group.
     group: String,
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -44,7 +44,7 @@ pub(super) struct DescribeArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
-    /// The groups.
+    /// Ids of the groups to delete.
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
     #[command(flatten)]
@@ -53,17 +53,17 @@ pub(super) struct DeleteArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct ResetArgs {
-    /// The group; it must have no members.
+    /// Id of the group. The group must have no active members.
     group: String,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// A topic, or some of its partitions; may be given more than once [default: all that the group
-    /// has offsets of].
+    /// Topic to reset, optionally with a list of partitions. Can be repeated [default: all partitions for which
+    /// the group has committed offsets].
     #[arg(long = "topic", short = 't', value_name = "TOPIC[:NUMBER,...]")]
     topics: Vec<String>,
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, help = to_help())]
     to: Place,
-    /// Do it.
+    /// Commit the new offsets instead of only showing them.
     #[arg(long)]
     execute: bool,
     /// Print the offsets as JSON.
@@ -72,7 +72,7 @@ pub(super) struct ResetArgs {
 }
 
 fn to_help() -> String {
-    format!("The new place: {PLACE_HELP}")
+    format!("The new offset: {PLACE_HELP}")
 }
 
 pub(super) async fn run(command: GroupCommand) -> Result<(), Failure> {
@@ -270,7 +270,7 @@ async fn reset(args: ResetArgs) -> Result<(), Failure> {
     let partitions = partitions(&client, &args.topics, &committed).await?;
     if partitions.is_empty() {
         let message = format!(
-            "group '{}' has no offsets; name topics by --topic",
+            "group '{}' has no committed offsets; select topics with --topic",
             args.group
         );
         return Err(Failure::usage(message));
@@ -305,7 +305,7 @@ async fn reset(args: ResetArgs) -> Result<(), Failure> {
         .collect();
     output::table(&["TOPIC", "PARTITION", "OLD", "NEW"], &rows)?;
     if !args.execute {
-        output::note("Nothing was changed; --execute does it.");
+        output::note("Nothing was changed. Add --execute to commit these offsets.");
     }
     Ok(())
 }

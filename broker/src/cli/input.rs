@@ -121,7 +121,9 @@ impl Source {
             } else if line.len() > self.longest {
                 let (number, longest) = (self.number, self.longest);
                 let message = format!("line {number} is longer than {longest} bytes");
-                return Err(Failure::new(message).hint("--max-record-bytes raises the limit."));
+                return Err(
+                    Failure::new(message).hint("Use --max-record-bytes to raise the limit.")
+                );
             }
             lines.push(line);
             let has_more = self.reader.buffer().contains(&b'\n');

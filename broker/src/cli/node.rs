@@ -18,15 +18,15 @@ mod tests;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NodeCommand {
-    /// List the nodes and what each of them holds.
+    /// List the nodes with their leader and replica counts.
     List(ListArgs),
-    /// Let a node lead nothing, so that it can be stopped without anybody noticing. It stays the
-    /// last choice of the partitions that it holds until their replicas are placed anew.
+    /// Move all partition leadership off a node, so that stopping it does not disturb clients. The node remains
+    /// the least preferred replica of its partitions until they are reassigned.
     Drain(MoveArgs),
-    /// Move all replicas off a node, and forget it once it is stopped.
+    /// Reassign all replicas of a node to other nodes, and unregister the node once it is stopped.
     Decommission(MoveArgs),
-    /// Kill an actor of a node where it stands, to see what its supervisor makes of it. For
-    /// developers: the node must be started with `--set odeon.developer.kill.actors=true`.
+    /// Kill an actor to see how its supervisor recovers. For developers: the node must be started with
+    /// `--set odeon.developer.kill.actors=true`.
     KillActor(kill::KillActorArgs),
 }
 
@@ -41,7 +41,7 @@ pub(super) struct ListArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct MoveArgs {
-    /// The node's id.
+    /// Id of the node (node.id).
     #[arg(value_name = "NODE")]
     node: NodeId,
     #[command(flatten)]
@@ -91,13 +91,13 @@ async fn drain(args: MoveArgs) -> Result<(), Failure> {
     } else {
         let node = args.node;
         output::line(&format!(
-            "node {node}: {count} partitions changed, it leads {left}"
+            "node {node}: {count} partitions changed, it now leads {left}"
         ))?;
     }
     match left {
         0 => Ok(()),
         left => Err(Failure::new(format!(
-            "node {} still leads {left} partitions: no other replica of them is in sync",
+            "node {} still leads {left} partitions that have no other in-sync replica",
             args.node
         ))),
     }
@@ -137,16 +137,17 @@ async fn decommission(args: MoveArgs) -> Result<(), Failure> {
     ))?;
     if !fenced {
         return output::line(&format!(
-            "Stop node {node}, then run this again: it will be forgotten."
+            "Stop node {node}, then run this command again to unregister it."
         ));
     }
-    output::line(&format!("node {node} is forgotten"))?;
+    output::line(&format!("node {node} is unregistered"))?;
     let voters = admin.quorum().await?.voters;
     if voters.iter().any(|voter| voter.node == node) {
         let count = voters.len();
         output::line(&format!(
-            "It is still one of the {count} controllers that vote, and counts as a lost one until its vote is \
-             taken away: kafka-metadata-quorum.sh remove-controller"
+            "The node is still one of the {count} voters of the metadata quorum. It counts as \
+                 a failed voter until you remove it with `kafka-metadata-quorum.sh \
+                 remove-controller`."
         ))?;
     }
     Ok(())
@@ -156,7 +157,7 @@ async fn decommission(args: MoveArgs) -> Result<(), Failure> {
 async fn known(admin: &Admin, node: NodeId) -> Result<bool, Failure> {
     let brokers = admin.brokers().await?;
     let found = brokers.iter().find(|one| one.broker.id == node);
-    let found = found.ok_or_else(|| Failure::new(format!("there is no node {node}")))?;
+    let found = found.ok_or_else(|| Failure::new(format!("node {node} does not exist")))?;
     Ok(found.fenced)
 }
 
@@ -238,7 +239,7 @@ fn without(topics: &Topics, node: NodeId, live: &[NodeId]) -> Result<Vec<Placeme
             .map(|(id, _)| *id)
         else {
             return Err(format!(
-                "{}-{} has {} replicas, and no other live node is left for the one on node {node}",
+                "{}-{} has {} replicas, and no other live node can take the replica on node {node}",
                 topic.name,
                 partition.index,
                 partition.replicas.len()

@@ -23,8 +23,10 @@ pub(super) enum Place {
 }
 
 /// The forms of a place, for `--help`.
-pub(super) const PLACE_HELP: &str = "`beginning`, `end`, an offset, `-N` for N before the end, `@MS` \
-    for milliseconds since 1970, or a time such as 2026-11-22T09:30:00Z";
+pub(super) const PLACE_HELP: &str = "`beginning`, `end`, an offset, \
+     `-N` for N offsets before the end, \
+     `@MS` for a Unix time in \
+     milliseconds, or a time such as 2026-11-22T09:30:00Z";
 
 impl Place {
     /// What to ask the cluster to find the place; nothing where [`offsets_at`] counts.
@@ -100,7 +102,7 @@ impl std::str::FromStr for Place {
 }
 
 fn wrong(text: &str) -> String {
-    format!("'{text}' is not a place; it is {PLACE_HELP}")
+    format!("invalid position '{text}'; expected {PLACE_HELP}")
 }
 
 /// Reads `YYYY-MM-DD[Thh:mm[:ss[.fff]][Z|+hh:mm]]`, without a zone as UTC, to ms since 1970.

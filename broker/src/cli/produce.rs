@@ -19,57 +19,59 @@ use super::{ClusterArgs, Failure, format, output};
 /// Records that may be on their way before the first must have arrived.
 const MAX_PENDING: usize = 100_000;
 
-/// Whose word to wait for.
+/// The acknowledgements that the producer waits for.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum AcksArg {
-    /// Nobody's.
+    /// Do not wait for an acknowledgement; records may be lost.
     #[value(name = "0")]
     Zero,
-    /// The leader's.
+    /// Wait for the leader.
     #[value(name = "1")]
     One,
-    /// That of all in-sync replicas.
+    /// Wait for all in-sync replicas.
     #[value(name = "all", alias = "-1")]
     All,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct ProduceArgs {
-    /// The topic; it is created if the cluster does that.
+    /// Topic to write to. A missing topic is created if the cluster has auto.create.topics.enable=true.
     topic: String,
     #[command(flatten)]
     cluster: ClusterArgs,
     /// Read this file instead of standard input.
     #[arg(long, short = 'f', value_name = "FILE")]
     file: Option<PathBuf>,
-    /// What separates key and value in a line; a line without it has no key. `\t` is a tab.
+    /// Separator between the key and the value of a line; `\t` means a tab. A line without the separator has no
+    /// key.
     #[arg(long, short = 'K', value_name = "TEXT", value_parser = parse_separator)]
     key_separator: Option<Separator>,
-    /// The partition; otherwise the key decides, or the producer spreads records over all.
+    /// Write to this partition [default: chosen by the key's hash; records without a key are spread over all
+    /// partitions].
     #[arg(long, short = 'p', value_name = "NUMBER")]
     partition: Option<i32>,
-    /// A header of every record; may be given more than once.
+    /// Add a header to every record. Can be repeated.
     #[arg(long = "header", short = 'H', value_name = "KEY=VALUE")]
     headers: Vec<String>,
-    /// A value that stands for none, which deletes the key from a compacted topic.
+    /// Send this value as null (a tombstone), which deletes the key from a compacted topic.
     #[arg(long, value_name = "TEXT")]
     null_value: Option<String>,
-    /// Whose word to wait for.
+    /// Acknowledgements to wait for: `0` (none), `1` (the leader) or `all` (all in-sync replicas).
     #[arg(long, value_enum, default_value = "all")]
     acks: AcksArg,
-    /// none, gzip, snappy, lz4 or zstd.
+    /// Compression codec (compression.type): none, gzip, snappy, lz4 or zstd.
     #[arg(long, short = 'z', value_name = "CODEC", default_value = "none", value_parser = parse_codec)]
     compression: Compression,
-    /// How long a batch waits for more records, in milliseconds.
+    /// How long a batch waits for more records, in milliseconds (linger.ms).
     #[arg(long, value_name = "MS", default_value_t = 5)]
     linger_ms: u64,
-    /// The size up to which records join a batch.
+    /// Maximum size of a batch, in bytes (batch.size).
     #[arg(long, value_name = "BYTES", default_value_t = 64 * 1024)]
     batch_bytes: usize,
-    /// The longest record.
+    /// Maximum size of a record, in bytes.
     #[arg(long, value_name = "BYTES", default_value_t = 1024 * 1024)]
     max_record_bytes: usize,
-    /// Print what was done as JSON.
+    /// Print a summary as JSON.
     #[arg(long)]
     json: bool,
 }
@@ -87,7 +89,7 @@ fn parse_separator(text: &str) -> Result<Separator, String> {
 }
 
 fn parse_codec(text: &str) -> Result<Compression, String> {
-    let unknown = || "it is none, gzip, snappy, lz4 or zstd".to_owned();
+    let unknown = || "expected none, gzip, snappy, lz4 or zstd".to_owned();
     Compression::from_name(text).ok_or_else(unknown)
 }
 
@@ -104,7 +106,7 @@ impl Template {
         record.partition = args.partition;
         for header in &args.headers {
             let (key, value) = header.split_once('=').ok_or_else(|| {
-                Failure::usage(format!("'{header}' is not a header: KEY=VALUE is wanted"))
+                Failure::usage(format!("invalid header '{header}': expected KEY=VALUE"))
             })?;
             let (key, value) = (key.to_owned(), value.to_owned());
             record.headers.push(RecordHeader::new(key, value));
@@ -160,8 +162,10 @@ impl Run {
             };
             let line = self.written + 1;
             outcome.map_err(|error| {
-                Failure::new(format!("line {line}: {error}"))
-                    .hint(format!("{} records before it are written.", line - 1))
+                Failure::new(format!("line {line}: {error}")).hint(format!(
+                    "{} records before this line were written.",
+                    line - 1
+                ))
             })?;
             self.written += 1;
             self.pending.pop_front();

@@ -45,19 +45,19 @@ const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub(super) struct StartArgs {
-    /// Read the settings from a Kafka server.properties, of a node that is broker and controller.
+    /// Read the configuration from a Kafka server.properties file (KRaft mode).
     #[arg(long, short = 'c', value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Where the data is (log.dirs); an empty or missing directory is set up [default: ./odeon-data,
-    /// with --node 1 ./odeon-data-1].
+    /// Data directory (log.dirs). An empty or missing directory is initialised [default: ./odeon-data, or
+    /// ./odeon-data-N with --node N].
     #[arg(long, short = 'd', value_name = "DIR")]
     data: Option<String>,
-    /// Where clients connect; port 0 takes any free port [default: 127.0.0.1:9092].
+    /// Address to listen on for clients. Port 0 selects a free port [default: 127.0.0.1:9092].
     #[arg(long, short = 'l', value_name = "HOST:PORT")]
     listen: Option<String>,
-    /// Be one of several nodes, which serve clients at these addresses; controllers talk at the port
-    /// above each. The same on all nodes. Beyond one machine they need a common secret: see
-    /// `odeon.cluster.secret.file`.
+    /// Run as one node of a cluster whose nodes serve clients at these addresses. Give every node the same list.
+    /// Each node also uses the next higher port for its controller. Nodes on different machines need a shared
+    /// secret: see `odeon.cluster.secret.file`.
     #[arg(
         long,
         value_name = "HOST:PORT,...",
@@ -65,22 +65,22 @@ pub(super) struct StartArgs {
         conflicts_with_all = ["config", "listen"]
     )]
     cluster: Option<String>,
-    /// Which of them this node is, from 1 on.
+    /// Position of this node in the --cluster list, starting at 1.
     #[arg(long, short = 'n', value_name = "NUMBER", requires = "cluster")]
     node: Option<u32>,
-    /// Where the console (health, metrics) listens, or `off` [default: 127.0.0.1:9644, or any free
-    /// port when --listen has port 0].
+    /// Address of the HTTP console (health, metrics), or `off` [default: 127.0.0.1:9644, or a free port when
+    /// --listen has port 0].
     #[arg(long, value_name = "HOST:PORT|off")]
     console: Option<String>,
     /// The address of Connect's REST API, or `off` [default: 127.0.0.1, at the first free port from 8083; off with
     /// --ephemeral].
     #[arg(long, value_name = "HOST:PORT|off")]
     connect: Option<String>,
-    /// Set a key of the configuration; goes before the file; may be given more than once.
+    /// Set a configuration property, overriding `--config`. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
-    /// Keep everything in memory, take free ports, print one line of JSON when ready, and end with the
-    /// process that started it: a broker for the tests of any program.
+    /// Run a throwaway broker for tests: keep data in memory, use free ports, print one line of JSON when ready,
+    /// and exit when the parent process exits.
     #[arg(long, conflicts_with_all = ["config", "data", "cluster"])]
     ephemeral: bool,
     /// Log every request.
@@ -120,7 +120,7 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
     let settings = settings(&args)?;
     if !settings.unknown.is_empty() {
         let keys = settings.unknown.join(", ");
-        tracing::warn!("unknown keys of the configuration are ignored: {keys}");
+        tracing::warn!("ignoring unknown configuration properties: {keys}");
     }
     let durability = durability(&settings.config);
     let default_rest = match &args.listen {
@@ -141,7 +141,7 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
     let mut node = tokio::select! {
         node = Box::pin(start(options, connect, args.console.is_some())) => node.map_err(failed_start)?,
         signal = interrupts.next() => {
-            tracing::info!(signal, "stopped before the node was ready");
+            tracing::info!(signal, "node stopped before it was ready");
             return Err(Failure::interrupted());
         }
     };
@@ -152,15 +152,18 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
     }
     let signal = tokio::select! {
         ended = node.ended() => {
-            return ended.map_err(|error| Failure::new(format!("the node ended: {error}")));
+            return ended.map_err(|error| Failure::new(format!("the node stopped unexpectedly: {error}")));
         }
         signal = interrupts.next() => signal,
-        () = orphaned(parent), if args.ephemeral => "the end of who started it",
+        () = orphaned(parent), if args.ephemeral => "parent process exited",
     };
-    tracing::info!(signal, "stopping; a second signal aborts");
+    tracing::info!(
+        signal,
+        "stopping the node; a second signal aborts the shutdown"
+    );
     tokio::select! {
         _ = node.stop() => {
-            tracing::info!("stopped");
+            tracing::info!("shutdown complete");
             Ok(())
         }
         _ = interrupts.next() => Err(Failure::new("aborted by a second signal")),
@@ -187,7 +190,9 @@ async fn start(
             listener, source, ..
         }) if listener == CONSOLE && is_taken(&source) && !console_was_chosen => {
             if let Some((host, port)) = &mut options.console {
-                tracing::warn!("the console's port {port} is taken: it gets any other on {host}");
+                tracing::warn!(
+                    "console port {port} is in use; using a free port on {host} instead"
+                );
                 *port = 0;
             }
             Node::start_with(options, connect).await
@@ -213,15 +218,16 @@ pub(super) fn failed_start(error: NodeError) -> Failure {
             failure.hint("Use --connect to choose another address, or `--connect off`.")
         }
         NodeError::Listen { source, .. } if is_taken(&source) => failure.hint(
-            "Another program listens there; --listen or --console names another port, and with \
-                 --cluster the address there, on all nodes.",
+            "Another program uses this port. Choose another with --listen or --console; with \
+                 --cluster, change the address in the list on every node.",
         ),
-        NodeError::Log(LogError::Locked { .. }) => {
-            failure.hint("Another node runs on it; stop that one, or name another by --data.")
-        }
+        NodeError::Log(LogError::Locked { .. }) => failure.hint(
+            "Another node is using this directory. Stop that node, or choose \
+                another directory with --data.",
+        ),
         NodeError::Log(LogError::WrongOwner { .. }) => failure.hint(
-            "The directory belongs to another node or cluster; name another by --data, or the \
-             right node.id and cluster id.",
+            "The directory belongs to another node or cluster. Choose another with --data, or \
+                 set the matching node.id and cluster id.",
         ),
         NodeError::Unsupported(_) => Failure::usage(text),
         _ => failure,

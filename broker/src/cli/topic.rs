@@ -18,36 +18,36 @@ pub(super) enum TopicCommand {
     Create(CreateArgs),
     /// List topics.
     List(ListArgs),
-    /// Show partitions, leaders, replicas and configs of topics.
+    /// Show the partitions, leaders, replicas and configuration of topics.
     Describe(DescribeArgs),
-    /// Add partitions to a topic, or change its configs.
+    /// Add partitions to a topic, or change its configuration.
     Alter(AlterArgs),
     /// Delete topics and all their records.
     Delete(DeleteArgs),
-    /// Take over topics from directories of Apache Kafka.
+    /// Import topics from Apache Kafka's log directories.
     Adopt(adopt::AdoptArgs),
 }
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
-    /// The topics' names.
+    /// Names of the topics to create.
     #[arg(required = true, value_name = "TOPIC")]
     names: Vec<String>,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// The number of partitions [default: the broker's num.partitions].
+    /// Number of partitions [default: the broker's num.partitions].
     #[arg(long, short = 'p', value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// The number of replicas [default: the broker's default.replication.factor].
+    /// Number of replicas of each partition [default: the broker's default.replication.factor].
     #[arg(long, short = 'r', value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A config of the topics; may be given more than once.
+    /// Set a topic configuration property, such as retention.ms=-1. Can be repeated.
     #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = parse_pair)]
     configs: Vec<(String, String)>,
-    /// A topic that is there already is no error.
+    /// Do not fail if a topic already exists.
     #[arg(long)]
     if_not_exists: bool,
-    /// Only check whether the topics could be created.
+    /// Check that the topics can be created, without creating them.
     #[arg(long)]
     validate_only: bool,
     /// Print the result as JSON.
@@ -59,7 +59,7 @@ pub(super) struct CreateArgs {
 pub(super) struct ListArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// The cluster's own topics too.
+    /// Include internal topics such as __consumer_offsets.
     #[arg(long)]
     internal: bool,
     /// Print the topics as JSON.
@@ -69,12 +69,12 @@ pub(super) struct ListArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct DescribeArgs {
-    /// The topics' names.
+    /// Names of the topics to describe.
     #[arg(required = true, value_name = "TOPIC")]
     names: Vec<String>,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Inherited configs too, not only those that are set on the topic.
+    /// Show all configuration properties, including inherited defaults.
     #[arg(long)]
     all_configs: bool,
     /// Print the topics as JSON.
@@ -84,39 +84,39 @@ pub(super) struct DescribeArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct AlterArgs {
-    /// The topic's name.
+    /// Name of the topic.
     #[arg(value_name = "TOPIC")]
     name: String,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// The new number of partitions; it can only grow.
+    /// New total number of partitions. It must be larger than the current number.
     #[arg(long, short = 'p', value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// A config to be set; may be given more than once.
+    /// Set a topic configuration property. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
-    /// A config to go back to its default; may be given more than once.
+    /// Reset a topic configuration property to its default. Can be repeated.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
-    /// The topics' names.
+    /// Names of the topics to delete.
     #[arg(required = true, value_name = "TOPIC")]
     names: Vec<String>,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// A topic that is not there is no error.
+    /// Do not fail if a topic does not exist.
     #[arg(long)]
     if_exists: bool,
 }
 
 /// Reads `KEY=VALUE`.
 pub(super) fn parse_pair(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("KEY=VALUE is wanted")?;
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
     if key.trim().is_empty() {
-        return Err("KEY=VALUE is wanted".to_owned());
+        return Err("expected KEY=VALUE".to_owned());
     }
     Ok((key.trim().to_owned(), value.to_owned()))
 }
@@ -169,7 +169,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
                 if args.if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) =>
             {
                 if !args.json {
-                    output::line(&format!("{name}: exists already"))?;
+                    output::line(&format!("{name}: already exists"))?;
                 }
             }
             Err(error) => failure = last(failure, error.into()),
@@ -330,7 +330,7 @@ async fn alter(args: AlterArgs) -> Result<(), Failure> {
     changes.extend(args.unset.into_iter().map(ConfigChange::Unset));
     if changes.is_empty() && args.partitions.is_none() {
         return Err(Failure::usage(
-            "nothing to change: --partitions, --set or --unset is wanted",
+            "nothing to change: specify --partitions, --set or --unset",
         ));
     }
     let admin: Admin = args.cluster.connect().await?.admin();

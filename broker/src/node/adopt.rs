@@ -18,8 +18,8 @@ use super::Node;
 /// Hears how many bytes more are done.
 type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 
-/// A topic to be taken over, from Kafka's folders or those of another node that is stopped. `odeon topic adopt`
-/// is this as a command.
+/// A topic to import from the partition directories of a stopped Kafka broker or Odeon node. `odeon topic adopt`
+/// does the same from the command line.
 ///
 /// ```
 /// # #[tokio::main]
@@ -51,62 +51,64 @@ type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 /// ```
 #[derive(Debug, Clone)]
 pub struct TopicAdoption {
-    /// What it will be called.
+    /// The name of the new topic.
     pub name: String,
-    /// Its partitions, all of them.
+    /// The source of every partition of the topic.
     pub sources: Vec<LogSource>,
-    /// The settings it will have.
+    /// The configuration properties of the new topic.
     pub configs: Vec<(String, String)>,
-    /// Whether the folders are moved instead of copied.
+    /// Whether to move the directories instead of copying them.
     pub moves: bool,
-    /// Whether everything is checked and nothing is done.
+    /// Whether to verify the sources without importing them.
     pub validate_only: bool,
 }
 
-/// A topic that was taken over.
+/// The result of importing a topic.
 #[derive(Debug)]
 pub struct AdoptedTopic {
-    /// Its id: that of its folders, unless another topic has it.
+    /// The topic id. It is the id in the source directories, unless another topic already has that id.
     pub topic_id: TopicId,
     /// What was found in each partition.
     pub partitions: Vec<SourceReport>,
-    /// Whether it was compacted where it comes from, and its settings here do not compact it.
+    /// Whether the source was compacted although the new topic's `cleanup.policy` does not compact.
     pub was_compacted: bool,
-    /// Closed segments that retention will delete at its next check.
+    /// The number of closed segments that retention will delete at its next check.
     pub expired_segments: usize,
-    /// Sources that were to be moved and could not be removed, and why.
+    /// The errors for source directories that could not be removed after a move.
     pub left_behind: Vec<LogError>,
 }
 
-/// Why a topic was not taken over; nothing has changed then.
+/// Why a topic was not imported. Nothing has changed in that case.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdoptError {
-    /// The folders do not make a topic.
+    /// The directories do not form one complete topic.
     #[error("{0}")]
     Sources(String),
-    /// A folder cannot be read, is damaged, or is in use.
+    /// A directory is unreadable, corrupt or in use.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The controller refuses the topic.
+    /// The controller rejected the topic.
     #[error("the topic cannot be created: {0}")]
     Refused(#[from] Refusal),
-    /// The topic is there and does not show what was taken over.
-    #[error("{partition} was taken over up to {wanted} and is served up to {served}")]
+    /// The topic was created, but its leader does not serve all imported records.
+    #[error(
+        "{partition} was imported up to offset {wanted} but is served only up to offset {served}"
+    )]
     NotServed {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
-        /// Its log's end.
+        /// The end offset of the imported log.
         wanted: Offset,
-        /// What its leader says.
+        /// The end offset that the leader reports.
         served: Offset,
     },
 }
 
 impl Node {
-    /// Takes a topic over: checks every batch, copies or moves the folders, creates the topic. The
-    /// sources are locked meanwhile; each of their bytes is counted by `progress` three times. Not
-    /// cancel safe: what is half done becomes strays.
+    /// Imports a topic: verifies every batch, copies or moves the directories, and creates the topic. The
+    /// sources are locked during the import. `progress` counts each source byte three times. Not cancel safe:
+    /// partly imported partitions are left as stray directories.
     ///
     /// # Errors
     /// See [`AdoptError`].
@@ -170,18 +172,18 @@ fn in_order(sources: &[LogSource]) -> Result<Vec<LogSource>, AdoptError> {
         let found = source.partition.partition;
         if found < index {
             let shown = source.folder.display();
-            let text = format!("partition {found} is there twice, once at {shown}");
+            let text = format!("partition {found} was found twice, once at {shown}");
             return Err(AdoptError::Sources(text));
         }
         if found > index {
-            let text = format!("partition {index} is missing, though {found} is there");
+            let text = format!("partition {index} is missing, although partition {found} exists");
             return Err(AdoptError::Sources(text));
         }
     }
     let mut ids = sources.iter().filter_map(|source| source.topic_id);
     let first = ids.next();
     if ids.any(|id| Some(id) != first) {
-        let text = "the folders are of different topics: their topic ids differ".to_owned();
+        let text = "the directories belong to different topics: their topic ids differ".to_owned();
         return Err(AdoptError::Sources(text));
     }
     if sources.is_empty() {
@@ -291,7 +293,7 @@ fn place(
 fn give_back(logs: &LogManager, adopted: Vec<Adopted>) {
     for one in adopted {
         if let Err(error) = logs.give_back(one) {
-            tracing::error!(%error, "a partition could not be given back; it is kept as a stray");
+            tracing::error!(%error, "failed to roll back an imported partition; it is kept as a stray directory");
         }
     }
 }

@@ -19,10 +19,9 @@ use crate::defaults::{
 /// Clients of an embedded node are on its machine; others take `listeners`.
 const HOST: &str = "127.0.0.1";
 
-/// Makes a node that lives in this process, beside whatever else it does.
+/// Builds a node that runs inside this process.
 ///
-/// Without another word the node keeps everything in memory and serves clients at a free port of this
-/// machine:
+/// By default, the node keeps its data in memory and listens on a free port of 127.0.0.1:
 ///
 /// ```
 /// #[tokio::main]
@@ -36,10 +35,10 @@ const HOST: &str = "127.0.0.1";
 /// }
 /// ```
 ///
-/// It needs a tokio runtime of several threads with I/O and timers, and takes a thread of its own for
-/// what nothing may stall. Any number of nodes fit in a process.
+/// The node requires a multi-threaded tokio runtime with I/O and timers enabled. It also starts one thread of
+/// its own for work that must never be blocked. A process can run any number of nodes.
 #[derive(Debug, Clone)]
-#[must_use = "start it"]
+#[must_use = "a builder does nothing until it is started"]
 pub struct NodeBuilder {
     storage: Storage,
     port: u16,
@@ -71,28 +70,29 @@ impl Default for NodeBuilder {
 }
 
 impl NodeBuilder {
-    /// Keeps the data in a directory, which is made if it is not there (`log.dirs`). Several nodes
-    /// have one below it each.
+    /// Stores the data in a directory (`log.dirs`), which is created if needed. In a cluster, each node uses a
+    /// subdirectory. Default: the data is kept in memory.
     pub fn data(mut self, directory: impl Into<PathBuf>) -> Self {
         self.storage = Storage::Directory(directory.into());
         self
     }
 
-    /// Keeps the data in memory, at most so many bytes of it (1 GiB): then writes are refused, as on a
-    /// full disk.
+    /// Keeps up to `capacity_bytes` of data in memory. Beyond that, writes are rejected as on a full disk.
+    /// Default: 1 GiB.
     pub fn memory(mut self, capacity_bytes: u64) -> Self {
         self.storage = Storage::Memory { capacity_bytes };
         self
     }
 
-    /// Serves clients at this port of 127.0.0.1; 0 for any free one. For other addresses there is
-    /// `set("listeners", "PLAINTEXT://:9092")`.
+    /// Listens for clients on this port of 127.0.0.1 (`listeners`). For other addresses, use
+    /// `set("listeners", "PLAINTEXT://:9092")`. Default: 0, which selects a free port.
     pub fn port(mut self, port: u16) -> Self {
         self.port = port;
         self
     }
 
-    /// Shows health, metrics and the live tree of actors at this port of 127.0.0.1; 0 for any free one.
+    /// Serves the HTTP console (health, metrics and the actor tree) on this port of 127.0.0.1; 0 selects a free
+    /// port. Default: no console.
     pub fn console(mut self, port: u16) -> Self {
         self.console_port = Some(port);
         self
@@ -111,14 +111,14 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets a key of Kafka's or Odeon's broker configuration: `set("num.partitions", "12")`. A key that nobody
-    /// knows is logged, a value that is not valid keeps the node from starting.
+    /// Sets a Kafka or Odeon broker property, such as `set("num.partitions", "12")`. An unknown property is
+    /// logged and ignored. An invalid value makes the start fail.
     pub fn set(mut self, key: &str, value: impl Into<String>) -> Self {
         self.properties.insert(key.to_owned(), value.into());
         self
     }
 
-    /// Decides who may do what; without it everybody may do everything.
+    /// Sets the authorizer, like Kafka's `authorizer.class.name`. Default: every request is allowed.
     ///
     /// ```
     /// # #[tokio::main]
@@ -145,22 +145,22 @@ impl NodeBuilder {
         self
     }
 
-    /// Starts the node, and returns once it serves.
+    /// Starts the node and returns when it is ready.
     ///
-    /// Not cancel safe: a node that is starting is dropped without order.
+    /// Not cancel safe: cancelling shuts the node down uncleanly.
     ///
     /// # Errors
-    /// See [`NodeError`]; nothing keeps running then.
+    /// See [`NodeError`]. Nothing is left running after an error.
     pub async fn start(self) -> Result<Node, NodeError> {
         let options = self.options(ConfigMap::new(), "", MeshSource::Alone)?;
         Box::pin(Node::start_with(options, self.connect)).await
     }
 
-    /// Starts a cluster of so many nodes, numbered from 1, all of them broker and controller. They talk
-    /// within this process; clients reach each at a port of its own, the first at the one that was set.
+    /// Starts a cluster of `nodes` nodes, numbered from 1, each of which is both broker and controller. The
+    /// nodes communicate within this process. Each has its own client port; the first uses the configured one.
     /// Topics have up to three replicas.
     ///
-    /// Not cancel safe: nodes that are starting are dropped without order.
+    /// Not cancel safe: cancelling shuts the nodes down uncleanly.
     ///
     /// ```
     /// # #[tokio::main]
@@ -168,7 +168,7 @@ impl NodeBuilder {
     /// let mut nodes = odeon::Node::builder().start_cluster(3).await?;
     /// let producer = nodes[1].client().await?.producer(Default::default())?;
     /// producer.send(odeon_client::Record::to("orders").value("one")).await?;
-    /// nodes.remove(0).stop().await; // the others go on
+    /// nodes.remove(0).stop().await; // the other nodes keep running
     /// producer.send(odeon_client::Record::to("orders").value("two")).await?;
     /// # for node in nodes {
     /// #     node.abandon().await;
@@ -178,7 +178,7 @@ impl NodeBuilder {
     /// ```
     ///
     /// # Errors
-    /// See [`NodeError`]; nothing keeps running then.
+    /// See [`NodeError`]. Nothing is left running after an error.
     pub async fn start_cluster(self, nodes: u16) -> Result<Vec<Node>, NodeError> {
         let network = LocalNetwork::new(Arc::new(SystemClock::new()));
         let voters: Vec<String> = (1..=nodes).map(|id| format!("{id}@{HOST}:{id}")).collect();
@@ -210,7 +210,7 @@ impl NodeBuilder {
         }
         // All at once: one that fails is heard of while the others wait for it.
         try_join_all(starting.iter_mut().map(|node| async move {
-            let ended = || NodeError::Failed("a node ended while it started".to_owned());
+            let ended = || NodeError::Failed("a node stopped during startup".to_owned());
             node.join().await.ok_or_else(ended)?
         }))
         .await
@@ -242,7 +242,7 @@ impl NodeBuilder {
         let (config, unknown) = BrokerConfig::from_properties(&all)?;
         if !unknown.is_empty() {
             let keys = unknown.join(", ");
-            tracing::warn!("unknown keys of the configuration are ignored: {keys}");
+            tracing::warn!("ignoring unknown configuration properties: {keys}");
         }
         let defaults = NodeOptions::new(config);
         Ok(NodeOptions {

@@ -31,7 +31,9 @@ pub(super) async fn voters(config: &BrokerConfig, clock: &SharedClock, knows: bo
     }
     let answered = clock::timeout(&**clock, PATIENCE, asked).await;
     answered.unwrap_or_else(|_| {
-        tracing::warn!("no bootstrap server knows the voters: goes by this node's own log");
+        tracing::warn!(
+            "no bootstrap server knows the quorum voters; using those in this node's metadata log"
+        );
         Vec::new()
     })
 }
@@ -42,7 +44,7 @@ async fn ask_patiently(config: &BrokerConfig, clock: &SharedClock) -> Vec<Voter>
     loop {
         match ask(config, clock).await {
             Ok(voters) if !voters.is_empty() => {
-                tracing::info!(?voters, "found the voters");
+                tracing::info!(?voters, "discovered the voters of the metadata quorum");
                 return voters;
             }
             outcome => {
@@ -52,7 +54,7 @@ async fn ask_patiently(config: &BrokerConfig, clock: &SharedClock) -> Vec<Voter>
                     tracing::warn!(
                         ?servers,
                         ?outcome,
-                        "waiting for a node that knows the voters"
+                        "waiting for a bootstrap server that knows the quorum voters"
                     );
                 }
             }

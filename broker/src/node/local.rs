@@ -20,8 +20,8 @@ const QUEUE: usize = 1_000;
 const HOST: &str = "127.0.0.1";
 
 impl Node {
-    /// Serves one client on a stream that was accepted elsewhere, as the first listener would,
-    /// until the client goes. Dropping the future ends the connection.
+    /// Serves one client on a stream that the caller accepted, with the settings of the first listener, until
+    /// the client disconnects. Dropping the future closes the connection.
     pub fn serve<S>(&self, stream: S, host: &str) -> impl Future<Output = ()> + Send + use<S>
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -31,7 +31,7 @@ impl Node {
         connection::serve(stream, self.gateway.clone(), peer(config, host), limits)
     }
 
-    /// A client in this process. It reaches this node without a socket and other nodes by one:
+    /// Returns a client that reaches this node without a socket, and other nodes over the network:
     ///
     /// ```
     /// # #[tokio::main]
@@ -45,15 +45,15 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// The node has no listener for clients, or does not answer.
+    /// The node has no client listener, or does not respond.
     pub async fn client(&self) -> Result<Client, ClientError> {
         Client::with_config(self.client_config()).await
     }
 
-    /// The settings of [`Node::client`], for one with others beside them.
+    /// Returns the configuration that [`Node::client`] uses, so that you can change it.
     ///
-    /// Its requests are worked on by the runtime that calls this, as those of a client that comes from this
-    /// machine by the first listener: the same authorizer, limits and quotas. It ends with the node.
+    /// The client's requests are handled on the runtime that calls this method. The authorizer, limits and
+    /// quotas apply as for a local client of the first listener. The client stops working when the node stops.
     pub fn client_config(&self) -> ClientConfig {
         client_config(&self.gateway, self.life.subscribe(), Handle::current())
     }

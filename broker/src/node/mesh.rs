@@ -18,22 +18,22 @@ use tokio::net::TcpStream;
 use super::NodeError;
 use super::open::Bound;
 
-/// How a node reaches the cluster's other nodes.
+/// How a node reaches the other nodes of its cluster.
 #[derive(Debug, Clone, Default)]
 pub enum MeshSource {
-    /// There are no others.
+    /// The node is the only one.
     #[default]
     Alone,
-    /// They are in this process.
+    /// The other nodes run in this process.
     Local(LocalNetwork),
-    /// They are processes of their own, reached at the addresses of the settings. A process can start one such
-    /// node in its life, and whether or not that succeeds.
+    /// The other nodes are separate processes at the configured addresses. A process can try to start such a
+    /// node only once, even if that attempt fails.
     Cluster,
 }
 
 impl MeshSource {
-    /// What a node's settings ask for when it is all that its process does: a cluster as soon as
-    /// they name other nodes or a secret to share with some.
+    /// Chooses the source for a node that has its own process: [`Cluster`](Self::Cluster) if the configuration
+    /// names other nodes or a cluster secret.
     pub fn of_process(config: &BrokerConfig) -> Self {
         let quorum = &config.quorum;
         // A controller's only bootstrap server is itself: so Kafka's file for one node has it.
@@ -147,12 +147,12 @@ fn check_secret(secret: Option<&str>, addresses: &[SocketAddr]) -> Result<(), No
     let refuse = |text: String| Err(NodeError::Unsupported(text));
     match secret {
         Some(secret) if secret.len() < min => refuse(format!(
-            "{SECRET} has {} bytes: it must have at least {min}",
+            "{SECRET} is {} bytes long; it must be at least {min} bytes",
             secret.len()
         )),
         None if !addresses.iter().all(|address| is_loopback(address.ip())) => refuse(format!(
-            "the nodes of a cluster that listens beyond this machine need a common {SECRET} of at \
-             least {min} bytes (or {SECRET_FILE}), for example what `openssl rand -hex 32` prints"
+            "cluster nodes that listen on a non-loopback address need a shared {SECRET} (or \
+                 {SECRET_FILE}) of at least {min} bytes; generate one with `openssl rand -hex 32`"
         )),
         _ => Ok(()),
     }
@@ -235,7 +235,7 @@ impl Actor for MeshGuard {
         MeshEnded(exit): MeshEnded,
         _: &mut [TaskGuard<()>; 2],
     ) -> Result<(), ActorProcessingErr> {
-        Err(format!("the mesh has ended: {exit:?}").into())
+        Err(format!("the network between nodes (mesh) stopped: {exit:?}").into())
     }
 }
 

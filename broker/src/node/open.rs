@@ -40,19 +40,21 @@ pub(super) fn check_supported(config: &BrokerConfig, mesh: &MeshSource) -> Resul
     let is_lost = quorum.voters.is_empty() && quorum.bootstrap_servers.is_empty();
     if is_lost && (!config.roles.controller || quorum.auto_join) {
         return refuse(
-            "controller.quorum.voters or controller.quorum.bootstrap.servers must name voters: a \
-             node finds its cluster by them"
+            "controller.quorum.voters or controller.quorum.bootstrap.servers must be set, so \
+                 that the node can find its cluster"
                 .into(),
         );
     }
     let mut voters = quorum.voters.iter();
     if matches!(mesh, MeshSource::Alone) && voters.any(|voter| voter.id != config.node_id) {
-        return refuse("controller.quorum.voters names other nodes: this one is alone".into());
+        return refuse(
+            "controller.quorum.voters names other nodes, but this node is standalone".into(),
+        );
     }
     for listener in &config.network.listeners {
         if listener.protocol.uses_tls() || listener.protocol.uses_sasl() {
             return refuse(format!(
-                "listener {} uses {}: this version speaks PLAINTEXT",
+                "listener {} uses {}, but this version supports only PLAINTEXT",
                 listener.name,
                 listener.protocol.name()
             ));
@@ -120,19 +122,19 @@ pub(super) fn logs(
     )?;
     let loaded = manager.load_all()?;
     for (partition, error) in &loaded.failed {
-        tracing::error!(%partition, %error, "a log could not be loaded");
+        tracing::error!(%partition, %error, "failed to load a partition's log; this replica is offline");
     }
     for (partition, report) in &loaded.recovered {
         // After a crash all are read, and there may be tens of thousands.
         if report.cut_bytes > 0 || report.lost_synced {
-            tracing::info!(%partition, ?report, "a log was recovered");
+            tracing::info!(%partition, ?report, "recovered a partition's log");
         }
     }
     tracing::info!(
         logs = loaded.loaded,
         recovered = loaded.recovered.len(),
         unclean_dirs = loaded.unclean_dirs,
-        "logs are loaded"
+        "loaded the partition logs"
     );
     Ok(Arc::new(manager))
 }
@@ -173,7 +175,8 @@ pub(super) fn check_lone(mesh: &MeshSource, quorum: &Quorum, own: i32) -> Result
         return Ok(());
     }
     Err(NodeError::Unsupported(format!(
-        "this data is that of node {own} of a cluster, in which {others:?} vote as well: it cannot run alone"
+        "this data belongs to node {own} of a cluster with the other voters {others:?}; it \
+             cannot run standalone"
     )))
 }
 
@@ -260,19 +263,20 @@ fn check_keys(config: &BrokerConfig) -> Result<(), NodeError> {
     if let Some(key) = CLASSES.iter().find(|key| !value(key).is_empty()) {
         return refuse(
             key,
-            "this node cannot run that class. Without the line it starts, and allows what only the class would refuse",
+            "Odeon cannot load Java classes. Remove this property to start the node; the \
+                 checks of that class will then not apply",
         );
     }
     if !value("config.providers").is_empty() {
         return refuse(
             "config.providers",
-            "references like ${env:NAME} are not resolved",
+            "references such as ${env:NAME} are not supported",
         );
     }
     if value("remote.log.storage.system.enable") == "true" {
         return refuse(
             "remote.log.storage.system.enable",
-            "there is no tiered storage",
+            "tiered storage is not supported",
         );
     }
     Ok(())

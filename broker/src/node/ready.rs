@@ -40,7 +40,7 @@ impl Node {
         tokio::select! {
             biased;
             ready = ready => {
-                ready.map_err(|_| NodeError::Failed("the broker actor ended".to_owned()))
+                ready.map_err(|_| NodeError::Failed("the broker actor stopped".to_owned()))
             }
             () = clock.sleep(limit) => Err(NodeError::NotReady(limit)),
         }

@@ -27,7 +27,9 @@ pub(super) async fn hand_over(
     let mut status = status.clone();
     let may_stop = status.wait_for(|status| status.may_stop);
     match timeout(&*node.clock, HAND_OVER_LIMIT, may_stop).await {
-        Ok(Ok(_)) => tracing::info!("others lead what this broker led"),
-        _ => tracing::warn!("stops before others lead what this broker led"),
+        Ok(Ok(_)) => tracing::info!("handed over partition leadership to other brokers"),
+        _ => {
+            tracing::warn!("stopping before partition leadership was handed over to other brokers")
+        }
     }
 }

@@ -1,13 +1,13 @@
-//! A real broker in a test, by one line.
+//! Starts a real broker for a test, in one line.
 //!
 //! ```
 //! let broker = odeon_testing::broker();
 //! println!("any Kafka client connects to {}", broker.bootstrap());
 //! ```
 //!
-//! It runs in the test's process, keeps everything in memory, and ends with the value. It has threads
-//! of its own, so that it is the same for tests with and without a runtime: nothing a test does to its
-//! own can stall the broker.
+//! The broker runs in the test's process, keeps its data in memory, and stops when it is dropped. It has its own
+//! threads, so it works in both synchronous and asynchronous tests, and a test that blocks its runtime cannot
+//! stall the broker.
 
 use std::sync::mpsc;
 use std::thread::{Builder, JoinHandle};
@@ -20,15 +20,15 @@ mod connector;
 
 pub use connector::{ConnectorReport, ConnectorTest};
 
-/// A broker with the settings of [`Node::builder`].
+/// Starts one broker with the defaults of [`Node::builder`].
 ///
 /// # Panics
-/// It does not start.
+/// If the broker fails to start.
 pub fn broker() -> Broker {
     Broker::start(Node::builder(), 1)
 }
 
-/// A cluster of so many brokers, each of which may lead and vote.
+/// Starts a cluster of `nodes` nodes, each of which is both broker and controller.
 ///
 /// ```
 /// let cluster = odeon_testing::cluster(3);
@@ -36,12 +36,12 @@ pub fn broker() -> Broker {
 /// ```
 ///
 /// # Panics
-/// It does not start.
+/// If a node fails to start.
 pub fn cluster(nodes: u16) -> Broker {
     Broker::start(Node::builder(), nodes)
 }
 
-/// A running broker, or several that are one cluster. Dropping it stops it, and waits until it has.
+/// A running broker or cluster. Dropping it stops the nodes and waits until they have stopped.
 #[derive(Debug)]
 pub struct Broker {
     bootstrap: String,
@@ -50,8 +50,8 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Starts so many nodes with settings of the test's choice; returns once they serve, some ten
-    /// milliseconds later.
+    /// Starts `nodes` nodes with the settings of `builder`, and returns when they are ready, usually within tens
+    /// of milliseconds.
     ///
     /// ```
     /// let settings = odeon::Node::builder().set("num.partitions", "12");
@@ -59,26 +59,27 @@ impl Broker {
     /// ```
     ///
     /// # Panics
-    /// They do not start.
+    /// If a node fails to start.
     pub fn start(builder: NodeBuilder, nodes: u16) -> Self {
         let (ready, started) = mpsc::channel();
         let (stop, stopped) = oneshot::channel();
         let thread = Builder::new()
             .name("odeon-testing".to_owned())
             .spawn(move || {
-                let runtime = Runtime::new().expect("threads for a broker");
+                let runtime = Runtime::new().expect("failed to start the test broker's runtime");
                 runtime.block_on(run(builder, nodes, &ready, stopped));
             })
-            .expect("a thread for a broker");
-        let bootstrap = started.recv().expect("the broker's thread lives");
+            .expect("failed to start the test broker's thread");
+        let bootstrap = started.recv().expect("the test broker's thread panicked");
         Self {
-            bootstrap: bootstrap.unwrap_or_else(|error| panic!("no broker: {error}")),
+            bootstrap: bootstrap
+                .unwrap_or_else(|error| panic!("failed to start the test broker: {error}")),
             stop: Some(stop),
             thread: Some(thread),
         }
     }
 
-    /// Where clients connect: `HOST:PORT`, of a cluster one for each node, with commas between.
+    /// Returns the value for `bootstrap.servers`: one `HOST:PORT` for each node, separated by commas.
     pub fn bootstrap(&self) -> &str {
         &self.bootstrap
     }

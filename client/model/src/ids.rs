@@ -104,7 +104,7 @@ impl fmt::Debug for Uuid {
 
 /// The text is not 22 characters of URL-safe base64.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is not an id: 22 characters of URL-safe base64 are wanted")]
+#[error("invalid id '{0}': expected 22 characters of URL-safe base64")]
 pub struct InvalidUuid(String);
 
 impl FromStr for Uuid {

@@ -186,7 +186,7 @@ impl BatchBuilder {
         let limit = i32::MAX as usize;
         if self.bytes.len().saturating_add(size) > limit {
             return Err(RecordsError::TooLarge {
-                what: "a batch's bytes",
+                what: "the size of a batch in bytes",
                 limit,
             });
         }
@@ -265,7 +265,7 @@ pub(crate) fn seal(mut header: BatchHeader, mut batch: Vec<u8>) -> Result<Vec<u8
     let limit = i32::MAX as usize;
     header.batch_length =
         i32::try_from(batch.len() - LENGTH_OVERHEAD).map_err(|_| RecordsError::TooLarge {
-            what: "a batch's bytes",
+            what: "the size of a batch in bytes",
             limit,
         })?;
     batch[..HEADER_BYTES].copy_from_slice(&header.to_bytes());

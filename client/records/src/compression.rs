@@ -29,7 +29,7 @@ pub(crate) use window::Window;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[repr(u8)]
 pub enum Compression {
-    /// Records as they are.
+    /// No compression.
     #[default]
     None = 0,
     /// Deflate with gzip's wrapping.
@@ -42,13 +42,14 @@ pub enum Compression {
     Zstd = 4,
 }
 
-/// A codec and how hard it tries.
+/// A compression codec and its level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Codec {
     /// The codec.
     pub compression: Compression,
-    /// gzip: 1 to 9 (6); lz4: 1 to 17 (9, which is the fastest); zstd: -131072 to 22 (3). Out of
-    /// range is clamped, none is the codec's default, and snappy has no levels.
+    /// The compression level (`compression.gzip.level`, `compression.lz4.level`, `compression.zstd.level`): 1 to
+    /// 9 for gzip, 1 to 17 for lz4, -131072 to 22 for zstd. Snappy has no levels. A value out of range is
+    /// clamped. Default: `None`, which means 6 for gzip, 9 (the fastest) for lz4 and 3 for zstd.
     pub level: Option<i32>,
 }
 
@@ -92,7 +93,8 @@ impl Compression {
         }
     }
 
-    /// The codec of that name; topics say `uncompressed`, producers `none`.
+    /// Returns the codec with this name. Both `uncompressed` (topics) and `none` (producers) mean no
+    /// compression.
     pub fn from_name(name: &str) -> Option<Self> {
         if name == "uncompressed" {
             return Some(Self::None);
@@ -100,12 +102,11 @@ impl Compression {
         Self::ALL.into_iter().find(|codec| codec.name() == name)
     }
 
-    /// Opens `data`. Without compression that is `data` itself, shared.
+    /// Decompresses `data`. Without compression, returns `data` without copying it.
     ///
     /// # Errors
-    /// [`RecordsError::Compression`] for data that does not open, and
-    /// [`RecordsError::DecompressedTooLarge`] if there is more than `max_bytes`; no more than that
-    /// is ever allocated, and only as it comes.
+    /// [`RecordsError::Compression`] for invalid data, or [`RecordsError::DecompressedTooLarge`] if the result
+    /// exceeds `max_bytes`. Memory is allocated as the data is decompressed, and never beyond `max_bytes`.
     pub fn decompress(self, data: &Bytes, max_bytes: usize) -> Result<Bytes, RecordsError> {
         let Some(mut window) = self.open(data, max_bytes)? else {
             return Ok(data.clone());
@@ -148,10 +149,10 @@ impl Compression {
 }
 
 impl Codec {
-    /// Appends `data`, compressed, to `out`.
+    /// Compresses `data` and appends it to `out`.
     ///
     /// # Errors
-    /// [`RecordsError::Compression`] if the codec fails, for want of memory.
+    /// [`RecordsError::Compression`] if the codec fails, for example because it is out of memory.
     pub fn compress_into(self, data: &[u8], out: &mut Vec<u8>) -> Result<(), RecordsError> {
         let written = match self.compression {
             Compression::None => {

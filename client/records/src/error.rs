@@ -26,10 +26,10 @@ pub enum RecordsError {
     #[error("{0}")]
     Corrupt(&'static str),
     /// The attributes name a codec that does not exist.
-    #[error("compression codec {0} does not exist")]
+    #[error("unknown compression codec {0}")]
     UnknownCompression(u8),
     /// The compressed bytes do not open, or the codec failed.
-    #[error("{codec} data: {reason}")]
+    #[error("invalid {codec} data: {reason}")]
     Compression {
         /// The codec's name.
         codec: &'static str,
@@ -37,13 +37,13 @@ pub enum RecordsError {
         reason: String,
     },
     /// The compressed records unfold to more than the reader allows: perhaps a bomb.
-    #[error("decompressed, the batch has more than {limit} bytes")]
+    #[error("the decompressed batch exceeds {limit} bytes")]
     DecompressedTooLarge {
         /// The limit, in bytes.
         limit: usize,
     },
     /// More than a reader or the format allows.
-    #[error("{what} may be at most {limit}")]
+    #[error("{what} must not exceed {limit}")]
     TooLarge {
         /// What there is too much of.
         what: &'static str,

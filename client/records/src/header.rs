@@ -126,7 +126,7 @@ impl BatchHeader {
         };
         if header.batch_length < (HEADER_BYTES - LENGTH_OVERHEAD) as i32 {
             return Err(RecordsError::Corrupt(
-                "a batch's length is less than that of its header",
+                "a batch's length is smaller than the batch header",
             ));
         }
         Ok(header)

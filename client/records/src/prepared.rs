@@ -30,7 +30,7 @@ impl PreparedBatch {
         let header = BatchHeader::parse(&batch)?;
         if header.size_bytes() != batch.len() {
             return Err(RecordsError::Corrupt(
-                "a batch's length is not that of its bytes",
+                "a batch's length does not match its data",
             ));
         }
         let body = batch.slice(HEADER_BYTES..);

@@ -9,17 +9,17 @@ use crate::walk::{
 };
 use crate::{BatchHeader, Compression, RecordsError};
 
-/// How much a reader is willing to find in one batch.
+/// Limits on the contents of one record batch, which protect a reader from excessive memory use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Records in a batch.
+    /// The maximum number of records in a batch. Default: 16,777,216.
     pub max_records: usize,
-    /// Headers of a record.
+    /// The maximum number of headers in a record. Default: 100,000.
     pub max_headers: usize,
-    /// Bytes of one record of a compressed batch, without its length field
-    /// (`max.decompressed.message.bytes`).
+    /// The maximum size of one record in a compressed batch, without its length field
+    /// (`max.decompressed.message.bytes`). Default: `i32::MAX` bytes.
     pub max_record_bytes: usize,
-    /// Bytes of the records once decompressed.
+    /// The maximum size of a batch's records after decompression. Default: 128 MiB.
     pub max_decompressed_bytes: usize,
 }
 
@@ -44,10 +44,10 @@ impl Limits {
     }
 }
 
-/// A record's header: a name that may repeat, and a value.
+/// A record header. Several headers can have the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct RecordHeader {
-    /// The name, UTF-8 by convention; not checked, as brokers do not.
+    /// The name. It is UTF-8 by convention, which neither this client nor brokers check.
     pub key: Bytes,
     /// The value.
     pub value: Option<Bytes>,
@@ -137,7 +137,7 @@ fn checked_count(
         .map_err(|_| RecordsError::Corrupt("a batch's record count is negative"))?;
     if count > limits.max_records {
         return Err(RecordsError::TooLarge {
-            what: "a batch's records",
+            what: "the number of records in a batch",
             limit: limits.max_records,
         });
     }
@@ -266,7 +266,7 @@ impl Fields<'_> {
             usize::try_from(self.number(|source| source.varint())?).map_err(|_| BAD_HEADER)?;
         if count > max_headers {
             return Err(RecordsError::TooLarge {
-                what: "a record's headers",
+                what: "the number of headers in a record",
                 limit: max_headers,
             });
         }

@@ -153,7 +153,7 @@ pub fn validate(batch: Bytes, rules: &ValidationRules) -> Result<PreparedBatch, 
     if source == Ok(Compression::Zstd) && rules.api_version < ZSTD_SINCE_PRODUCE_VERSION {
         return Err(ValidationError::new(
             ErrorCode::UnsupportedCompressionType,
-            "zstd needs version 7 of the Produce request",
+            "zstd requires Produce version 7 or later",
         ));
     }
     if header.base_offset != 0 {
@@ -194,7 +194,7 @@ pub fn validate(batch: Bytes, rules: &ValidationRules) -> Result<PreparedBatch, 
     check_size(prepared.size_bytes(), rules)?;
     if prepared.size_bytes() > rules.max_segment_bytes {
         let message = format!(
-            "the batch has {} bytes, but the topic's segments at most {}",
+            "the batch has {} bytes, but segment.bytes is {}",
             prepared.size_bytes(),
             rules.max_segment_bytes
         );
@@ -205,14 +205,14 @@ pub fn validate(batch: Bytes, rules: &ValidationRules) -> Result<PreparedBatch, 
 
 /// The header of the batch that `bytes` consist of, to the byte.
 fn only_batch(bytes: &[u8]) -> Result<BatchHeader, ValidationError> {
-    let none = || ValidationError::invalid("the partition's records hold no whole batch");
+    let none = || ValidationError::invalid("the partition's data contains no complete batch");
     let corrupt = |message| ValidationError::new(ErrorCode::CorruptMessage, message);
     let Some(&[a, b, c, d]) = bytes.get(8..LENGTH_OVERHEAD) else {
         return Err(none());
     };
     let length = i32::from_be_bytes([a, b, c, d]);
     if length < OLDEST_MIN_LENGTH {
-        return Err(corrupt("the batch's length is less than any batch's"));
+        return Err(corrupt("the batch's length is below the minimum"));
     }
     match bytes.get(16).map(|&magic| magic as i8) {
         Some(magic) if !(0..=MAGIC).contains(&magic) => {
@@ -231,7 +231,7 @@ fn only_batch(bytes: &[u8]) -> Result<BatchHeader, ValidationError> {
     }
     if size < HEADER_BYTES {
         return Err(corrupt(
-            "the batch's length is less than that of its header",
+            "the batch's length is smaller than the batch header",
         ));
     }
     if size < bytes.len() {
@@ -261,13 +261,13 @@ fn check_header(header: &BatchHeader, limits: &Limits) -> Result<(), ValidationE
         return invalid("the batch's record count is not positive");
     }
     if i64::from(header.last_offset_delta) + 1 != i64::from(header.record_count) {
-        return invalid("the batch's offsets are not as many as its records");
+        return invalid("the batch's offset range does not match its record count");
     }
     if header.record_count as usize > limits.max_records {
-        return invalid("the batch has more records than a batch may have");
+        return invalid("the batch has too many records");
     }
     if header.is_control() {
-        return invalid("control records are not for clients to write");
+        return invalid("clients are not allowed to write control records");
     }
     if header.has_producer_id() && (header.base_sequence < 0 || header.producer_epoch < 0) {
         return invalid("the batch has a producer id but no sequence number or epoch");
@@ -295,7 +295,7 @@ fn recompress(
     let codec = i16::from(target.compression.id());
     header.attributes = (header.attributes & !COMPRESSION_MASK) | codec;
     header.batch_length = i32::try_from(HEADER_BYTES - LENGTH_OVERHEAD + body.len())
-        .map_err(|_| ValidationError::new(ErrorCode::MessageTooLarge, "more than 2 GiB"))?;
+        .map_err(|_| ValidationError::new(ErrorCode::MessageTooLarge, "the batch exceeds 2 GiB"))?;
     header.crc = crc_of_parts(&header.to_bytes(), &body);
     Ok(PreparedBatch::from_parts(
         header,

@@ -21,9 +21,9 @@ pub(crate) const MIN_RECORD_HEADER_BYTES: usize = 2;
 pub(crate) const ENDS_EARLY: RecordsError =
     RecordsError::Corrupt("the batch ends before its last record does");
 pub(crate) const BAD_NUMBER: RecordsError =
-    RecordsError::Corrupt("a record holds a number of too many bytes");
+    RecordsError::Corrupt("a record contains a varint that is too long");
 pub(crate) const BAD_LENGTH: RecordsError =
-    RecordsError::Corrupt("a record's length is not that of its fields");
+    RecordsError::Corrupt("a record's length does not match its fields");
 pub(crate) const BAD_HEADER: RecordsError =
     RecordsError::Corrupt("a record's header count or a header's key length is out of range");
 pub(crate) const BYTES_LEFT: RecordsError =
@@ -53,11 +53,11 @@ impl Fault {
             Self::BadLength => BAD_LENGTH,
             Self::BadHeader => BAD_HEADER,
             Self::TooManyHeaders => RecordsError::TooLarge {
-                what: "a record's headers",
+                what: "the number of headers in a record",
                 limit: limits.max_headers,
             },
             Self::RecordTooLarge => RecordsError::TooLarge {
-                what: "a record's bytes",
+                what: "the size of a record in bytes",
                 limit: limits.max_record_bytes,
             },
         }

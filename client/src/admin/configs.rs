@@ -15,22 +15,22 @@ const TOPIC: i8 = 2;
 /// A value that is set on the topic itself, as the source of a config.
 const SET_ON_TOPIC: i8 = 1;
 
-/// A config as the cluster describes it.
+/// A configuration property as reported by the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
-    /// Its key.
+    /// The property name.
     pub name: String,
-    /// Its value; none for a secret.
+    /// The value, or `None` if it is sensitive or unset.
     pub value: Option<String>,
-    /// Whether it is set on the resource itself, not inherited.
+    /// Whether the property is set on the resource itself rather than inherited.
     pub is_set: bool,
-    /// Whether it is never shown.
+    /// Whether the value is sensitive, so that the broker never returns it.
     pub is_sensitive: bool,
-    /// What it does, as far as the broker tells.
+    /// The property's documentation, if the broker provides it.
     pub documentation: Option<String>,
 }
 
-/// A change of one config.
+/// A change to one configuration property (Kafka's `AlterConfigOp`).
 ///
 /// ```
 /// # #[tokio::main]
@@ -51,13 +51,13 @@ pub struct ConfigEntry {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConfigChange {
-    /// The key gets this value.
+    /// Sets the property to a value.
     Set(String, String),
-    /// The key goes back to its default.
+    /// Resets the property to its default.
     Unset(String),
-    /// The entries are added to the key's list.
+    /// Appends entries to a list property.
     Append(String, String),
-    /// The entries are taken out of the key's list.
+    /// Removes entries from a list property.
     Subtract(String, String),
 }
 
@@ -79,10 +79,10 @@ impl ConfigChange {
 }
 
 impl Admin {
-    /// All configs of a topic, by name.
+    /// Returns all configuration properties of a topic, sorted by name.
     ///
     /// # Errors
-    /// The cluster refuses or does not answer.
+    /// The cluster rejects the request or does not respond.
     pub async fn topic_configs(&self, topic: &str) -> Result<Vec<ConfigEntry>, ClientError> {
         let request = DescribeConfigsRequest {
             resources: vec![DescribeConfigsResource {
@@ -110,10 +110,10 @@ impl Admin {
         Ok(entries)
     }
 
-    /// Changes configs of a topic, all or none.
+    /// Changes a topic's configuration atomically: either all changes apply or none does.
     ///
     /// # Errors
-    /// The cluster refuses or does not answer.
+    /// The cluster rejects the request or does not respond.
     pub async fn alter_topic_configs(
         &self,
         topic: &str,

@@ -15,52 +15,52 @@ use crate::coordinator::Coordinator;
 use crate::error::check;
 use crate::{ClientError, FoundOffset, Isolation, OffsetSpec};
 
-/// A group, as its coordinator lists it.
+/// A group as returned by [`Admin::list_groups`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupListing {
-    /// Its id.
+    /// The group id.
     pub group_id: String,
-    /// What its members agree on, such as `consumer`.
+    /// The protocol type, such as `consumer`.
     pub protocol_type: String,
-    /// Its state, such as `Stable`; empty when the broker does not tell.
+    /// The group state, such as `Stable`; empty if the broker does not report it.
     pub state: String,
-    /// Its kind, such as `Classic`; empty when the broker does not tell.
+    /// The group type, such as `Classic`; empty if the broker does not report it.
     pub kind: String,
 }
 
 /// A group with its members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedGroup {
-    /// Its id.
+    /// The group id.
     pub group_id: String,
-    /// Its state, such as `Stable`.
+    /// The group state, such as `Stable`.
     pub state: String,
-    /// How partitions are assigned, such as `range`.
+    /// The partition assignor, such as `range`.
     pub assignor: String,
-    /// Its members.
+    /// The current members.
     pub members: Vec<GroupMember>,
 }
 
 /// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMember {
-    /// Its id.
+    /// The member id.
     pub member_id: String,
-    /// Its own name, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// The name of its client.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// Where it connects from.
+    /// The host that the member connects from.
     pub host: String,
-    /// What it reads.
+    /// The partitions assigned to the member.
     pub assignment: Vec<TopicPartition>,
 }
 
 impl Admin {
-    /// The groups of all brokers, by id.
+    /// Lists the groups of all brokers, sorted by id.
     ///
     /// # Errors
-    /// A broker refuses or does not answer.
+    /// A broker rejects the request or does not respond.
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>, ClientError> {
         let (cluster, _) = self.client.refresh(Some(&[]), false).await?;
         let mut groups = BTreeMap::new();
@@ -85,10 +85,10 @@ impl Admin {
         Ok(groups.into_values().collect())
     }
 
-    /// A group and its members. A group that does not exist is an error.
+    /// Describes a group and its members.
     ///
     /// # Errors
-    /// The coordinator refuses or does not answer.
+    /// The group does not exist, or the coordinator rejects the request or does not respond.
     pub async fn describe_group(&self, group_id: &str) -> Result<DescribedGroup, ClientError> {
         let mut coordinator = Coordinator::new(self.client.clone(), group_id);
         let has_new = coordinator
@@ -105,10 +105,10 @@ impl Admin {
         describe_classic_group(&mut coordinator).await
     }
 
-    /// Deletes a group that has no members, with its offsets.
+    /// Deletes an empty group and its committed offsets.
     ///
     /// # Errors
-    /// The coordinator refuses or does not answer.
+    /// The coordinator rejects the request or does not respond.
     pub async fn delete_group(&self, group_id: &str) -> Result<(), ClientError> {
         let mut coordinator = Coordinator::new(self.client.clone(), group_id);
         let timeout = self.client.config().request_timeout;
@@ -128,10 +128,10 @@ impl Admin {
         Ok(())
     }
 
-    /// All offsets that a group has committed.
+    /// Returns all offsets that a group has committed.
     ///
     /// # Errors
-    /// The coordinator refuses or does not answer.
+    /// The coordinator rejects the request or does not respond.
     pub async fn group_offsets(
         &self,
         group_id: &str,
@@ -140,10 +140,10 @@ impl Admin {
         committed::fetch(&mut coordinator, None).await
     }
 
-    /// Sets committed offsets of a group without members.
+    /// Sets the committed offsets of an empty group.
     ///
     /// # Errors
-    /// The group has members, or the coordinator refuses or does not answer.
+    /// The group has members, or the coordinator rejects the request or does not respond.
     pub async fn alter_group_offsets(
         &self,
         group_id: &str,
@@ -157,10 +157,11 @@ impl Admin {
         committed::commit(&mut coordinator, &Committer::outsider(), &offsets).await
     }
 
-    /// Offsets of partitions by place or time; none where no record is that late.
+    /// Looks up offsets by position or timestamp. A partition has no offset if all its records are older than
+    /// the timestamp.
     ///
     /// # Errors
-    /// A partition does not exist, or the cluster does not answer.
+    /// A partition does not exist, or the cluster does not respond.
     pub async fn list_offsets(
         &self,
         wanted: &BTreeMap<TopicPartition, OffsetSpec>,

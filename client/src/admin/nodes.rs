@@ -22,44 +22,44 @@ use super::Admin;
 use crate::error::check;
 use crate::{Broker, ClientError};
 
-/// A broker that is registered.
+/// A broker that is registered with the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisteredBroker {
-    /// What clients know of it.
+    /// The broker's id, address and rack.
     pub broker: Broker,
-    /// Whether it serves nothing: it is not there, or not ready.
+    /// Whether the broker is fenced: it is down or not ready, and serves no partitions.
     pub fenced: bool,
 }
 
-/// The metadata quorum.
+/// The state of the metadata (KRaft) quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumState {
-    /// The node that leads it: the active controller.
+    /// The quorum leader, which is the active controller.
     pub leader: NodeId,
-    /// Its epoch.
+    /// The leader's epoch.
     pub leader_epoch: i32,
-    /// Up to where the log is committed.
+    /// The offset up to which the metadata log is committed.
     pub high_watermark: Offset,
-    /// Those who vote.
+    /// The voting replicas.
     pub voters: Vec<QuorumReplica>,
-    /// Those who only follow.
+    /// The replicas that follow the log without voting.
     pub observers: Vec<QuorumReplica>,
-    /// Where the voters are reached, as far as they say.
+    /// The addresses of the voters that report one.
     pub addresses: Vec<(NodeId, HostPort)>,
 }
 
-/// How far a replica of the metadata log is.
+/// The progress of one replica of the metadata log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumReplica {
-    /// The node.
+    /// The node id.
     pub node: NodeId,
-    /// The end of its log; -1 when the leader does not know.
+    /// The log end offset, or -1 if the leader does not know it.
     pub log_end_offset: Offset,
-    /// When it last had all that the leader had, in milliseconds since 1970; -1 when unknown.
+    /// When the replica was last caught up with the leader, in milliseconds since the Unix epoch; -1 if unknown.
     pub last_caught_up_ms: i64,
 }
 
-/// The replicas that a partition shall have, the preferred leader first.
+/// The target replicas of a partition, for [`Admin::reassign_partitions`].
 ///
 /// ```
 /// # #[tokio::main]
@@ -76,21 +76,21 @@ pub struct QuorumReplica {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
-    /// The topic.
+    /// The topic name.
     pub topic: String,
-    /// The partition.
+    /// The partition index.
     pub partition: PartitionId,
-    /// The nodes.
+    /// The broker ids, preferred leader first.
     pub replicas: Vec<NodeId>,
 }
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 impl Admin {
-    /// All registered brokers, fenced ones too where the broker tells, by id.
+    /// Lists all registered brokers, sorted by id. Includes fenced brokers if the cluster reports them.
     ///
     /// # Errors
-    /// The cluster refuses or does not answer.
+    /// The cluster rejects the request or does not respond.
     pub async fn brokers(&self) -> Result<Vec<RegisteredBroker>, ClientError> {
         let request = |version| DescribeClusterRequest {
             endpoint_type: 1,
@@ -116,8 +116,8 @@ impl Admin {
         Ok(brokers)
     }
 
-    /// How often the actors of an Odeon broker were restarted since it was started; `None` when the
-    /// broker is none of Odeon's, or does not answer within the limit.
+    /// Returns how often an Odeon broker has restarted an actor since it started. Returns `None` if the broker
+    /// is not Odeon or does not respond within `limit`.
     ///
     /// Cancel safe.
     pub async fn restarts(&self, node: NodeId, limit: Duration) -> Option<u64> {
@@ -140,10 +140,10 @@ impl Admin {
         Some(u64::from_be_bytes(field.value.as_ref().try_into().ok()?))
     }
 
-    /// The metadata quorum, as its leader sees it.
+    /// Describes the metadata quorum as its leader sees it.
     ///
     /// # Errors
-    /// The cluster refuses or does not answer.
+    /// The cluster rejects the request or does not respond.
     pub async fn quorum(&self) -> Result<QuorumState, ClientError> {
         let request = DescribeQuorumRequest {
             topics: vec![TopicData {
@@ -218,21 +218,22 @@ impl Admin {
                 |answer| answer.error_code,
             )
             .await?;
-        let what = || "move replicas".to_owned();
+        let what = || "reassign partitions".to_owned();
         check(what, response.error_code, response.error_message.as_ref())?;
         for topic in response.responses {
             for one in topic.partitions {
-                let what = || format!("move replicas of {}-{}", topic.name, one.partition_index);
+                let what = || format!("reassign {}-{}", topic.name, one.partition_index);
                 check(what, one.error_code, one.error_message.as_ref())?;
             }
         }
         Ok(())
     }
 
-    /// Makes the preferred replicas of these partitions their leaders, where they are in sync.
+    /// Elects the preferred replica of each partition as its leader, if that replica is in sync.
     ///
     /// # Errors
-    /// The cluster refuses or does not answer. A partition whose leader cannot change is none.
+    /// The cluster rejects the request or does not respond. A partition whose leader cannot change is not an
+    /// error.
     pub async fn elect_preferred(
         &self,
         partitions: &[(String, PartitionId)],
@@ -264,10 +265,10 @@ impl Admin {
         check(|| "elect leaders".to_owned(), response.error_code, None)
     }
 
-    /// Forgets a broker that is gone for good.
+    /// Unregisters a broker that has been removed permanently.
     ///
     /// # Errors
-    /// The cluster refuses or does not answer.
+    /// The cluster rejects the request or does not respond.
     pub async fn unregister_broker(&self, node: NodeId) -> Result<(), ClientError> {
         let request = UnregisterBrokerRequest {
             broker_id: node,
@@ -279,7 +280,7 @@ impl Admin {
                 |answer| answer.error_code,
             )
             .await?;
-        let what = || format!("forget node {node}");
+        let what = || format!("unregister node {node}");
         check(what, response.error_code, response.error_message.as_ref())
     }
 }

@@ -9,7 +9,7 @@ use super::Admin;
 use crate::ClientError;
 use crate::error::check;
 
-/// What some clients may use at most.
+/// The quotas of one entity.
 ///
 /// ```
 /// # #[tokio::main]
@@ -30,18 +30,18 @@ use crate::error::check;
 /// ```
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClientQuotas {
-    /// Whose they are: a name for each of `user`, `client-id` or `ip`; `None` stands for all those that have
-    /// no quota of their own.
+    /// The entity: a name for each of `user`, `client-id` or `ip`. `None` is the default entity, which covers
+    /// all names without a quota of their own.
     pub entity: BTreeMap<String, Option<String>>,
-    /// The limits by their keys, such as `producer_byte_rate`, in bytes a second.
+    /// The limits by quota name, such as `producer_byte_rate` (bytes per second).
     pub limits: BTreeMap<String, f64>,
 }
 
 impl Admin {
-    /// All quotas that are set.
+    /// Lists all configured client quotas.
     ///
     /// # Errors
-    /// The cluster refuses or does not answer.
+    /// The cluster rejects the request or does not respond.
     pub async fn client_quotas(&self) -> Result<Vec<ClientQuotas>, ClientError> {
         let request = DescribeClientQuotasRequest::default();
         let response = self.client.call_any(&request).await?;
@@ -61,10 +61,10 @@ impl Admin {
         Ok(quotas.collect())
     }
 
-    /// Sets limits of an entity (see [`ClientQuotas`]), or takes them away with `None`.
+    /// Sets the quotas of an entity (see [`ClientQuotas`]). A value of `None` removes the quota.
     ///
     /// # Errors
-    /// The cluster refuses or does not answer.
+    /// The cluster rejects the request or does not respond.
     pub async fn alter_client_quotas(
         &self,
         entity: &BTreeMap<String, Option<String>>,

@@ -14,12 +14,12 @@ use crate::ClientError;
 use crate::error::check;
 
 impl Admin {
-    /// Deletes the records of each partition before an offset; -1 stands for its end. Returns where each
-    /// log begins now.
+    /// Deletes the records before an offset in each partition; -1 means the high watermark. Returns the new log
+    /// start offsets.
     ///
     /// # Errors
-    /// An offset is beyond its partition's end, or the cluster refuses or does not answer. Records of other
-    /// partitions may be deleted all the same.
+    /// An offset is beyond the end of its partition, or the cluster rejects the request or does not respond.
+    /// Records of other partitions may still have been deleted.
     pub async fn delete_records(
         &self,
         before: &BTreeMap<TopicPartition, Offset>,

@@ -93,7 +93,7 @@ impl Client {
     }
 
     fn learn(&self, response: MetadataResponse, all: bool) -> Result<Learned, ClientError> {
-        check(|| "ask for metadata".to_owned(), response.error_code, None)?;
+        check(|| "fetch metadata".to_owned(), response.error_code, None)?;
         let now = self.clock().monotonic();
         let mut current = self.lock();
         let (cluster, errors) = current.with(response, all, now);

@@ -9,7 +9,7 @@ use odeon_model::config::HostPort;
 use crate::connection::{ConnectionOptions, Tls};
 use crate::{ClientError, Sasl, TlsConfig, Transport};
 
-/// How a client behaves. In brackets is what holds without another word.
+/// Client configuration. Each field gives its default and the matching Kafka property, if there is one.
 ///
 /// ```
 /// use std::time::Duration;
@@ -30,38 +30,39 @@ use crate::{ClientError, Sasl, TlsConfig, Transport};
 /// ```
 #[derive(Debug, Clone)]
 pub struct ClientConfig {
-    /// Brokers to begin with; the rest of the cluster is learned from them.
+    /// Brokers to connect to first (`bootstrap.servers`). The client discovers the others from them. Required.
     pub bootstrap: Vec<HostPort>,
-    /// What the brokers' logs, metrics and quotas call this client (`odeon`).
+    /// The name of this client in broker logs, metrics and quotas (`client.id`). Default: `odeon`.
     pub client_id: String,
-    /// TLS to the brokers (without).
+    /// TLS settings (`security.protocol=SSL` or `SASL_SSL`). Default: `None`, for unencrypted connections.
     pub tls: Option<TlsConfig>,
-    /// Who the client is to the brokers (anybody).
+    /// SASL credentials (`sasl.mechanism`, `sasl.jaas.config`). Default: `None`, for no authentication.
     pub sasl: Option<Sasl>,
-    /// A way to some brokers that needs neither socket nor TLS nor SASL (none).
+    /// An in-process transport that replaces sockets, TLS and SASL for some brokers. No Kafka property.
+    /// Default: `None`.
     pub transport: Option<Arc<dyn Transport>>,
-    /// How long a connection may take to be made (10 s).
+    /// The timeout for establishing a connection (`socket.connection.setup.timeout.ms`). Default: 10 s.
     pub connect_timeout: Duration,
-    /// How long an answer may take (30 s).
+    /// The timeout for one response (`request.timeout.ms`). Default: 30 s.
     pub request_timeout: Duration,
-    /// How long a call goes on trying (60 s).
+    /// The timeout for a call, including its retries (`default.api.timeout.ms`). Default: 60 s.
     pub api_timeout: Duration,
-    /// How long an unknown topic is asked for, since it may be about to appear (5 s).
+    /// How long to retry an unknown topic, which may just have been created. No Kafka property. Default: 5 s.
     pub unknown_topic_timeout: Duration,
-    /// The first pause between attempts (100 ms).
+    /// The initial backoff between retries (`retry.backoff.ms`). Default: 100 ms.
     pub retry_backoff: Duration,
-    /// The longest pause between attempts (1 s).
+    /// The maximum backoff between retries (`retry.backoff.max.ms`). Default: 1 s.
     pub retry_backoff_max: Duration,
-    /// The age at which metadata is asked for anew (5 min).
+    /// The age at which cached metadata is refreshed (`metadata.max.age.ms`). Default: 5 min.
     pub metadata_max_age: Duration,
-    /// The largest answer that is taken, in bytes (256 MiB).
+    /// The maximum size of a response, in bytes. No property in the Java client. Default: 256 MiB.
     pub max_response_bytes: usize,
-    /// Where time comes from.
+    /// The source of time; tests can replace it. No Kafka property. Default: the system clock.
     pub clock: SharedClock,
 }
 
 impl ClientConfig {
-    /// The defaults, for a cluster with brokers at `bootstrap`.
+    /// Returns the default configuration with the given bootstrap addresses.
     pub fn new(bootstrap: Vec<HostPort>) -> Self {
         Self {
             bootstrap,

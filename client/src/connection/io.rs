@@ -91,12 +91,12 @@ pub(super) async fn read_responses<R: AsyncRead + Unpin>(
         };
         // The waiter was queued before its request's bytes left.
         let Ok(waiter) = waiters.try_recv() else {
-            return link.fail("an answer came that nobody waits for");
+            return link.fail("received a response without a pending request");
         };
         link.in_flight.fetch_sub(1, Ordering::Relaxed);
         let correlation_id = frame.first_chunk().map(|bytes| i32::from_be_bytes(*bytes));
         if correlation_id != Some(waiter.correlation_id) {
-            return link.fail("an answer came out of order");
+            return link.fail("received a response out of order");
         }
         // Whoever gave up waiting does not care.
         let _ = waiter.answer.send(frame);
@@ -118,7 +118,7 @@ async fn read_frame<R: AsyncRead + Unpin>(
             let announced = u32::from_be_bytes(*bytes) as usize;
             if announced > max_frame_bytes {
                 return Err(format!(
-                    "an answer of {announced} bytes is above the limit of {max_frame_bytes}"
+                    "a response of {announced} bytes exceeds the limit of {max_frame_bytes} bytes"
                 ));
             }
             buffer.advance(4);
@@ -131,7 +131,7 @@ async fn read_frame<R: AsyncRead + Unpin>(
         let missing = wanted.saturating_sub(buffer.len());
         buffer.reserve(missing.clamp(*READ_BYTES.start(), *READ_BYTES.end()));
         match socket.read_buf(buffer).await {
-            Ok(0) => return Err("the broker closed it".to_owned()),
+            Ok(0) => return Err("closed by the broker".to_owned()),
             Ok(_) => {}
             Err(error) => return Err(error.to_string()),
         }

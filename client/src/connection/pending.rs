@@ -61,7 +61,7 @@ impl<R: Request> Pending<R> {
             Ok((_, response)) => Ok(response),
             Err(error) => {
                 let link = &connection.inner.link;
-                link.fail(format!("{} does not parse", R::Response::NAME));
+                link.fail(format!("cannot decode {}", R::Response::NAME));
                 Err(ClientError::malformed(&link.address, &error))
             }
         }

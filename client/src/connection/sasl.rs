@@ -29,8 +29,8 @@ pub(super) async fn authenticate(
     };
     let answer = connection.call(&request).await?;
     if answer.error_code != 0 {
-        let offered = format!("the broker has {}", answer.mechanisms.join(", "));
-        let what = format!("authenticate by {}", sasl.name());
+        let offered = format!("the broker supports {}", answer.mechanisms.join(", "));
+        let what = format!("authenticate with {}", sasl.name());
         return Err(ClientError::refused(what, answer.error_code, Some(offered)));
     }
     let nonsense = |reason: String| ClientError::Distrusted {
@@ -57,8 +57,13 @@ pub(super) async fn authenticate(
             let options = &connection.inner.options;
             let limit = options.connect_timeout;
             let token = clock::timeout(&*options.clock, limit, tokens()).await;
-            let token = token.map_err(|_| nonsense(format!("no token within {limit:?}")))?;
-            let token = token.map_err(|error| nonsense(format!("no token: {error}")))?;
+            let token = token.map_err(|_| {
+                nonsense(format!(
+                    "the OAuth token provider timed out after {limit:?}"
+                ))
+            })?;
+            let token = token
+                .map_err(|error| nonsense(format!("the OAuth token provider failed: {error}")))?;
             let answer = say(connection, format!("n,,\x01auth=Bearer {token}\x01\x01")).await?;
             if !answer.auth_bytes.is_empty() {
                 say(connection, GO_ON.to_owned()).await?;

@@ -66,16 +66,16 @@ impl Scram {
         let mut parts = challenge.split(',');
         let mut part = |name: &str| {
             let value = parts.next().and_then(|part| part.strip_prefix(name));
-            value.ok_or_else(|| format!("the challenge has no '{name}' where it belongs"))
+            value.ok_or_else(|| format!("the SCRAM message lacks the attribute '{name}'"))
         };
         let (nonce, salt, iterations) = (part("r=")?, part("s=")?, part("i=")?);
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
-            return Err("the challenge answers somebody else".to_owned());
+            return Err("the SCRAM challenge does not match the client's nonce".to_owned());
         }
         let salt = decode(salt)?;
         let iterations = iterations.parse().ok();
         let iterations = iterations.filter(|count| ITERATIONS.contains(count));
-        let iterations = iterations.ok_or("the challenge wants too little or too much work")?;
+        let iterations = iterations.ok_or("the SCRAM iteration count is out of range")?;
         let unproved = format!("c={NO_BINDING},r={nonce}");
         let signed = format!("{},{challenge},{unproved}", self.opening);
         let sign = match self.hash {
@@ -96,8 +96,8 @@ impl Answer {
     pub(super) fn check(&self, last: &str) -> Result<(), String> {
         match last.strip_prefix("v=") {
             Some(signature) if decode(signature)? == self.signature => Ok(()),
-            Some(_) => Err("the broker does not know the password".to_owned()),
-            None => Err(format!("the broker said '{last}'")),
+            Some(_) => Err("the broker's SCRAM signature is invalid".to_owned()),
+            None => Err(format!("unexpected SCRAM response '{last}'")),
         }
     }
 }

@@ -152,8 +152,8 @@ async fn an_answer_that_does_not_come_ends_the_connection() {
 async fn whatever_a_broker_does_wrong_ends_the_connection_with_a_reason() {
     for (answer, reason) in [
         (Answer::WrongId, "out of order"),
-        (Answer::Huge, "above the limit"),
-        (Answer::Garbage, "does not parse"),
+        (Answer::Huge, "exceeds the limit"),
+        (Answer::Garbage, "malformed response"),
         (Answer::HangUp, "closed"),
     ] {
         let connection = connect(answer).await;

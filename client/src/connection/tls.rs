@@ -27,16 +27,16 @@ impl fmt::Debug for Tls {
 impl Tls {
     pub(crate) fn new(config: &TlsConfig) -> Result<Self, ClientError> {
         let wrong = |what: &str, error: &dyn Display| {
-            ClientError::InvalidConfig(format!("{what} of TLS: {error}"))
+            ClientError::InvalidConfig(format!("invalid TLS configuration: {what}: {error}"))
         };
         let mut roots = RootCertStore::empty();
         match &config.authorities {
             Some(pem) => {
                 for certificate in CertificateDer::pem_slice_iter(pem) {
                     let certificate =
-                        certificate.map_err(|error| wrong("the authorities", &error))?;
+                        certificate.map_err(|error| wrong("CA certificates", &error))?;
                     let added = roots.add(certificate);
-                    added.map_err(|error| wrong("the authorities", &error))?;
+                    added.map_err(|error| wrong("CA certificates", &error))?;
                 }
             }
             None => {
@@ -46,24 +46,24 @@ impl Tls {
             }
         }
         if roots.is_empty() {
-            return Err(wrong("the authorities", &"there are none"));
+            return Err(wrong("CA certificates", &"none found"));
         }
         // Other crates may bring other providers, so that there is no default.
         let provider = Arc::new(aws_lc_rs::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(|error| wrong("the versions", &error))?
+            .map_err(|error| wrong("protocol versions", &error))?
             .with_root_certificates(roots);
         let config = match &config.certificate {
             None => builder.with_no_client_auth(),
             Some(own) => {
                 let chain = CertificateDer::pem_slice_iter(&own.chain);
                 let chain = chain.collect::<Result<Vec<_>, _>>();
-                let chain = chain.map_err(|error| wrong("the certificate", &error))?;
+                let chain = chain.map_err(|error| wrong("client certificate", &error))?;
                 let key = PrivateKeyDer::from_pem_slice(&own.key);
-                let key = key.map_err(|error| wrong("the private key", &error))?;
+                let key = key.map_err(|error| wrong("private key", &error))?;
                 let builder = builder.with_client_auth_cert(chain, key);
-                builder.map_err(|error| wrong("the certificate", &error))?
+                builder.map_err(|error| wrong("client certificate", &error))?
             }
         };
         Ok(Self(Arc::new(config).into()))

@@ -12,34 +12,34 @@ use tokio::sync::{mpsc, oneshot};
 use super::{Connection, ConnectionOptions, Link, versions};
 use crate::ClientError;
 
-/// A way to brokers that needs no socket. A node that is embedded in this process gives its clients one.
+/// A way to reach brokers without a socket. An embedded node provides one to clients in the same process.
 pub trait Transport: fmt::Debug + Send + Sync {
-    /// A session with the broker at `address`, for a client that calls itself `client_id`. `None`: this is
-    /// not the way there, a socket is.
+    /// Opens a session with the broker at `address`. Returns `None` if this transport does not serve that
+    /// address; the client then uses a socket.
     fn open(&self, address: &HostPort, client_id: &Arc<str>) -> Option<Box<dyn Session>>;
 }
 
-/// What stands for a connection. Requests are answered in their order; dropping it ends it.
+/// The in-process equivalent of a connection. Responses arrive in request order. Dropping the session closes it.
 pub trait Session: Send + Sync {
-    /// Takes a request over; `false` if the session has ended or too many wait already.
+    /// Submits a request. Returns `false` if the session is closed or too many requests are pending.
     fn submit(&self, request: TypedRequest) -> bool;
 
-    /// Whether the session has ended.
+    /// Returns whether the session is closed.
     fn is_closed(&self) -> bool;
 }
 
-/// A request that is not encoded.
+/// A request that is passed as a value instead of being encoded.
 #[derive(Debug)]
 pub struct TypedRequest {
-    /// The API.
+    /// The API key.
     pub api: ApiKey,
-    /// The version that request and answer keep to.
+    /// The API version of the request and its response.
     pub version: i16,
-    /// The API's request, as in `odeon_protocol::messages`.
+    /// The request, as a type from `odeon_protocol::messages`.
     pub body: Box<dyn Any + Send>,
-    /// What it would take on a socket.
+    /// The encoded size that the request would have, in bytes.
     pub bytes: usize,
-    /// Wants the API's response, unless the request gets none.
+    /// Receives the response, if the request has one.
     pub answer: oneshot::Sender<Box<dyn Any + Send>>,
 }
 
@@ -86,7 +86,7 @@ impl Connection {
             return Ok(receiver);
         }
         if session.is_closed() {
-            link.fail("the broker ended it");
+            link.fail("closed by the broker");
             return Err(link.failure());
         }
         Err(link.overfull())

@@ -58,7 +58,7 @@ pub(super) async fn ask(connection: &Connection) -> Result<BrokerVersions, Clien
     let timeout = connection.inner.options.request_timeout;
     let request = request(FIRST_VERSION);
     let response = connection.call_at(&request, FIRST_VERSION, timeout).await?;
-    let what = || "ask for API versions".to_owned();
+    let what = || "negotiate API versions".to_owned();
     check(what, response.error_code, None)?;
     Ok(BrokerVersions::read(response))
 }
@@ -94,7 +94,7 @@ pub(super) async fn negotiate(connection: &Connection) -> Result<BrokerVersions,
         }
         if code.is_error() {
             return Err(ClientError::refused(
-                "ask for API versions",
+                "negotiate API versions",
                 code.code(),
                 None,
             ));
@@ -110,7 +110,11 @@ impl Connection {
     pub(crate) async fn drain(&self) {
         // It need not be of any use: what counts is that it comes behind.
         if let Err(error) = self.call(&request(FIRST_VERSION)).await {
-            tracing::debug!(%error, broker = %self.address(), "what was sent last may be lost");
+            tracing::debug!(
+                %error,
+                broker = %self.address(),
+                "failed to confirm that the broker read the last requests; they may be lost"
+            );
         }
     }
 }

@@ -13,12 +13,12 @@ use crate::committed::{self, CommittedOffset, GroupMetadata, Offsets};
 use crate::retry::to_the_end;
 
 impl Consumer {
-    /// The offset of the next record of a partition to be polled, once it is known.
+    /// Returns the offset of the next record that a poll will return for a partition, if it is known yet.
     pub fn position(&self, partition: &TopicPartition) -> Option<Offset> {
         self.positions.get(partition)?.next
     }
 
-    /// The offset of the next record of each partition to be polled, as far as it is known.
+    /// Returns the [position](Self::position) of each partition for which it is known.
     pub fn positions(&self) -> BTreeMap<TopicPartition, Offset> {
         let known = self.positions.iter();
         let known = known.filter_map(|(partition, position)| {
@@ -28,18 +28,18 @@ impl Consumer {
         known.collect()
     }
 
-    /// Commits the positions: everything that polls returned counts as done.
+    /// Commits the current positions, which marks all records returned by polls as processed.
     ///
-    /// Cancel safe: they may be committed all the same.
+    /// Cancel safe, but the commit may still take effect.
     ///
     /// # Errors
-    /// The consumer is in no group, or the group has moved on without it.
+    /// The consumer is not in a group, or the group has rebalanced without it.
     pub async fn commit(&mut self) -> Result<(), ClientError> {
         self.commit_at(self.positions()).await
     }
 
-    /// Commits these offsets, each that of the next record to read. Partitions that this consumer does
-    /// not read any more are left out: they are others' by now.
+    /// Commits the given offsets. Each is the offset of the next record to read. Partitions that are no longer
+    /// assigned to this consumer are skipped.
     ///
     /// Cancel safe, as [`Consumer::commit`].
     ///
@@ -51,16 +51,16 @@ impl Consumer {
     ) -> Result<(), ClientError> {
         let offsets = self.to_commit(offsets);
         if let Err(error) = self.end_commit().await {
-            tracing::debug!(%error, "the commit before this one failed");
+            tracing::debug!(%error, group = self.group_id(), "the previous offset commit failed");
         }
         self.begin_commit()?.commit(&offsets).await
     }
 
-    /// Commits the positions while the next records are polled. Waits for the commit before it that was begun so:
-    /// what became of that is what this returns, unless a rebalance has come in between, which logs it at most.
-    /// [`Consumer::close`] waits for the last one.
+    /// Commits the current positions in the background. First waits for the previous background commit and
+    /// returns its result; if a rebalance happened in between, that result is at most logged.
+    /// [`Consumer::close`] waits for the last commit.
     ///
-    /// Cancel safe: nothing is begun then.
+    /// Cancel safe: if the call is cancelled, no commit is started.
     ///
     /// ```
     /// # #[tokio::main]
@@ -78,7 +78,7 @@ impl Consumer {
     /// # for _ in 0..2 {
     /// let records = consumer.poll(Duration::from_millis(100)).await?;
     /// if !records.is_empty() {
-    ///     println!("{} records", records.len()); // work on them
+    ///     println!("{} records", records.len()); // process them
     ///     consumer.commit_async().await?;
     /// }
     /// # }
@@ -87,7 +87,8 @@ impl Consumer {
     /// ```
     ///
     /// # Errors
-    /// The consumer is in no group: nothing is begun. Or the commit before it failed: this one is begun all the same.
+    /// The consumer is not in a group, and no commit is started. Or the previous commit failed, and the new one
+    /// is started anyway.
     pub async fn commit_async(&mut self) -> Result<(), ClientError> {
         let before = self.end_commit().await;
         let offsets = self.to_commit(self.positions());
@@ -130,17 +131,17 @@ impl Consumer {
         Ok(group.ties.clone())
     }
 
-    /// Who this consumer is in its group, for [`Transaction::send_offsets`].
+    /// Returns this consumer's identity in its group, for [`Transaction::send_offsets`].
     ///
     /// [`Transaction::send_offsets`]: crate::Transaction::send_offsets
     ///
     /// # Errors
-    /// The consumer is in no group, or in one that commits by itself, which would go past records of transactions that
-    /// are aborted: its `auto_commit_interval` is to be none.
+    /// The consumer is not in a group, or its `auto_commit_interval` is not `None`. Automatic commits would skip
+    /// the input of aborted transactions.
     pub fn group_metadata(&self) -> Result<GroupMetadata, ClientError> {
         let group = self.group.as_ref().ok_or_else(no_group)?;
         if group.config.auto_commit_interval.is_some() {
-            let message = "transactions commit these offsets: auto_commit_interval is to be none";
+            let message = "auto_commit_interval must be None when transactions commit the offsets";
             return Err(ClientError::InvalidConfig(message.to_owned()));
         }
         Ok(GroupMetadata {
@@ -149,14 +150,14 @@ impl Consumer {
         })
     }
 
-    /// Goes back to the offsets that the group has committed, and where it has none, to where this
-    /// consumer began: what was read since comes again, as it has to after an aborted transaction. Begin the next
-    /// one before: that brings the last one to its end, and only then it is known what is committed.
+    /// Rewinds to the group's committed offsets. A partition without one rewinds to where this consumer started.
+    /// Use it to read records again after an aborted transaction. Begin the next transaction first: that
+    /// completes the previous one, and only then are the committed offsets final.
     ///
-    /// Cancel safe: the consumer stays where it is.
+    /// Cancel safe: the positions stay unchanged.
     ///
     /// # Errors
-    /// The consumer is in no group, or its coordinator does not answer.
+    /// The consumer is not in a group, or the coordinator does not respond.
     pub async fn seek_to_committed(&mut self) -> Result<(), ClientError> {
         let group = self.group.as_mut().ok_or_else(no_group)?;
         let partitions: Vec<_> = self.positions.keys().cloned().collect();
@@ -232,5 +233,5 @@ impl Consumer {
 }
 
 fn no_group() -> ClientError {
-    ClientError::InvalidConfig("the consumer is in no group".to_owned())
+    ClientError::InvalidConfig("the consumer is not in a group".to_owned())
 }

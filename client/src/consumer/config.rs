@@ -8,13 +8,13 @@ use odeon_records::{Limits, RecordHeader};
 
 use crate::{ClientError, OffsetSpec};
 
-/// Which records of transactions are read.
+/// Which transactional records a consumer reads (`isolation.level`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Isolation {
-    /// All of them, at once.
+    /// All records, including those of open and aborted transactions (`read_uncommitted`).
     #[default]
     ReadUncommitted,
-    /// Those of committed transactions, once they are committed.
+    /// Only non-transactional records and those of committed transactions (`read_committed`).
     ReadCommitted,
 }
 
@@ -27,19 +27,19 @@ impl Isolation {
     }
 }
 
-/// Where to go on when a position is not in the log, or a group has none.
+/// What to do when a position is out of range, or a group has no committed offset (`auto.offset.reset`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OffsetReset {
-    /// At the first record there is.
+    /// Start at the first available record (`earliest`).
     Earliest,
-    /// Behind the last one.
+    /// Start after the last record (`latest`).
     #[default]
     Latest,
-    /// Nowhere: polling fails.
+    /// Fail the poll (`none`).
     Error,
 }
 
-/// Where an assigned partition begins.
+/// The starting position of an assigned partition.
 ///
 /// ```
 /// # #[tokio::main]
@@ -56,7 +56,7 @@ pub enum OffsetReset {
 /// consumer.assign([(orders.clone(), Start::Find(OffsetSpec::Earliest))]);
 /// let records = consumer.poll(Duration::from_secs(10)).await?;
 /// assert_eq!(records[0].value.as_deref(), Some(&b"paid"[..]));
-/// consumer.seek(&orders, Start::At(0)); // once more
+/// consumer.seek(&orders, Start::At(0)); // read it again
 /// # Ok(())
 /// # }
 /// ```
@@ -64,11 +64,11 @@ pub enum OffsetReset {
 pub enum Start {
     /// At this offset.
     At(Offset),
-    /// At an offset that is to be found; behind the last record when there is none.
+    /// At an offset that the broker looks up, or at the end of the log if no record matches.
     Find(OffsetSpec),
 }
 
-/// How a consumer behaves. In brackets is what holds without another word.
+/// Consumer configuration. Each field gives its default and the matching Kafka property, if there is one.
 ///
 /// ```
 /// use odeon_client::{ConsumerConfig, Isolation, OffsetReset};
@@ -81,22 +81,23 @@ pub enum Start {
 /// ```
 #[derive(Debug, Clone)]
 pub struct ConsumerConfig {
-    /// How long a broker waits for `min_bytes` (500 ms).
+    /// How long a broker waits for `min_bytes` (`fetch.max.wait.ms`). Default: 500 ms.
     pub max_wait: Duration,
-    /// Bytes that a broker gathers before it answers (1).
+    /// The bytes that a broker accumulates before it responds (`fetch.min.bytes`). Default: 1.
     pub min_bytes: usize,
-    /// Most bytes of an answer (50 MiB).
+    /// The maximum size of a fetch response, in bytes (`fetch.max.bytes`). Default: 50 MiB.
     pub max_bytes: usize,
-    /// Most bytes of a partition in an answer (1 MiB). While less than that waits to be polled, more is
-    /// fetched ahead.
+    /// The maximum bytes per partition in a fetch response (`max.partition.fetch.bytes`). The consumer
+    /// prefetches while less than this is buffered. Default: 1 MiB.
     pub max_partition_bytes: usize,
-    /// Which records of transactions are read (all).
+    /// Which transactional records are read (`isolation.level`). Default: [`Isolation::ReadUncommitted`].
     pub isolation: Isolation,
-    /// Where to go on when a position is not in the log (at the end).
+    /// What to do when there is no valid position (`auto.offset.reset`). Default: [`OffsetReset::Latest`].
     pub reset: OffsetReset,
-    /// Whether batches' checksums are checked (yes).
+    /// Whether to verify the checksum of each batch (`check.crcs`). Default: `true`.
     pub check_crcs: bool,
-    /// How much may be in one batch.
+    /// Limits on the contents of one batch. No Kafka property. Default: 128 MiB after decompression, 16,777,216
+    /// records, and 100,000 headers per record.
     pub limits: Limits,
 }
 
@@ -115,20 +116,20 @@ impl Default for ConsumerConfig {
     }
 }
 
-/// A record that was read. Keys and values are slices of what the broker sent.
+/// A record returned by a poll. Its key and value are slices of the broker's response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumedRecord {
-    /// Its partition.
+    /// The topic and partition.
     pub partition: TopicPartition,
-    /// Its offset.
+    /// The offset.
     pub offset: Offset,
-    /// Milliseconds since 1970; -1 for none.
+    /// The timestamp in milliseconds since the Unix epoch, or -1 if the record has none.
     pub timestamp_ms: i64,
-    /// Its key.
+    /// The key.
     pub key: Option<Bytes>,
-    /// Its value.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// Its headers.
+    /// The headers.
     pub headers: Vec<RecordHeader>,
 }
 

@@ -57,7 +57,7 @@ impl Consumer {
                 }
                 Err(ClientError::NoLeader(_)) => again = again.min(self.postpone(&partition)),
                 Err(error) if error.is_retriable() => {
-                    tracing::debug!(%partition, %error, "not fetched");
+                    tracing::debug!(%partition, %error, "failed to fetch a partition; retrying");
                     let pause = self.client.config().retry_backoff_max;
                     again = again.min(self.put_off(&partition, pause));
                 }
@@ -138,7 +138,7 @@ impl Consumer {
                 return Err(ClientError::refused("fetch", response.error_code, None));
             }
             Err(error) if error.is_retriable() => {
-                tracing::debug!(%error, broker = done.node, "no fetch");
+                tracing::debug!(%error, broker = done.node, "fetch request failed; retrying");
                 for partition in done.wanted.keys() {
                     self.client.forget_topic(&partition.topic);
                     self.postpone(partition);
@@ -193,7 +193,7 @@ impl Consumer {
             self.put_off(partition, self.client.config().retry_backoff_max);
             let (code, message) = (
                 ErrorCode::OffsetOutOfRange,
-                format!("it was cut at {cut_at}"),
+                format!("the log was truncated at offset {cut_at}"),
             );
             let what = format!("read {partition}");
             return Err(ClientError::refused(what, code.code(), Some(message)));
@@ -201,7 +201,11 @@ impl Consumer {
         let next = self
             .position(partition)
             .map_or(cut_at, |next| next.min(cut_at));
-        tracing::warn!(%partition, offset = next, "its log was cut; goes on there");
+        tracing::warn!(
+            %partition,
+            offset = next,
+            "the partition's log was truncated; the consumer resumes at the given offset"
+        );
         self.seek(partition, Start::At(next));
         Ok(())
     }
@@ -212,7 +216,11 @@ impl Consumer {
             // Without a reset this comes again, now and then.
             self.put_off(partition, self.client.config().retry_backoff_max);
             let start = self.config.reset.start(partition)?;
-            tracing::warn!(%partition, offset = fetched.asked, "outside the log; starts anew");
+            tracing::warn!(
+                %partition,
+                offset = fetched.asked,
+                "fetch offset is out of range; resetting the consumer's position"
+            );
             if let Some(position) = self.positions.get_mut(partition) {
                 position.restart(start);
             }

@@ -60,7 +60,13 @@ impl Consumer {
         let asked = client.ask_leaders(&by_leader, isolation, limit, &mut found);
         match asked.await {
             Ok(None) => {}
-            Ok(Some(error)) => tracing::debug!(%error, "some offsets were not found"),
+            Ok(Some(error)) => {
+                tracing::debug!(
+                    %error,
+                    group = self.group_id(),
+                    "failed to look up the starting offsets of some partitions"
+                )
+            }
             Err(error) => failure = Err(error),
         }
         for partition in wanted.keys() {
@@ -87,7 +93,7 @@ impl Consumer {
     pub(super) fn note_missing(&self, partition: &TopicPartition, error: &ClientError) {
         let position = self.positions.get(partition);
         if position.is_some_and(|position| position.not_before.is_zero()) {
-            tracing::warn!(%partition, %error, "not read until it can be");
+            tracing::warn!(%partition, %error, "cannot read the partition yet; the consumer will retry");
         }
     }
 }

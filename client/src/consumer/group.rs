@@ -27,24 +27,24 @@ pub use listener::{Rebalance, RebalanceListener, Rebalanced};
 use standing::{Seat, Share, Standing};
 pub(super) use ties::Ties;
 
-/// Who shares the partitions of a group among its members.
+/// The rebalance protocol of a consumer group (`group.protocol`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum GroupProtocol {
-    /// One of the members, while all of them stand still: any Kafka (`group.protocol=classic`, with the range
-    /// assignor).
+    /// The classic protocol with the range assignor (`group.protocol=classic`). One member computes the
+    /// assignment, and all members stop reading during a rebalance. Works with any Kafka.
     #[default]
     Classic,
-    /// One of the members, which takes from the others only what moves: what stays with its member never pauses.
-    /// Any Kafka (KIP-429; Java's members since 2.4, with the cooperative sticky assignor). All members of a group
-    /// have to do so.
+    /// The classic protocol with the cooperative sticky assignor (KIP-429). Only partitions that move are
+    /// revoked; the others are read without a pause. Works with any Kafka, and with Java members since 2.4. All
+    /// members of the group must use it.
     Cooperative,
-    /// The coordinator, whom the members follow one by one. What stays with its member never pauses.
-    /// Odeon and Kafka since 4.0 (KIP-848, `group.protocol=consumer`).
+    /// The consumer protocol (KIP-848, `group.protocol=consumer`). The coordinator computes the assignment, and
+    /// partitions that do not move are read without a pause. Requires Odeon, or Kafka 4.0 or later.
     Consumer,
 }
 
-/// How a consumer takes part in a group. In brackets is what holds without another word.
+/// Consumer group configuration. Each field gives its default and the matching Kafka property, if there is one.
 ///
 /// ```
 /// use odeon_client::{GroupConfig, GroupProtocol};
@@ -57,36 +57,40 @@ pub enum GroupProtocol {
 /// ```
 #[derive(Debug, Clone)]
 pub struct GroupConfig {
-    /// The group.
+    /// The group id (`group.id`). Required.
     pub group_id: String,
-    /// Who shares the partitions (one of the members).
+    /// The rebalance protocol (`group.protocol`, `partition.assignment.strategy`).
+    /// Default: [`GroupProtocol::Classic`].
     pub protocol: GroupProtocol,
-    /// The topics to read.
+    /// The topics to subscribe to.
     pub topics: Vec<String>,
-    /// Reads also every topic whose whole name matches, there now or later. In the syntax of RE2/J, for
-    /// the coordinator looks for them; under the consumer protocol only.
+    /// Also subscribes to every current or future topic whose whole name matches this RE2/J pattern. Requires
+    /// [`GroupProtocol::Consumer`]. Default: `None`.
     pub topic_pattern: Option<String>,
-    /// A name of its own that survives restarts; none for an ordinary member.
+    /// The id of a static member, which stays the same across restarts (`group.instance.id`). Default: `None`,
+    /// for a dynamic member.
     pub instance_id: Option<String>,
-    /// How the coordinator shares, `uniform` or `range`; none leaves it to the group. Under the consumer
-    /// protocol only (`group.remote.assignor`).
+    /// The server-side assignor, `uniform` or `range` (`group.remote.assignor`). Requires
+    /// [`GroupProtocol::Consumer`]. Default: `None`, which lets the coordinator choose.
     pub server_assignor: Option<String>,
-    /// The coordinator drops a member that is silent for this time (45 s). Under the consumer protocol it
-    /// has a setting of its own for that.
+    /// The coordinator removes a member that sends no heartbeat for this long (`session.timeout.ms`). With
+    /// [`GroupProtocol::Consumer`], the broker's setting applies instead. Default: 45 s.
     pub session_timeout: Duration,
-    /// How long a member may take to join again or to let go of partitions, so how rarely it may poll
-    /// (5 min).
+    /// The maximum time between polls, which is also the time that a member has to rejoin or to revoke
+    /// partitions (`max.poll.interval.ms`). Default: 5 min.
     pub rebalance_timeout: Duration,
-    /// The pause between heartbeats (3 s). Under the consumer protocol the coordinator says it.
+    /// The time between heartbeats (`heartbeat.interval.ms`). With [`GroupProtocol::Consumer`], the coordinator
+    /// sets it instead. Default: 3 s.
     pub heartbeat_interval: Duration,
-    /// The pause between commits of the positions polled; none commits only when told to (5 s).
+    /// The time between automatic commits (`auto.commit.interval.ms`). `None` disables them
+    /// (`enable.auto.commit=false`). Default: 5 s.
     pub auto_commit_interval: Option<Duration>,
-    /// Hears of each change of what the consumer reads (none).
+    /// Is notified of each change of the assignment, like Java's `ConsumerRebalanceListener`. Default: `None`.
     pub listener: Option<RebalanceListener>,
 }
 
 impl GroupConfig {
-    /// The defaults for a group that reads `topics`.
+    /// Returns the default configuration for a group that subscribes to `topics`.
     pub fn new(group_id: impl Into<String>, topics: Vec<String>) -> Self {
         Self {
             group_id: group_id.into(),
@@ -106,7 +110,7 @@ impl GroupConfig {
     fn check(&self) -> Result<(), ClientError> {
         let is_modern = self.topic_pattern.is_some() || self.server_assignor.is_some();
         if is_modern && self.protocol != GroupProtocol::Consumer {
-            let message = "topic_pattern and server_assignor need the consumer protocol";
+            let message = "topic_pattern and server_assignor require GroupProtocol::Consumer";
             return Err(ClientError::InvalidConfig(message.to_owned()));
         }
         Ok(())
@@ -232,7 +236,8 @@ impl Group {
         let listener = listener.filter(|_| !change.partitions().is_empty())?;
         let clock = SharedClock::clone(self.ties.coordinator.client.clock());
         let limit = self.config.rebalance_timeout;
-        let told = async move { listener.tell(change, &*clock, limit).await };
+        let group = self.config.group_id.clone();
+        let told = async move { listener.tell(&group, change, &*clock, limit).await };
         Some(TaskGuard::spawn(told))
     }
 

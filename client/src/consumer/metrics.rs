@@ -4,28 +4,28 @@ use odeon_model::TopicPartition;
 
 use super::Consumer;
 
-/// What a consumer has done since it was made. In brackets is what Kafka's own consumer calls the same.
+/// A consumer's counters since it was created. The names in parentheses are the matching Java client metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct ConsumerMetrics {
     /// Records that polls returned (`records-consumed-total`).
     pub records: u64,
-    /// Their size as it was fetched, mostly compressed (`bytes-consumed-total`).
+    /// Bytes fetched, before decompression (`bytes-consumed-total`).
     pub size_bytes: u64,
-    /// Answers to fetches (`fetch-total`).
+    /// Fetch responses received (`fetch-total`).
     pub fetches: u64,
-    /// How often the group gave it partitions (`rebalance-total`).
+    /// Assignments received from the group (`rebalance-total`).
     pub rebalances: u64,
 }
 
 impl Consumer {
-    /// What it has done until now.
+    /// Returns the consumer's current counters.
     pub fn metrics(&self) -> ConsumerMetrics {
         self.metrics
     }
 
-    /// The records that are still to be polled of a partition, as of its last fetch (`records-lag`); `None` before
-    /// the first, or when it is not read.
+    /// Returns a partition's lag as of its last fetch (`records-lag`). Returns `None` before the first fetch, or
+    /// if the partition is not assigned.
     pub fn lag(&self, partition: &TopicPartition) -> Option<u64> {
         let position = self.positions.get(partition)?;
         let lag = position.high_watermark? - position.next?;

@@ -46,7 +46,8 @@ impl Farewell {
 }
 
 impl Consumer {
-    /// Joins a group at the next poll and reads what it is given there. A group that it is in is left first.
+    /// Subscribes as a member of a group. At the next poll, the consumer leaves its previous group, if any, and
+    /// joins this one.
     pub fn subscribe(&mut self, group: GroupConfig) {
         self.assign([]);
         self.group = Some(Group::new(self.client.clone(), group));
@@ -63,12 +64,17 @@ impl Consumer {
         })
     }
 
+    /// The id of the group that this consumer subscribes as, for log lines.
+    pub(crate) fn group_id(&self) -> Option<&str> {
+        self.group.as_ref().map(|group| &*group.config.group_id)
+    }
+
     /// Ends the memberships in groups that were subscribed to before. What cannot be committed is read again there.
     async fn leave_former(&mut self) {
         loop {
             if let Some(task) = &mut self.leaving {
                 if let Some(Err(error)) = task.join().await {
-                    tracing::warn!(%error, "a group is not left in order");
+                    tracing::warn!(%error, "failed to leave the previous consumer group cleanly");
                 }
                 self.leaving = None;
             }
@@ -80,11 +86,11 @@ impl Consumer {
         }
     }
 
-    /// Commits, if the group commits by itself, and leaves the group. Not cancel safe: it is as if the consumer
-    /// were dropped.
+    /// Commits the positions if automatic commits are enabled, and leaves the group. Not cancel safe: cancelling
+    /// has the same effect as dropping the consumer.
     ///
     /// # Errors
-    /// The commit or the leaving failed; the consumer is closed all the same.
+    /// The commit or the leave request failed. The consumer is closed anyway.
     pub async fn close(mut self) -> Result<(), ClientError> {
         self.leave_former().await;
         match self.part() {
@@ -98,8 +104,8 @@ impl Consumer {
         drop(self.group.as_ref().map(Group::attend));
     }
 
-    /// Whether it reads what is its own: partitions assigned by hand, or all that its group has given to it. Not
-    /// so before the group has, nor while it shares anew.
+    /// Returns whether the consumer has its full assignment, either set manually or received from its group.
+    /// Returns `false` before the first assignment and during a rebalance.
     pub fn is_assigned(&self) -> bool {
         self.group.as_ref().is_none_or(Group::has_share) && !self.must_rebalance()
     }
@@ -154,15 +160,27 @@ impl Consumer {
             let commit = Box::pin(self.commit_before(must_rebalance, interval.is_some()));
             match clock::timeout(&*clock, limit, commit).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::warn!(%error, "offsets are not committed"),
-                Err(error) => tracing::warn!(%error, "offsets may not be committed"),
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, group = self.group_id(), "offset commit failed; records may be read again")
+                }
+                Err(error) => {
+                    tracing::warn!(
+                        %error,
+                        group = self.group_id(),
+                        "offset commit timed out; records may be read again"
+                    )
+                }
             }
             self.committed_at = self.client.clock().monotonic();
         }
         if must_rebalance {
             match Box::pin(self.rebalance()).await {
                 Err(error) if error.is_retriable() => {
-                    tracing::warn!(%error, "does not read its partitions yet");
+                    tracing::warn!(
+                        %error,
+                        group = self.group_id(),
+                        "rebalance did not complete; the next poll retries it"
+                    );
                     return Ok(false);
                 }
                 rebalanced => rebalanced?,
@@ -215,7 +233,11 @@ impl Consumer {
                 self.positions.extend(begun);
                 if is_given {
                     let partitions = self.positions.len();
-                    tracing::info!(group = group_id, partitions, "has its partitions");
+                    tracing::info!(
+                        group = group_id,
+                        partitions,
+                        "consumer received its assignment"
+                    );
                     self.metrics.rebalances += 1;
                 }
                 self.tell(Rebalance::Assigned(new)).await;

@@ -6,7 +6,7 @@ use super::fetch::Fetched;
 use super::{Consumer, Start};
 
 impl Consumer {
-    /// Goes on at another place of a partition that is read; of any other, does nothing.
+    /// Moves the position of an assigned partition. Does nothing for any other partition.
     pub fn seek(&mut self, partition: &TopicPartition, start: Start) {
         if let Some(position) = self.positions.get_mut(partition) {
             position.restart(start);
@@ -14,9 +14,9 @@ impl Consumer {
         }
     }
 
-    /// Polls return nothing of these partitions until they are [resumed](Self::resume). What was fetched of them
-    /// already is kept. In a group they stay this consumer's: go on polling, which also keeps it a member. A
-    /// partition that comes back after a rebalance is not paused.
+    /// Stops returning records of these partitions until they are [resumed](Self::resume). Prefetched records
+    /// are kept. In a group, the partitions stay assigned; keep polling to remain a member. A partition that is
+    /// assigned again after a rebalance is no longer paused.
     ///
     /// ```
     /// # #[tokio::main]
@@ -40,12 +40,12 @@ impl Consumer {
         self.set_paused(partitions, true);
     }
 
-    /// Polls return records of these partitions again.
+    /// Resumes paused partitions.
     pub fn resume<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
         self.set_paused(partitions, false);
     }
 
-    /// The partitions that are [paused](Self::pause).
+    /// Returns the partitions that are [paused](Self::pause).
     pub fn paused(&self) -> Vec<TopicPartition> {
         let paused = self.positions.iter().filter(|(_, one)| one.is_paused);
         paused.map(|(partition, _)| partition.clone()).collect()

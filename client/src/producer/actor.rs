@@ -13,14 +13,14 @@ use ractor::{ActorProcessingErr, ActorRef, RpcReplyPort};
 use super::{Delivery, Producer, Record, RecordMetadata};
 use crate::ClientError;
 
-/// A producer as an actor: the other direction of [`Client::deliver`](crate::Client::deliver).
+/// A producer as an actor; the counterpart of [`Client::deliver`](crate::Client::deliver).
 ///
-/// It takes the next record when the producer has memory for it
-/// ([`ProducerConfig::buffer_bytes`](crate::ProducerConfig::buffer_bytes)) and answers when the record is
-/// written or given up, so whoever waits for answers is slowed down with it. Records wait in the mailbox
-/// until then, and what it has taken in is written also when the actor ends.
+/// The actor takes the next record from its mailbox when the producer has memory for it
+/// ([`ProducerConfig::buffer_bytes`](crate::ProducerConfig::buffer_bytes)), and replies when the record is
+/// acknowledged or has failed. Callers that wait for replies therefore get back-pressure. Records that the actor
+/// has already enqueued are still written if it stops.
 ///
-/// It starts as an actor of [`ractor`], which takes [`Produce`]:
+/// Start it as a [`ractor`] actor and send it [`Produce`] messages:
 ///
 /// ```
 /// # #[tokio::main]
@@ -38,28 +38,28 @@ use crate::ClientError;
 /// # }
 /// ```
 ///
-/// [`Produce`] is a message between nodes as well: in a cluster of `ractor_cluster` this actor is found by its
-/// process group, and called in the same way. Such a call needs a time-out (`call_t!`): an answer may be lost
-/// with its node, and then the record may be written or not.
+/// [`Produce`] also works between nodes: in a `ractor_cluster` cluster, find the actor by its process group and
+/// call it in the same way. Give such a call a timeout (`call_t!`). If the remote node fails, the reply is lost
+/// and the record may or may not have been written.
 ///
-/// With the feature `actix` it also is an actor of that framework, which takes a [`Record`] and can be handed
-/// on as a `Recipient<Record>`.
+/// With the `actix` feature this is also an actix actor. It handles [`Record`] messages and can be passed around
+/// as a `Recipient<Record>`.
 #[derive(Debug)]
 pub struct ProducerActor {
     producer: Arc<Producer>,
 }
 
-/// A record for a [`ProducerActor`], and who is told what became of it.
+/// A request to a [`ProducerActor`]: a record and the port for its result.
 #[derive(Debug)]
 pub struct Produce(
     /// The record.
     pub Record,
-    /// Gets what [`Producer::send`] returns.
+    /// Receives the result of [`Producer::send`].
     pub RpcReplyPort<Result<RecordMetadata, ClientError>>,
 );
 
 impl ProducerActor {
-    /// An actor that is to be started.
+    /// Wraps a producer in an actor, which is not started yet.
     pub fn new(producer: Producer) -> Self {
         Self {
             producer: Arc::new(producer),

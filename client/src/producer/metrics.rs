@@ -3,22 +3,21 @@
 use super::Producer;
 use super::batch::Batch;
 
-/// What a producer has done since it was made. In brackets is what Kafka's own producer calls the same.
+/// A producer's counters since it was created. The names in parentheses are the matching Java client metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct ProducerMetrics {
-    /// Records that are written (`record-send-total`).
+    /// Records written (`record-send-total`).
     pub records: u64,
-    /// Records that were given up (`record-error-total`).
+    /// Records that failed (`record-error-total`).
     pub failed_records: u64,
-    /// Batches that are written.
+    /// Batches written.
     pub batches: u64,
-    /// Their size, compressed.
+    /// Bytes written, after compression.
     pub size_bytes: u64,
-    /// How often a batch had to be sent again.
+    /// Batch retries.
     pub retried_batches: u64,
-    /// The memory that is free for further records; 0 while somebody waits for some
-    /// (`buffer-available-bytes`).
+    /// Free buffer memory in bytes; 0 while a caller is waiting for memory (`buffer-available-bytes`).
     pub free_bytes: u64,
 }
 
@@ -36,7 +35,7 @@ impl ProducerMetrics {
 }
 
 impl Producer {
-    /// What it has done until now.
+    /// Returns the producer's current counters.
     pub fn metrics(&self) -> ProducerMetrics {
         ProducerMetrics {
             free_bytes: self.shared.memory.available_bytes(),

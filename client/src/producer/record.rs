@@ -9,32 +9,32 @@ use tokio::sync::Notify;
 
 use crate::ClientError;
 
-/// A record to be written.
+/// A record to produce.
 ///
 /// ```
 /// use odeon_client::Record;
 ///
 /// let paid = Record::to("orders").key("42").value("paid").header("by", "card");
-/// let deleted = Record::to("orders").key("42"); // from a compacted topic
+/// let deleted = Record::to("orders").key("42"); // a tombstone
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// The topic.
     pub topic: Arc<str>,
-    /// The partition; chosen by the key, or by the producer, when none is named.
+    /// The partition. If `None`, the partitioner chooses it.
     pub partition: Option<PartitionId>,
     /// The key.
     pub key: Option<Bytes>,
-    /// The value; none deletes the key from a compacted topic.
+    /// The value. `None` is a tombstone, which deletes the key from a compacted topic.
     pub value: Option<Bytes>,
     /// The headers.
     pub headers: Vec<RecordHeader>,
-    /// Milliseconds since 1970; now, when none is given.
+    /// The timestamp in milliseconds since the Unix epoch. If `None`, the producer uses the current time.
     pub timestamp_ms: Option<i64>,
 }
 
 impl Record {
-    /// A record for a topic, without key and value.
+    /// Creates a record for a topic, without a key or value.
     pub fn to(topic: impl Into<Arc<str>>) -> Self {
         Self {
             topic: topic.into(),
@@ -60,7 +60,7 @@ impl Record {
         self
     }
 
-    /// Names the partition.
+    /// Sets the partition.
     #[must_use]
     pub fn partition(mut self, partition: PartitionId) -> Self {
         self.partition = Some(partition);
@@ -74,7 +74,7 @@ impl Record {
         self
     }
 
-    /// Sets the timestamp, in ms since 1970.
+    /// Sets the timestamp, in milliseconds since the Unix epoch.
     #[must_use]
     pub fn timestamp_ms(mut self, timestamp_ms: i64) -> Self {
         self.timestamp_ms = Some(timestamp_ms);
@@ -93,16 +93,17 @@ impl Record {
     }
 }
 
-/// Where a record was written.
+/// The topic, partition and offset of a record that was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordMetadata {
     /// The topic.
     pub topic: Arc<str>,
     /// The partition.
     pub partition: PartitionId,
-    /// The offset; -1 when the broker does not tell, as with acks 0 or after a duplicate.
+    /// The offset, or -1 if the broker does not report it, as with `acks=0` or after a duplicate.
     pub offset: Offset,
-    /// The append time, in ms since 1970, if the topic keeps that instead of the record's own.
+    /// The broker's append time in milliseconds since the Unix epoch, if the topic has
+    /// `message.timestamp.type=LogAppendTime`.
     pub append_time_ms: Option<i64>,
 }
 
@@ -189,7 +190,8 @@ impl Fate {
     }
 }
 
-/// What will become of a record: see [`Producer`](crate::Producer). Dropping it does not take the record back.
+/// The pending result of an enqueued record: see [`Producer`](crate::Producer). Dropping it does not cancel the
+/// record.
 #[derive(Debug)]
 pub struct Delivery {
     pub(super) batch: Arc<Fate>,
@@ -198,12 +200,12 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// The record's partition.
+    /// Returns the record's partition.
     pub fn partition(&self) -> &TopicPartition {
         &self.batch.partition
     }
 
-    /// What became of the record, if it is known already.
+    /// Returns the result if it is already available, without waiting.
     pub fn now(&self) -> Option<Result<RecordMetadata, ClientError>> {
         let (batch, index) = self.place();
         match batch.outcome.get()? {
@@ -212,12 +214,12 @@ impl Delivery {
         }
     }
 
-    /// Waits until the record is written, or given up.
+    /// Waits until the record is acknowledged or has failed.
     ///
     /// Cancel safe.
     ///
     /// # Errors
-    /// Why it was given up: refused by the broker, expired, or the producer was dropped.
+    /// The broker rejected the record, the delivery timeout expired, or the producer was dropped.
     pub async fn wait(&mut self) -> Result<RecordMetadata, ClientError> {
         loop {
             let (batch, index) = self.place();

@@ -54,7 +54,7 @@ impl Routes {
                 Err(ClientError::refused(
                     format!("write to {partition}"),
                     ErrorCode::UnknownTopicOrPartition.code(),
-                    Some(format!("the topic's partitions go from 0 to {last}")),
+                    Some(format!("the topic has partitions 0 to {last}")),
                 ))
             }
         }

@@ -259,7 +259,7 @@ impl Sender {
             let found = match client.refresh_elsewhere(&names).await {
                 Ok((cluster, _)) => names.iter().all(|name| cluster.topic(name).is_some()),
                 Err(error) => {
-                    tracing::debug!(%error, "no metadata");
+                    tracing::debug!(%error, ?names, "producer failed to refresh topic metadata");
                     false
                 }
             };
@@ -363,7 +363,7 @@ impl Sender {
                         node.backoff = self.client.backoff();
                     }
                     Err(error) => {
-                        tracing::debug!(%error, broker = id, "no connection");
+                        tracing::debug!(%error, broker = id, "producer failed to connect to a broker");
                         let pause = node.backoff.next(self.client.rng());
                         node.not_before = self.client.clock().monotonic() + pause;
                         self.forget_leads_of(id);

@@ -31,21 +31,22 @@ mod requests;
 
 pub(super) use ongoing::Ongoing;
 
-/// How a producer of transactions behaves: see [`TransactionalProducer`].
+/// Configuration of a [`TransactionalProducer`].
 #[derive(Debug, Clone)]
 pub struct TransactionalConfig {
-    /// Who it is (`transactional.id`): of all producers that take the same id over, only the last one
-    /// can write.
+    /// The transactional id (`transactional.id`). Starting a producer fences all earlier producers with the same
+    /// id. Required.
     pub transactional_id: String,
-    /// How long a transaction may take (60 s, `transaction.timeout.ms`): then its coordinator aborts it,
-    /// and shuts the producer out.
+    /// The maximum duration of a transaction (`transaction.timeout.ms`). After it, the coordinator aborts the
+    /// transaction and fences the producer. Default: 60 s.
     pub timeout: Duration,
-    /// How records are written: idempotently, with acks all.
+    /// The producer's configuration, which must use idempotence and [`Acks::All`](crate::Acks::All).
+    /// Default: that of [`ProducerConfig`].
     pub producer: ProducerConfig,
 }
 
 impl TransactionalConfig {
-    /// The defaults for a transactional id.
+    /// Returns the default configuration for a transactional id.
     pub fn new(transactional_id: impl Into<String>) -> Self {
         Self {
             transactional_id: transactional_id.into(),
@@ -69,7 +70,7 @@ enum Stage {
     Renewing,
 }
 
-/// Writes records in transactions, one after the other. See [`Client::transactional_producer`].
+/// Writes records in transactions, one transaction at a time. See [`Client::transactional_producer`].
 ///
 /// ```
 /// # #[tokio::main]
@@ -89,8 +90,8 @@ enum Stage {
 /// # }
 /// ```
 ///
-/// After any error the next [`begin`](Self::begin) tells whether the producer can go on: it aborts what is
-/// open, or fails with [`ClientError::ProducerFenced`].
+/// After any error, call [`begin`](Self::begin) to find out whether the producer can continue. It aborts the
+/// open transaction, or fails with [`ClientError::ProducerFenced`].
 #[derive(Debug)]
 pub struct TransactionalProducer {
     producer: Producer,
@@ -110,7 +111,7 @@ impl TransactionalProducer {
         config: TransactionalConfig,
     ) -> Result<Self, ClientError> {
         if !config.producer.is_idempotent() {
-            let message = "transactions need idempotence and acks=all".to_owned();
+            let message = "transactions require idempotence and acks=all".to_owned();
             return Err(ClientError::InvalidConfig(message));
         }
         let (kind, id) = (Coordinated::TransactionalId, &config.transactional_id);
@@ -128,15 +129,15 @@ impl TransactionalProducer {
         })
     }
 
-    /// Begins a transaction. What is left of the last one comes first: it is aborted, unless its
-    /// [`commit`](Transaction::commit) was under way.
+    /// Begins a transaction. An unfinished previous transaction is completed first: it is committed if its
+    /// [`commit`](Transaction::commit) was in progress, and aborted otherwise.
     ///
     /// Cancel safe.
     ///
     /// # Errors
-    /// - [`ClientError::ProducerFenced`]: the producer is of no use any more.
-    /// - [`ClientError::TransactionAborted`]: the last transaction was to be committed, and could not.
-    /// - The coordinator does not answer in time.
+    /// - [`ClientError::ProducerFenced`]: the producer can no longer be used.
+    /// - [`ClientError::TransactionAborted`]: the pending commit of the previous transaction failed.
+    /// - The coordinator does not respond in time.
     pub async fn begin(&mut self) -> Result<Transaction<'_>, ClientError> {
         self.settle().await?;
         self.producer.shared.lock().transaction = Some(Ongoing::new(self.identity));
@@ -144,11 +145,11 @@ impl TransactionalProducer {
         Ok(Transaction { owner: self })
     }
 
-    /// Brings the last transaction to its end, as [`begin`](Self::begin) does, and ends the producer.
-    /// After a mere drop, also of this call, its coordinator does so when the transaction has taken too long.
+    /// Completes the previous transaction, as [`begin`](Self::begin) does, and closes the producer. If the
+    /// producer or this future is dropped instead, the coordinator ends the transaction when it times out.
     ///
     /// # Errors
-    /// As `begin`; the producer is closed all the same.
+    /// As `begin`. The producer is closed anyway.
     pub async fn close(mut self) -> Result<(), ClientError> {
         let settled = self.settle().await;
         self.producer.close().await;
@@ -296,15 +297,14 @@ impl Drop for Doubt<'_> {
     }
 }
 
-/// An open transaction. Those who read committed records see what is written in it once it is committed,
-/// and all of it at once.
+/// An open transaction. `read_committed` consumers see its records only after it is committed.
 ///
-/// After any error, and after a call that was dropped half-way, it can only be aborted. One that is
-/// dropped is aborted when its producer begins the next.
+/// After an error or a cancelled call, the transaction can only be aborted. A dropped transaction is aborted
+/// when its producer begins the next one.
 ///
-/// A copy that neither loses nor doubles a record commits the offsets it has read up to together with what
-/// it has written. After an error, or a call that was dropped, it begins the next transaction, goes back, and polls,
-/// in this order; `examples/transactional_copy.rs` is one that runs:
+/// For exactly-once processing, commit the consumed offsets in the same transaction as the output. After an
+/// error or a cancelled call, begin the next transaction, seek to the committed offsets, and poll, in that
+/// order. `examples/transactional_copy.rs` is a complete program:
 ///
 /// ```
 /// # use std::time::Duration;
@@ -318,11 +318,11 @@ impl Drop for Doubt<'_> {
 /// # let has_failed = false;
 /// let mut consumer = client.consumer(Default::default());
 /// consumer.subscribe(GroupConfig {
-///     auto_commit_interval: None, // the transactions do that
+///     auto_commit_interval: None, // the transactions commit the offsets
 ///     ..GroupConfig::new("copiers", vec!["orders".to_owned()])
 /// });
-/// // Again and again:
-/// let transaction = producer.begin().await?; // brings the last one to its end, whatever became of it
+/// // In a loop:
+/// let transaction = producer.begin().await?; // also completes the previous transaction
 /// if has_failed {
 ///     consumer.seek_to_committed().await?;
 /// }
@@ -341,7 +341,7 @@ pub struct Transaction<'a> {
 }
 
 impl Transaction<'_> {
-    /// Writes a record and waits until it is written.
+    /// Sends a record in this transaction and waits for its acknowledgement.
     ///
     /// # Errors
     /// [`ClientError::TransactionAborted`] with the reason, or [`ClientError::ProducerFenced`].
@@ -350,8 +350,7 @@ impl Transaction<'_> {
         delivery.wait().await.map_err(ClientError::aborts)
     }
 
-    /// Takes a record in, as [`Producer::enqueue`] does. [`commit`](Self::commit) waits until it is
-    /// written.
+    /// Enqueues a record, like [`Producer::enqueue`]. [`commit`](Self::commit) waits for its acknowledgement.
     ///
     /// # Errors
     /// As [`Transaction::send`].
@@ -359,11 +358,12 @@ impl Transaction<'_> {
         self.owner.surely(self.owner.enqueue(record)).await
     }
 
-    /// Commits offsets of a consumer's group with the transaction, each that of the next record to read. The group
-    /// must not commit them by itself: see [`Consumer::group_metadata`](crate::Consumer::group_metadata).
+    /// Commits consumer offsets as part of this transaction. Each is the offset of the next record to read. The
+    /// consumer must not commit automatically: see
+    /// [`Consumer::group_metadata`](crate::Consumer::group_metadata).
     ///
     /// # Errors
-    /// As [`Transaction::send`]; also when the consumer has lost its partitions to others.
+    /// As [`Transaction::send`], and also if the consumer has lost its partitions.
     pub async fn send_offsets(
         &self,
         group: &GroupMetadata,
@@ -381,15 +381,16 @@ impl Transaction<'_> {
             .await
     }
 
-    /// Waits until everything is written, and commits it. If something is not, the transaction is aborted.
+    /// Waits until all records are acknowledged, then commits. If a record failed, the transaction is aborted.
     ///
-    /// Not cancel safe: dropped half-way, or without an answer in time, it may be committed already. The
-    /// producer's next `begin` brings it to its end.
+    /// Not cancel safe: after a cancellation or a timeout, the transaction may already be committed. The
+    /// producer's next `begin` completes it.
     ///
     /// # Errors
-    /// - [`ClientError::TransactionAborted`]: nobody will see any of it.
-    /// - [`ClientError::ProducerFenced`]: the same, unless somebody took the id over behind the commit.
-    /// - One that [is retriable](ClientError::is_retriable): there was no answer in time.
+    /// - [`ClientError::TransactionAborted`]: nothing was committed.
+    /// - [`ClientError::ProducerFenced`]: nothing was committed, unless the producer was fenced after the
+    ///   commit.
+    /// - A [retriable](ClientError::is_retriable) error: the request timed out and the outcome is unknown.
     pub async fn commit(self) -> Result<(), ClientError> {
         let owner = self.owner;
         owner.producer.flush().await;
@@ -405,12 +406,12 @@ impl Transaction<'_> {
         }
     }
 
-    /// Aborts the transaction: nobody who reads committed records will see any of it.
+    /// Aborts the transaction. `read_committed` consumers see none of its records.
     ///
-    /// Cancel safe: the producer's next `begin` goes on with it.
+    /// Cancel safe: the producer's next `begin` completes the abort.
     ///
     /// # Errors
-    /// [`ClientError::ProducerFenced`], or the coordinator does not answer in time.
+    /// [`ClientError::ProducerFenced`], or the coordinator does not respond in time.
     pub async fn abort(self) -> Result<(), ClientError> {
         self.owner.settle().await
     }

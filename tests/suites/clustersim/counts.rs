@@ -109,13 +109,13 @@ impl<S: tracing::Subscriber> Layer<S> for Events {
         let mut message = Message::default();
         event.record(&mut message);
         self.1.note(|| format!("log {}{}", message.0, message.1));
-        if message.0.contains("the log is cut") {
+        if message.0.contains("diverges from the leader") {
             self.0.truncations.fetch_add(1, Ordering::Relaxed);
         }
-        if message.0 == "compacted" {
+        if message.0 == "compacted a partition's log" {
             self.0.compactions.fetch_add(1, Ordering::Relaxed);
         }
-        if ["the ISR stays as it is", "a heartbeat was refused"]
+        if ["ISR change failed", "broker heartbeat failed"]
             .iter()
             .any(|word| message.0.contains(word))
         {

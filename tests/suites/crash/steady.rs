@@ -32,11 +32,11 @@ struct Standing {
 const TELLING: &[&str] = &[
     "this node is the active controller",
     "no longer the active controller",
-    "fenced: no heartbeat",
-    "a broker's process is gone",
-    "asks for another ISR",
+    "fenced brokers",
+    "a broker's process has exited",
+    "requesting an ISR change",
     "registered",
-    "cannot be appended",
+    "follower failed to append",
     "panicked",
 ];
 

@@ -16,13 +16,13 @@ use crate::slot::{Slot, SlotError};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AddChildError {
     /// A child of this name exists.
-    #[error("a child of this name exists")]
+    #[error("a child with this name already exists")]
     NameTaken,
     /// The supervisor has all the children it may have.
     #[error("the supervisor has too many children")]
     TooManyChildren,
     /// Its start failed.
-    #[error("the start failed: {reason}")]
+    #[error("failed to start: {reason}")]
     StartFailed {
         /// What the start function said.
         reason: String,
@@ -199,7 +199,7 @@ impl RootSupervisor {
         if !self.task.is_finished() {
             drop((&mut self.task).await);
         }
-        let killed = || RootExit::Failed("it was killed or has panicked".to_owned());
+        let killed = || RootExit::Failed("the root supervisor was killed or panicked".to_owned());
         self.exit.get().cloned().unwrap_or_else(killed)
     }
 

@@ -87,7 +87,7 @@ impl Shell {
         for spec in specs {
             let name = Arc::clone(&spec.name);
             let key = self.insert(spec, false, None);
-            keys.push(key.ok_or_else(|| format!("two children are called '{name}'"))?);
+            keys.push(key.ok_or_else(|| format!("duplicate child name '{name}'"))?);
         }
         for key in keys {
             self.machine.bring_up(key);
@@ -152,7 +152,7 @@ impl Shell {
             (Some(refusal), Some(reply)) => drop(reply.send(Err(refusal))),
             (Some(refusal), None) => {
                 let supervisor = &*self.options.name;
-                tracing::warn!(supervisor, child = %spec.name, %refusal, "child refused");
+                tracing::warn!(supervisor, child = %spec.name, %refusal, "supervisor rejected a new actor");
             }
             (None, reply) => {
                 if let Some(key) = self.insert(spec, true, reply) {
@@ -247,7 +247,7 @@ impl Shell {
         }
         if let Some(record) = self.machine.child(key) {
             let supervisor = &*self.options.name;
-            tracing::debug!(supervisor, child = %record.name, actor = %id, "child started");
+            tracing::debug!(supervisor, child = %record.name, actor = %id, "actor started");
         }
         id
     }
@@ -258,7 +258,7 @@ impl Shell {
         let Some(record) = self.machine.child(key) else {
             return;
         };
-        tracing::warn!(supervisor, child = %record.name, why, "child failed to start");
+        tracing::warn!(supervisor, child = %record.name, why, "actor failed to start");
         let restarts = record.restarts;
         let now = self.now();
         self.machine.start_failed(key, why, now);
@@ -303,11 +303,11 @@ impl Shell {
             Exit::Normal(reason) => {
                 count(&self.options.counters.exits);
                 let why = reason.as_deref().unwrap_or("");
-                tracing::debug!(supervisor, child = %record.name, actor = %id, why, "child ended");
+                tracing::debug!(supervisor, child = %record.name, actor = %id, why, "actor stopped");
             }
             Exit::Failure(why) | Exit::Fatal(why) => {
                 count(&self.options.counters.failures);
-                tracing::warn!(supervisor, child = %record.name, actor = %id, why, "child failed");
+                tracing::warn!(supervisor, child = %record.name, actor = %id, why, "actor failed");
             }
         }
         let now = self.now();
@@ -318,7 +318,10 @@ impl Shell {
 
     pub(crate) fn check_alive(&mut self, key: Key, id: ActorId) {
         if self.by_actor.get(&id) == Some(&key) {
-            self.exited(id, Exit::Failure("ended unseen".to_owned()));
+            self.exited(
+                id,
+                Exit::Failure("stopped without notifying its supervisor".to_owned()),
+            );
         }
     }
 

@@ -273,7 +273,7 @@ impl Machine {
             window,
         } = self.intensity;
         self.effects.push(Effect::Escalate(format!(
-            "more than {max_restarts} restarts in {window:?}, the last one of '{name}': {why}"
+            "more than {max_restarts} restarts in {window:?}; the last was of '{name}': {why}"
         )));
     }
 

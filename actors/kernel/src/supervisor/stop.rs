@@ -45,11 +45,14 @@ impl StopJob {
         if !stopped {
             if self.shutdown != Shutdown::Kill {
                 count(&self.counters.kills);
-                tracing::warn!(child = %self.name, "child did not stop in time and is killed");
+                tracing::warn!(child = %self.name, "actor did not stop in time; killing it");
             }
             kill_tree(cell);
             if timeout(clock, GRACE, cell.wait(None)).await.is_err() {
-                tracing::error!(child = %self.name, "child survives its kill: a handler blocks");
+                tracing::error!(
+                    child = %self.name,
+                    "actor is still running after being killed; one of its handlers is blocked"
+                );
                 return;
             }
         }
@@ -74,6 +77,6 @@ pub(crate) fn kill_tree(top: &ActorCell) {
 /// Waits until an ended actor has dropped its state.
 pub(crate) async fn await_end(clock: &dyn Clock, name: &str, task: tokio::task::JoinHandle<()>) {
     if timeout(clock, GRACE, task).await.is_err() {
-        tracing::error!(child = %name, "child has ended but does not drop its state");
+        tracing::error!(child = %name, "actor stopped but has not released its state");
     }
 }

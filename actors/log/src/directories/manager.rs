@@ -151,7 +151,7 @@ impl LogManager {
                     path: path.join(crate::format::meta::META),
                     key: "directory.id",
                     found: dir.state.id().to_string(),
-                    wanted: format!("another one than {}", twin.state.path().display()),
+                    wanted: format!("(an id other than that of {})", twin.state.path().display()),
                 });
             }
             dirs.push(dir);
@@ -351,10 +351,13 @@ impl LogManager {
     fn make_folder(&self, dir: &Dir, path: &Path, topic_id: Uuid) -> Result<Recovered> {
         let held = self.disk.read_dir(path);
         if held.is_ok_and(|held| !held.iter().all(is_of_a_beginning)) {
-            let (path, detail) = (path.to_owned(), "it holds something already".to_owned());
+            let (path, detail) = (
+                path.to_owned(),
+                "the directory of a new partition is not empty".to_owned(),
+            );
             return Err(LogError::Corrupt { path, detail });
         }
-        let made = self.disk.create_dir_all(path).at("making", path);
+        let made = self.disk.create_dir_all(path).at("creating", path);
         let made = made.and_then(|()| write_topic_id(&self.disk, path, topic_id));
         if let Err(error) = &made {
             dir.state.judge(error);

@@ -90,7 +90,7 @@ impl LogSource {
         let mut size_bytes = 0;
         for (_, path) in segments(disk, &folder)? {
             let file = disk.open(&path, OpenMode::Read).at("opening", &path)?;
-            size_bytes += file.len().at("measuring", &path)?;
+            size_bytes += file.len().at("reading the size of", &path)?;
         }
         Ok(Self {
             topic_id: checkpoint::read_topic_id(disk, &folder)?,
@@ -143,10 +143,12 @@ impl LogSource {
                 detail,
             };
             if *base < end {
-                return Err(corrupt(format!("the segment before it ends at {end}")));
+                return Err(corrupt(format!(
+                    "the previous segment ends at offset {end}"
+                )));
             }
             let file = disk.open(path, OpenMode::Read).at("opening", path)?;
-            let len = file.len().at("measuring", path)?;
+            let len = file.len().at("reading the size of", path)?;
             let (mut newest, mut next) = (-1, *base);
             let offsets = *base..=base.saturating_add(i64::from(i32::MAX));
             let found = scan(&*file, path, 0, offsets, |_, header, batch| {
@@ -164,7 +166,7 @@ impl LogSource {
             end = found.next_offset;
             let is_last = at + 1 == segments.len();
             if let Some(fault) = found.fault {
-                let detail = format!("at {}: {fault}", found.valid_bytes);
+                let detail = format!("at byte {}: {fault}", found.valid_bytes);
                 if self.clean || !is_last || end < self.recovery_point {
                     return Err(corrupt(detail));
                 }

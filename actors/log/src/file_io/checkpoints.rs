@@ -55,7 +55,7 @@ impl Checkpoints {
             }
             let table = match checkpoint::read_offsets(&self.disk, &path) {
                 Err(LogError::Corrupt { path, detail }) => {
-                    tracing::warn!(path = %path.display(), detail, "starting without it");
+                    tracing::warn!(path = %path.display(), detail, "ignoring a corrupt checkpoint file");
                     sound &= [CLEANED_TO, LOST_RECORDS].contains(&name);
                     continue;
                 }

@@ -154,7 +154,11 @@ impl DirState {
     pub fn fail(&self, reason: &str) {
         let mut held = lock(&self.reason);
         if held.is_none() {
-            tracing::error!(dir = %self.path.display(), reason, "log directory goes offline");
+            tracing::error!(
+                dir = %self.path.display(),
+                reason,
+                "log directory failed and is offline until the node restarts"
+            );
             *held = Some(reason.to_owned());
         }
         self.offline.store(true, Ordering::Release);

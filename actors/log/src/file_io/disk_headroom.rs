@@ -60,7 +60,7 @@ pub(crate) fn borrow(bytes: u64, space: io::Result<(u64, u64)>) -> io::Result<()
 fn left(bytes: u64, free: u64, kept: u64) -> io::Result<u64> {
     free.saturating_sub(kept).checked_sub(bytes).ok_or_else(|| {
         let message = format!(
-            "{} MB are free, of which {} are kept for what is no record",
+            "{} MB are free, of which {} MB are reserved for metadata and log maintenance",
             free / 1_000_000,
             kept.div_ceil(1_000_000)
         );

@@ -242,9 +242,9 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
 /// Empties a file; whether there was anything in it. One that is empty is left alone: ext4 writes a file
 /// that was cut to nothing to the disk as soon as it is closed, even a new one.
 pub(crate) fn empty(file: &dyn DiskFile, path: &Path) -> Result<bool> {
-    let is_filled = file.len().at("measuring", path)? > 0;
+    let is_filled = file.len().at("reading the size of", path)? > 0;
     if is_filled {
-        file.set_len(0).at("emptying", path)?;
+        file.set_len(0).at("truncating", path)?;
     }
     Ok(is_filled)
 }

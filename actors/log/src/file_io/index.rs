@@ -160,7 +160,7 @@ impl<E: Entry> IndexFile<E> {
         }
         let (file, path) = (self.slot.get()?, self.slot.path());
         let len = stored * E::SIZE as u64;
-        if file.len().at("measuring", &path)? != len {
+        if file.len().at("reading the size of", &path)? != len {
             file.set_len(len).at("trimming", &path)?;
             write(&self.state).dirty = true;
         }
@@ -244,7 +244,7 @@ impl<E: Entry> IndexFile<E> {
             return Ok(());
         }
         let (file, path) = (self.slot.get()?, self.slot.path());
-        let len = file.len().at("measuring", &path)?;
+        let len = file.len().at("reading the size of", &path)?;
         let corrupt = |detail: String| LogError::Corrupt {
             path: path.clone(),
             detail,
@@ -255,7 +255,9 @@ impl<E: Entry> IndexFile<E> {
             )));
         }
         match self.last()? {
-            Some(last) if !makes_sense(&last) => Err(corrupt(format!("last entry is {last:?}"))),
+            Some(last) if !makes_sense(&last) => {
+                Err(corrupt(format!("the last entry is invalid: {last:?}")))
+            }
             _ => Ok(()),
         }
     }
@@ -310,7 +312,7 @@ impl<E: Entry> IndexFile<E> {
             return Ok(*write(&self.state).stored.get_or_insert(0));
         }
         let file = self.slot.get()?;
-        let len = file.len().at("measuring", &self.slot.path())?;
+        let len = file.len().at("reading the size of", &self.slot.path())?;
         // A preallocated tail is all zeros, and entries are not: a binary search finds the border.
         let (mut low, mut high) = (0, len / E::SIZE as u64);
         if high > 0 && !self.read_one(&*file, high - 1)?.is_padding() {
@@ -355,7 +357,7 @@ impl<E: Entry> IndexFile<E> {
     fn short(&self) -> LogError {
         LogError::Corrupt {
             path: self.slot.path(),
-            detail: "it became shorter".to_owned(),
+            detail: "the file is shorter than expected".to_owned(),
         }
     }
 }

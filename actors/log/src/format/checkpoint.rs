@@ -41,7 +41,7 @@ const MAX_CHECKPOINT_BYTES: u64 = 64 << 20;
 
 /// The text does not follow the format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not a checkpoint of version 0")]
+#[error("not a version 0 checkpoint file")]
 pub(crate) struct Malformed;
 
 /// The lines behind the two of the head, as many as the head says.
@@ -78,13 +78,13 @@ pub(crate) fn read_text(disk: &SharedDisk, path: &Path) -> Result<Option<String>
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         opened => opened.at("opening", path)?,
     };
-    let len = file.len().at("measuring", path)?;
+    let len = file.len().at("reading the size of", path)?;
     let corrupt = |detail: &str| LogError::Corrupt {
         path: path.into(),
         detail: detail.into(),
     };
     if len > MAX_CHECKPOINT_BYTES {
-        return Err(corrupt("too long"));
+        return Err(corrupt("the file is too large"));
     }
     let bytes = file.read().at("reading", path)?;
     String::from_utf8(bytes)
@@ -140,7 +140,7 @@ pub(crate) fn read_topic_id(disk: &SharedDisk, folder: &Path) -> Result<Option<U
         .map(Some)
         .ok_or_else(|| LogError::Corrupt {
             path,
-            detail: "not a partition.metadata of version 0".to_owned(),
+            detail: "not a version 0 partition.metadata file".to_owned(),
         })
 }
 

@@ -71,7 +71,7 @@ impl MetaProperties {
         let directory_id = match value("directory.id") {
             Some(id) => id
                 .parse()
-                .map_err(|_| corrupt("directory.id is not an id"))?,
+                .map_err(|_| corrupt("directory.id is not a valid id"))?,
             None => Uuid::ZERO,
         };
         Ok(Some(Self {

@@ -70,20 +70,24 @@ pub(crate) fn encode(states: &ProducerStates) -> Vec<u8> {
 
 /// Reads a file's bytes; the error says what is wrong with them.
 pub(crate) fn decode(file: &[u8]) -> Result<ProducerStates, &'static str> {
-    let (head, entries) = file.split_at_checked(HEAD_BYTES).ok_or("it is too short")?;
-    let (_, body) = file.split_at_checked(6).ok_or("it is too short")?;
+    let (head, entries) = file
+        .split_at_checked(HEAD_BYTES)
+        .ok_or("the snapshot is too short")?;
+    let (_, body) = file
+        .split_at_checked(6)
+        .ok_or("the snapshot is too short")?;
     if head.get(..2) != Some(&VERSION.to_be_bytes()) {
-        return Err("its version is unknown");
+        return Err("unknown snapshot version");
     }
     if head.get(2..6) != Some(&crc32c(body).to_be_bytes()) {
-        return Err("its CRC does not match");
+        return Err("CRC mismatch");
     }
     let count = head
         .get(6..10)
         .and_then(|b| b.try_into().ok())
         .map_or(0, u32::from_be_bytes);
     if entries.len() as u64 != u64::from(count) * ENTRY_BYTES as u64 {
-        return Err("its length does not match its entry count");
+        return Err("the snapshot's length does not match its entry count");
     }
     let mut states = ProducerStates::default();
     for bytes in entries.chunks_exact(ENTRY_BYTES) {

@@ -47,7 +47,7 @@ impl<'a> HeaderWalk<'a> {
             .map_err(|error| self.corrupt(position, &error.to_string()))?;
         let next = position + header.size_bytes() as u64;
         if next > self.end {
-            return Err(self.corrupt(position, "the batch is longer than the file"));
+            return Err(self.corrupt(position, "the batch extends past the end of the file"));
         }
         self.position = next;
         Ok(Some((position, header)))
@@ -76,7 +76,7 @@ impl<'a> HeaderWalk<'a> {
     }
 
     fn corrupt(&self, position: u64, detail: &str) -> LogError {
-        let detail = format!("at {position}: {detail}");
+        let detail = format!("at byte {position}: {detail}");
         LogError::Corrupt {
             path: self.path.clone(),
             detail,
@@ -107,7 +107,7 @@ pub(crate) fn scan(
     offsets: std::ops::RangeInclusive<Offset>,
     mut visit: impl FnMut(u64, &BatchHeader, &[u8]) -> Result<()>,
 ) -> Result<Scan> {
-    let len = file.len().at("measuring", path)?;
+    let len = file.len().at("reading the size of", path)?;
     let mut found = Scan {
         valid_bytes: position,
         next_offset: *offsets.start(),
@@ -139,12 +139,12 @@ pub(crate) fn scan(
                 buffer.truncate(read);
                 buffer_at = found.valid_bytes;
                 if read < needed {
-                    found.fault = Some("the file became shorter".to_owned());
+                    found.fault = Some("the file is shorter than expected".to_owned());
                     break;
                 }
             }
             Err(Unfit::Needs(_)) => {
-                found.fault = Some("a batch is longer than the file".to_owned());
+                found.fault = Some("a batch extends past the end of the file".to_owned());
                 break;
             }
             Err(Unfit::Bad(why)) => {
@@ -170,13 +170,15 @@ fn check(bytes: &[u8], min_offset: Offset, max_offset: Offset) -> Result<BatchHe
     let header = BatchHeader::parse(bytes).map_err(|error| Unfit::Bad(error.to_string()))?;
     if header.base_offset < min_offset {
         let why = format!(
-            "offset {} where {min_offset} or more was due",
+            "found offset {}, expected at least {min_offset}",
             header.base_offset
         );
         return Err(Unfit::Bad(why));
     }
     if header.last_offset_delta < 0 || header.last_offset() > max_offset {
-        return Err(Unfit::Bad("its offsets do not fit the segment".to_owned()));
+        return Err(Unfit::Bad(
+            "the batch's offsets are out of range for the segment".to_owned(),
+        ));
     }
     let size = header.size_bytes();
     let Some(batch) = bytes.get(..size) else {

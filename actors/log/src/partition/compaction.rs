@@ -414,7 +414,7 @@ impl Cleaning {
         let offset = header.base_offset;
         LogError::Corrupt {
             path: source.segment.log.path(),
-            detail: format!("the batch of offset {offset}: {error}"),
+            detail: format!("batch at offset {offset}: {error}"),
         }
     }
 }

@@ -211,7 +211,7 @@ impl LogReader {
             return Ok(None);
         };
         let first = BatchHeader::parse(buffer.as_ref())
-            .map_err(|error| corrupt(format!("at {position}: {error}")))?;
+            .map_err(|error| corrupt(format!("at byte {position}: {error}")))?;
         let mut found = LogRead {
             next_offset: offset,
             ..LogRead::default()
@@ -220,7 +220,9 @@ impl LogReader {
         let beyond = first.last_offset() >= self.view().log_end();
         if first.base_offset < segment.base_offset || first.last_offset() < offset || beyond {
             let found = first.base_offset;
-            return Err(corrupt(format!("at {position}: a batch of offset {found}")));
+            return Err(corrupt(format!(
+                "at byte {position}: unexpected batch with offset {found}"
+            )));
         }
         let size = first.size_bytes();
         if first.last_offset() >= upper {
@@ -233,7 +235,7 @@ impl LogReader {
         if size > buffer.as_ref().len() {
             if size > left {
                 return Err(corrupt(format!(
-                    "at {position}: a batch is longer than the segment"
+                    "at byte {position}: a batch extends past the end of the segment"
                 )));
             }
             let Some(whole) = fetch(size)? else {
@@ -440,7 +442,7 @@ pub(crate) fn read_batch(segment: &Segment, position: u64, header: &BatchHeader)
         .read_at(&mut bytes, position)
         .at("reading", &path)?;
     if read < bytes.len() {
-        let detail = format!("at {position}: a batch is longer than the file");
+        let detail = format!("at byte {position}: a batch extends past the end of the file");
         return Err(LogError::Corrupt { path, detail });
     }
     Ok(Bytes::from(bytes))

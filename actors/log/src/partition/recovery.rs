@@ -9,13 +9,11 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use odeon_model::{LeaderEpoch, Offset};
-use odeon_records::BatchHeader;
+use odeon_model::Offset;
 
 use crate::config::LogConfig;
 use crate::error::{At, LogError, Result};
 use crate::file_io::files::remove_if_there;
-use crate::format::checkpoint::{self, LEADER_EPOCHS};
 use crate::format::epoch_cache::EpochCache;
 use crate::format::names::{
     INDEX, LOG, SNAPSHOT, SWAP, TIME_INDEX, TXN_INDEX, file_name, parse_offset,
@@ -26,11 +24,13 @@ use crate::partition::last_stable_offset::Undecided;
 use crate::partition::segment::{Place, Segment, relative};
 use crate::partition::shared::Unsynced;
 
+mod epochs;
 mod producers;
 mod remake;
 mod syncing;
 mod tidy;
 
+use epochs::{load_epochs, note_epoch};
 pub(crate) use producers::{Rebuilt, rebuild_producers};
 pub(crate) use remake::remake;
 use tidy::{offset_of, tidy};
@@ -212,7 +212,11 @@ impl Loading<'_> {
         match end {
             Ok(end) => Ok(Some(end)),
             Err(LogError::Corrupt { path, detail }) => {
-                tracing::warn!(path = %path.display(), detail, "not as a clean stop leaves it");
+                tracing::warn!(
+                    path = %path.display(),
+                    detail,
+                    "log is inconsistent despite a clean shutdown; recovering it"
+                );
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -265,7 +269,11 @@ impl Loading<'_> {
             let fits = at == 0 || base == end || (compacted && self.is_gap(end..base));
             if !fits {
                 let path = segment.log.path();
-                tracing::error!(path = %path.display(), end, "does not continue the segment before it");
+                tracing::error!(
+                    path = %path.display(),
+                    end,
+                    "segment does not continue the previous one; truncating the log before it"
+                );
                 keep = at;
                 break;
             }
@@ -289,7 +297,12 @@ impl Loading<'_> {
             if let Some(fault) = found.fault {
                 self.report.cut_bytes += before - found.valid_bytes;
                 let path = segment.log.path();
-                tracing::warn!(path = %path.display(), end, fault, "cut at a bad batch");
+                tracing::warn!(
+                    path = %path.display(),
+                    end,
+                    fault,
+                    "truncated the log at an incomplete or corrupt batch"
+                );
                 keep = at + 1;
                 break;
             }
@@ -307,7 +320,13 @@ impl Loading<'_> {
         if end < recovery_point {
             self.report.lost_synced = true;
             let folder = self.place.folder.path();
-            tracing::error!(path = %folder.display(), end, recovery_point, "synced records are lost");
+            tracing::error!(
+                path = %folder.display(),
+                end,
+                recovery_point,
+                "data loss: the log ends before its recovery point, so records that were synced to \
+                 disk are missing"
+            );
         }
         Ok(end)
     }
@@ -324,7 +343,7 @@ impl Loading<'_> {
             .log
             .get()?
             .len()
-            .at("measuring", &segment.log.path())
+            .at("reading the size of", &segment.log.path())
     }
 
     /// A segment below the recovery point: only its indexes may need help.
@@ -350,10 +369,10 @@ impl Loading<'_> {
         let all = segment.base_offset..=segment.base_offset.saturating_add(i64::from(i32::MAX));
         let found = scan(&*file, &path, 0, all, |_, _, _| Ok(()))?;
         if let Some(detail) = found.fault {
-            let detail = format!("at {}: {detail}", found.valid_bytes);
+            let detail = format!("at byte {}: {detail}", found.valid_bytes);
             return Err(LogError::Corrupt { path, detail });
         }
-        tracing::info!(path = %path.display(), "making the indexes anew");
+        tracing::info!(path = %path.display(), "rebuilding the indexes of a segment");
         let mut has_txns = self.has_txn_index(segment);
         segment.recover(self.interval, |header, _| {
             has_txns |= header.is_control();
@@ -368,31 +387,16 @@ impl Loading<'_> {
     /// Replaces everything by an empty segment.
     fn start_at(&mut self, offset: Offset) -> Result<()> {
         let folder = self.place.folder.path();
-        tracing::error!(path = %folder.display(), offset, "no record left before the log start");
+        tracing::error!(
+            path = %folder.display(),
+            offset,
+            "the log ends before its start offset; restarting it empty at that offset"
+        );
         for lost in self.segments.drain(..) {
             lost.remove()?;
         }
         self.segments.push(Segment::create(self.place, offset)?);
         self.place.disk.sync_dir(&folder).at("syncing", &folder)
-    }
-
-    /// Epochs as the batches tell them.
-    fn walk_epochs(&mut self) -> Result<()> {
-        for segment in &self.segments {
-            let file = segment.log.get()?;
-            let mut walk = segment.walk(&*file, 0);
-            while let Some((_, header)) = walk.next()? {
-                note_epoch(&mut self.epochs, &header);
-            }
-        }
-        Ok(())
-    }
-}
-
-fn note_epoch(epochs: &mut EpochCache, header: &BatchHeader) {
-    let epoch: LeaderEpoch = header.partition_leader_epoch;
-    if epochs.latest().is_none_or(|latest| latest.epoch < epoch) {
-        epochs.assign(epoch, header.base_offset);
     }
 }
 
@@ -405,7 +409,7 @@ fn open_segments(place: &Place, names: &BTreeSet<String>) -> Result<Vec<Arc<Segm
                 .log
                 .get()?
                 .len()
-                .at("measuring", &segment.log.path())?;
+                .at("reading the size of", &segment.log.path())?;
             segment.set_size(len);
             segments.push(segment);
         } else if let Some(offset) = offset_of(&format!("{name}{SWAP}"), SWAP)
@@ -415,22 +419,4 @@ fn open_segments(place: &Place, names: &BTreeSet<String>) -> Result<Vec<Arc<Segm
         }
     }
     Ok(segments)
-}
-
-/// The epochs, and whether they were there.
-fn load_epochs(place: &Place) -> Result<(EpochCache, bool)> {
-    let path = place.folder.join(LEADER_EPOCHS);
-    let text = match checkpoint::read_text(&place.disk, &path) {
-        Ok(Some(text)) => text,
-        Ok(None) => return Ok((EpochCache::default(), false)),
-        Err(LogError::Corrupt { .. }) => String::new(),
-        Err(error) => return Err(error),
-    };
-    Ok(match EpochCache::parse(&text) {
-        Ok(epochs) => (epochs, true),
-        Err(_) => {
-            tracing::warn!(path = %path.display(), "malformed; the epochs are read from the log");
-            (EpochCache::default(), false)
-        }
-    })
 }

@@ -339,7 +339,7 @@ fn newest(segment: &Segment) -> Result<i64> {
         Ok(newest) if newest.timestamp >= 0 => Ok(newest.timestamp),
         Ok(_) | Err(LogError::Corrupt { .. }) => {
             let (file, path) = (segment.log.get()?, segment.log.path());
-            file.modified_ms().at("looking at", &path)
+            file.modified_ms().at("inspecting", &path)
         }
         Err(error) => Err(error),
     }

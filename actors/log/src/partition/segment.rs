@@ -301,7 +301,7 @@ impl Segment {
             visit(header, batch)
         })?;
         if found.fault.is_some() {
-            file.set_len(found.valid_bytes).at("cutting", &path)?;
+            file.set_len(found.valid_bytes).at("truncating", &path)?;
         }
         self.index.finish_rebuild()?;
         self.time_index.finish_rebuild()?;
@@ -314,7 +314,7 @@ impl Segment {
         let file = self.log.get()?;
         *lock(&self.has_surplus) = false;
         self.set_size(position);
-        file.set_len(position).at("cutting", &self.log.path())?;
+        file.set_len(position).at("truncating", &self.log.path())?;
         let end = u32::try_from(offset - self.base_offset).unwrap_or(0);
         self.index.truncate(|e| u64::from(e.position) < position)?;
         self.time_index.truncate(|e| e.relative_offset < end)?;

@@ -62,7 +62,7 @@ impl SyncJob {
         } else if let Err(error) = result.as_ref()
             && !error.is_out_of_descriptors()
         {
-            self.dir.fail(&format!("a sync failed: {error}"));
+            self.dir.fail(&format!("fsync failed: {error}"));
         }
         if result.is_ok() {
             self.shared.prepare_spare(self.work.size_bytes);

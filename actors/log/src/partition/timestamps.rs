@@ -182,7 +182,7 @@ fn first_of(
     for record in records(&batch, Limits::default()) {
         let record = record.map_err(|error| LogError::Corrupt {
             path: segment.log.path(),
-            detail: format!("at {position}: {error}"),
+            detail: format!("at byte {position}: {error}"),
         })?;
         if record.timestamp >= timestamp && record.offset >= offset {
             return Ok(Some(FoundTimestamp {

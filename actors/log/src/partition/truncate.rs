@@ -46,7 +46,10 @@ impl LogWriter {
     /// without descriptors only the log.
     fn judge_cut(&self, result: Result<Offset>) -> Result<Offset> {
         if matches!(&result, Err(error) if error.is_out_of_descriptors()) {
-            tracing::error!(partition = %self.shared.partition, "half cut, and closed until the next start");
+            tracing::error!(
+                partition = %self.shared.partition,
+                "log truncation failed partway; the log is closed until the node restarts"
+            );
             self.shared.closed.store(true, Ordering::Release);
         }
         self.shared.judge(result)
@@ -140,7 +143,7 @@ impl LogWriter {
         if let Err(error) = synced.as_ref()
             && !error.is_out_of_descriptors()
         {
-            self.shared.dir().fail(&format!("a sync failed: {error}"));
+            self.shared.dir().fail(&format!("fsync failed: {error}"));
         }
         synced
     }

@@ -67,7 +67,7 @@ impl LogReader {
         let earlier = self.shared.damaged_from.fetch_min(from, Ordering::AcqRel);
         if from < earlier {
             let partition = self.partition();
-            tracing::error!(%partition, from, "the log is damaged");
+            tracing::error!(%partition, from, "found corrupt records in a partition's log");
         }
     }
 }

@@ -143,7 +143,7 @@ impl LogWriter {
             if let Err(worse) = file.set_len(start) {
                 shared
                     .dir()
-                    .fail(&format!("cannot take back a failed write: {worse}"));
+                    .fail(&format!("cannot roll back a failed write: {worse}"));
             }
             core.reserve.release_active();
             return Err(error).at("writing", &active.log.path());
@@ -164,7 +164,9 @@ impl LogWriter {
             });
             if let Err(error) = noted {
                 // The batches are in the file: an index that cannot be kept ends the directory.
-                shared.dir().fail(&format!("cannot keep an index: {error}"));
+                shared
+                    .dir()
+                    .fail(&format!("cannot update an index: {error}"));
                 return Err(error);
             }
             shared.assign_epoch(header.partition_leader_epoch, header.base_offset);

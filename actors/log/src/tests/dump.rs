@@ -96,14 +96,18 @@ fn each_kind_of_damage_is_named() {
         (
             last(".log"),
             |bytes| bytes.truncate(80),
-            "longer than the file",
+            "past the end of the file",
         ),
         (first(".index"), |bytes| bytes[7] ^= 1, "is not at"),
-        (first(".index"), |bytes| bytes.truncate(11), "not an entry"),
+        (
+            first(".index"),
+            |bytes| bytes.truncate(11),
+            "not a complete entry",
+        ),
         (
             first(".index"),
             |bytes| bytes.rotate_left(8),
-            "does not ascend",
+            "is out of order",
         ),
         (
             first(".timeindex"),
@@ -118,19 +122,23 @@ fn each_kind_of_damage_is_named() {
         (
             first(".txnindex"),
             |bytes| bytes[9] ^= 1,
-            "is no marker of producer 0",
+            "is not a transaction marker of producer 0",
         ),
         (
             first(".txnindex"),
             |bytes| bytes[17] = 1,
-            "began behind its end",
+            "starts after its end",
         ),
-        (first(".txnindex"), |bytes| bytes.push(0), "not an entry"),
+        (
+            first(".txnindex"),
+            |bytes| bytes.push(0),
+            "not a complete entry",
+        ),
         (last(".snapshot"), |bytes| bytes[20] ^= 1, "CRC"),
         (
             last("leader-epoch-checkpoint"),
             |bytes| *bytes = b"0\n2\n3 5\n2 9\n".to_vec(),
-            "do not ascend",
+            "not in ascending order",
         ),
     ];
     for (path, damage, says) in table {

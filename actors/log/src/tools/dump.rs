@@ -202,10 +202,10 @@ fn segment(
         Ok(())
     })?;
     if let Some(fault) = found.fault {
-        let left = file.len().at("measuring", path)? - found.valid_bytes;
+        let left = file.len().at("reading the size of", path)? - found.valid_bytes;
         let at = found.valid_bytes;
         visit(Dumped::Fault(format!(
-            "at {at}: {fault}; {left} bytes from there on were not read"
+            "at byte {at}: {fault}; the remaining {left} bytes were not read"
         )));
     }
     Ok(())
@@ -244,7 +244,9 @@ fn epochs(disk: &SharedDisk, path: &Path, visit: &mut dyn FnMut(Dumped)) -> Resu
         visit(Dumped::Epoch(*entry));
     }
     if epochs.entries().len() != lines {
-        visit(Dumped::Fault("epochs or offsets do not ascend".to_owned()));
+        visit(Dumped::Fault(
+            "epochs or offsets are not in ascending order".to_owned(),
+        ));
     }
     Ok(())
 }

@@ -38,7 +38,7 @@ pub(super) async fn serve(inner: &Arc<Inner>, listener: TcpListener) {
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "a connection could not be accepted");
+                tracing::warn!(%error, "failed to accept a connection from a cluster node");
                 inner.clock.sleep(inner.options.redial.1).await;
             }
         }
@@ -49,7 +49,7 @@ pub(super) async fn serve(inner: &Arc<Inner>, listener: TcpListener) {
 fn place(inner: &Inner) -> Option<OwnedSemaphorePermit> {
     let place = Arc::clone(&inner.handshakes).try_acquire_owned().ok();
     if place.is_none() {
-        tracing::warn!("too many handshakes are under way: a connection is dropped");
+        tracing::warn!("dropped a connection from a cluster node: too many handshakes in progress");
     }
     place
 }
@@ -63,7 +63,11 @@ async fn run(inner: &Arc<Inner>, stream: TcpStream, _place: OwnedSemaphorePermit
         Ok(Err(error)) => error.to_string(),
         Err(elapsed) => elapsed.to_string(),
     };
-    tracing::info!(?from, error, "a connection did not become a link");
+    tracing::info!(
+        ?from,
+        error,
+        "incoming connection did not complete the cluster handshake"
+    );
 }
 
 async fn handshake(
@@ -86,12 +90,16 @@ async fn handshake(
         return std::future::pending().await;
     }
     if let Err(reason) = inner.admissible(&proved.peer) {
-        tracing::warn!(node = proved.peer.node, reason, "a node is refused");
+        tracing::warn!(
+            node = proved.peer.node,
+            reason,
+            "rejected a connection from a node"
+        );
         return proved.decide(&mut stream, Err(reason)).await;
     }
     if proved.peer.purpose == Purpose::Probe {
         return proved
-            .decide(&mut stream, Err("it was a probe".into()))
+            .decide(&mut stream, Err("the connection was only a probe".into()))
             .await;
     }
     offer(inner, stream, proved);
@@ -127,10 +135,16 @@ impl Inner {
     pub(super) fn admissible(&self, peer: &Hello) -> Result<(), String> {
         let own = lock(&self.cluster).clone();
         if peer.node == self.options.node {
-            return Err(format!("node {} is here: an id is one node's", peer.node));
+            return Err(format!(
+                "node id {} is already used by this node",
+                peer.node
+            ));
         }
         if !own.is_empty() && !peer.cluster.is_empty() && own != peer.cluster {
-            return Err(format!("the cluster here is {own}, not {}", peer.cluster));
+            return Err(format!(
+                "this node belongs to cluster {own}, not {}",
+                peer.cluster
+            ));
         }
         Ok(())
     }

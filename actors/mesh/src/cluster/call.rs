@@ -73,6 +73,6 @@ async fn call_here(inner: &Arc<Inner>, service: &'static str, request: Bytes) ->
         let answer = here.handle(here.options.node, service, request).await;
         drop(reply.send(answer));
     });
-    let lost = || MeshError::Failed("the service's task has ended".to_owned());
+    let lost = || MeshError::Failed("the service's task stopped".to_owned());
     answer.await.unwrap_or_else(|_| Err(lost()))
 }

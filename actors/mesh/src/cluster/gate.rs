@@ -142,8 +142,8 @@ fn parse(body: &Bytes) -> Option<(u64, &str, Bytes)> {
 
 async fn answer(inner: &Inner, body: Bytes, reply: RpcReplyPort<Vec<u8>>) {
     let Some((number, service, request)) = parse(&body) else {
-        tracing::warn!("a request of another node that cannot be read");
-        drop(reply.send(encode(Err(MeshError::Refused("not a request".into())))));
+        tracing::warn!("received a malformed request from a cluster node");
+        drop(reply.send(encode(Err(MeshError::Refused("malformed request".into())))));
         return;
     };
     let Some(link) = inner.link_by_number(number) else {
@@ -153,7 +153,7 @@ async fn answer(inner: &Inner, body: Bytes, reply: RpcReplyPort<Vec<u8>>) {
         return;
     };
     let Ok(_running) = Arc::clone(&link.answers).try_acquire_owned() else {
-        let busy = MeshError::Refused("too many requests are being answered".into());
+        let busy = MeshError::Refused("too many requests in flight".into());
         drop(reply.send(encode(Err(busy))));
         return;
     };
@@ -213,7 +213,7 @@ fn encode(answer: Result<Bytes, MeshError>) -> Vec<u8> {
 /// What a reply says.
 pub(super) fn decode(reply: Vec<u8>) -> Result<Bytes, MeshError> {
     let reply = Bytes::from(reply);
-    let unreadable = || MeshError::Failed("a reply that cannot be read".to_owned());
+    let unreadable = || MeshError::Failed("malformed reply".to_owned());
     let status = reply.first().copied().ok_or_else(unreadable)?;
     let tail = reply.slice(1..);
     let text = || String::from_utf8_lossy(&tail).into_owned();

@@ -99,13 +99,13 @@ struct Verdict {
 pub(super) enum HandshakeError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("not a mesh connection of this version")]
+    #[error("the peer does not use this version of the cluster protocol")]
     Preamble,
-    #[error("a message that cannot be read: {0}")]
+    #[error("malformed handshake message: {0}")]
     Garbage(String),
-    #[error("the other side does not prove that it knows the cluster's secret")]
+    #[error("the peer failed to prove that it knows the cluster secret")]
     WrongSecret,
-    #[error("refused by the other side, which did not prove who it is: {0}")]
+    #[error("rejected by an unauthenticated peer: {0}")]
     RefusedByStranger(String),
 }
 
@@ -142,7 +142,7 @@ pub(super) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     send(stream, &Proof { proof }).await?;
     let Verdict { proof, refused } = receive(stream).await?;
     let Some(proof) = proof else {
-        let reason = refused.unwrap_or_else(|| "without a reason".to_owned());
+        let reason = refused.unwrap_or_else(|| "no reason given".to_owned());
         return Err(HandshakeError::RefusedByStranger(shortened(reason)));
     };
     if !proofs.is_acceptor(&proof) {
@@ -166,7 +166,7 @@ pub(super) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     let proofs = Proofs::new(secret, &peer, hello);
     let Proof { proof } = receive(stream).await?;
     if !proofs.is_dialler(&proof) {
-        let refused = Some("the cluster's secret is another one".to_owned());
+        let refused = Some("the cluster secret does not match".to_owned());
         let proof = None;
         send(stream, &Verdict { proof, refused }).await?;
         return Err(HandshakeError::WrongSecret);

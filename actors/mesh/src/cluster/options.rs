@@ -92,7 +92,7 @@ impl ClusterOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
     /// This process has, or has had, one.
-    #[error("this process already has a node in a cluster: a process can be one node only")]
+    #[error("this process already runs a cluster node; only one is allowed per process")]
     OneNodeOnly,
     /// Its actors cannot start.
     #[error("the mesh cannot start: {0}")]

@@ -221,7 +221,8 @@ impl Shell {
             Action::Close(number) => self.close(number),
             Action::Refuse(number) => {
                 if let Some((Held::Offered(offer), _)) = self.held.remove(&number) {
-                    let reason = "a connection the other way is being made".to_owned();
+                    let reason =
+                        "a connection in the other direction is being established".to_owned();
                     decide(&self.inner, *offer, Err(reason), |_| ());
                 }
             }

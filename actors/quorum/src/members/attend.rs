@@ -78,12 +78,12 @@ impl Attendant {
             Answer::Done if !joins => IDLE,
             Answer::Done => {
                 if let Answer::No(why) = self.members.ask(Question::Join { replica: own }).await {
-                    tracing::debug!(%why, "does not vote yet");
+                    tracing::debug!(%why, "this node could not become a quorum voter yet; retrying");
                 }
                 RETRY
             }
             Answer::No(why) => {
-                tracing::debug!(%why, "does not follow yet");
+                tracing::debug!(%why, "this node could not become a quorum observer yet; retrying");
                 RETRY
             }
             Answer::Status(_) => RETRY,
@@ -113,7 +113,10 @@ impl Attendant {
             if gone.is_empty() {
                 return;
             }
-            tracing::info!(?gone, "drops replicas that are not heard of any more");
+            tracing::info!(
+                ?gone,
+                "removing unresponsive observers from the metadata quorum"
+            );
             ChangeMembers::RemoveNodes(gone.into_iter().collect())
         };
         // Nobody else's change is disturbed: it may be the one that is half done.
@@ -121,7 +124,7 @@ impl Attendant {
             return;
         };
         if let Answer::No(why) = self.members.commit(change, true).await {
-            tracing::debug!(%why, "could not tidy up the members");
+            tracing::debug!(%why, "failed to clean up the membership of the metadata quorum");
         }
     }
 

@@ -144,7 +144,7 @@ impl Client {
                         restarts += 1;
                     }
                     if wanted > data.len() || restarts > 3 {
-                        return Err(unreachable("the receiver of a snapshot does not get on"));
+                        return Err(unreachable("the snapshot transfer is making no progress"));
                     }
                     offset = wanted;
                 }
@@ -156,7 +156,7 @@ impl Client {
 
 fn unexpected(reply: &Reply) -> CallError {
     RPCError::Network(NetworkError::from_string(format!(
-        "not the answer asked for: {reply:?}"
+        "unexpected response: {reply:?}"
     )))
 }
 
@@ -221,7 +221,9 @@ impl RaftNetworkV2<Types> for Client {
             .await?
         {
             Reply::Transferred { accepted: true } => Ok(Ok(())),
-            Reply::Transferred { accepted: false } => Err(unreachable("transfer not accepted")),
+            Reply::Transferred { accepted: false } => {
+                Err(unreachable("the leadership transfer was rejected"))
+            }
             other => Err(unexpected(&other)),
         }
     }

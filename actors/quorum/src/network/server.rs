@@ -73,7 +73,7 @@ impl Server {
         let reply = match self.reply(&bytes).await {
             Ok(reply) => reply,
             Err(why) => {
-                tracing::debug!(why, "refused a quorum message");
+                tracing::debug!(why, "rejected a metadata quorum message");
                 Reply::Refused(why)
             }
         };
@@ -189,7 +189,7 @@ impl Server {
             .checked_add(data.len() as u64)
             .is_none_or(|end| end > total)
         {
-            return Err("a chunk goes beyond its snapshot".into());
+            return Err("a chunk extends past the end of its snapshot".into());
         }
         let mut slot = self.incoming();
         let same = slot.as_ref().is_some_and(|incoming| {

@@ -31,7 +31,7 @@ pub(super) fn open(
         let (purged, covered) = (store.purged(), snapshots.last_log_id());
         if purged > covered {
             let text = format!(
-                "{}: the log was purged up to {purged:?}, but no whole snapshot covers that",
+                "{}: the log was purged up to {purged:?}, but no complete snapshot covers those entries",
                 dir.display()
             );
             return Err(OpenError::Io(std::io::Error::new(

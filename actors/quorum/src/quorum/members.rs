@@ -90,7 +90,7 @@ impl Quorum {
         let taken = role.wait_for(|role| !role.ready && role.leader.is_some());
         let clock = &self.shared.parts.clock;
         if timeout(&**clock, HAND_OVER, taken).await.is_err() {
-            tracing::warn!(%heir, "the lead of the quorum was not taken over");
+            tracing::warn!(%heir, "failed to hand over leadership of the metadata quorum");
         }
     }
 }

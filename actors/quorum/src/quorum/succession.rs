@@ -40,7 +40,10 @@ impl Quorum {
             if leader.is_some_and(|leader| leader != node_id) {
                 return;
             }
-            tracing::info!(dead = node_id, "stands for election, the leader is gone");
+            tracing::info!(
+                dead = node_id,
+                "the leader of the metadata quorum is down; starting an election"
+            );
             let request = TransferLeaderRequest::new(metrics.vote, own, None);
             let raft = &self.shared.parts.raft;
             if raft.handle_transfer_leader(request).await.is_err() {

@@ -58,8 +58,10 @@ pub(super) fn encode(out: &mut Vec<u8>, base: u64, position: u64, body: &Body) -
 /// The frame at `position` of the file that starts with `file`, and its size in bytes; or why
 /// there is none.
 pub(super) fn decode(file: &[u8], base: u64, position: u64) -> Result<(Body, u32), &'static str> {
-    let start = usize::try_from(position).map_err(|_| "beyond the end")?;
-    let rest = file.get(start..).ok_or("beyond the end")?;
+    let start = usize::try_from(position).map_err(|_| "a position past the end of the file")?;
+    let rest = file
+        .get(start..)
+        .ok_or("a position past the end of the file")?;
     decode_frame(rest, base, position)
 }
 
@@ -69,21 +71,19 @@ pub(super) fn decode_frame(
     base: u64,
     position: u64,
 ) -> Result<(Body, u32), &'static str> {
-    let (len, rest) = rest
-        .split_first_chunk::<4>()
-        .ok_or("cut within its length")?;
+    let (len, rest) = rest.split_first_chunk::<4>().ok_or("a truncated length")?;
     let (sum, rest) = rest
         .split_first_chunk::<4>()
-        .ok_or("cut within its checksum")?;
+        .ok_or("a truncated checksum")?;
     let len = u32::from_le_bytes(*len) as usize;
     if len == 0 || len > MAX_BODY_BYTES {
-        return Err("an impossible length");
+        return Err("an invalid length");
     }
-    let body = rest.get(..len).ok_or("cut within its body")?;
+    let body = rest.get(..len).ok_or("a truncated body")?;
     if checksum(base, position, body) != u32::from_le_bytes(*sum) {
-        return Err("a wrong checksum");
+        return Err("a checksum mismatch");
     }
-    let decoded = rmp_serde::from_slice(body).map_err(|_| "a body of an unknown shape")?;
+    let decoded = rmp_serde::from_slice(body).map_err(|_| "a body that cannot be decoded")?;
     Ok((decoded, (HEAD_BYTES + len) as u32))
 }
 

@@ -44,23 +44,23 @@ impl HardState {
         let broken = |what: &str| {
             io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("{} is damaged: {what}", path.display()),
+                format!("{} is corrupt: {what}", path.display()),
             )
         };
         let rest = bytes
             .strip_prefix(MAGIC)
-            .ok_or_else(|| broken("it starts with other bytes"))?;
+            .ok_or_else(|| broken("wrong magic bytes"))?;
         let (len, rest) = rest
             .split_first_chunk::<4>()
-            .ok_or_else(|| broken("it is cut"))?;
+            .ok_or_else(|| broken("the file is truncated"))?;
         let (sum, body) = rest
             .split_first_chunk::<4>()
-            .ok_or_else(|| broken("it is cut"))?;
+            .ok_or_else(|| broken("the file is truncated"))?;
         if body.len() != u32::from_le_bytes(*len) as usize {
-            return Err(broken("its length is wrong"));
+            return Err(broken("wrong length"));
         }
         if crc32fast::hash(body) != u32::from_le_bytes(*sum) {
-            return Err(broken("its checksum is wrong"));
+            return Err(broken("checksum mismatch"));
         }
         rmp_serde::from_slice(body)
             .map(Some)

@@ -207,7 +207,7 @@ impl Index {
         if let Some(entry) = &slot.entry {
             return Ok(Located::Cached(entry.clone()));
         }
-        let lost = || io::Error::other(format!("entry {} has no place on disk", slot.id.index));
+        let lost = || io::Error::other(format!("entry {} has no position on disk", slot.id.index));
         let place = slot.place.ok_or_else(lost)?;
         let file = self.files.get(&place.base).ok_or_else(lost)?;
         Ok(Located::OnDisk {
@@ -226,7 +226,7 @@ impl Located {
             Self::OnDisk { id, place, file } => (id, place, file),
         };
         let damaged = |why: &str| {
-            let text = format!("entry {} cannot be read again: {why}", id.index);
+            let text = format!("cannot read entry {} back from disk: {why}", id.index);
             io::Error::new(io::ErrorKind::InvalidData, text)
         };
         let mut bytes = vec![0; place.len as usize];
@@ -237,7 +237,7 @@ impl Located {
         if entry.log_id == id {
             Ok(entry)
         } else {
-            Err(damaged("another entry lies there"))
+            Err(damaged("found a different entry at its position"))
         }
     }
 

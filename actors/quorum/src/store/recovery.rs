@@ -17,7 +17,7 @@ pub(super) fn segment_path(dir: &Path, base: u64) -> PathBuf {
 }
 
 fn damaged(path: &Path, what: &str) -> io::Error {
-    let text = format!("the Raft log {} is damaged: {what}", path.display());
+    let text = format!("the Raft log {} is corrupt: {what}", path.display());
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
@@ -55,14 +55,11 @@ fn bases(disk: &SharedDisk, dir: &Path) -> io::Result<Vec<u64>> {
             continue;
         };
         if digits.len() != 20 || entry.is_dir {
-            return Err(damaged(
-                &dir.join(&entry.name),
-                "its name is not a segment's",
-            ));
+            return Err(damaged(&dir.join(&entry.name), "invalid segment file name"));
         }
         let base = digits
             .parse()
-            .map_err(|_| damaged(&dir.join(&entry.name), "its name"))?;
+            .map_err(|_| damaged(&dir.join(&entry.name), "invalid segment file name"))?;
         bases.push(base);
     }
     bases.sort_unstable();
@@ -102,7 +99,7 @@ pub(super) fn recover(
     if let (Some(first), Some(segment)) = (index.first_held(), segments.first()) {
         let expected = index.purged.map_or(0, |purged| purged.index + 1);
         if first > expected {
-            let hole = format!("it starts at entry {first}, entry {expected} is missing");
+            let hole = format!("the segment starts at entry {first}; entry {expected} is missing");
             return Err(damaged(&segment.path, &hole));
         }
     }
@@ -154,11 +151,17 @@ fn read_segment(
     }
     if let Some(why) = fault {
         if !is_last || frame::was_durable(&bytes, base, position) {
-            let what = format!("at byte {position}, which had been synced, is {why}");
+            let what = format!("found {why} at byte {position}, which had been synced to disk");
             return Err(damaged(&path, &what));
         }
         let lost = bytes.len() as u64 - position;
-        tracing::warn!(path = %path.display(), position, lost, why, "cut a torn tail");
+        tracing::warn!(
+            path = %path.display(),
+            position,
+            lost,
+            why,
+            "truncated an incomplete write at the end of the metadata log"
+        );
     }
     let Some((last, _)) = entries.last() else {
         disk.remove_file(&path)?;
@@ -201,7 +204,10 @@ fn adopt(segment: &Segment, entries: Entries, index: &mut Index) -> io::Result<(
             .last_held()
             .is_some_and(|last| entry.log_id.leader_id < last.leader_id)
         {
-            return Err(damaged(&segment.path, "a term goes back"));
+            return Err(damaged(
+                &segment.path,
+                "an entry has a lower term than the one before it",
+            ));
         }
         index
             .push(entry, Some(place))

@@ -228,7 +228,7 @@ async fn damage_to_what_was_durable_is_refused_and_damage_to_the_last_write_is_c
             let Err(OpenError::Io(error)) = opened else {
                 panic!("byte {position} is missed")
             };
-            assert!(error.to_string().contains("damaged"), "{error}");
+            assert!(error.to_string().contains("corrupt"), "{error}");
         } else {
             let found = held(&mut opened.unwrap()).await;
             assert!((3..6).contains(&found.len()), "byte {position}: {found:?}");

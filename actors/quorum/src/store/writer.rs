@@ -117,12 +117,12 @@ impl Writer {
     fn attempt(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) -> io::Result<()> {
         if let Some(why) = &self.failed {
             return Err(io::Error::other(format!(
-                "the Raft log failed before: {why}"
+                "the Raft log failed earlier: {why}"
             )));
         }
         let outcome = work(self);
         if let Err(error) = &outcome {
-            tracing::error!(dir = %self.dir.display(), %error, "the Raft log failed");
+            tracing::error!(dir = %self.dir.display(), %error, "failed to write the metadata log");
             self.failed = Some(error.to_string());
         }
         outcome
@@ -217,7 +217,7 @@ impl Writer {
             }
             if let Some(after) = after.filter(|after| *after >= segment.base) {
                 let end = end_of(&self.index, after)
-                    .ok_or_else(|| io::Error::other(format!("entry {after} is not held")))?;
+                    .ok_or_else(|| io::Error::other(format!("entry {after} is not in the log")))?;
                 segment.file.set_len(end)?;
                 segment.file.sync_data()?;
                 (segment.len, segment.synced, segment.last) = (end, end, after);
@@ -346,13 +346,13 @@ impl Desk {
         match self {
             Self::Thread(sender) => {
                 if let Err(mpsc::SendError((_, done))) = sender.send((change, DoneBox(done))) {
-                    done.0(Err(io::Error::other("the Raft log's writer has ended")));
+                    done.0(Err(io::Error::other("the Raft log's writer has stopped")));
                 }
             }
             Self::Task(sender) => {
                 if let Err(error) = sender.send((change, DoneBox(done))) {
                     let DoneBox(done) = error.0.1;
-                    done(Err(io::Error::other("the Raft log's writer has ended")));
+                    done(Err(io::Error::other("the Raft log's writer has stopped")));
                 }
             }
             Self::Inline(writer) => {

@@ -133,7 +133,7 @@ impl BrokerState {
             if self.arguments.fetchers.get(source).is_none()
                 && let Err(error) = self.start_fetcher(source).await
             {
-                tracing::error!(source, %error, "a fetcher could not be started");
+                tracing::error!(source, %error, "failed to start a replica fetcher");
             }
         }
     }
@@ -259,7 +259,7 @@ impl BrokerState {
             .run(move || logs.delete(&partition))
             .await;
         if let Err(error) = deleted {
-            tracing::error!(partition = %name, %error, "a deleted partition's files stay");
+            tracing::error!(partition = %name, %error, "failed to remove the files of a deleted partition");
         }
     }
 }

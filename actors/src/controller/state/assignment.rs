@@ -10,7 +10,7 @@ use crate::controller::message::{NewTopic, Refusal};
 /// The replicas of each partition as the client assigned them.
 pub(super) fn manual(image: &MetadataImage, topic: &NewTopic) -> Result<Vec<Vec<NodeId>>, Refusal> {
     let counted = |what| {
-        let message = format!("With assigned replicas, {what} must be -1.");
+        let message = format!("With a manual replica assignment, {what} must be -1.");
         Err(Refusal::new(ErrorCode::InvalidRequest, message))
     };
     if topic.replication_factor != -1 {
@@ -45,7 +45,7 @@ pub(super) fn check_assignment(
     factor: Option<usize>,
 ) -> Result<(), Refusal> {
     let invalid = |what: String| {
-        let message = format!("The assignment names {what}");
+        let message = format!("The replica assignment has {what}");
         Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message))
     };
     if replicas.is_empty() {
@@ -62,7 +62,7 @@ pub(super) fn check_assignment(
     }
     match factor {
         Some(factor) if factor != replicas.len() => invalid(format!(
-            "{} replica(s) for a partition, the others have {factor}.",
+            "{} replica(s) for a partition, but the others have {factor}.",
             replicas.len()
         )),
         _ => Ok(()),
@@ -81,7 +81,8 @@ pub(super) fn new_partitions(
             .filter(|id| image.is_active(*id))
             .collect();
         let Some(leader) = isr.first().copied() else {
-            let message = format!("No broker that was assigned to partition {index} is live.");
+            let message =
+                format!("All brokers assigned to partition {index} are fenced or shutting down.");
             return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
         };
         Ok(PartitionImage {

@@ -48,8 +48,8 @@ impl Decisions {
             {
                 return Err(Refusal::new(
                     ErrorCode::DuplicateBrokerRegistration,
-                    "Another process is registered with this broker id and still sends heartbeats. \
-                     If it has ended, try again once its session has run out.",
+                    "Another process is registered with this broker id and is still sending \
+                         heartbeats. If it has stopped, retry after its session expires.",
                 ));
             }
         }
@@ -90,14 +90,14 @@ impl Decisions {
         let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidRegistration, message));
         if request.cluster_id != **image.cluster_id() {
             let message = format!(
-                "This is cluster {}, the request is for cluster {}",
+                "This is cluster {}, but the request is for cluster {}",
                 image.cluster_id(),
                 request.cluster_id
             );
             return Err(Refusal::new(ErrorCode::InconsistentClusterId, message));
         }
         if request.broker_id < 0 {
-            return invalid(format!("{} is not a broker id", request.broker_id));
+            return invalid(format!("{} is not a valid broker id", request.broker_id));
         }
         let names = request.endpoints.iter().flat_map(|e| [&e.name, &e.host]);
         let names = names
@@ -135,8 +135,7 @@ impl Decisions {
             if !levels.contains(&level) {
                 let (min, max) = levels.into_inner();
                 let message = format!(
-                    "The cluster runs with level {level} of {name}, the broker supports {min} to \
-                     {max}."
+                    "The cluster uses level {level} of {name}, but the broker supports {min} to {max}."
                 );
                 return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
             }

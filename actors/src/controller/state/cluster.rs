@@ -21,7 +21,7 @@ impl Decisions {
         self.check_broker_epoch(&draft.image, broker_id, broker_epoch)?;
         let first = draft.image.next_producer_id();
         let Some(next_producer_id) = first.checked_add(i64::from(PRODUCER_ID_BLOCK)) else {
-            let message = "All producer ids have been given away";
+            let message = "All producer ids have been allocated";
             return Err(Refusal::new(ErrorCode::UnknownServerError, message));
         };
         draft.push(ProducerIdsRecord {

@@ -75,7 +75,7 @@ impl Decisions {
         let resource = &alteration.resource;
         check_resource(image, resource)?;
         if alteration.operations.len() > MAX_KEYS {
-            let message = format!("More than {MAX_KEYS} configs cannot be changed at once");
+            let message = format!("A request can change at most {MAX_KEYS} configs");
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
         let mut names = HashSet::new();
@@ -156,18 +156,20 @@ fn check_resource(image: &MetadataImage, resource: &ConfigResource) -> Result<()
         ConfigResourceType::Topic => require_topic(image, resource),
         ConfigResourceType::Broker if name.is_empty() => Ok(()),
         ConfigResourceType::Broker => match name.parse::<i32>() {
-            Err(_) => invalid(format!("'{name}' is not a broker's id")),
+            Err(_) => invalid(format!("'{name}' is not a valid broker id")),
             Ok(id) if image.broker(id).is_none() => {
                 let message = format!("Broker {id} is not registered");
                 Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, message))
             }
             // "007" would be a second resource for broker 7.
-            Ok(id) if id.to_string() != **name => invalid(format!("'{name}' is not a broker's id")),
+            Ok(id) if id.to_string() != **name => {
+                invalid(format!("'{name}' is not a valid broker id"))
+            }
             Ok(_) => Ok(()),
         },
-        ConfigResourceType::Group if name.is_empty() => {
-            invalid("There is no default for all groups: name one.".to_owned())
-        }
+        ConfigResourceType::Group if name.is_empty() => invalid(
+            "The group name must not be empty: groups have no default config resource.".to_owned(),
+        ),
         ConfigResourceType::ClientMetrics if name.is_empty() => {
             invalid("The subscription's name cannot be empty".to_owned())
         }
@@ -177,9 +179,9 @@ fn check_resource(image: &MetadataImage, resource: &ConfigResource) -> Result<()
             invalid("The name is too long".to_owned())
         }
         ConfigResourceType::Group | ConfigResourceType::ClientMetrics => Ok(()),
-        ConfigResourceType::BrokerLogger => {
-            invalid("Loggers are changed on their broker, not in the cluster".to_owned())
-        }
+        ConfigResourceType::BrokerLogger => invalid(
+            "Loggers must be changed on their broker, not through the controller".to_owned(),
+        ),
     }
 }
 
@@ -187,7 +189,7 @@ fn check_resource(image: &MetadataImage, resource: &ConfigResource) -> Result<()
 pub(super) fn check_size(configs: &ConfigMap) -> Result<(), Refusal> {
     let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidConfig, message));
     if configs.len() > MAX_KEYS {
-        return invalid(format!("More than {MAX_KEYS} configs cannot be set"));
+        return invalid(format!("A resource can have at most {MAX_KEYS} configs"));
     }
     if let Some((name, _)) = configs
         .iter()

@@ -162,10 +162,10 @@ impl Decisions {
         let unknown = |what: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, what);
         let topic = image
             .topic(name)
-            .ok_or_else(|| unknown(format!("There is no topic {name}")))?;
+            .ok_or_else(|| unknown(format!("Topic {name} does not exist")))?;
         let current = topic
             .partition(partition)
-            .ok_or_else(|| unknown(format!("There is no partition {name}-{partition}")))?;
+            .ok_or_else(|| unknown(format!("Partition {name}-{partition} does not exist")))?;
         let is_done = match election {
             Election::Preferred => current.preferred_leader() == Some(current.leader),
             Election::Unclean => current.has_leader(),

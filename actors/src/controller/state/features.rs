@@ -39,7 +39,8 @@ impl Decisions {
             update,
         } = update;
         let refuse = |reason: &str| {
-            let message = format!("No feature was changed: {name} cannot go to {level}. {reason}");
+            let message =
+                format!("No feature was changed: {name} cannot be set to level {level}. {reason}");
             Err(Refusal::new(ErrorCode::InvalidUpdateVersion, message))
         };
         let own = self.settings.features.iter().find(|own| own.name == *name);
@@ -57,10 +58,10 @@ impl Decisions {
         }
         let current = draft.image.feature(name);
         if *update == UpdateType::Upgrade && *level < current {
-            return refuse("To lower it, ask for a downgrade.");
+            return refuse("Request a downgrade to lower the level.");
         }
         if *update != UpdateType::Upgrade && *level > current {
-            return refuse("That is not a downgrade.");
+            return refuse("A downgrade cannot raise the level.");
         }
         if *level != current {
             self.settings.set_feature(draft, name, *level);

@@ -53,9 +53,11 @@ pub(super) fn check(
         return Ok(());
     }
     let message = if !resource.name.is_empty() {
-        format!("With eligible leader replicas, {KEY} is set for all brokers or for a topic.")
+        format!(
+            "With eligible leader replicas enabled, {KEY} can be set only cluster-wide or for a topic."
+        )
     } else if !proposed.contains_key(KEY) {
-        format!("With eligible leader replicas, {KEY} cannot be left to each broker.")
+        format!("With eligible leader replicas enabled, the cluster-wide {KEY} cannot be removed.")
     } else {
         return Ok(());
     };

@@ -25,12 +25,12 @@ pub fn topic_name_problem(name: &str) -> Option<String> {
     let reason = if name.is_empty() {
         "it is empty".to_owned()
     } else if name == "." || name == ".." {
-        format!("'{name}' is not a name")
+        format!("'{name}' is not allowed")
     } else if name.chars().count() > MAX_NAME_CHARS {
         let start: String = name.chars().take(32).collect();
         format!("'{start}...' is longer than {MAX_NAME_CHARS} characters")
     } else if !name.chars().all(legal) {
-        format!("'{name}' may hold only ASCII letters and digits, '.', '_' and '-'")
+        format!("'{name}' may contain only ASCII letters and digits, '.', '_' and '-'")
     } else {
         return None;
     };

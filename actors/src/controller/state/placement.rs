@@ -26,11 +26,11 @@ pub(super) fn place(
     let fenced = ring(image, |fenced| fenced);
     let registered = live.len() + fenced.len();
     if live.is_empty() && !fenced.is_empty() {
-        return Err("No broker is live.".to_owned());
+        return Err("All brokers are fenced or shutting down.".to_owned());
     }
     if wanted > registered || live.is_empty() {
         return Err(format!(
-            "{replication_factor} are wanted, and {registered} broker(s) are registered."
+            "{replication_factor} brokers are required, but only {registered} broker(s) are registered."
         ));
     }
     let start = usize::try_from(start % live.len() as u64).unwrap_or(0);
@@ -169,7 +169,10 @@ mod tests {
                 .contains("and 0 broker(s)")
         );
         let fenced = cluster(&[(0, "", true)]);
-        assert_eq!(place(&fenced, 1, 1, 0).unwrap_err(), "No broker is live.");
+        assert_eq!(
+            place(&fenced, 1, 1, 0).unwrap_err(),
+            "All brokers are fenced or shutting down."
+        );
         let one = cluster(&[(0, "", false)]);
         assert!(place(&one, 1, 2, 0).unwrap_err().contains("2 are wanted"));
     }

@@ -58,7 +58,7 @@ fn check(alteration: &QuotaAlteration) -> Result<(), Refusal> {
         match (def, value) {
             (Some(def), Some(value)) => validate_quota(def, *value)
                 .map_err(|error| Refusal::new(error.code, error.message))?,
-            (None, Some(_)) => return invalid("The entity has no quota of that name"),
+            (None, Some(_)) => return invalid("The quota name is not valid for this entity"),
             // What is not there need not be removed.
             (_, None) => {}
         }
@@ -69,11 +69,11 @@ fn check(alteration: &QuotaAlteration) -> Result<(), Refusal> {
 /// Whether a legal entity is an address.
 fn check_entity(entity: &QuotaEntity) -> Result<bool, Refusal> {
     if entity.is_empty() {
-        return invalid("An entity without a kind has no quotas");
+        return invalid("The entity must have at least one entity type");
     }
     for (kind, name) in entity {
         if !QUOTA_KINDS.contains(&kind.as_str()) {
-            return invalid("There are quotas for users, client ids and addresses only");
+            return invalid("The entity type must be user, client-id or ip");
         }
         if name.as_deref() == Some("") {
             return invalid(format!("The name of the {kind} is empty"));
@@ -86,16 +86,16 @@ fn check_entity(entity: &QuotaEntity) -> Result<bool, Refusal> {
         }
     }
     if entity.windows(2).any(|pair| pair[0].0 == pair[1].0) {
-        return invalid("The entity has a kind twice");
+        return invalid("The entity has a duplicate entity type");
     }
     let address = entity.iter().find(|(kind, _)| kind == "ip");
     match address {
         None => Ok(false),
         Some(_) if entity.len() > 1 => {
-            invalid("The quota of an address cannot depend on a user or client id")
+            invalid("An ip entity cannot be combined with a user or client-id")
         }
         Some((_, Some(name))) if name.parse::<IpAddr>().is_err() => {
-            invalid("That is not an IP address")
+            invalid("The name of an ip entity must be an IP address")
         }
         Some(_) => Ok(true),
     }
@@ -108,7 +108,10 @@ fn write(draft: &mut Draft, alteration: &QuotaAlteration) {
             continue;
         }
         if !matches!(&**key, "producer_byte_rate" | "consumer_byte_rate") {
-            tracing::warn!(key, "this quota is kept, and binds nobody yet");
+            tracing::warn!(
+                key,
+                "quota was stored but is not enforced: only producer_byte_rate and consumer_byte_rate are"
+            );
         }
         let entity = alteration.entity.iter().map(|(kind, name)| EntityData {
             entity_type: kind.clone(),

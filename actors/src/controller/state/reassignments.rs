@@ -140,10 +140,10 @@ impl Decisions {
         let unknown = |message: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
         let topic = image
             .topic(name)
-            .ok_or_else(|| unknown(format!("There is no topic {name}.")))?;
+            .ok_or_else(|| unknown(format!("Topic {name} does not exist.")))?;
         let current = topic
             .partition(index)
-            .ok_or_else(|| unknown(format!("There is no partition {name}-{index}.")))?;
+            .ok_or_else(|| unknown(format!("Partition {name}-{index} does not exist.")))?;
         let mut change = self.change_of(image, topic, index, current);
         match &request.replicas {
             Some(target) => {
@@ -178,12 +178,13 @@ impl Decisions {
             return Err(ErrorCode::NoReassignmentInProgress.into());
         }
         let invalid = |message: &str| Refusal::new(ErrorCode::InvalidReplicaAssignment, message);
-        let revert = Revert::of(current)
-            .ok_or_else(|| invalid("No replica was there before the reassignment."))?;
+        let revert = Revert::of(current).ok_or_else(|| {
+            invalid("Cancelling the reassignment would leave the partition without replicas.")
+        })?;
         if revert.is_unclean && self.reach(image, &topic.name) != Reach::Unclean {
             return Err(invalid(
-                "Nobody who was there before the reassignment is in sync: taking it back would \
-                 require an unclean leader election.",
+                "None of the original replicas is in sync: cancelling the reassignment would \
+                     require an unclean leader election.",
             ));
         }
         Ok(revert)
@@ -199,8 +200,8 @@ fn check_factor(current: &PartitionImage, target: &[NodeId]) -> Result<(), Refus
         return Ok(());
     }
     let message = format!(
-        "The replication factor is {factor}, and {} replica(s) are named; a change of it is not \
-         allowed by the request.",
+        "The replication factor is {factor} and the reassignment has {} replica(s), but the \
+             request does not allow changing the replication factor.",
         target.len()
     );
     Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message))

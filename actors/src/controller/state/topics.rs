@@ -206,7 +206,7 @@ impl Decisions {
         factor: i16,
     ) -> Result<Vec<Vec<NodeId>>, Refusal> {
         place(image, count, factor, self.rng.next_u64()).map_err(|reason| {
-            let message = format!("No {factor} replica(s) can be placed: {reason}");
+            let message = format!("Cannot assign {factor} replica(s): {reason}");
             Refusal::new(ErrorCode::InvalidReplicationFactor, message)
         })
     }
@@ -330,7 +330,7 @@ impl Decisions {
         let replicas = match &wanted.assignments {
             Some(assignments) if assignments.len() != additional => {
                 let message = format!(
-                    "{additional} partition(s) are to be added, and replicas are assigned to {}.",
+                    "The request adds {additional} partition(s), but assigns replicas for {}.",
                     assignments.len()
                 );
                 return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
@@ -365,11 +365,11 @@ fn check_origin(
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     if let Some(other) = image.topic_by_id(id) {
-        let message = format!("Topic '{}' has the id {id}.", other.name);
+        let message = format!("Topic '{}' already has the id {id}.", other.name);
         return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
     }
     if origin.latest_epochs.len() != partitions {
-        let message = "Each partition of an adopted topic brings its log.";
+        let message = "An adopted topic needs a log for each partition.";
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     Ok(())
@@ -432,6 +432,6 @@ pub(super) fn require_topic(
     if image.topic(&resource.name).is_some() {
         return Ok(());
     }
-    let message = format!("There is no topic '{}'.", resource.name);
+    let message = format!("Topic '{}' does not exist.", resource.name);
     Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))
 }

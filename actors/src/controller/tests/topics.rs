@@ -124,12 +124,12 @@ fn every_refusal_names_its_reason() {
         (
             topic("..", 1, 1),
             ErrorCode::InvalidTopicException,
-            "'..' is not a name",
+            "'..' is not allowed",
         ),
         (
             topic("a b", 1, 1),
             ErrorCode::InvalidTopicException,
-            "may hold only ASCII",
+            "may contain only ASCII",
         ),
         (
             topic(&long, 1, 1),
@@ -252,7 +252,7 @@ fn assignments_must_agree_in_their_number_of_replicas_and_have_somebody_alive() 
     cluster.heartbeat(beat).unwrap();
     wanted.assignments = vec![(0, vec![2])];
     let message = cluster.create(wanted.clone()).message.unwrap();
-    assert!(message.contains("is live"), "{message}");
+    assert!(message.contains("are fenced"), "{message}");
     wanted.assignments = vec![(0, vec![2, 1])];
     assert_eq!(cluster.create(wanted).error, ErrorCode::None);
     assert_eq!(cluster.partition("t"), (1, 0, vec![1]));
@@ -394,10 +394,7 @@ fn partitions_only_become_more() {
     assert_eq!(grow("t", 20_000, None).0, ErrorCode::PolicyViolation);
     let (code, message) = grow("t", 3, Some(vec![vec![1, 2]]));
     assert_eq!(code, ErrorCode::InvalidReplicaAssignment);
-    assert!(
-        message.contains("2 partition(s) are to be added"),
-        "{message}"
-    );
+    assert!(message.contains("adds 2 partition(s)"), "{message}");
     assert_eq!(
         grow("t", 2, Some(vec![vec![1]])).0,
         ErrorCode::InvalidReplicaAssignment

@@ -162,7 +162,7 @@ impl ClassicGroup {
             }
             // The leader may be computing with the id of before.
             GroupState::Stable | GroupState::CompletingRebalance => {
-                self.prepare_rebalance(turn, "static member rejoins");
+                self.prepare_rebalance(turn, "a static member rejoined");
             }
             _ => self.complete_if_all_joined(turn),
         }

@@ -50,7 +50,12 @@ impl ClassicGroup {
             member.member_id.as_str().into()
         };
         let reason = member.reason.as_deref().unwrap_or("none given");
-        tracing::info!(group = &*self.id, member = &*id, reason, "leaves");
+        tracing::info!(
+            group = &*self.id,
+            member = &*id,
+            reason,
+            "member left the group"
+        );
         self.expel(turn, &id);
         Ok(())
     }

@@ -124,7 +124,7 @@ impl ClassicGroup {
             group = &*self.id,
             generation = self.generation,
             member = &**id,
-            "joins"
+            "member is joining the group"
         );
         match member.joining.replace(token) {
             None => self.joining += 1,

@@ -27,7 +27,7 @@ impl ClassicGroup {
             generation = self.generation,
             members = self.members.len(),
             reason,
-            "prepares a rebalance"
+            "group is preparing to rebalance"
         );
         if self.state == GroupState::CompletingRebalance {
             self.reset_assignments(turn, ErrorCode::RebalanceInProgress);
@@ -103,7 +103,11 @@ impl ClassicGroup {
             .map(|(id, _)| id.clone())
             .collect();
         for id in missing {
-            tracing::info!(group = &*self.id, member = &*id, "did not rejoin in time");
+            tracing::info!(
+                group = &*self.id,
+                member = &*id,
+                "removing a member that did not rejoin the group within the rebalance timeout"
+            );
             self.expel(turn, &id);
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
@@ -151,7 +155,7 @@ impl ClassicGroup {
             members = self.members.len(),
             leader = self.leader.as_deref(),
             protocol = self.protocol.as_deref(),
-            "a generation begins"
+            "group started a new generation"
         );
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in ids {
@@ -178,7 +182,11 @@ impl ClassicGroup {
             return;
         }
         for id in std::mem::take(&mut self.unsynced) {
-            tracing::info!(group = &*self.id, member = &*id, "did not sync in time");
+            tracing::info!(
+                group = &*self.id,
+                member = &*id,
+                "removing a member that did not send SyncGroup within the rebalance timeout"
+            );
             self.expel(turn, &id);
         }
         self.prepare_rebalance(turn, "members did not sync");
@@ -194,7 +202,11 @@ impl ClassicGroup {
         if waits && !member.is_new {
             return;
         }
-        tracing::info!(group = &*self.id, member = id, "session expired");
+        tracing::info!(
+            group = &*self.id,
+            member = id,
+            "removing a member from the group: its session timed out"
+        );
         self.expel(turn, id);
         self.after_departure(turn, "session expired");
     }
@@ -242,9 +254,9 @@ impl ClassicGroup {
             self.renew_session(turn, id);
         }
         if ids.len() > turn.config.max_size {
-            self.prepare_rebalance(turn, "more members than allowed");
+            self.prepare_rebalance(turn, "the group exceeds its maximum size");
         } else if self.is_taken_over && !ids.is_empty() {
-            self.prepare_rebalance(turn, "nobody has shared since it was a consumer group");
+            self.prepare_rebalance(turn, "the group was converted from the consumer protocol");
         }
     }
 }

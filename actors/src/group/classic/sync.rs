@@ -33,7 +33,7 @@ impl ClassicGroup {
             generation = self.generation,
             member = &*id,
             leads = self.leader.as_ref() == Some(&id),
-            "asks for its assignment"
+            "member requested its assignment"
         );
         self.unsynced.remove(&id);
         if self.unsynced.is_empty() {
@@ -80,7 +80,7 @@ impl ClassicGroup {
         self.enter(GroupState::Stable, turn);
         if let Err(error) = self.persist(turn) {
             self.reset_assignments(turn, error);
-            return self.prepare_rebalance(turn, "the assignment cannot be kept");
+            return self.prepare_rebalance(turn, "the assignment could not be stored");
         }
         self.answer_syncs(turn, ErrorCode::None);
     }

@@ -113,7 +113,7 @@ impl ConsumerGroup {
     pub(super) fn begin_epoch(&mut self, turn: &mut Turn<'_>) -> Result<(), ErrorCode> {
         let epoch = self.epoch.saturating_add(1);
         let hash = self.hash(turn.image);
-        tracing::debug!(group = &*self.id, epoch, "a group epoch begins");
+        tracing::debug!(group = &*self.id, epoch, "group started a new epoch");
         self.write(turn, ConsumerRecord::epoch(epoch, hash))
     }
 
@@ -146,7 +146,8 @@ impl ConsumerGroup {
                 tracing::error!(
                     group = &*self.id,
                     member,
-                    "an assignment is too large for the log"
+                    "cannot store a member's assignment: it exceeds the maximum batch size of \
+                         __consumer_offsets"
                 );
                 self.target_timestamp_ms = now_ms;
                 return Ok(());
@@ -159,7 +160,7 @@ impl ConsumerGroup {
             members = members.len(),
             changed = records.len(),
             assignor = assignor.name(),
-            "a new target assignment"
+            "computed a new target assignment for the group"
         );
         records.push(ConsumerRecord::target_epoch(self.epoch, now_ms));
         records

@@ -59,7 +59,7 @@ impl ConsumerGroup {
                 group = &*self.id,
                 member = &**id,
                 reason,
-                "leaves the group"
+                "member left the group"
             );
             self.forget(turn, id);
         }
@@ -154,7 +154,7 @@ impl ConsumerGroup {
     pub(crate) fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
         let (id, reason) = match &key.kind {
             TimerKind::Session(id) => (id, "session expired"),
-            TimerKind::Step(id) => (id, "did not follow within its rebalance time-out"),
+            TimerKind::Step(id) => (id, "rebalance timeout expired"),
             _ => return,
         };
         let Some(member) = self.members.get_mut(id) else {

@@ -95,7 +95,7 @@ impl Group {
                 return Err(ErrorCode::GroupMaxSizeReached);
             }
             records = ConsumerGroup::upgrade(turn.image, classic)?;
-            tracing::info!(group = &*id, "becomes a consumer group");
+            tracing::info!(group = &*id, "converted the group to the consumer protocol");
         }
         if !classic.is_forgettable()
             && let Ok(tombstone) = record::group_record(&id, None)
@@ -128,7 +128,7 @@ impl Group {
         else {
             return;
         };
-        tracing::info!(group = &*id, "becomes a classic group");
+        tracing::info!(group = &*id, "converted the group to the classic protocol");
         group.dissolve(turn);
         self.consumer = None;
         turn.effects.records.push(record);

@@ -395,7 +395,7 @@ async fn a_log_of_kafkas_is_read_with_its_transactions_and_foreign_records() {
         let marker = control_batch(marker, id, 0, 1).unwrap();
         log.write(marker.to_bytes().to_vec());
     }
-    let groups = load(log, GroupConfig::default()).await.unwrap();
+    let groups = load(0, log, GroupConfig::default()).await.unwrap();
     let all = FetchRequest {
         group_id: GROUP.to_owned(),
         ..FetchRequest::default()
@@ -416,7 +416,7 @@ async fn a_damaged_log_is_not_taken_for_a_shorter_one() {
     let last = damaged.len() - 1;
     damaged[last] ^= 1;
     log.write(damaged);
-    let loaded = load(log, GroupConfig::default()).await;
+    let loaded = load(0, log, GroupConfig::default()).await;
     assert!(
         matches!(loaded, Err(CoordinatorLogError::Failed(_))),
         "{loaded:?}"

@@ -263,7 +263,7 @@ impl Following {
             }
             Step::Refuse(error) => {
                 let partition = self.arguments.log.partition();
-                tracing::warn!(%partition, %error, "what the leader sent cannot be appended");
+                tracing::warn!(%partition, %error, "follower failed to append records from the leader");
                 self.refuses = true;
                 self.say_later(myself);
             }
@@ -286,7 +286,7 @@ impl Following {
         }
         let (blocking, clock) = (self.arguments.blocking, &self.arguments.clock);
         if let Err(error) = write(&mut self.writer, blocking, clock).await {
-            tracing::error!(partition = %self.arguments.log.partition(), %error, "a replica's write failed");
+            tracing::error!(partition = %self.arguments.log.partition(), %error, "follower failed to write to its log");
             if error.takes_dir_offline() || matches!(error, LogError::Fenced { .. }) {
                 return Err(error);
             }
@@ -320,7 +320,7 @@ impl Following {
             log_end,
             offset,
             high_watermark,
-            "the leader has another history: the log is cut"
+            "follower's log diverges from the leader's; truncating it"
         );
         let writer = self.writer.clone();
         let cut = move || {
@@ -347,7 +347,7 @@ impl Following {
             return Ok(());
         }
         let log = &self.arguments.log;
-        tracing::warn!(partition = %log.partition(), from, "a damaged log is repaired from its leader");
+        tracing::warn!(partition = %log.partition(), from, "follower is repairing its corrupt log from the leader");
         let segments = log.reader().segments();
         let base = segments
             .iter()
@@ -370,7 +370,11 @@ impl Following {
     }
 
     async fn start_at(&mut self, offset: i64) -> Result<(), LogError> {
-        tracing::info!(partition = %self.arguments.log.partition(), offset, "the log starts anew");
+        tracing::info!(
+            partition = %self.arguments.log.partition(),
+            offset,
+            "follower is discarding its log and restarting it at the given offset"
+        );
         let writer = self.writer.clone();
         let begin = move || {
             let mut writer = writer;

@@ -142,7 +142,7 @@ impl ReplicaServer {
                     let taken = data.spawn(async move { server.progress(from, progress) });
                     match taken.await {
                         Ok(true) => Ok(Bytes::new()),
-                        _ => Err("the session is not known".to_owned()),
+                        _ => Err("unknown replication session".to_owned()),
                     }
                 }
             }),
@@ -312,7 +312,7 @@ impl ReplicaServer {
                     (part.records, part.is_piece) = (records, is_piece)
                 }
                 Err(error) => {
-                    tracing::warn!(partition = ?key, %error, "a follower cannot be served");
+                    tracing::warn!(partition = ?key, %error, "failed to read records for a follower");
                     if let Some(route) = self.inner.routing.get(key.0, key.1) {
                         route.leader.look_at_isr();
                     }

@@ -186,7 +186,7 @@ impl Answer {
 
     /// Takes an answer apart; its records share the bytes.
     pub(super) fn parse(mut bytes: Bytes) -> Result<Self, CodecError> {
-        let short = || CodecError::Decode("the answer is too short".to_owned());
+        let short = || CodecError::Decode("the response is too short".to_owned());
         let head_bytes = bytes.get(..4).and_then(|head| head.try_into().ok());
         let head_bytes = u32::from_be_bytes(head_bytes.ok_or_else(short)?) as usize;
         if bytes.len() - 4 < head_bytes {

@@ -39,7 +39,7 @@ fn records_are_told_in_words() {
         "{words}"
     );
     let words = describe_record(&record.key, None).unwrap().unwrap();
-    assert!(words.contains(ID) && words.contains("forgotten"), "{words}");
+    assert!(words.contains(ID) && words.contains("deleted"), "{words}");
 }
 
 #[test]

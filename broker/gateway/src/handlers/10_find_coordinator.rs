@@ -89,7 +89,7 @@ pub async fn handle(
 fn message(key_type: i8, code: ErrorCode) -> &'static str {
     match key_type {
         GROUP | TRANSACTION => code.message(),
-        _ => "this broker serves coordinators of groups and transactions only",
+        _ => "this broker supports only group and transaction coordinators",
     }
 }
 

@@ -80,12 +80,12 @@ fn filter(request: DescribeClientQuotasRequest) -> Result<QuotaFilter, Refusal> 
     for component in request.components {
         let wanted = wanted(&component)?;
         if kinds.iter().any(|(kind, _)| *kind == component.entity_type) {
-            return invalid("A kind of entity is named more than once");
+            return invalid("The filter has a duplicate entity type");
         }
         kinds.push((component.entity_type, wanted));
     }
     if kinds.len() > 1 && kinds.iter().any(|(kind, _)| kind == "ip") {
-        return invalid("The quota of an address cannot depend on a user or client id");
+        return invalid("An ip entity cannot be combined with a user or client-id");
     }
     let strict = request.strict;
     Ok(QuotaFilter { kinds, strict })
@@ -94,11 +94,11 @@ fn filter(request: DescribeClientQuotasRequest) -> Result<QuotaFilter, Refusal> 
 fn wanted(component: &ComponentData) -> Result<QuotaMatch, Refusal> {
     let kind = component.entity_type.as_str();
     if kind.is_empty() {
-        let message = "The kind of an entity cannot be empty";
+        let message = "The entity type must not be empty";
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     if !QUOTA_KINDS.contains(&kind) {
-        let message = format!("There are no quotas for a {kind}");
+        let message = format!("Unsupported entity type {kind}");
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
     }
     match (component.match_type, &component.r#match) {
@@ -106,7 +106,9 @@ fn wanted(component: &ComponentData) -> Result<QuotaMatch, Refusal> {
         (1, None) => Ok(QuotaMatch::Default),
         (2, None) => Ok(QuotaMatch::Any),
         (match_type, _) => {
-            let message = format!("The {kind} has a match of type {match_type} and the wrong name");
+            let message = format!(
+                "The filter for {kind} has an invalid combination of match type {match_type} and name"
+            );
             Err(Refusal::new(ErrorCode::InvalidRequest, message))
         }
     }

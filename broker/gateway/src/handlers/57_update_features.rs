@@ -68,7 +68,7 @@ fn wanted(update: FeatureUpdateKey) -> Result<FeatureUpdate, Refusal> {
         UpdateType::from_code(update.upgrade_type)
     };
     let kind = kind.ok_or_else(|| {
-        let message = format!("{} is no kind of update.", update.upgrade_type);
+        let message = format!("Unknown upgrade type {}.", update.upgrade_type);
         Refusal::new(ErrorCode::InvalidUpdateVersion, message)
     })?;
     Ok(FeatureUpdate {

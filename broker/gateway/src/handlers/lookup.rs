@@ -26,7 +26,7 @@ pub async fn internal_topic(
         let wanted = NewTopic::automatic(name, node.internal_topic(name));
         let created = node.controller.create_topics(vec![wanted], false).await;
         let created = created.map_err(|refusal| {
-            tracing::warn!(topic = name, %refusal, "an internal topic could not be created");
+            tracing::warn!(topic = name, %refusal, "failed to create an internal topic");
             ErrorCode::CoordinatorNotAvailable
         })?;
         let ids: Vec<_> = created.iter().map(|topic| topic.topic_id).collect();

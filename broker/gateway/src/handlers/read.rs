@@ -228,7 +228,12 @@ pub(super) async fn read_records(
             ..Read::default()
         },
         Err(error) => {
-            tracing::warn!(topic = &*view.topic, partition = view.partition, %error, "a read failed");
+            tracing::warn!(
+                topic = &*view.topic,
+                partition = view.partition,
+                %error,
+                "failed to read a partition's log for a client"
+            );
             Read {
                 error: Some(lookup::log_error(&error)),
                 offsets,

@@ -130,7 +130,7 @@ fn refusal(code: ErrorCode, support: Support) -> AppendError {
         true => (
             ErrorCode::NotEnoughReplicas,
             format!(
-                "the transaction's coordinator could not vouch for it: {}",
+                "the transaction coordinator could not verify the partition: {}",
                 code.name()
             ),
         ),

@@ -28,10 +28,10 @@ pub(super) async fn change(
     } else if voter.cluster_id.is_some_and(|id| id != *node.cluster_id) {
         (ErrorCode::InconsistentClusterId, None)
     } else if voter.node_id < 0 || voter.directory_id.is_zero() {
-        let message = "The request names no valid voter".to_owned();
+        let message = "The request does not specify a valid voter".to_owned();
         (ErrorCode::InvalidRequest, Some(message))
     } else if !voter.has_address {
-        let message = "The request names no address of the voter".to_owned();
+        let message = "The request does not specify the voter's address".to_owned();
         (ErrorCode::InvalidRequest, Some(message))
     } else {
         let replica = ReplicaId {

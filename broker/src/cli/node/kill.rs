@@ -10,17 +10,17 @@ use super::super::start::{DEFAULT_CONSOLE, console_address};
 use super::super::{Failure, output};
 
 const AFTER_HELP: &str = "\
-The console's /tree shows all actors. Examples:
+The console lists all actors at /tree. Examples:
   odeon node kill-actor Roles/Broker/Replicas/orders-0
   odeon node kill-actor Roles/ClusterController --console 127.0.0.1:9644";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(in crate::cli) struct KillActorArgs {
-    /// The names of its supervisors from below the top, and its own, with / between them.
+    /// Path of the actor in the supervision tree, without the root: names separated by `/`.
     #[arg(value_name = "PATH")]
     path: String,
-    /// Where the console of the node listens.
+    /// Address of the node's console.
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_CONSOLE)]
     console: String,
     /// Print the result as JSON.
@@ -44,14 +44,16 @@ pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
     let error = answer["error"].as_str();
     let failure = Failure::new(match error {
         Some(error) => error.to_owned(),
-        None => format!("{} answers {status}: is it a console?", args.console),
+        None => format!(
+            "{} responded with HTTP status {status}; check that this is the address of an Odeon console",
+            args.console
+        ),
     });
     Err(match status {
         403 => failure.hint("Start the node with --set odeon.developer.kill.actors=true."),
-        404 if error.is_some() => failure.hint(format!(
-            "http://{}/tree shows which actors there are.",
-            args.console
-        )),
+        404 if error.is_some() => {
+            failure.hint(format!("http://{}/tree lists the actors.", args.console))
+        }
         _ => failure,
     })
 }
@@ -63,8 +65,9 @@ fn ask(console: &str, path: &str) -> Result<(u16, Value), Failure> {
         .http_status_as_error(false)
         .build();
     let failed = |error: ureq::Error| {
-        Failure::new(format!("the console at {console} does not answer: {error}"))
-            .hint("A node says where its console listens when it is ready; --console names it.")
+        Failure::new(format!("cannot reach the console at {console}: {error}")).hint(
+            "A node prints its console address when it is ready. Pass that address with --console.",
+        )
     };
     let mut answer = ureq::Agent::new_with_config(config)
         .post(format!("http://{console}/kill"))

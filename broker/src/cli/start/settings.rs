@@ -67,7 +67,7 @@ fn one_of_many(nodes: &str, node: u32, data: Option<&str>) -> Result<ConfigMap, 
     cluster_properties(&nodes, at, &data).ok_or_else(|| {
         let count = nodes.len();
         Failure::usage(format!(
-            "--node {node} is not among the {count} of --cluster"
+            "--node {node} is not one of the {count} nodes of --cluster, or a port is out of range"
         ))
         .hint("Ports must be from 1 to 65534.")
     })
@@ -103,7 +103,7 @@ fn read(file: &Path) -> Result<ConfigMap, Failure> {
         .read(file)
         .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
     let text = String::from_utf8(bytes)
-        .map_err(|_| Failure::usage(format!("{shown} is not a text in UTF-8")))?;
+        .map_err(|_| Failure::usage(format!("{shown} is not valid UTF-8")))?;
     parse_properties(&text).map_err(|error| Failure::usage(format!("{shown}, {error}")))
 }
 
@@ -130,10 +130,10 @@ fn listen_at(properties: &mut ConfigMap, listen: &HostPort) -> Result<(), Failur
     };
     let mut clients: Vec<_> = listeners.iter_mut().filter(is_client).collect();
     let [only] = clients.as_mut_slice() else {
-        return Err(
-            Failure::usage("--listen needs a file with one listener for clients")
-                .hint("Use --set listeners=... and --set advertised.listeners=... instead."),
-        );
+        return Err(Failure::usage(
+            "--listen requires a configuration file with exactly one client listener",
+        )
+        .hint("Use --set listeners=... and --set advertised.listeners=... instead."));
     };
     let name = only.split("://").next().unwrap_or_default().to_owned();
     **only = if is_every_interface(&listen.host) {

@@ -24,41 +24,41 @@ Examples:
   odeon topic adopt /var/kafka-logs --topic orders --config retention.ms=-1
   odeon topic adopt /var/kafka-logs --all --move --server-config server.properties
 
-The broker that wrote the directories, and the node that takes them over, must both be stopped.
-Adopt __consumer_offsets too (or --all) and consumer groups go on where they were.
-The settings of a topic are not in its directory: give them by --config.";
+Stop both the broker that wrote the directories and the node that imports them.
+Import __consumer_offsets too (or use --all) to keep the committed offsets of consumer groups.
+A topic's configuration is not stored in its directories: set it with --config.";
 
 #[derive(Debug, Args)]
 #[command(after_help = ADOPT_HELP)]
 pub(in crate::cli) struct AdoptArgs {
-    /// Directories of partitions (orders-0), or log directories that hold them.
+    /// Partition directories (such as orders-0), or log directories that contain them.
     #[arg(required = true, value_name = "DIR")]
     sources: Vec<PathBuf>,
-    /// Take this topic out of the log directories; may be given more than once.
+    /// Import this topic from the log directories. Can be repeated.
     #[arg(long, short = 't', value_name = "TOPIC")]
     topic: Vec<String>,
-    /// Take every topic, but for the state of transactions, share groups and the cluster itself.
+    /// Import every topic except the internal ones for transactions, share groups and cluster metadata.
     #[arg(long, conflicts_with = "topic")]
     all: bool,
-    /// Give the topic another name.
+    /// Import the topic under this name.
     #[arg(long = "as", value_name = "TOPIC")]
     name: Option<String>,
     /// Move the directories instead of copying them.
     #[arg(long = "move")]
     moves: bool,
-    /// A config of the topics; may be given more than once.
+    /// Set a topic configuration property, such as retention.ms=-1. Can be repeated.
     #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = parse_pair)]
     configs: Vec<(String, String)>,
-    /// Only check the directories, every batch of them.
+    /// Verify every batch in the directories without importing anything.
     #[arg(long)]
     validate_only: bool,
-    /// Where the node's data is (log.dirs) [default: ./odeon-data].
+    /// Data directory of the node (log.dirs) [default: ./odeon-data].
     #[arg(long, short = 'd', value_name = "DIR")]
     data: Option<String>,
     /// The node's server.properties, as given to `odeon start --config`.
     #[arg(long, value_name = "FILE")]
     server_config: Option<PathBuf>,
-    /// Set a key of the node's configuration, as with `odeon start`.
+    /// Set a configuration property of the node, as with `odeon start`. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
     /// Print the result as JSON.
@@ -78,7 +78,9 @@ type Found = BTreeMap<String, Vec<LogSource>>;
 pub(super) async fn run(args: AdoptArgs) -> Result<(), Failure> {
     let found = find(&args)?;
     if args.name.is_some() && found.len() != 1 {
-        return Err(Failure::usage("--as names one topic, and there are more"));
+        return Err(Failure::usage(
+            "--as requires exactly one topic, but several were found",
+        ));
     }
     let config = start::node_config(
         args.server_config.clone(),
@@ -125,12 +127,15 @@ fn find(args: &AdoptArgs) -> Result<Found, Failure> {
     }
     if let Some(missing) = args.topic.iter().find(|name| !found.contains_key(*name)) {
         return Err(Failure::new(format!(
-            "{missing} is in none of these directories"
+            "{missing} was not found in these directories"
         )));
     }
     if found.is_empty() {
-        let failure = Failure::usage("these directories hold no partition that is meant");
-        return Err(failure.hint("--topic NAME takes a topic out of a log directory, --all each."));
+        let failure = Failure::usage("no matching partition was found in these directories");
+        return Err(failure.hint(
+            "Use --topic NAME to import one topic from a log directory, or --all \
+            to import every topic.",
+        ));
     }
     Ok(found)
 }
@@ -148,7 +153,7 @@ async fn adopt_all(
         if is_interrupted {
             failure = last(
                 failure,
-                Failure::interrupted().hint("The rest was not touched."),
+                Failure::interrupted().hint("The remaining topics were not imported."),
             );
             break;
         }
@@ -177,7 +182,7 @@ async fn adopt_all(
                         return Err(Failure::new("aborted by a second signal"));
                     }
                     is_interrupted = true;
-                    bar.set_message(format!("{name}, the last one"));
+                    bar.set_message(format!("{name} (stopping after this topic)"));
                 }
             }
         };
@@ -243,30 +248,32 @@ fn print(args: &AdoptArgs, name: &str, adopted: &AdoptedTopic, bytes: u64) -> Re
             continue;
         }
         let mut text = format!(
-            "  {index}: offsets {} to {}, {} batches sound",
+            "  {index}: offsets {} to {}, {} valid batches",
             report.log_start, report.log_end, report.batches
         );
         if report.torn_bytes > 0 {
             let torn = report.torn_bytes;
-            text.push_str(&format!(", {torn} unfinished bytes at the end dropped"));
+            text.push_str(&format!(
+                ", dropped {torn} bytes of an incomplete batch at the end"
+            ));
         }
         output::line(&text)?;
     }
     if adopted.expired_segments > 0 {
         let count = adopted.expired_segments;
         output::line(&format!(
-            "  note: retention.ms lets {count} old segments go at the next check; to keep them: \
-             odeon topic alter {name} --set retention.ms=-1"
+            "  note: retention.ms will delete {count} old segments at the next check; to keep \
+                 them: odeon topic alter {name} --set retention.ms=-1"
         ))?;
     }
     if adopted.was_compacted {
         output::line(&format!(
-            "  note: it was compacted; to go on so: odeon topic alter {name} --set \
-             cleanup.policy=compact"
+            "  note: the source topic was compacted; to keep compacting: odeon topic alter \
+                 {name} --set cleanup.policy=compact"
         ))?;
     }
     for error in &adopted.left_behind {
-        output::line(&format!("  note: the source is still there: {error}"))?;
+        output::line(&format!("  note: the source could not be removed: {error}"))?;
     }
     Ok(())
 }
@@ -284,12 +291,12 @@ fn refused(name: &str, error: AdoptError) -> Failure {
 fn failed(error: LogError) -> Failure {
     let failure = Failure::new(error.to_string());
     match error {
-        LogError::Locked { .. } => failure.hint("A broker runs on it: stop that one first."),
+        LogError::Locked { .. } => failure.hint("A broker is using this directory. Stop it first."),
         LogError::Corrupt { .. } => {
-            failure.hint("Nothing was taken over; `odeon dump-log FILE` shows what is there.")
+            failure.hint("Nothing was imported. Inspect the file with `odeon dump-log FILE`.")
         }
         LogError::Exists { .. } => {
-            failure.hint("Its directory is there without a topic; the next start sets it aside.")
+            failure.hint("A directory for this partition exists without a topic. The next start renames it as a stray.")
         }
         _ => failure,
     }

@@ -167,7 +167,7 @@ fn check_controller_listeners(
         });
     }
     require(names.controller.iter().all(is_listener), key, || {
-        format!("{key} must name only listeners when the node is a controller")
+        format!("{key} must name only entries of listeners when the node is a controller")
     })?;
     if roles.iter().any(|role| role == "broker") {
         return Ok(());
@@ -177,7 +177,7 @@ fn check_controller_listeners(
         .iter()
         .all(|one| names.controller.contains(&one.name));
     require(only_controllers, "listeners", || {
-        format!("listeners must hold only {key} when the node is only a controller")
+        format!("listeners must contain only {key} when the node is only a controller")
     })
 }
 
@@ -224,7 +224,7 @@ pub(super) fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
         .iter()
         .any(|protocol| protocol == "classic");
     require(classic, "group.coordinator.rebalance.protocols", || {
-        "group.coordinator.rebalance.protocols must hold classic".to_owned()
+        "group.coordinator.rebalance.protocols must include classic".to_owned()
     })
 }
 
@@ -232,7 +232,9 @@ fn check_quorum(config: &BrokerConfig) -> Result<(), ConfigError> {
     let (key, quorum) = ("controller.quorum.voters", &config.quorum);
     let dynamic = !quorum.bootstrap_servers.is_empty();
     require(dynamic || !quorum.voters.is_empty(), key, || {
-        format!("Set {key}, or controller.quorum.bootstrap.servers, so that the quorum is found")
+        format!(
+            "Set {key} or controller.quorum.bootstrap.servers, so that the node can find the metadata quorum"
+        )
     })?;
     for (index, voter) in quorum.voters.iter().enumerate() {
         let first = quorum.voters.iter().position(|one| one.id == voter.id);
@@ -266,7 +268,7 @@ fn check_logs(config: &BrokerConfig) -> Result<(), ConfigError> {
     let cordoned = &config.cordoned_log_dirs;
     let everything = cordoned.iter().any(|dir| dir == "*");
     require(!everything || cordoned.len() == 1, key, || {
-        format!("{key}: '*' must stand alone")
+        format!("{key}: '*' cannot be combined with other entries")
     })?;
     require(
         everything || cordoned.iter().all(|dir| config.log_dirs.contains(dir)),
@@ -343,7 +345,11 @@ fn check_network(config: &BrokerConfig) -> Result<(), ConfigError> {
     require(
         !uses_sasl || network.sasl_enabled_mechanisms.contains(&mechanism),
         key,
-        || format!("{key} must be among sasl.enabled.mechanisms when brokers talk by SASL"),
+        || {
+            format!(
+                "{key} must be among sasl.enabled.mechanisms when the inter-broker listener uses SASL"
+            )
+        },
     )
 }
 

@@ -93,7 +93,7 @@ pub fn validate_group(proposed: &ConfigMap, broker: BrokerLayers<'_>) -> Result<
             let message = match (min, max) {
                 (i64::MIN, max) => format!("{name} must be no more than {max}"),
                 (min, i64::MAX) => format!("{name} must be at least {min}"),
-                (min, max) => format!("{name} must lie between {min} and {max}, both included"),
+                (min, max) => format!("{name} must be from {min} to {max}"),
             };
             return Err(ConfigError::new(name, message));
         }

@@ -95,7 +95,7 @@ impl fmt::Display for Listener {
     }
 }
 
-/// An address.
+/// A host and port.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct HostPort {
     /// The host.
@@ -178,7 +178,7 @@ pub(super) fn parse_protocol_map(key: &str, text: &str) -> Result<ProtocolMap, C
         let protocol = SecurityProtocol::from_name(protocol.trim())
             .ok_or_else(|| wrong("does not name PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"))?;
         if map.insert(normalize(name), protocol).is_some() {
-            return Err(wrong("names a listener for the second time"));
+            return Err(wrong("repeats a listener name"));
         }
     }
     Ok(map)

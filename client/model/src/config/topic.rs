@@ -304,9 +304,9 @@ pub fn validate_topic(
         was_tiered && !view.boolean("remote.log.delete.on.disable"),
         "remote.storage.enable",
         || {
-            "Tiered storage can be switched off only together with \
-             remote.log.delete.on.disable=true; to keep what lies there, set \
-             remote.log.copy.disable=true instead"
+            "Tiered storage can be disabled only together with \
+                 remote.log.delete.on.disable=true; to keep the remote data, set \
+                 remote.log.copy.disable=true instead"
                 .to_owned()
         },
     )
@@ -318,7 +318,7 @@ fn validate_tiered(view: &View<'_>) -> Result<(), ConfigError> {
     at_odds(
         offered.and_then(|value| value.as_bool()) != Some(true),
         key,
-        || "Tiered storage is switched off on the brokers, so no topic can use it".to_owned(),
+        || "Tiered storage is disabled on the brokers, so no topic can use it".to_owned(),
     )?;
     let policies = view.list("cleanup.policy");
     at_odds(

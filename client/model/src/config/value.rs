@@ -155,7 +155,7 @@ fn check(def: &ConfigDef, value: &Value) -> Result<(), String> {
         }
         Validator::GzipLevel => match value.as_i64() {
             Some(-1 | 1..=9) => Ok(()),
-            _ => Err("it must be -1, or lie between 1 and 9".to_owned()),
+            _ => Err("it must be -1, or from 1 to 9".to_owned()),
         },
         Validator::List { of, empty_allowed } => {
             check_list(value.as_list().unwrap_or_default(), of, empty_allowed)
@@ -220,7 +220,7 @@ fn check_list(entries: &[String], of: &[&str], empty_allowed: bool) -> Result<()
     }
     for entry in entries {
         if entry.is_empty() {
-            return Err("the list must not hold empty entries".to_owned());
+            return Err("the list must not contain empty entries".to_owned());
         }
         if !of.is_empty() && !of.contains(&entry.as_str()) {
             return Err(format!("each entry must be one of: {}", of.join(", ")));

@@ -87,7 +87,7 @@ impl<'a> Decoder<'a> {
             0x50 => 4 * BLOCK_BYTES,
             0x60 => 16 * BLOCK_BYTES,
             0x70 => 64 * BLOCK_BYTES,
-            _ => return Err(invalid("the frame's block size does not exist")),
+            _ => return Err(invalid("invalid block size in the frame header")),
         };
         let content_bytes = match flags & CONTENT_SIZE {
             0 => None,
@@ -95,7 +95,7 @@ impl<'a> Decoder<'a> {
         };
         let header = &header[..header.len() - rest.len()];
         if take(&mut rest)? != [header_checksum(header)] {
-            return Err(invalid("the frame's header is not that of its checksum"));
+            return Err(invalid("frame header checksum mismatch"));
         }
         Ok(Self {
             rest,
@@ -123,7 +123,7 @@ impl<'a> Decoder<'a> {
         let (block, rest) = self.rest.split_at_checked(size).ok_or_else(cut)?;
         self.rest = rest;
         if self.has_block_checksums && take(&mut self.rest)? != checksum(block).to_le_bytes() {
-            return Err(invalid("a block is not that of its checksum"));
+            return Err(invalid("block checksum mismatch"));
         }
         if length & NOT_COMPRESSED != 0 {
             return self.aside.open(size, out, |room| {
@@ -133,7 +133,7 @@ impl<'a> Decoder<'a> {
         }
         match self.open(block, out)? {
             // Java takes it for the end.
-            0 => Err(invalid("a block opens to nothing")),
+            0 => Err(invalid("a block decompresses to zero bytes")),
             count => Ok(count),
         }
     }
@@ -159,13 +159,15 @@ impl<'a> Decoder<'a> {
             .content_bytes
             .is_some_and(|size| size != self.read_bytes)
         {
-            return Err(invalid("the frame's content has not the announced size"));
+            return Err(invalid(
+                "the frame's content size does not match its header",
+            ));
         }
         let Some(content) = &self.content_checksum else {
             return Ok(());
         };
         if take(&mut self.rest)? != content.finish_32().to_le_bytes() {
-            return Err(invalid("the frame's content is not that of its checksum"));
+            return Err(invalid("frame content checksum mismatch"));
         }
         Ok(())
     }
@@ -205,5 +207,5 @@ fn invalid(reason: &'static str) -> io::Error {
 }
 
 fn cut() -> io::Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "the frame has no end")
+    io::Error::new(io::ErrorKind::UnexpectedEof, "the frame is truncated")
 }

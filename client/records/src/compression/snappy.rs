@@ -91,7 +91,7 @@ impl<'a> Decoder<'a> {
 fn cut() -> io::Error {
     io::Error::new(
         io::ErrorKind::UnexpectedEof,
-        "a block's length is not that of its bytes",
+        "a block's length does not match its data",
     )
 }
 

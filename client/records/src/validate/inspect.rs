@@ -186,7 +186,7 @@ impl<'a> Inspector<'a> {
             ErrorCode::InvalidRecord
         };
         let message = format!(
-            "{} records refused; record {index}: {message}",
+            "{} records rejected; record {index}: {message}",
             self.error_count
         );
         Err(ValidationError {

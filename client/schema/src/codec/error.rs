@@ -5,7 +5,7 @@
 #[non_exhaustive]
 pub enum DecodeError {
     /// A value needs more bytes than there are.
-    #[error("{wanted} bytes are wanted, {remaining} remain")]
+    #[error("expected {wanted} bytes, but only {remaining} remain")]
     Truncated {
         /// How many bytes the value takes.
         wanted: usize,
@@ -39,7 +39,7 @@ pub enum DecodeError {
     #[error("a field that cannot be null is null")]
     UnexpectedNull,
     /// A tagged field's size is not the size of its value.
-    #[error("tagged field {tag} says {said} bytes and takes {taken}")]
+    #[error("tagged field {tag} declares {said} bytes but has {taken}")]
     TagSize {
         /// The field's tag.
         tag: u32,
@@ -57,10 +57,10 @@ pub enum DecodeError {
         version: i16,
     },
     /// Bytes are left over where the message must end.
-    #[error("{0} bytes are left over")]
+    #[error("{0} trailing bytes")]
     TrailingBytes(usize),
     /// The API key is not one that Kafka has.
-    #[error("there is no API key {0}")]
+    #[error("unknown API key {0}")]
     UnknownApiKey(i16),
 }
 
@@ -77,7 +77,7 @@ pub enum EncodeError {
         version: i16,
     },
     /// The field is set and the version does not have it, nor may it be left out silently.
-    #[error("`{field}` is set, and version {version} does not have it")]
+    #[error("`{field}` is set, but version {version} does not support it")]
     AbsentField {
         /// The field's name.
         field: &'static str,
@@ -85,7 +85,7 @@ pub enum EncodeError {
         version: i16,
     },
     /// The field is null and the version does not allow that.
-    #[error("`{field}` is null, and the version does not allow it")]
+    #[error("`{field}` is null, but this version does not allow null")]
     UnexpectedNull {
         /// The field's name.
         field: &'static str,

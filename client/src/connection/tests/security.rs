@@ -121,7 +121,7 @@ async fn who_is_refused_hears_why_and_does_not_try_again() {
         (
             Sasl::scram_sha_256("alice", "secret"),
             vec![],
-            "the broker has PLAIN, OAUTHBEARER",
+            "the broker supports PLAIN, OAUTHBEARER",
         ),
         (
             Sasl::oauth_bearer(tokens),
@@ -217,7 +217,7 @@ fn what_is_no_certificate_is_named() {
     };
     Tls::new(&own(CERTIFICATE, KEY)).unwrap();
     for (config, named) in [
-        (trusting(b""), "authorities"),
+        (trusting(b""), "CA certificates"),
         (own(CERTIFICATE, b""), "private key"),
         (own(b"", KEY), "certificate"),
     ] {

@@ -40,7 +40,11 @@ pub(super) async fn take_part(mut seat: Seat) {
         let claimed = match member.join().await {
             Ok(claimed) => claimed,
             Err(error) if error.is_retriable() => {
-                tracing::warn!(%error, "not in the group yet");
+                tracing::warn!(
+                    %error,
+                    group = member.seat.config.group_id,
+                    "failed to join the consumer group; retrying"
+                );
                 client
                     .clock()
                     .sleep(client.config().retry_backoff_max)
@@ -233,7 +237,7 @@ impl Member {
             | ErrorCode::UnknownMemberId
             | ErrorCode::IllegalGeneration => Ok(None),
             _ => {
-                let what = format!("take part in group '{}'", config.group_id);
+                let what = format!("sync group '{}'", config.group_id);
                 Err(ClientError::refused(what, synced.error_code, None))
             }
         }

@@ -30,7 +30,7 @@ pub(super) async fn take_part(mut seat: Seat) {
             seat.standing.send_replace(member.standing.clone());
             let member_id = &member.standing.member_id;
             if let Err(error) = leave(&mut seat.coordinator, &seat.config, member_id).await {
-                tracing::debug!(%error, group = seat.config.group_id, "not left in order");
+                tracing::debug!(%error, group = seat.config.group_id, "failed to leave the consumer group cleanly");
             }
             seat.regain_attention().await;
         }
@@ -49,7 +49,7 @@ pub(super) async fn take_part(mut seat: Seat) {
                 member.hear(answer, &seat.config.group_id);
             }
             Err(error) if error.is_retriable() => {
-                tracing::debug!(%error, group = seat.config.group_id, "no heartbeat");
+                tracing::debug!(%error, group = seat.config.group_id, "group heartbeat failed");
             }
             Err(error) => member.standing.failure = Some(error),
         }

@@ -11,20 +11,21 @@ use ractor::{ActorRef, RpcReplyPort};
 
 use crate::delivery::ask;
 
-/// What a rebalance changes for a consumer.
+/// A change of a consumer's assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Rebalance {
-    /// These partitions will be others'. What was read of them is committed by now, or read again.
+    /// These partitions are about to move to other members. Records that are not committed by now will be read
+    /// again.
     Revoked(Vec<TopicPartition>),
-    /// These are others' already, because the consumer was out of the group for a while: nothing that was read of
-    /// them can be committed any more.
+    /// These partitions already belong to other members, because the consumer was removed from the group. Their
+    /// offsets can no longer be committed.
     Lost(Vec<TopicPartition>),
-    /// These are the consumer's from now on. Nothing was read of them yet.
+    /// These partitions are newly assigned. No record has been read from them yet.
     Assigned(Vec<TopicPartition>),
 }
 
 impl Rebalance {
-    /// The partitions that it is about.
+    /// Returns the affected partitions.
     pub fn partitions(&self) -> &[TopicPartition] {
         match self {
             Self::Revoked(partitions) | Self::Lost(partitions) | Self::Assigned(partitions) => {
@@ -34,20 +35,24 @@ impl Rebalance {
     }
 }
 
-/// A rebalance as it reaches a [`ractor`] actor: as its message, or as what its messages are made `From`.
+/// A rebalance notification for a [`ractor`] actor. The actor's message type is this type or implements `From`
+/// for it.
 #[derive(Debug)]
 pub struct Rebalanced {
-    /// What changes.
+    /// The change of the assignment.
     pub change: Rebalance,
-    /// To be answered when the actor is ready for it.
+    /// Reply on this port when the actor has handled the change.
     pub done: RpcReplyPort<()>,
 }
 
 impl ractor::Message for Rebalanced {}
 
-/// Hears of each change of what a consumer reads in its group; not of its end, if it is dropped and not closed.
-/// Polls wait for the answer, also beyond their time, but no longer than the group's `rebalance_timeout`. No record
-/// comes of what is assigned before. Others get what is revoked afterwards, unless the group gives the member up.
+/// Is notified of each change of a consumer's assignment, except when the consumer is dropped without being
+/// closed.
+///
+/// A poll waits for the listener, even beyond `max_wait`, but no longer than the group's `rebalance_timeout`.
+/// Records of newly assigned partitions are returned only after the listener finishes. Revoked partitions move
+/// to other members only after it finishes, unless the group removes this member first.
 ///
 /// ```
 /// # #[tokio::main]
@@ -80,7 +85,7 @@ impl ractor::Message for Rebalanced {}
 pub struct RebalanceListener(Arc<dyn Fn(Rebalance) -> BoxFuture<'static, ()> + Send + Sync>);
 
 impl RebalanceListener {
-    /// Calls a function, and waits for the future that it returns.
+    /// Creates a listener that calls a function and awaits the future that it returns.
     pub fn new<F>(listen: impl Fn(Rebalance) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
@@ -88,9 +93,9 @@ impl RebalanceListener {
         Self(Arc::new(move |change| Box::pin(listen(change))))
     }
 
-    /// Sends a message to an actor, and waits for its answer; one that has ended counts as ready. An actor that waits
-    /// for its own [`Subscription::stop`](crate::Subscription::stop) in a handler cannot answer: it drops the
-    /// subscription instead.
+    /// Creates a listener that sends a message to an actor and waits for the reply. A stopped actor counts as
+    /// having replied. An actor cannot reply while a handler awaits its own
+    /// [`Subscription::stop`](crate::Subscription::stop), so it should drop the subscription instead.
     pub fn actor<M: ractor::Message + From<Rebalanced>>(actor: ActorRef<M>) -> Self {
         Self::new(move |change| {
             let answer = ask(&actor, |done| M::from(Rebalanced { change, done }));
@@ -100,7 +105,7 @@ impl RebalanceListener {
         })
     }
 
-    /// As [`actor`](Self::actor), for an actor of actix: returning from its handler is the answer.
+    /// Like [`actor`](Self::actor), for an actix actor. Returning from the handler counts as the reply.
     #[cfg(feature = "actix")]
     pub fn recipient(recipient: actix::Recipient<Rebalance>) -> Self {
         Self::new(move |change| {
@@ -114,6 +119,7 @@ impl RebalanceListener {
     /// Waits for the answer.
     pub(in crate::consumer) async fn tell(
         &self,
+        group: &str,
         change: Rebalance,
         clock: &dyn Clock,
         limit: Duration,
@@ -123,7 +129,8 @@ impl RebalanceListener {
             .is_err()
         {
             tracing::warn!(
-                "a listener takes too long for a rebalance: it goes on without an answer"
+                group,
+                "rebalance listener did not finish within `rebalance_timeout`; the rebalance continues"
             );
         }
     }

@@ -65,7 +65,10 @@ impl Seat {
         let is_lost = self.attention.is_lost(self.config.rebalance_timeout);
         if is_lost {
             let group = &self.config.group_id;
-            tracing::warn!(group, "nobody polls: others get the partitions");
+            tracing::warn!(
+                group,
+                "consumer did not poll within `rebalance_timeout`; its partitions will be reassigned"
+            );
         }
         is_lost
     }

@@ -46,7 +46,7 @@ impl Ties {
     pub(crate) async fn commit(&mut self, offsets: &Offsets) -> Result<(), ClientError> {
         loop {
             if !offsets.is_empty() && !self.is_member() {
-                let what = format!("commit in group '{}'", self.coordinator.key);
+                let what = format!("commit offsets for group '{}'", self.coordinator.key);
                 let code = ErrorCode::UnknownMemberId.code();
                 return Err(ClientError::refused(what, code, None));
             }

@@ -87,7 +87,7 @@ impl Sender {
         self.identification = match result {
             Ok(identity) => Identification::Have(identity),
             Err(error) => {
-                tracing::debug!(%error, "no producer id");
+                tracing::debug!(%error, "producer failed to get a producer id");
                 // A broker that cannot be reached, or a token that cannot be had, may be there soon.
                 if !error.is_retriable() && error.code().is_some() {
                     self.shared.lock().give_up_queued(&error);
@@ -107,7 +107,7 @@ async fn identify(client: &Client) -> Result<Identity, ClientError> {
         ..Default::default()
     };
     let response = client.call_any(&request).await?;
-    let what = || "ask for a producer id".to_owned();
+    let what = || "request a producer id".to_owned();
     check(what, response.error_code, None)?;
     Ok(Identity {
         producer_id: response.producer_id,

@@ -30,7 +30,11 @@ impl Sender {
                 None => {
                     let error = ClientError::Malformed {
                         address: "the broker".into(),
-                        reason: format!("no word about {}", batch.partition).into(),
+                        reason: format!(
+                            "the produce response has no result for {}",
+                            batch.partition
+                        )
+                        .into(),
                     };
                     self.give_up(batch, error);
                 }
@@ -92,7 +96,7 @@ impl Sender {
         match batch.split(limit) {
             Ok(parts) => {
                 let (partition, count) = (&batch.partition, parts.len());
-                tracing::debug!(%partition, limit, parts = count, "a batch was too large");
+                tracing::debug!(%partition, limit, parts = count, "batch was too large; splitting it and retrying");
                 self.shared.lock().replace(batch, parts);
             }
             Err(error) => self.give_up(batch, error.into()),
@@ -104,7 +108,7 @@ impl Sender {
         if !error.is_retriable() && error.code().is_none() {
             return self.give_up(batch, error);
         }
-        tracing::debug!(%error, partition = %batch.partition, attempts = batch.attempts, "again");
+        tracing::debug!(%error, partition = %batch.partition, attempts = batch.attempts, "retrying a produce batch");
         let mut backoff = self.client.backoff();
         let mut pause = backoff.next(self.client.rng());
         for _ in 1..batch.attempts.min(8) {

@@ -47,7 +47,7 @@ pub(super) async fn init(
     let answer = coordinator
         .call_patiently::<InitProducerIdRequest>(i16::MAX, request, |answer| answer.error_code)
         .await?;
-    let what = || format!("take over the transactional id '{id}'");
+    let what = || format!("initialise transactional id '{id}'");
     let taken = check(what, answer.error_code, None);
     taken.map_err(|error| match last {
         None => error,

@@ -29,7 +29,11 @@ impl Shell {
                 Effect::Escalate(why) => {
                     count(&self.options.counters.escalations);
                     let supervisor = &*self.options.name;
-                    tracing::error!(supervisor, why, "supervisor gives up");
+                    tracing::error!(
+                        supervisor,
+                        why,
+                        "supervisor cannot recover its actors and is stopping"
+                    );
                     drop(self.exit.set(RootExit::Failed(why)));
                     self.myself.stop(Some("too many restarts".to_owned()));
                 }
@@ -52,7 +56,7 @@ impl Shell {
             if let Some(predecessor) = predecessor {
                 await_end(clock.as_ref(), &name, predecessor).await;
             }
-            let start = start.ok_or("it can be started only once")?;
+            let start = start.ok_or("the actor cannot be restarted")?;
             let start = catch_panic(start);
             let result = match limit {
                 None => start.await,
@@ -141,7 +145,7 @@ impl Shell {
             .into_iter()
             .for_each(|reply| drop(reply.send(true)));
         if let Some(added) = entry.added {
-            let reason = "it was removed before it was up".to_owned();
+            let reason = "the actor was removed before it started".to_owned();
             drop(added.send(Err(AddChildError::StartFailed {
                 reason,
                 retrying: false,

@@ -49,7 +49,7 @@ impl Shell {
             tracing::warn!(
                 supervisor = &*self.options.name,
                 child = name.as_deref(),
-                "kills a child"
+                "killing an actor on request"
             );
             kill_tree(&cell);
             drop(reply.send(true));

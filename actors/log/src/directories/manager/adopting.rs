@@ -176,7 +176,7 @@ impl LogManager {
     }
 
     fn copy_files(&self, from: &Path, to: &Path, progress: &mut dyn FnMut(u64)) -> Result<()> {
-        self.disk.create_dir_all(to).at("making", to)?;
+        self.disk.create_dir_all(to).at("creating", to)?;
         for entry in self.disk.read_dir(from).at("listing", from)? {
             if entry.is_dir || !is_taken_over(&entry.name) {
                 continue;
@@ -220,7 +220,9 @@ impl LogManager {
             let wanted = adoption.report.log_end;
             return Err(LogError::Corrupt {
                 path: folder.to_owned(),
-                detail: format!("it ends at {end}, and its source at {wanted}"),
+                detail: format!(
+                    "the imported log ends at offset {end}, but its source ends at {wanted}"
+                ),
             });
         }
         let file: std::sync::Arc<dyn DiskFile> =

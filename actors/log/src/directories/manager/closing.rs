@@ -20,7 +20,11 @@ impl LogManager {
     pub fn checkpoint(&self) {
         for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
             if let Err(error) = self.checkpoint_dir(dir) {
-                tracing::warn!(dir = %dir.state.path().display(), %error, "no checkpoint");
+                tracing::warn!(
+                    dir = %dir.state.path().display(),
+                    %error,
+                    "failed to write the checkpoints of a log directory"
+                );
                 dir.state.judge(&error);
             }
         }
@@ -90,7 +94,11 @@ impl LogManager {
                         .at("writing", &path)
                 });
             if let Err(error) = outcome {
-                tracing::error!(dir = %dir.state.path().display(), %error, "not closed cleanly");
+                tracing::error!(
+                    dir = %dir.state.path().display(),
+                    %error,
+                    "failed to close a log directory cleanly; the next start will recover its logs"
+                );
             }
         }
         clean

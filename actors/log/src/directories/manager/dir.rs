@@ -146,7 +146,7 @@ fn make_durably(disk: &SharedDisk, path: &Path) -> Result<()> {
         .ancestors()
         .take_while(|path| !path.as_os_str().is_empty() && !disk.exists(path))
         .collect();
-    disk.create_dir_all(path).at("making", path)?;
+    disk.create_dir_all(path).at("creating", path)?;
     for parent in missing.iter().filter_map(|made| made.parent()) {
         disk.sync_dir(parent).at("syncing", parent)?;
     }

@@ -31,7 +31,7 @@ impl LogManager {
             return Ok(None);
         }
         if !was_in_the_way {
-            let detail = "it could not be loaded".to_owned();
+            let detail = "the log could not be loaded".to_owned();
             return Err(LogError::Corrupt { path, detail });
         }
         let loaded = self.load_one(dir, partition).inspect_err(|error| {

@@ -102,7 +102,10 @@ impl LogManager {
                 continue;
             }
             let Some(partition) = parse_dir_name(&entry.name) else {
-                tracing::debug!(folder = entry.name, "not a partition's folder");
+                tracing::debug!(
+                    folder = entry.name,
+                    "ignoring a directory that is not a partition directory"
+                );
                 continue;
             };
             if !FOREIGN.contains(&&*partition.topic) {
@@ -126,7 +129,7 @@ impl LogManager {
                 }
                 Ok(None) => {}
                 Err(error) => {
-                    tracing::error!(%partition, %error, "a log cannot be loaded");
+                    tracing::error!(%partition, %error, "failed to load a partition's log");
                     let is_in_the_way = self.get(&partition).is_some();
                     lock(&dir.failed).insert(partition.clone(), is_in_the_way);
                     summary.failed.push((partition, error));
@@ -147,7 +150,7 @@ impl LogManager {
         if let Some(other) = &other
             && !matches!(topic_id, Ok(Some(found)) if found == other.topic_id())
         {
-            let detail = format!("{} holds the same partition", other.folder().display());
+            let detail = format!("{} contains the same partition", other.folder().display());
             return Err(LogError::Corrupt { path, detail });
         }
         if !matches!(topic_id, Ok(Some(_))) {
@@ -160,7 +163,10 @@ impl LogManager {
                 return Ok(None);
             }
             if matches!(topic_id, Ok(None)) && !entries.iter().any(is_segment) {
-                tracing::warn!(folder = %path.display(), "is called like a partition's, and is none");
+                tracing::warn!(
+                    folder = %path.display(),
+                    "ignoring a directory that is named like a partition but has no segments or topic id"
+                );
                 return Ok(None);
             }
         }
@@ -225,7 +231,12 @@ impl LogManager {
         folder: &Path,
     ) -> Result<()> {
         let name = retired_dir_name(partition, self.rng.bytes16(), STRAY_DIR);
-        tracing::warn!(folder = %folder.display(), stray = name, "a partition is there twice");
+        tracing::warn!(
+            folder = %folder.display(),
+            stray = name,
+            %partition,
+            "found a conflicting directory for a partition; renaming it as a stray"
+        );
         let renamed = self.disk.rename(folder, &dir.path().join(name));
         renamed.at("renaming", folder)?;
         self.disk.sync_dir(dir.path()).at("syncing", dir.path())

@@ -54,7 +54,12 @@ impl LogManager {
                 table
             });
             if let Err(error) = forgotten {
-                tracing::warn!(dir = %dir.path().display(), %error, "the next start tells it again");
+                tracing::warn!(
+                    dir = %dir.path().display(),
+                    %error,
+                    "failed to update lost-records-checkpoint; the next start will report the lost \
+                     records again"
+                );
                 dir.judge(&error);
             }
         }

@@ -256,7 +256,12 @@ impl LogManager {
         // Before anybody else has a turn: the copy's folder is the log's now.
         lock(&self.futures).remove(partition);
         self.note_home(current);
-        tracing::info!(%partition, from = %from.path().display(), to = %to.path().display(), "a replica moved");
+        tracing::info!(
+            %partition,
+            from = %from.path().display(),
+            to = %to.path().display(),
+            "moved a replica to another log directory"
+        );
         Ok(true)
     }
 
@@ -329,7 +334,11 @@ impl LogManager {
             Ok(true) => {}
             Ok(false) => self.discard(&dir.state, path, partition),
             Err(error) => {
-                tracing::warn!(%partition, %error, "a copy begins anew");
+                tracing::warn!(
+                    %partition,
+                    %error,
+                    "failed to resume moving a replica to another log directory; discarding the partial copy"
+                );
                 dir.state.judge(&error);
                 self.discard(&dir.state, path, partition);
             }

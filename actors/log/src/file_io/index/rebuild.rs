@@ -33,7 +33,7 @@ impl<E: Entry> IndexFile<E> {
             .pending
             .iter()
             .for_each(|entry| entry.encode(&mut bytes));
-        let len = file.len().at("measuring", &path)?;
+        let len = file.len().at("reading the size of", &path)?;
         let mut old = vec![
             0;
             if len == bytes.len() as u64 {

@@ -47,7 +47,7 @@ impl Cleaning {
                         let next = found.last().map(|(header, _)| header.next_offset());
                         let damaged = next.unwrap_or(source.segment.base_offset);
                         self.log.reader().note_damage(damaged);
-                        let detail = format!("behind {}: {error}", self.position);
+                        let detail = format!("after byte {}: {error}", self.position);
                         return Err(LogError::Corrupt { path, detail });
                     }
                 }

@@ -70,7 +70,7 @@ pub(crate) fn rebuild_producers(
                 break;
             }
             Err(why) => {
-                tracing::warn!(path = %path.display(), why, "a producer snapshot is not usable");
+                tracing::warn!(path = %path.display(), why, "ignoring an unusable producer snapshot");
                 remove_if_there(&place.disk, &path)?;
                 removed = true;
             }

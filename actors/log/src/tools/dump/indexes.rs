@@ -31,7 +31,7 @@ pub(super) fn offsets(
             last.relative_offset < entry.relative_offset && last.position < entry.position
         });
         if !ascends {
-            visit(Dumped::Fault(format!("offset {offset} does not ascend")));
+            visit(Dumped::Fault(format!("offset {offset} is out of order")));
         }
         last = Some(entry);
         let mut head = [0; HEADER_BYTES];
@@ -60,7 +60,7 @@ pub(super) fn times(
     visit: &mut dyn FnMut(Dumped),
 ) -> Result<()> {
     let (segment, segment_path) = beside(disk, path, TIME_INDEX)?;
-    let end = segment.len().at("measuring", &segment_path)?;
+    let end = segment.len().at("reading the size of", &segment_path)?;
     let mut walk = HeaderWalk::new(&*segment, segment_path, 0, end);
     let (mut newest, mut seen) = (-1, base - 1);
     let mut last: Option<TimeEntry> = None;
@@ -73,7 +73,7 @@ pub(super) fn times(
         });
         if !ascends {
             visit(Dumped::Fault(format!(
-                "timestamp {timestamp} does not ascend"
+                "timestamp {timestamp} is out of order"
             )));
         }
         last = Some(entry);
@@ -99,7 +99,7 @@ pub(super) fn times(
 
 pub(super) fn aborted(disk: &SharedDisk, path: &Path, visit: &mut dyn FnMut(Dumped)) -> Result<()> {
     let (segment, segment_path) = beside(disk, path, TXN_INDEX)?;
-    let end = segment.len().at("measuring", &segment_path)?;
+    let end = segment.len().at("reading the size of", &segment_path)?;
     let mut walk = HeaderWalk::new(&*segment, segment_path, 0, end);
     let mut last = -1;
     for txn in entries::<AbortedTxn>(disk, path, visit)? {
@@ -112,13 +112,14 @@ pub(super) fn aborted(disk: &SharedDisk, path: &Path, visit: &mut dyn FnMut(Dump
         } = txn;
         if last_offset <= last {
             visit(Dumped::Fault(format!(
-                "offset {last_offset} does not ascend"
+                "offset {last_offset} is out of order"
             )));
             continue;
         }
         last = last_offset;
         if first_offset >= last_offset || last_stable_offset > last_offset + 1 {
-            let fault = format!("the transaction that ended at {last_offset} began behind its end");
+            let fault =
+                format!("the transaction that ends at offset {last_offset} starts after its end");
             visit(Dumped::Fault(fault));
         }
         let is_marker = loop {
@@ -134,7 +135,7 @@ pub(super) fn aborted(disk: &SharedDisk, path: &Path, visit: &mut dyn FnMut(Dump
         };
         if !is_marker {
             visit(Dumped::Fault(format!(
-                "offset {last_offset} is no marker of producer {producer_id}"
+                "offset {last_offset} is not a transaction marker of producer {producer_id}"
             )));
         }
     }
@@ -146,7 +147,7 @@ fn beside(disk: &SharedDisk, index: &Path, suffix: &str) -> Result<(Arc<dyn Disk
     let name = index.file_name().unwrap_or_default().to_string_lossy();
     let path = index.with_file_name(name.replacen(suffix, LOG, 1));
     if !disk.exists(&path) {
-        let detail = "the segment that it belongs to is not beside it".to_owned();
+        let detail = "the index's segment file is missing".to_owned();
         let path = index.to_owned();
         return Err(LogError::Corrupt { path, detail });
     }
@@ -163,7 +164,9 @@ fn entries<E: Entry>(
     let bytes = disk.read(path).at("reading", path)?;
     let left = bytes.len() % E::SIZE;
     if left > 0 {
-        visit(Dumped::Fault(format!("{left} bytes are not an entry")));
+        visit(Dumped::Fault(format!(
+            "the last {left} bytes are not a complete entry"
+        )));
     }
     let mut entries: Vec<E> = bytes.chunks_exact(E::SIZE).map(E::decode).collect();
     let used = entries.iter().rposition(|entry| !entry.is_padding());

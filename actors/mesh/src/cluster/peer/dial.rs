@@ -42,7 +42,7 @@ pub(super) async fn dial(
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) if is_refusal(&error) => return Outcome::Refused,
         Ok(Err(error)) => {
-            tracing::debug!(node, address, %error, "a node is not reached");
+            tracing::debug!(node, address, %error, "cannot connect to a cluster node");
             return Outcome::Failed;
         }
         Err(_) => return Outcome::Failed,
@@ -67,17 +67,32 @@ pub(super) async fn dial(
     }
     if peer.node != node {
         let there = peer.node;
-        tracing::warn!(node, there, address, "another node answers at the address");
+        tracing::warn!(
+            node,
+            there,
+            address,
+            "found a different node id at a cluster node's address"
+        );
         return Outcome::Failed;
     }
     if let Err(reason) = inner.admissible(&peer) {
-        tracing::warn!(node, address, reason, "a node is not taken");
+        tracing::warn!(
+            node,
+            address,
+            reason,
+            "rejected a node after connecting to it"
+        );
         return Outcome::Failed;
     }
     match refused {
         None => Outcome::Linked(peer.incarnation, link, stream),
         Some(reason) => {
-            tracing::debug!(node, address, reason, "a connection becomes no link");
+            tracing::debug!(
+                node,
+                address,
+                reason,
+                "connection to a cluster node was not accepted as a link"
+            );
             Outcome::Declined(peer.incarnation)
         }
     }
@@ -86,8 +101,10 @@ pub(super) async fn dial(
 fn log(node: NodeId, address: &str, error: &HandshakeError) {
     match error {
         // It is ending, or something in between is.
-        HandshakeError::Io(error) => tracing::debug!(node, address, %error, "no handshake"),
-        error => tracing::warn!(node, address, %error, "no handshake"),
+        HandshakeError::Io(error) => {
+            tracing::debug!(node, address, %error, "handshake with a cluster node failed")
+        }
+        error => tracing::warn!(node, address, %error, "handshake with a cluster node failed"),
     }
 }
 

@@ -67,15 +67,18 @@ async fn a_node_of_another_cluster_and_one_with_an_id_in_use_are_refused() {
         .unwrap()
         .refused
         .expect("it is not the node's own life");
-    assert!(refused.contains("node 1 is here"), "{refused}");
+    assert!(refused.contains("node id 1 is already used"), "{refused}");
     one.set_cluster("ours").await;
     let (_, answered) = shake(&one, SECRET, &hello(9, "theirs", Purpose::Link)).await;
     let refused = answered.unwrap().refused.expect("it is another cluster's");
-    assert!(refused.contains("the cluster here is ours"), "{refused}");
+    assert!(refused.contains("belongs to cluster ours"), "{refused}");
     for known in ["ours", ""] {
         let (_, answered) = shake(&one, SECRET, &hello(9, known, Purpose::Probe)).await;
         let answered = answered.unwrap();
-        assert_eq!(answered.refused.as_deref(), Some("it was a probe"));
+        assert_eq!(
+            answered.refused.as_deref(),
+            Some("the connection was only a probe")
+        );
         assert_eq!((answered.peer.node, answered.peer.incarnation), (1, 11));
     }
 }
@@ -194,6 +197,6 @@ async fn a_process_has_one_mesh_only() {
     let mesh = start().await.unwrap();
     let again = start().await.expect_err("it is the second");
     assert!(matches!(again, ClusterError::OneNodeOnly), "{again:?}");
-    assert!(again.to_string().contains("one node only"), "{again}");
+    assert!(again.to_string().contains("only one is allowed"), "{again}");
     drop(mesh);
 }

@@ -42,7 +42,7 @@ pub(super) fn give_way(arguments: &LeaderArguments, alone: Alone) {
         topic = &*arguments.view.topic,
         partition,
         ?isr,
-        "asks for another leader"
+        "leader is resigning; asking the controller to elect another"
     );
     let alteration = PartitionAlteration {
         topic_id,
@@ -92,7 +92,7 @@ impl Leading {
                 isr = ?self.decide.isr(),
                 wanted = ?wanted.isr,
                 lost = ?wanted.lost,
-                "asks for another ISR"
+                "leader is requesting an ISR change"
             );
             let alteration = PartitionAlteration {
                 topic_id: arguments.view.topic_id,
@@ -156,7 +156,7 @@ impl Leading {
             }
             Err(_) if !is_awaited => {}
             Err(code) => {
-                tracing::debug!(?code, "the ISR is not altered");
+                tracing::debug!(?code, partition = %self.arguments.log.partition(), "ISR change failed");
                 // If the metadata is ahead, the broker tells, in order with the settings that it goes by.
                 self.decide.isr_failed(code);
                 self.publish();

@@ -16,7 +16,11 @@ impl Leading {
         if self.decide.wants_sync()
             && let Err(error) = self.start_sync(myself, Lane::Prompt)
         {
-            tracing::error!(%error, "a sync could not start");
+            tracing::error!(
+                %error,
+                partition = %self.arguments.log.partition(),
+                "failed to start an fsync; stopping the partition leader"
+            );
             myself.stop(Some("its log failed".into()));
         }
     }

@@ -78,7 +78,7 @@ impl Leading {
             Err(error) => return self.failed_write(myself, unwritten, error),
         };
         if std::mem::take(&mut self.is_full) {
-            tracing::info!(partition = %self.arguments.log.partition(), "there is room again");
+            tracing::info!(partition = %self.arguments.log.partition(), "partition accepts writes again");
         }
         self.is_written(written.log_end, unwritten);
         self.sync_behind(myself)?;
@@ -114,7 +114,7 @@ impl Leading {
     ) -> Result<(), LogError> {
         if !self.is_full {
             // Once, for what is told to a log may need the same disk.
-            tracing::error!(partition = %self.arguments.log.partition(), %error, "a write failed");
+            tracing::error!(partition = %self.arguments.log.partition(), %error, "leader failed to write to its log");
         }
         let refusal = refusal(&error);
         let is_over = error.takes_dir_offline() || matches!(error, LogError::Fenced { .. });

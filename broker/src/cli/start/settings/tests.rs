@@ -145,7 +145,7 @@ fn a_node_of_many_has_its_address_its_data_and_three_replicas() {
     ));
     let refused = start(&["--cluster", cluster, "--node", "4"]).unwrap_err();
     assert!(
-        format!("{refused:?}").contains("not among the 3"),
+        format!("{refused:?}").contains("not one of the 3"),
         "{refused:?}"
     );
 }

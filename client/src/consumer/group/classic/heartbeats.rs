@@ -44,7 +44,7 @@ pub(super) async fn beat(mut seat: Seat, member: Committer, word: watch::Sender<
         if seat.has_lost_attention() {
             let left = leave(&mut seat.coordinator, &config, &member.member_id).await;
             if let Err(error) = left {
-                tracing::debug!(%error, group = config.group_id, "not left in order");
+                tracing::debug!(%error, group = config.group_id, "failed to leave the consumer group cleanly");
             }
             word.send_replace(Word::Lost);
             return;
@@ -66,11 +66,13 @@ pub(super) async fn beat(mut seat: Seat, member: Committer, word: watch::Sender<
                 word.send_if_modified(Word::rejoin);
             }
             Ok(code) => {
-                tracing::debug!(%code, group = config.group_id, "not a member any more");
+                tracing::debug!(%code, group = config.group_id, "the consumer is no longer a member of its group");
                 word.send_replace(Word::Lost);
                 return;
             }
-            Err(error) => tracing::debug!(%error, group = config.group_id, "no heartbeat"),
+            Err(error) => {
+                tracing::debug!(%error, group = config.group_id, "group heartbeat failed")
+            }
         }
     }
 }

@@ -71,7 +71,7 @@ async fn count(client: &Client, names: &[&str]) -> Result<Shared, ClientError> {
         if !client.pause(&mut backoff, &deadline).await {
             tracing::warn!(
                 ?missing,
-                "topics of the group are left out until they are there"
+                "subscribed topics do not exist; the group's assignment omits them until they are created"
             );
             return Ok(shared);
         }

@@ -78,7 +78,7 @@ impl Member {
             ErrorCode::None => {}
             ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => return self.begin_anew(),
             code => {
-                let what = format!("take part in group '{group_id}'");
+                let what = format!("send a heartbeat to group '{group_id}'");
                 let error = ClientError::refused(what, code.code(), answer.error_message);
                 self.standing.failure = Some(error);
                 return;
