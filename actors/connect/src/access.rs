@@ -97,7 +97,7 @@ impl Access {
         }
         if self.is_forbidden(&real) {
             return denied(format!(
-                "{path:?} leads into the broker's data directory, which connectors may never use; \
+                "{path:?} leads into a broker's data directory, which connectors may never use; \
                  the worker's setting {setting} allows the rest of {dirs:?}"
             ));
         }
@@ -186,10 +186,14 @@ impl Access {
     /// Also compares inodes, because bind mounts and case-insensitive file systems give a directory several paths.
     fn is_forbidden(&self, real: &Path) -> bool {
         let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
-        self.forbidden_dirs.iter().any(|dir| {
-            let is_ancestor = |dir| real.ancestors().any(|it| identity(it) == Some(dir));
-            contains(dir, real) || identity(dir).is_some_and(is_ancestor)
-        })
+        // The log directory of any broker on this machine, which a separate worker is not told about.
+        let is_log_dir =
+            |dir: &Path| dir.join("meta.properties").is_file() && dir.join(".lock").is_file();
+        real.ancestors().any(is_log_dir)
+            || self.forbidden_dirs.iter().any(|dir| {
+                let is_ancestor = |dir| real.ancestors().any(|it| identity(it) == Some(dir));
+                contains(dir, real) || identity(dir).is_some_and(is_ancestor)
+            })
     }
 }
 

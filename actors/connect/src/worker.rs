@@ -144,12 +144,7 @@ impl Worker {
 
     /// Completes when the worker has read the control topic and is registered in its group.
     pub async fn joined(&self) {
-        let mut state = self.shared.state.subscribe();
-        drop(
-            state
-                .wait_for(|state| state.workers.contains_key(&self.shared.id))
-                .await,
-        );
+        self.shared.registered().await;
     }
 
     /// Serves a request of Kafka Connect's REST API. Dropping the future does not cancel a change.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use odeon_client::ClientConfig;
-use odeon_connect::{Host, NODE_KEY_PREFIX, Plugin, Worker, WorkerConfig};
+use odeon_connect::{Host, NODE_KEY_PREFIX, Plugin, Properties, Worker, WorkerConfig};
 use odeon_gateway::{GatewayState, Listening};
 use odeon_kernel::supervisor::{ChildSpec, SupervisorOptions};
 use odeon_kernel::watch;
@@ -39,15 +39,21 @@ pub(super) async fn prepare(
     node: &NodeOptions,
     options: ConnectOptions,
 ) -> Result<Option<Prepared>, NodeError> {
+    let no_worker = || {
+        if let Rest::At(address) = &options.rest {
+            tracing::warn!(%address, "Connect's REST API is not served, because this node runs no worker");
+        }
+        Ok(None)
+    };
     if !node.serves || !node.config.roles.broker {
-        return Ok(None);
+        return no_worker();
     }
     let own = node
         .config
         .properties
         .iter()
         .filter(|(key, _)| key.starts_with(NODE_KEY_PREFIX));
-    let properties = own
+    let properties: Properties = own
         .map(|(key, value)| (key.clone(), value.clone()))
         .collect();
     let metadata_dir = node.config.properties.get("metadata.log.dir");
@@ -60,7 +66,17 @@ pub(super) async fn prepare(
         .collect();
     let config = connect::worker_config(&properties, &data_dirs)?;
     if !config.is_enabled() {
-        return Ok(None);
+        return no_worker();
+    }
+    let is_about_connecting = |key: &&String| {
+        ["bootstrap.", "security.", "ssl.", "sasl."]
+            .iter()
+            .any(|prefix| key[NODE_KEY_PREFIX.len()..].starts_with(prefix))
+    };
+    if let Some(key) = properties.keys().find(is_about_connecting) {
+        return Err(NodeError::Unsupported(format!(
+            "{key} cannot be honoured: a node's worker always uses its own node; run `odeon connect` instead"
+        )));
     }
     let rest = options.rest.bind(&config).await?;
     let plugins = options.plugins;

@@ -210,6 +210,20 @@ async fn validation_reports_each_key_with_its_documentation() {
     bench.node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_nodes_worker_rejects_the_settings_of_another_cluster() {
+    let started = Node::builder()
+        .set("odeon.connect.bootstrap.servers", "127.0.0.1:1")
+        .start()
+        .await;
+    assert!(
+        started
+            .unwrap_err()
+            .to_string()
+            .contains("odeon.connect.bootstrap.servers cannot be honoured")
+    );
+}
+
 /// Sends raw HTTP, and returns the status.
 async fn http(bench: &Bench, head: &str, body: &str) -> u16 {
     let mut stream = tokio::net::TcpStream::connect(bench.node.connect_rest().unwrap())

@@ -111,3 +111,16 @@ fn allowed_directory_is_created_only_when_a_file_is_needed() {
     access.append("out.txt").unwrap();
     assert!(files.join("out.txt").is_file());
 }
+
+#[test]
+fn another_brokers_log_directory_is_forbidden() {
+    let root = tempfile::tempdir().unwrap();
+    let access = Access::new(vec![root.path().to_owned()], Vec::new(), BTreeMap::new());
+    fs::create_dir(root.path().join("node-2")).unwrap();
+    assert!(access.resolve("node-2/t-0/0.log").is_ok());
+    for name in ["meta.properties", ".lock"] {
+        fs::write(root.path().join("node-2").join(name), "").unwrap();
+    }
+    let error = access.resolve("node-2/t-0/0.log").unwrap_err();
+    assert!(error.to_string().contains("data directory"), "{error}");
+}

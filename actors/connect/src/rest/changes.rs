@@ -109,6 +109,8 @@ async fn store(
     let validated = Box::pin(validation::for_storing(worker, &config)).await?;
     let _changing = worker.rest.changes.lock().await;
     worker.sync().await?;
+    // Otherwise the first status could say that no worker has the connector.
+    worker.registered().await;
     let old = connector(worker, name).ok();
     precondition(old.as_ref().map(|old| old.offset))?;
     let warnings = validated.warnings.clone();

@@ -24,6 +24,10 @@ use crate::{SourceMessage, topics};
 
 /// How long a transaction stays open while records keep coming.
 const TRANSACTION_LENGTH: Duration = Duration::from_millis(250);
+/// How long an open transaction waits for the next batch.
+const POLL_LINGER: Duration = Duration::from_millis(25);
+/// How long a task that has failed tries to abort its transaction.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The first and the longest pause after an empty poll.
 const IDLE_PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 /// The set of topics known to exist is cleared at this size.
@@ -43,7 +47,11 @@ pub(super) async fn run(
     let (mut source, mut producer) = opened?;
     run.task.update(super::health::Health::opened);
     while let Some(batch) = run.unless_stopping(source.next_batch()).await {
-        source.transaction(&mut producer, batch?).await?;
+        if let Err(failure) = source.transaction(&mut producer, batch?).await {
+            // A transaction that stays open holds up the topic's readers until it times out.
+            drop(clock::timeout(run.clock(), ABORT_TIMEOUT, Box::pin(producer.close())).await);
+            return Err(failure);
+        }
     }
     source.connector.close(source.committed.into_vec()).await
 }
@@ -261,9 +269,6 @@ impl Source<'_> {
         Ok(())
     }
 }
-
-/// How long an open transaction waits for the next batch.
-const POLL_LINGER: Duration = Duration::from_millis(25);
 
 async fn enqueue(transaction: &Transaction<'_>, records: Vec<Record>) -> Result<(), ClientError> {
     for record in records {

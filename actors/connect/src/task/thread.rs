@@ -1,6 +1,7 @@
 //! The thread that runs a task's plugin code, and the deadline on every call into it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
@@ -36,6 +37,8 @@ pub(super) struct PluginThread<M> {
     /// Why the thread has ended by itself.
     exit: watch::Receiver<Option<Failure>>,
     thread: Option<Isolated>,
+    /// The calls that have not returned.
+    pending: Arc<AtomicUsize>,
     task: Arc<Task>,
     call_timeout: Duration,
 }
@@ -73,6 +76,7 @@ impl<M: Send + 'static> PluginThread<M> {
             jobs,
             exit,
             thread: Some(thread.map_err(no_thread)?),
+            pending: Arc::default(),
             task: Arc::clone(task),
             call_timeout: run.config.call_timeout(),
         };
@@ -89,9 +93,15 @@ impl<M: Send + 'static> PluginThread<M> {
         + 'static,
     ) -> BoxFuture<'static, Result<T, Failure>> {
         let (reply, result) = oneshot::channel();
+        let pending = Arc::clone(&self.pending);
+        pending.fetch_add(1, Ordering::Relaxed);
         // If the thread has ended, the reply is dropped with the job.
         drop(self.jobs.send(Box::new(move |plugins| {
-            Box::pin(async move { drop(reply.send(job(plugins).await)) })
+            Box::pin(async move {
+                let result = job(plugins).await;
+                pending.fetch_sub(1, Ordering::Relaxed);
+                drop(reply.send(result));
+            })
         })));
         let (clock, limit, ended) = (
             Arc::clone(&self.task.worker.clock),
@@ -147,7 +157,11 @@ impl<M: Send + 'static> PluginThread<M> {
 impl<M> Drop for PluginThread<M> {
     fn drop(&mut self) {
         if let Some(mut thread) = self.thread.take() {
-            thread.cancel();
+            // A call that has not returned may be spinning, and no later run may come to notice it.
+            match self.pending.load(Ordering::Relaxed) > 0 && self.exit.borrow().is_none() {
+                true => thread.abandon(),
+                false => thread.cancel(),
+            }
             self.task.progress().threads.push(thread);
         }
     }

@@ -133,6 +133,16 @@ impl Shared {
         }
     }
 
+    /// Waits until the control topic lists this worker.
+    pub(crate) async fn registered(&self) {
+        drop(
+            self.state
+                .subscribe()
+                .wait_for(|state| state.workers.contains_key(&self.id))
+                .await,
+        );
+    }
+
     async fn applied(&self, position: i64) {
         drop(
             self.state
