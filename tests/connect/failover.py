@@ -10,7 +10,7 @@ import corpus
 from processes import STRINGS, Lab, Server, until
 
 LOGS = 4
-SECONDS_PER_KILL = 3
+SECONDS_PER_KILL = 2.5
 
 
 class Writer(threading.Thread):
@@ -84,7 +84,9 @@ def run(lab: Lab, servers: list[Server]) -> None:
     until("the output file", output.exists)
     moves = []
     for kill in range(lab.options.kills):
-        time.sleep(random.uniform(0, SECONDS_PER_KILL / 2))
+        # The kills are spread over the whole text.
+        due = (kill + random.random()) / (lab.options.kills + 1) * lab.options.megabytes * 1e6
+        until("the writer", lambda: writer.bytes >= due)
         size = output.stat().st_size
         until("data to flow", lambda: output.stat().st_size > size)
         connector = "writer" if kill % 3 == 2 else "reader"

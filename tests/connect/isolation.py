@@ -12,8 +12,8 @@ PANICS = 7
 
 
 def end_offset(lab: Lab, topic: str) -> int:
-    command = lab.odeon("consume", topic, "--from=-1", "--until-end", "--format", "%o")
-    return int(subprocess.run(command, capture_output=True, check=True).stdout or 0)
+    command = lab.odeon("consume", topic, "--from=-2", "--max=1", "--format", "%o")
+    return int(subprocess.run(command, capture_output=True, check=True).stdout)
 
 
 def phase(lab: Lab, node: Server, name: str) -> None:

@@ -34,7 +34,7 @@ def walk(lab: Lab, worker: Server) -> list[tuple[str, int, set[str]]]:
     sink |= {"consumer.override.group.id": f"{worker.name}-out"}
     for path in ("/", "/health", "/connectors", "/connector-plugins", "/connector-plugins/FileStreamSource/config"):
         send("GET", path)
-    for path in ("/nothing", "/connectors/in", "/connectors/in/status", "/connector-plugins/Nothing/config"):
+    for path in ("/connectors/in/nothing", "/connectors/in", "/connectors/in/status", "/connector-plugins/Nothing/config"):
         send("GET", path)
     send("GET", "/admin/loggers", keys_are_data=True)
     for name in ("FileStreamSink", "Nothing"):
