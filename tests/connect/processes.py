@@ -71,8 +71,8 @@ class Server:
     def request(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
         """The status and the parsed body. The status is 0 if there is no response."""
         data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(f"http://{self.rest}{path}", data, {"Content-Type": "application/json"})
-        request.method = method
+        headers = {"Content-Type": "application/json", "Accept": "application/json"}
+        request = urllib.request.Request(f"http://{self.rest}{path}", data, headers, method=method)
         try:
             response = HTTP.open(request, timeout=60)
         except urllib.error.HTTPError as error:
@@ -80,9 +80,9 @@ class Server:
         except OSError:
             return 0, None
         with response:
-            # Kafka's worker responds with HTML while it starts.
-            is_json = response.headers.get_content_type() == "application/json"
-            return response.status, json.loads(response.read() or "null") if is_json else None
+            text = response.read()
+        # Kafka's worker responds with HTML while it starts.
+        return response.status, None if text[:1] in (b"", b"<") else json.loads(text)
 
     def put(self, name: str, config: dict[str, Any]) -> None:
         status, body = self.request("PUT", f"/connectors/{name}/config", config)

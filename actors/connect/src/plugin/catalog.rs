@@ -52,10 +52,13 @@ impl PluginInfo {
             && (self.class == name || self.aliases.iter().any(|alias| alias == name))
     }
 
-    /// The shortest name that selects it.
+    /// The name to show in lists: the class without its package, and a connector's without `Connector`.
     pub(crate) fn short_name(&self) -> &str {
-        let names = self.aliases.iter().chain([&self.class]);
-        names.min_by_key(|name| name.len()).unwrap_or(&self.class)
+        let simple = self.class.rsplit('.').next().unwrap_or(&self.class);
+        let pruned = simple.strip_suffix("Connector");
+        pruned
+            .filter(|pruned| self.aliases.iter().any(|alias| alias == pruned))
+            .unwrap_or(simple)
     }
 
     fn of(plugin: &Plugin) -> Self {
