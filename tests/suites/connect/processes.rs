@@ -2,43 +2,53 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
 
-use odeon_tests::process::{binary, free_port_pairs};
+use odeon_tests::process::{binary, example, free_port_pairs};
 
 use super::*;
 
 /// A node or a worker, which is killed when this is dropped.
 struct Process {
     child: Child,
+    output: BufReader<ChildStdout>,
     ready: Value,
 }
 
 impl Process {
     fn start(dir: &Path, arguments: &[&str]) -> Self {
+        Self::start_program(binary(), dir, arguments)
+    }
+
+    fn start_program(program: &Path, dir: &Path, arguments: &[&str]) -> Self {
         let log = std::fs::File::options()
             .create(true)
             .append(true)
             .open(dir.join("log"))
             .unwrap();
-        let mut command = Command::new(binary());
+        let mut command = Command::new(program);
         command
             .args(arguments)
             .arg("--json")
             .current_dir(dir)
             .stdout(Stdio::piped())
             .stderr(log);
+        let mut child = command.spawn().unwrap();
         let mut process = Self {
-            child: command.spawn().unwrap(),
+            output: BufReader::new(child.stdout.take().unwrap()),
+            child,
             ready: Value::Null,
         };
-        let mut line = String::new();
-        BufReader::new(process.child.stdout.take().unwrap())
-            .read_line(&mut line)
-            .unwrap();
+        let line = process.next_line();
         let failed = |_| panic!("{}", std::fs::read_to_string(dir.join("log")).unwrap());
         process.ready = serde_json::from_str(&line).unwrap_or_else(failed);
         process
+    }
+
+    fn next_line(&mut self) -> String {
+        let mut line = String::new();
+        self.output.read_line(&mut line).unwrap();
+        line
     }
 
     fn address(&self, which: &str) -> &str {
@@ -263,4 +273,36 @@ async fn a_frozen_worker_that_wakes_after_its_task_has_moved_writes_nothing() {
         values(&uncommitted.poll(TIMEOUT).await.unwrap()),
         ["0", "1", "2", "3"]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_custom_sink_example_joins_a_stock_node_and_gets_its_tasks() {
+    let dir = TempDir::new().unwrap();
+    let node = Process::start(dir.path(), &["--ephemeral", "--connect", "127.0.0.1:0"]);
+    let arguments = [
+        "connect",
+        "--bootstrap",
+        node.address("bootstrap"),
+        "--listen",
+        "off",
+    ];
+    let mut worker = Process::start_program(&example("custom_sink"), dir.path(), &arguments);
+    let client = Client::connect(node.address("bootstrap")).await.unwrap();
+    let producer = client.producer(Default::default()).unwrap();
+    producer
+        .send(Record::to("greetings").value("hello"))
+        .await
+        .unwrap();
+    assert!(
+        node.connector(&["plugins", "Shout"])
+            .contains("Text to print after each value.")
+    );
+    node.connector(&[
+        "create",
+        "shout",
+        "--class=Shout",
+        "--set=topics=greetings",
+        "--set=value.converter=StringConverter",
+    ]);
+    assert_eq!(worker.next_line(), "HELLO\n");
 }

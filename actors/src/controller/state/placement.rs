@@ -166,7 +166,7 @@ mod tests {
         assert!(
             place(&cluster(&[]), 1, 1, 0)
                 .unwrap_err()
-                .contains("and 0 broker(s)")
+                .contains("only 0 broker(s)")
         );
         let fenced = cluster(&[(0, "", true)]);
         assert_eq!(
@@ -174,6 +174,10 @@ mod tests {
             "All brokers are fenced or shutting down."
         );
         let one = cluster(&[(0, "", false)]);
-        assert!(place(&one, 1, 2, 0).unwrap_err().contains("2 are wanted"));
+        assert!(
+            place(&one, 1, 2, 0)
+                .unwrap_err()
+                .contains("2 brokers are required")
+        );
     }
 }
