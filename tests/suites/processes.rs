@@ -145,8 +145,8 @@ fn a_node_with_others_does_not_listen_beyond_its_machine_without_a_good_secret()
     ];
     let short = ("odeon.cluster.secret", "too short");
     let cases = [
-        (&everywhere[..], "odeon.cluster.secret of at least 16 bytes"),
-        (&[short][..], "has 9 bytes: it must have at least 16"),
+        (&everywhere[..], "need a shared odeon.cluster.secret"),
+        (&[short][..], "is 9 bytes long; it must be at least 16"),
     ];
     for (settings, reason) in cases {
         let refused = cluster.nodes()[0].rival(false, settings);

@@ -73,7 +73,14 @@ async fn connectors_that_panic_block_spin_or_hang_fail_alone_and_say_why() {
     let api = &bench.api;
     api.put("healthy", json!({"connector.class": "Counter"}))
         .await;
-    let config = |fault| json!({"connector.class": "Unruly", "fault": fault, "odeon.call.timeout.ms": 500, "errors.retry.delay.max.ms": 25});
+    let config = |fault: &str| {
+        // Printing a backtrace can take seconds, and must not count as a blocked call.
+        let timeout_ms = if fault == "panic" { 60_000 } else { 500 };
+        json!({
+            "connector.class": "Unruly", "fault": fault,
+            "odeon.call.timeout.ms": timeout_ms, "errors.retry.delay.max.ms": 25,
+        })
+    };
     let cases = [
         (
             "panic",
