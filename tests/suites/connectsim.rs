@@ -299,7 +299,7 @@ fn the_same_seed_gives_the_same_history() {
     assert_eq!(first, second);
 }
 
-/// The worker of a source task loses the control topic, and goes on committing while its successor starts.
+/// The worker of a source task loses the control topic, and keeps committing while its successor starts.
 fn run_zombie(seed: u64) -> Result<(), String> {
     simulate(seed, async |simulation| {
         for _ in 0..3 {

@@ -101,7 +101,7 @@ async fn the_meshs_notice_of_a_dead_node_removes_its_worker_without_a_heartbeat_
     api.put("c", json!({"connector.class": "Counter", "tasks.max": 3}))
         .await;
     api.until("c", |details| workers(details).len() == 3).await;
-    // The node goes on serving clients as a deposed leader, and its worker goes on as a zombie.
+    // The node keeps serving clients as a deposed leader, and its worker keeps running as a zombie.
     network.crash(3);
     until(async || {
         // A new client each time, because an old one may keep reading from the deposed leader.

@@ -196,7 +196,7 @@ impl<'a> Round<'a> {
         let lightest = self.load.values().copied().min().unwrap_or(0);
         let movable = state.assignments.iter().filter_map(|(task, assignment)| {
             let here = *self.load.get(assignment.worker.as_str())?;
-            // A task that has failed for good stays, or moving it would restart it.
+            // A task that has failed permanently stays, or moving it would restart it.
             let has_given_up = state
                 .status(task)
                 .is_some_and(|status| status.state == TaskState::Failed && !status.is_retrying);

@@ -300,7 +300,7 @@ fn a_restarted_nodes_earlier_worker_is_dead_at_once() {
     assert_eq!(liveness.dead(&group.state), ["old".to_owned()].into());
 }
 
-/// Later versions must go on reading these.
+/// Later versions must still read these.
 #[test]
 fn stored_records_keep_their_format() {
     let records = [

@@ -16,7 +16,7 @@ use super::{Pipeline, Task};
 use crate::TaskContext;
 use crate::plugin::{Mailbox, Start};
 
-/// A task fails for good when this many of its threads are stuck.
+/// A task fails permanently when this many of its threads are stuck.
 const MAX_STUCK_THREADS: usize = 3;
 /// How long a new run waits for the last run's thread to release its files and connections.
 const THREAD_EXIT_TIMEOUT: Duration = Duration::from_millis(500);
