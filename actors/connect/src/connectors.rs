@@ -1,4 +1,4 @@
-//! The built-in connectors. They use only the crate's public API.
+//! The built-in connectors. They reach the runtime only through the crate's public API.
 #![expect(
     clippy::disallowed_methods,
     reason = "connectors use the operator's files and programs, on threads of their own"

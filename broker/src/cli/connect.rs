@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use odeon_client::{ClientConfig, parse_address};
+use odeon_client::ClientConfig;
 use odeon_connect::{Host, Plugin, Properties, Worker};
 use odeon_gateway::Listening;
 use odeon_kernel::Seams;
@@ -13,6 +13,7 @@ use odeon_model::parse_properties;
 use serde_json::json;
 
 use super::signal::Interrupts;
+use super::start::address_with_default_port;
 use super::topic::parse_pair;
 use super::{Failure, output, text_file};
 use crate::NodeError;
@@ -54,11 +55,7 @@ pub(super) fn rest(option: Option<&str>, default: Rest) -> Result<Rest, Failure>
     if text == "off" {
         return Ok(Rest::Off);
     }
-    let mut address = parse_address(text)?;
-    if !text.ends_with(&format!(":{}", address.port)) {
-        address.port = connect::DEFAULT_PORT;
-    }
-    Ok(Rest::At(address))
+    address_with_default_port(text, connect::DEFAULT_PORT).map(Rest::At)
 }
 
 #[derive(Debug)]

@@ -27,8 +27,8 @@ use crate::{
 
 mod settings;
 
-pub(super) use settings::console_address;
 use settings::settings;
+pub(super) use settings::{address_with_default_port, console_address};
 
 /// Where a node listens unless it is told otherwise.
 const DEFAULT_LISTEN: &str = "127.0.0.1:9092";
@@ -125,7 +125,7 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
     let durability = durability(&settings.config);
     let default_rest = match &args.listen {
         _ if args.ephemeral => Rest::IfConfigured,
-        // Whoever lets the system choose the ports does not expect a well-known one to be taken.
+        // A node that asks the system to choose its ports must not take a well-known one.
         Some(listen) if listen.ends_with(":0") => Rest::AnyPort,
         _ => Rest::Default,
     };

@@ -4,6 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use crate::config::is_topic_name;
 use crate::{ConfigError, Data, Record, SourceBatch};
 
 /// Very short lines would otherwise take far more memory as records than as text.
@@ -76,15 +77,9 @@ impl Output {
     }
 }
 
-/// Whether Kafka allows a character in a topic's name.
-pub(super) fn is_topic_character(character: char) -> bool {
-    character.is_ascii_alphanumeric() || matches!(character, '.' | '_' | '-')
-}
-
 /// Checks that the value of `key` is the name of one topic.
 pub(super) fn check_topic(key: &str, topic: &str) -> Result<(), ConfigError> {
-    let is_valid = topic.len() < 250 && topic.chars().all(is_topic_character);
-    if is_valid && !matches!(topic, "" | "." | "..") {
+    if is_topic_name(topic) {
         return Ok(());
     }
     let reason = "expected one topic: 1 to 249 ASCII letters, digits, '.', '_' and '-'";

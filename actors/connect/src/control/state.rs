@@ -44,6 +44,11 @@ fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
 }
 
 impl State {
+    /// The topics that a connector has used.
+    pub(crate) fn topics_of(&self, connector: &str) -> BTreeSet<String> {
+        self.topics.get(connector).cloned().unwrap_or_default()
+    }
+
     pub(crate) fn apply(&mut self, offset: i64, entry: Entry) {
         fn at<T>(offset: i64, value: Option<T>) -> Option<Versioned<T>> {
             value.map(|value| Versioned { offset, value })

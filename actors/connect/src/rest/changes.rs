@@ -312,13 +312,7 @@ pub(super) async fn restart_task(worker: &Shared, name: &str, index: &str) -> Ou
 }
 
 pub(super) async fn reset_topics(worker: &Shared, name: &str) -> Outcome {
-    let topics = worker
-        .state
-        .borrow()
-        .topics
-        .get(name)
-        .cloned()
-        .unwrap_or_default();
+    let topics = worker.state.borrow().topics_of(name);
     let entries: Vec<_> = topics
         .into_iter()
         .map(|topic| Entry::Topic(name.to_owned(), topic, false))

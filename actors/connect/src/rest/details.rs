@@ -84,7 +84,7 @@ pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
         "type": queries::kind(&record),
         "state": state.target(name),
         "lag": lag,
-        "topics": state.topics.get(name).cloned().unwrap_or_default(),
+        "topics": state.topics_of(name),
         "tasks": tasks.collect::<Vec<_>>(),
         "config": config,
         "warnings": warnings,

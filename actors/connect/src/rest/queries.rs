@@ -126,12 +126,6 @@ pub(super) fn tasks(worker: &Shared, name: &str) -> Outcome {
 const MAX_TASK_CONFIG_BYTES: usize = 16 << 20;
 
 pub(super) fn topics(worker: &Shared, name: &str) -> Outcome {
-    let topics = worker
-        .state
-        .borrow()
-        .topics
-        .get(name)
-        .cloned()
-        .unwrap_or_default();
+    let topics = worker.state.borrow().topics_of(name);
     ok(json!({name: {"topics": topics}}))
 }

@@ -1,6 +1,5 @@
 //! The Kafka side of a sink task: it consumes as a static group member, and commits only what the sink has flushed.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_client::{
@@ -214,7 +213,7 @@ impl<'a> Sink<'a> {
         let Some(partition) = records.first().map(|record| record.partition.clone()) else {
             return Ok(());
         };
-        self.run.task.used_topic(&Arc::clone(&partition.topic));
+        self.run.task.used_topic(&partition.topic);
         let mut records = records.into_iter();
         while records.len() > 0 {
             let chunk = records.by_ref().take(self.config.consumer.max_records());

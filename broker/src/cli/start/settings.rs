@@ -89,10 +89,17 @@ fn console(text: Option<&str>, listen: Option<&HostPort>) -> Result<Option<HostP
 
 /// An address of a console, whose port need not be named.
 pub(in crate::cli) fn console_address(text: &str) -> Result<HostPort, Failure> {
+    address_with_default_port(text, parse_address(DEFAULT_CONSOLE)?.port)
+}
+
+/// Parses `host[:port]`. A missing port is `default_port`, where `parse_address` would use Kafka's.
+pub(in crate::cli) fn address_with_default_port(
+    text: &str,
+    default_port: u16,
+) -> Result<HostPort, Failure> {
     let mut address = parse_address(text)?;
-    // Without one it is Kafka's.
     if !text.ends_with(&format!(":{}", address.port)) {
-        address.port = parse_address(DEFAULT_CONSOLE)?.port;
+        address.port = default_port;
     }
     Ok(address)
 }

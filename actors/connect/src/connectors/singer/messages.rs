@@ -8,7 +8,8 @@ use serde_json::{Value as Json, json};
 
 use super::SingerSourceConfig;
 use super::shape::Stream;
-use crate::connectors::output::{Output, is_topic_character};
+use crate::config::is_topic_character;
+use crate::connectors::output::Output;
 use crate::connectors::parser::EXCERPT_BYTES;
 use crate::{ConnectError, Record, Result, SourceBatch, Value};
 
