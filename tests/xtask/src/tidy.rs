@@ -21,10 +21,12 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("odeon-schema", &["model"]),
     ("odeon-protocol", &["schema", "model"]),
     ("odeon-records", &["model"]),
+    ("odeon-tls", &["model"]),
     ("odeon-kernel", &["model"]),
     ("odeon-mesh", &["kernel", "model"]),
     ("odeon-log", &["kernel", "records", "schema", "model"]),
     ("odeon-metadata", &["schema", "model"]),
+    ("odeon-security", &["metadata", "schema", "model"]),
     ("odeon-quorum", &["kernel", "mesh", "model"]),
     (
         "odeon-actors",

@@ -1,0 +1,1 @@
+//! Key stores, certificates and TLS configuration for Odeon and its client.
