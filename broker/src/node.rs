@@ -46,6 +46,7 @@ mod open;
 mod ready;
 mod runtime;
 mod stop;
+mod supported;
 mod tree;
 
 pub use adopt::{AdoptError, AdoptedTopic, TopicAdoption};
@@ -198,7 +199,7 @@ impl Node {
         connect: ConnectOptions,
     ) -> Result<Self, NodeError> {
         odeon_kernel::system::raise_descriptor_limit();
-        open::check_supported(&options.config, &options.mesh)?;
+        supported::check_supported(&options.config, &options.mesh)?;
         let bound = if options.serves {
             open::bind(&options.config).await?
         } else {
@@ -223,7 +224,7 @@ impl Node {
     /// # Errors
     /// See [`NodeError`]. Nothing is left running after an error.
     pub async fn start_on(seams: Seams, options: NodeOptions) -> Result<Self, NodeError> {
-        open::check_supported(&options.config, &options.mesh)?;
+        supported::check_supported(&options.config, &options.mesh)?;
         Self::start_bound(options, seams, Vec::new(), None, None).await
     }
 
