@@ -48,6 +48,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     long("metadata.max.retention.bytes", text("104857600"), "Size of metadata log and snapshots above which old ones are deleted.").high(),
     long("metadata.max.retention.ms", text("604800000"), "Age at which old metadata segments and snapshots are deleted.").high(),
     int("node.id", REQUIRED, "Id of this node, 0 or more, unique in the cluster.").min(0).high(),
+    string("odeon.cluster.id", NULL, "The id of the cluster. A new cluster takes it, and a node rejects data and peers of another cluster. If it is not set, a new cluster gets a random id.").high(),
     password("odeon.cluster.secret", NULL, "The shared secret with which cluster nodes authenticate each other: at least 16 bytes, the same on all nodes. Required when a cluster node listens on a non-loopback address.").high(),
     string("odeon.cluster.secret.file", NULL, "A file that contains the cluster secret, as an alternative to `odeon.cluster.secret`.").high(),
     boolean("odeon.developer.kill.actors", text("false"), "Whether the console kills actors on request. It lets developers test recovery; leave it off in production."),
