@@ -164,6 +164,24 @@ impl NodeProcess {
         node
     }
 
+    /// A broker without a controller that does not run yet. It finds the voters by asking `controllers`.
+    pub fn prepare_broker(id: i32, controllers: &[Self]) -> Self {
+        let address = |node: &Self| format!("{}:{}", node.place.host, node.ports[1]);
+        let servers = controllers
+            .iter()
+            .map(address)
+            .collect::<Vec<_>>()
+            .join(",");
+        let ports = free_ports();
+        let listeners = format!("PLAINTEXT://127.0.0.1:{}", ports[0]);
+        let settings = [
+            ("process.roles", "broker"),
+            ("listeners", &*listeners),
+            ("controller.quorum.bootstrap.servers", &*servers),
+        ];
+        Self::prepare(id, Place::LOOPBACK, ports, String::new(), &settings)
+    }
+
     /// A node that does not run yet.
     fn prepare(
         id: i32,

@@ -6,6 +6,7 @@
 //! | [`versions`] | each of them is answered in its version, with the right content |
 //! | [`authorization`] | who is asked what, and what a refusal looks like |
 //! | [`connections`] | framing, order, limits, closing |
+//! | [`controller_listener`] | what a controller listener serves |
 //! | [`hostile`] | ten thousand frames that want to do harm |
 //! | [`epochs`] | clients that know an old leader epoch or an old topic |
 //! | [`topics`], [`groups`] | the answers of Apache Kafka 4.4 to odd requests, line by line |
@@ -19,6 +20,7 @@ mod commits;
 mod compaction;
 mod connections;
 mod consumers;
+mod controller_listener;
 mod dynamic;
 mod epochs;
 mod features;

@@ -45,12 +45,17 @@ fn prepare() -> ClusterProcess {
     ClusterProcess::prepare(Surroundings::SHARED, 3, &SETTINGS).unwrap()
 }
 
-/// Starts three nodes of the released binary, which `cargo xtask upgrade` provides.
+/// The released binary, which `cargo xtask upgrade` provides.
+pub fn released_binary() -> PathBuf {
+    let binary = std::env::var_os("ODEON_RELEASED_BINARY");
+    binary.expect("run by `cargo xtask upgrade`").into()
+}
+
+/// Starts three nodes of the released binary.
 pub fn start_released_cluster() -> ClusterProcess {
-    let binary = std::env::var_os("ODEON_RELEASED_BINARY").expect("run by `cargo xtask upgrade`");
     let mut cluster = prepare();
     for id in 1..=3 {
-        cluster.node(id).set_binary(Path::new(&binary));
+        cluster.node(id).set_binary(&released_binary());
     }
     cluster.start_all();
     cluster

@@ -8,6 +8,7 @@ use odeon_actors::node::NodeHandle;
 use odeon_kernel::budget::ByteBudget;
 use odeon_model::Uuid;
 
+use crate::apis::ListenerRole;
 use crate::authorizer::{Authorizer, Operation, Requester, Resource, ResourceKind, operations_of};
 use crate::connection_rate::Pace;
 use crate::metrics::RequestMetrics;
@@ -37,6 +38,17 @@ pub struct GatewayState {
     pub pace: Mutex<Pace>,
     /// Log every request with its API, version, client and outcome (at info level).
     pub request_log: bool,
+}
+
+impl GatewayState {
+    /// The role of the listener with this name.
+    pub fn role_of(&self, listener: &str) -> ListenerRole {
+        let names = &self.node.config.network.controller_listener_names;
+        match names.iter().any(|name| name == listener) {
+            true => ListenerRole::Controller,
+            false => ListenerRole::Broker,
+        }
+    }
 }
 
 /// What is known of a connection, shared by its requests.
@@ -83,6 +95,11 @@ impl RequestContext {
     /// The node's actors and views.
     pub fn node(&self) -> &NodeHandle {
         &self.gateway.node
+    }
+
+    /// The role of the listener that received the request.
+    pub fn listener_role(&self) -> ListenerRole {
+        self.gateway.role_of(&self.peer.listener)
     }
 
     /// Who asks.

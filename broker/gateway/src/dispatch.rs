@@ -1,9 +1,8 @@
 //! From an API key and version to a handler, and from its answer back to bytes.
 //!
-//! [`APIS`] is the one list of what is served; an API that is not in it is not advertised.
+//! [`crate::apis`] lists what is served.
 
 use std::future::{Future, ready};
-use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +15,8 @@ use odeon_protocol::{ApiKey, EncodeError, RequestHeader, messages as m};
 use odeon_schema::{Decoder, Message};
 use tokio::sync::oneshot;
 
+use crate::apis::route;
+pub use crate::apis::{APIS, versions_of};
 use crate::connection::Started;
 use crate::context::{GatewayState, Peer, RequestContext};
 use crate::fetch_size::Turnaround;
@@ -84,7 +85,14 @@ impl Request {
     ) -> Option<Self> {
         let api = frame.api()?;
         let version = i16::from_be_bytes(*frame.bytes.get(2..)?.first_chunk()?);
-        let served = versions_of(api)?;
+        let Some(served) = gateway.role_of(&peer.listener).versions_of(api) else {
+            tracing::debug!(
+                api = api.name(),
+                listener = &*peer.listener,
+                "client requested an API that the listener does not serve"
+            );
+            return None;
+        };
         let unsupported = !served.contains(&version);
         if unsupported && api != ApiKey::ApiVersions {
             tracing::debug!(
@@ -161,7 +169,7 @@ pub(crate) fn start(request: Request) -> Started {
     }
 }
 
-type Running = Pin<Box<dyn Future<Output = Outcome> + Send>>;
+pub(crate) type Running = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
 /// A request whose handler first hands it to an actor and then only waits: the next ones come behind it
 /// there, and share its sync. Clients send thousands of commits without waiting for an answer.
@@ -178,7 +186,7 @@ fn begun(mut running: Running) -> Started {
 }
 
 /// Decodes the body, runs the handler, encodes its answer.
-fn run<Q, A, F>(
+pub(crate) fn run<Q, A, F>(
     request: Request,
     handler: impl FnOnce(RequestContext, Q) -> F + Send + 'static,
 ) -> Running
@@ -310,89 +318,6 @@ fn encode<A: Response>(
             Outcome::Close
         }
     }
-}
-
-/// Makes [`APIS`] and [`route`] from one list.
-macro_rules! apis {
-    ($($key:ident $module:ident $request:ident;)*) => {
-        /// Every API that is served, with its versions, by key.
-        pub const APIS: &[(ApiKey, RangeInclusive<i16>)] =
-            &[$((ApiKey::$key, handlers::$module::VERSIONS)),*];
-
-        fn route(request: Request) -> Running {
-            match request.api {
-                $(ApiKey::$key => run::<m::$request, _, _>(request, |context, body| async move {
-                    handlers::$module::handle(&context, body).await
-                }),)*
-                // `parse` lets only served APIs through.
-                _ => Box::pin(async { Outcome::Close }),
-            }
-        }
-    };
-}
-
-apis! {
-    Fetch fetch FetchRequest;
-    ListOffsets list_offsets ListOffsetsRequest;
-    Metadata metadata MetadataRequest;
-    OffsetCommit offset_commit OffsetCommitRequest;
-    OffsetFetch offset_fetch OffsetFetchRequest;
-    FindCoordinator find_coordinator FindCoordinatorRequest;
-    JoinGroup join_group JoinGroupRequest;
-    Heartbeat heartbeat HeartbeatRequest;
-    LeaveGroup leave_group LeaveGroupRequest;
-    SyncGroup sync_group SyncGroupRequest;
-    DescribeGroups describe_groups DescribeGroupsRequest;
-    ListGroups list_groups ListGroupsRequest;
-    ApiVersions api_versions ApiVersionsRequest;
-    CreateTopics create_topics CreateTopicsRequest;
-    DeleteTopics delete_topics DeleteTopicsRequest;
-    DeleteRecords delete_records DeleteRecordsRequest;
-    InitProducerId init_producer_id InitProducerIdRequest;
-    OffsetForLeaderEpoch offset_for_leader_epoch OffsetForLeaderEpochRequest;
-    AddPartitionsToTxn add_partitions_to_txn AddPartitionsToTxnRequest;
-    AddOffsetsToTxn add_offsets_to_txn AddOffsetsToTxnRequest;
-    EndTxn end_txn EndTxnRequest;
-    WriteTxnMarkers write_txn_markers WriteTxnMarkersRequest;
-    TxnOffsetCommit txn_offset_commit TxnOffsetCommitRequest;
-    DescribeConfigs describe_configs DescribeConfigsRequest;
-    AlterConfigs alter_configs AlterConfigsRequest;
-    AlterReplicaLogDirs alter_replica_log_dirs AlterReplicaLogDirsRequest;
-    DescribeLogDirs describe_log_dirs DescribeLogDirsRequest;
-    CreatePartitions create_partitions CreatePartitionsRequest;
-    DeleteGroups delete_groups DeleteGroupsRequest;
-    ElectLeaders elect_leaders ElectLeadersRequest;
-    IncrementalAlterConfigs incremental_alter_configs IncrementalAlterConfigsRequest;
-    AlterPartitionReassignments alter_partition_reassignments AlterPartitionReassignmentsRequest;
-    ListPartitionReassignments list_partition_reassignments ListPartitionReassignmentsRequest;
-    OffsetDelete offset_delete OffsetDeleteRequest;
-    DescribeClientQuotas describe_client_quotas DescribeClientQuotasRequest;
-    AlterClientQuotas alter_client_quotas AlterClientQuotasRequest;
-    DescribeQuorum describe_quorum DescribeQuorumRequest;
-    UpdateFeatures update_features UpdateFeaturesRequest;
-    DescribeCluster describe_cluster DescribeClusterRequest;
-    DescribeProducers describe_producers DescribeProducersRequest;
-    UnregisterBroker unregister_broker UnregisterBrokerRequest;
-    ConsumerGroupHeartbeat consumer_group_heartbeat ConsumerGroupHeartbeatRequest;
-    ConsumerGroupDescribe consumer_group_describe ConsumerGroupDescribeRequest;
-    DescribeTransactions describe_transactions DescribeTransactionsRequest;
-    ListTransactions list_transactions ListTransactionsRequest;
-    GetTelemetrySubscriptions get_telemetry_subscriptions GetTelemetrySubscriptionsRequest;
-    PushTelemetry push_telemetry PushTelemetryRequest;
-    ListConfigResources list_config_resources ListConfigResourcesRequest;
-    DescribeTopicPartitions describe_topic_partitions DescribeTopicPartitionsRequest;
-    AddRaftVoter add_raft_voter AddRaftVoterRequest;
-    RemoveRaftVoter remove_raft_voter RemoveRaftVoterRequest;
-}
-
-/// The versions of an API that are served, `None` when the API is not.
-pub fn versions_of(api: ApiKey) -> Option<RangeInclusive<i16>> {
-    if api == ApiKey::Produce {
-        return Some(handlers::produce::VERSIONS);
-    }
-    APIS.iter()
-        .find(|(key, _)| *key == api)
-        .map(|(_, versions)| versions.clone())
 }
 
 /// Produce starts at once, so that batches reach their leaders in arrival order; what is left to

@@ -108,6 +108,7 @@ pub mod update_features;
 pub mod write_txn_markers;
 
 pub mod configs;
+mod controllers;
 pub mod groups;
 pub mod lookup;
 mod read;

@@ -12,6 +12,7 @@
 //! | [`local`] | clients in this process: values instead of frames |
 //! | [`response_writer`] | writes responses, with zero-copy for records |
 //! | [`frame`] | length-prefixed frames under a byte budget |
+//! | [`apis`] | the table of APIs, and which listener serves which |
 //! | [`dispatch`] | from an API key and version to a handler |
 //! | [`context`] | what a handler knows about its request |
 //! | [`authorizer`] | who may do what |
@@ -23,6 +24,7 @@
 //! | [`session`] | incremental fetch sessions (KIP-227) |
 //! | [`fetch_size`] | the size of a fetch response for a client's round-trip time |
 
+pub mod apis;
 pub mod authorizer;
 pub mod connection;
 pub mod connection_rate;

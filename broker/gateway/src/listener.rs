@@ -215,8 +215,10 @@ impl Actor for Listener {
             arguments.gateway.node.clock.clone(),
         );
         let mut status = arguments.status.clone();
+        // The controller does not depend on this node's broker, and operators need it most when that is fenced.
+        let waits = gateway.role_of(&arguments.config.name) == crate::apis::ListenerRole::Broker;
         let accepting = spawn(async move {
-            if status.wait_for(|status| status.unfenced).await.is_err() {
+            if waits && status.wait_for(|status| status.unfenced).await.is_err() {
                 return;
             }
             loop {

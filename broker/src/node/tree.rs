@@ -382,16 +382,8 @@ fn edge(
 }
 
 fn listener_config(config: &BrokerConfig, bound: &Bound) -> ListenerConfig {
-    let network = &config.network;
-    // Whoever comes to a controller is told where brokers reach each other.
-    let name = match &bound.listener.name {
-        name if network.controller_listener_names.contains(name) => {
-            &network.inter_broker_listener_name
-        }
-        name => name,
-    };
     ListenerConfig {
-        name: Arc::from(&**name),
+        name: Arc::from(&*bound.listener.name),
         security_protocol: Arc::from(bound.listener.protocol.name()),
         connection: connection_limits(config),
     }

@@ -1,11 +1,12 @@
 //! A rolling upgrade from the released commit to this build, under load from librdkafka.
 
-use odeon_tests::process::binary;
+use odeon_tests::process::{NodeProcess, binary};
 use tokio::runtime::Runtime;
 
 use super::kills::acked_beyond;
 use super::load::{Load, Shape};
-use crate::upgrade::{connect, describe, populate, start_released_cluster};
+use super::rolling::until_whole;
+use crate::upgrade::{connect, describe, populate, released_binary, start_released_cluster};
 
 /// The number of records that must be acknowledged with each mix of versions.
 const RECORDS_PER_STEP: u64 = 2_000;
@@ -46,4 +47,35 @@ fn a_rolling_upgrade_loses_no_record_and_keeps_all_state() {
     for node in cluster.nodes() {
         assert!(!node.log().contains("panicked"), "{}", node.log());
     }
+}
+
+#[test]
+#[ignore = "needs the released binary: cargo xtask upgrade"]
+fn a_released_broker_restarts_against_upgraded_controllers() {
+    let mut cluster = start_released_cluster();
+    let mut broker = NodeProcess::prepare_broker(4, cluster.nodes());
+    broker.set_binary(&released_binary());
+    broker.start_again();
+    for id in 1..=3 {
+        until_whole(&cluster);
+        let node = cluster.node(id);
+        assert!(node.stop("TERM").0.success(), "node {id}");
+        node.set_binary(binary());
+        node.start_again();
+    }
+    assert!(broker.stop("TERM").0.success());
+    let logged = broker.log().len();
+    broker.start_again();
+    // Without a response from the controllers, the broker would fall back on the voters in its own metadata log.
+    let log = broker.log_since(logged);
+    assert!(log.contains("found the voters"), "{log}");
+
+    // A new broker has no metadata log to fall back on.
+    let mut added = NodeProcess::prepare_broker(5, cluster.nodes());
+    added.set_binary(&released_binary());
+    added.start_again();
+    Runtime::new().unwrap().block_on(async {
+        let client = connect(&cluster).await;
+        assert!(client.cluster().brokers.contains_key(&4));
+    });
 }

@@ -18,7 +18,8 @@
 //! allow it.
 //!
 //! Deviations: whoever has a topic created on the way is answered when it can be written to. Kafka says
-//! LEADER_NOT_AVAILABLE, and clients ask again 100 ms later.
+//! LEADER_NOT_AVAILABLE, and clients ask again 100 ms later. A controller listener responds too, with the
+//! controllers and no topics.
 
 use std::ops::RangeInclusive;
 
@@ -31,7 +32,8 @@ use odeon_protocol::messages::metadata_response::{
 };
 use odeon_protocol::messages::{MetadataRequest, MetadataResponse};
 
-use super::lookup;
+use super::{controllers, lookup};
+use crate::apis::ListenerRole;
 use crate::authorizer::{Operation, Resource, ResourceKind};
 use crate::context::RequestContext;
 
@@ -43,6 +45,9 @@ const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// Describes the cluster and the topics asked for.
 pub async fn handle(context: &RequestContext, request: MetadataRequest) -> MetadataResponse {
+    if context.listener_role() == ListenerRole::Controller {
+        return controllers::metadata(context);
+    }
     let image = context.node().image.get();
     if let Some(refused) = ids_too_early(context, &request) {
         return refused;

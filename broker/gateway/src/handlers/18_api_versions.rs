@@ -22,13 +22,13 @@ use odeon_protocol::messages::api_versions_response::{
 };
 use odeon_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
+use crate::apis::versions_of;
 use crate::context::RequestContext;
-use crate::dispatch::{APIS, versions_of};
 
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=5;
 
-/// Names what this node serves.
+/// Lists the APIs that the listener serves.
 pub async fn handle(context: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
     let node = context.node();
     let version = context.api_version;
@@ -90,19 +90,18 @@ fn software(text: &str) -> bool {
 
 fn all(context: &RequestContext) -> ApiVersionsResponse {
     let image = context.node().image.get();
-    let mut api_keys: Vec<_> = APIS
-        .iter()
-        .map(|(key, versions)| row(*key, versions))
-        // Produce is advertised from 0 on, as Kafka does: some clients look for that.
-        .chain(std::iter::once(row(
-            ApiKey::Produce,
-            &(0..=*super::produce::VERSIONS.end()),
-        )))
-        .collect();
-    api_keys.sort_by_key(|row| row.api_key);
+    let role = context.listener_role();
+    let api_keys = ApiKey::all().filter_map(|key| {
+        let versions = role.versions_of(key)?;
+        Some(match key {
+            // Produce is advertised from 0 on, as Kafka does: some clients look for that.
+            ApiKey::Produce => row(key, &(0..=*versions.end())),
+            _ => row(key, &versions),
+        })
+    });
     let zero_allowed = context.api_version >= 4;
     ApiVersionsResponse {
-        api_keys,
+        api_keys: api_keys.collect(),
         supported_features: odeon_metadata::supported_features()
             .into_iter()
             .filter(|feature| zero_allowed || feature.min > 0)

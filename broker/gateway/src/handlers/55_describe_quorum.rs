@@ -17,6 +17,7 @@ use odeon_protocol::messages::describe_quorum_response::{
 };
 use odeon_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 
+use super::controllers;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
@@ -93,11 +94,11 @@ fn nodes(context: &RequestContext, status: &QuorumStatus) -> Vec<Node> {
     let image = context.node().image.get();
     let names = &context.node().config.network.controller_listener_names;
     let at_controller = |endpoint: &str| {
-        let (host, port) = endpoint.rsplit_once(':')?;
+        let address = controllers::address(endpoint)?;
         Some(Listener {
             name: names.first()?.clone(),
-            host: host.trim_matches(['[', ']']).to_owned(),
-            port: port.parse().ok()?,
+            host: address.host,
+            port: address.port,
             ..Default::default()
         })
     };

@@ -6,8 +6,8 @@
 //! | 1 | endpoint type: brokers or controllers (KIP-919) |
 //! | 2 | fenced brokers on request (KIP-1073) |
 //!
-//! Deviations: none known. A request with the tagged field [`RESTARTS_TAG`] also gets the restarts of
-//! this broker's actors.
+//! Deviations: only controllers that are voters are listed. A request with the tagged field [`RESTARTS_TAG`] also
+//! gets the restarts of this broker's actors.
 
 use std::ops::RangeInclusive;
 
@@ -16,15 +16,19 @@ use odeon_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use odeon_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use odeon_protocol::{RESTARTS_TAG, RawTaggedField};
 
+use super::controllers::Controllers;
 use super::{lookup, metadata};
+use crate::apis::ListenerRole;
+use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=2;
 
 const BROKERS: i8 = 1;
+const CONTROLLERS: i8 = 2;
 
-/// Describes the cluster's nodes.
+/// Describes the brokers on a broker listener, and the controllers on a controller listener.
 pub async fn handle(
     context: &RequestContext,
     request: DescribeClusterRequest,
@@ -36,19 +40,60 @@ pub async fn handle(
         cluster_authorized_operations: i32::MIN,
         ..Default::default()
     };
-    if context.api_version >= 1 && request.endpoint_type != BROKERS {
-        return if request.endpoint_type == 2 {
-            refuse(
-                ErrorCode::MismatchedEndpointType,
-                "This endpoint describes brokers.",
-            )
-        } else {
-            refuse(
-                ErrorCode::UnsupportedEndpointType,
-                "Unsupported endpoint type.",
-            )
-        };
+    match (context.listener_role(), request.endpoint_type) {
+        (ListenerRole::Broker, BROKERS) => brokers(context, &request),
+        // As in Kafka, describing the controllers takes more than describing the brokers.
+        (ListenerRole::Controller, _) if !context.allows_cluster(Operation::Alter) => {
+            let code = ErrorCode::ClusterAuthorizationFailed;
+            refuse(code, code.message())
+        }
+        (ListenerRole::Controller, CONTROLLERS) => controllers(context, &request),
+        (ListenerRole::Broker, CONTROLLERS) => refuse(
+            ErrorCode::MismatchedEndpointType,
+            "This is a broker listener: use --bootstrap-server or bootstrap.servers.",
+        ),
+        (ListenerRole::Controller, BROKERS) => refuse(
+            // Version 0 predates the error code.
+            match context.api_version {
+                0 => ErrorCode::InvalidRequest,
+                _ => ErrorCode::MismatchedEndpointType,
+            },
+            "This is a controller listener: use --bootstrap-controller or bootstrap.controllers.",
+        ),
+        _ => refuse(
+            ErrorCode::UnsupportedEndpointType,
+            "Unsupported endpoint type.",
+        ),
     }
+}
+
+fn controllers(
+    context: &RequestContext,
+    request: &DescribeClusterRequest,
+) -> DescribeClusterResponse {
+    let Controllers { nodes, active } = Controllers::known(context);
+    let nodes = nodes
+        .into_iter()
+        .map(|(broker_id, address)| DescribeClusterBroker {
+            broker_id,
+            host: address.host,
+            port: address.port.into(),
+            ..Default::default()
+        });
+    DescribeClusterResponse {
+        endpoint_type: CONTROLLERS,
+        cluster_id: context.node().cluster_id.to_string(),
+        controller_id: active,
+        brokers: nodes.collect(),
+        cluster_authorized_operations: metadata::cluster_operations(
+            context,
+            request.include_cluster_authorized_operations,
+        ),
+        ..Default::default()
+    }
+}
+
+fn brokers(context: &RequestContext, request: &DescribeClusterRequest) -> DescribeClusterResponse {
     let image = context.node().image.get();
     let asks_restarts = request
         .unknown_tagged_fields

@@ -1,0 +1,119 @@
+//! The table of the APIs that a node serves, and which listener serves which.
+//!
+//! An API that is not in the table is neither advertised nor accepted. Each row names the API key, the module in
+//! [`handlers`] and the request type. Kafka's message schemas determine whether a controller listener serves the API.
+
+use std::ops::RangeInclusive;
+
+use odeon_protocol::{ApiKey, messages as m};
+
+use crate::dispatch::{Outcome, Request, Running, run};
+use crate::handlers;
+
+/// Whether a listener serves a node's broker or its controller (KIP-919).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ListenerRole {
+    /// A listener for clients and other brokers.
+    Broker,
+    /// A listener that is named in `controller.listener.names`.
+    Controller,
+}
+
+impl ListenerRole {
+    /// The versions of an API that a listener with this role serves, or `None` if it does not serve the API.
+    pub fn versions_of(self, api: ApiKey) -> Option<RangeInclusive<i16>> {
+        let served = match (self, api) {
+            (Self::Broker, _) => true,
+            // Kafka's controllers replicate the metadata log with Fetch. Ours use the mesh.
+            (Self::Controller, ApiKey::Fetch) => false,
+            // A node of release 0.1.0 sends Metadata before it asks a bootstrap server for the voters.
+            (Self::Controller, ApiKey::Metadata) => true,
+            (Self::Controller, _) => api.is_controller_api(),
+        };
+        versions_of(api).filter(|_| served)
+    }
+}
+
+/// Makes [`APIS`] and [`route`] from one list.
+macro_rules! apis {
+    ($($key:ident $module:ident $request:ident;)*) => {
+        /// Every API that is served, with its versions, except Produce, which [`crate::dispatch`] starts itself.
+        pub const APIS: &[(ApiKey, RangeInclusive<i16>)] =
+            &[$((ApiKey::$key, handlers::$module::VERSIONS)),*];
+
+        /// Starts the handler of a request.
+        pub(crate) fn route(request: Request) -> Running {
+            match request.api {
+                $(ApiKey::$key => run::<m::$request, _, _>(request, |context, body| async move {
+                    handlers::$module::handle(&context, body).await
+                }),)*
+                // `parse` lets only served APIs through.
+                _ => Box::pin(async { Outcome::Close }),
+            }
+        }
+    };
+}
+
+apis! {
+    Fetch fetch FetchRequest;
+    ListOffsets list_offsets ListOffsetsRequest;
+    Metadata metadata MetadataRequest;
+    OffsetCommit offset_commit OffsetCommitRequest;
+    OffsetFetch offset_fetch OffsetFetchRequest;
+    FindCoordinator find_coordinator FindCoordinatorRequest;
+    JoinGroup join_group JoinGroupRequest;
+    Heartbeat heartbeat HeartbeatRequest;
+    LeaveGroup leave_group LeaveGroupRequest;
+    SyncGroup sync_group SyncGroupRequest;
+    DescribeGroups describe_groups DescribeGroupsRequest;
+    ListGroups list_groups ListGroupsRequest;
+    ApiVersions api_versions ApiVersionsRequest;
+    CreateTopics create_topics CreateTopicsRequest;
+    DeleteTopics delete_topics DeleteTopicsRequest;
+    DeleteRecords delete_records DeleteRecordsRequest;
+    InitProducerId init_producer_id InitProducerIdRequest;
+    OffsetForLeaderEpoch offset_for_leader_epoch OffsetForLeaderEpochRequest;
+    AddPartitionsToTxn add_partitions_to_txn AddPartitionsToTxnRequest;
+    AddOffsetsToTxn add_offsets_to_txn AddOffsetsToTxnRequest;
+    EndTxn end_txn EndTxnRequest;
+    WriteTxnMarkers write_txn_markers WriteTxnMarkersRequest;
+    TxnOffsetCommit txn_offset_commit TxnOffsetCommitRequest;
+    DescribeConfigs describe_configs DescribeConfigsRequest;
+    AlterConfigs alter_configs AlterConfigsRequest;
+    AlterReplicaLogDirs alter_replica_log_dirs AlterReplicaLogDirsRequest;
+    DescribeLogDirs describe_log_dirs DescribeLogDirsRequest;
+    CreatePartitions create_partitions CreatePartitionsRequest;
+    DeleteGroups delete_groups DeleteGroupsRequest;
+    ElectLeaders elect_leaders ElectLeadersRequest;
+    IncrementalAlterConfigs incremental_alter_configs IncrementalAlterConfigsRequest;
+    AlterPartitionReassignments alter_partition_reassignments AlterPartitionReassignmentsRequest;
+    ListPartitionReassignments list_partition_reassignments ListPartitionReassignmentsRequest;
+    OffsetDelete offset_delete OffsetDeleteRequest;
+    DescribeClientQuotas describe_client_quotas DescribeClientQuotasRequest;
+    AlterClientQuotas alter_client_quotas AlterClientQuotasRequest;
+    DescribeQuorum describe_quorum DescribeQuorumRequest;
+    UpdateFeatures update_features UpdateFeaturesRequest;
+    DescribeCluster describe_cluster DescribeClusterRequest;
+    DescribeProducers describe_producers DescribeProducersRequest;
+    UnregisterBroker unregister_broker UnregisterBrokerRequest;
+    ConsumerGroupHeartbeat consumer_group_heartbeat ConsumerGroupHeartbeatRequest;
+    ConsumerGroupDescribe consumer_group_describe ConsumerGroupDescribeRequest;
+    DescribeTransactions describe_transactions DescribeTransactionsRequest;
+    ListTransactions list_transactions ListTransactionsRequest;
+    GetTelemetrySubscriptions get_telemetry_subscriptions GetTelemetrySubscriptionsRequest;
+    PushTelemetry push_telemetry PushTelemetryRequest;
+    ListConfigResources list_config_resources ListConfigResourcesRequest;
+    DescribeTopicPartitions describe_topic_partitions DescribeTopicPartitionsRequest;
+    AddRaftVoter add_raft_voter AddRaftVoterRequest;
+    RemoveRaftVoter remove_raft_voter RemoveRaftVoterRequest;
+}
+
+/// The versions of an API that are served, `None` when the API is not.
+pub fn versions_of(api: ApiKey) -> Option<RangeInclusive<i16>> {
+    if api == ApiKey::Produce {
+        return Some(handlers::produce::VERSIONS);
+    }
+    APIS.iter()
+        .find(|(key, _)| *key == api)
+        .map(|(_, versions)| versions.clone())
+}
