@@ -10,6 +10,12 @@ use odeon_model::config::{
 };
 use odeon_records::{Codec, Compression, Limits, TargetCompression, ValidationRules};
 
+mod in_force;
+
+pub use in_force::{
+    election_timeout, listen_options, request_bytes, values_in_force, with_values_in_force,
+};
+
 /// A resource's settings as plain text.
 pub fn config_map(configs: Option<&Configs>) -> ConfigMap {
     let pairs = configs.into_iter().flatten();

@@ -31,11 +31,6 @@ pub fn default_properties(listen: &HostPort, data: &str) -> ConfigMap {
         ("offsets.topic.replication.factor", "1".to_owned()),
         ("transaction.state.log.replication.factor", "1".to_owned()),
         ("transaction.state.log.min.isr", "1".to_owned()),
-        (
-            "share.coordinator.state.topic.replication.factor",
-            "1".to_owned(),
-        ),
-        ("share.coordinator.state.topic.min.isr", "1".to_owned()),
         // Nobody waits three seconds for a group of one.
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
     ];
@@ -108,8 +103,6 @@ pub(crate) fn replica_properties(nodes: usize) -> ConfigMap {
         ("offsets.topic.replication.factor", replicas),
         ("transaction.state.log.replication.factor", replicas),
         ("transaction.state.log.min.isr", in_sync),
-        ("share.coordinator.state.topic.replication.factor", replicas),
-        ("share.coordinator.state.topic.min.isr", in_sync),
     ];
     let properties = properties.into_iter();
     properties

@@ -243,6 +243,7 @@ impl Node {
             system,
         } = seams;
         let started = clock.monotonic();
+        supported::warn_of_ignored(&options.config);
         let mut config = options.config;
         if find::must_ask(&config) {
             let (disk, dir) = (disk.clone(), open::metadata_log(&config));

@@ -162,6 +162,7 @@ impl Connection {
         let dial = async {
             let stream = connect(address, options).await?;
             stream.set_nodelay(true)?;
+            odeon_kernel::socket::keep_alive(&stream)?;
             let Some(tls) = &options.tls else {
                 let (reader, writer) = stream.into_split();
                 return Ok(Self::start(reader, writer, Arc::clone(&name), options));

@@ -30,6 +30,7 @@ pub mod seams;
 pub mod signal;
 pub mod sim;
 pub mod slot;
+pub mod socket;
 pub mod supervisor;
 pub mod system;
 pub mod task;

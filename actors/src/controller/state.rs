@@ -42,6 +42,7 @@ mod configs;
 mod directories;
 mod elections;
 mod features;
+mod ignored_configs;
 mod min_insync;
 mod names;
 mod partitions;

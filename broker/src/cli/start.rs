@@ -118,10 +118,6 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
     let mut interrupts = Interrupts::new()?;
     let parent = parent_process();
     let settings = settings(&args)?;
-    if !settings.unknown.is_empty() {
-        let keys = settings.unknown.join(", ");
-        tracing::warn!("ignoring unknown configuration properties: {keys}");
-    }
     let durability = durability(&settings.config);
     let default_rest = match &args.listen {
         _ if args.ephemeral => Rest::IfConfigured,

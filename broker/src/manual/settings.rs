@@ -1,113 +1,30 @@
 //! The tables of settings in `docs/configuration.md`, from the config registry.
 
+use std::collections::BTreeMap;
+
 use odeon_model::config::{
-    ConfigDef, DefaultValue, Scope, Validator, broker_configs, client_metrics_configs,
-    group_configs, quota_configs, topic_configs,
+    ConfigDef, ConfigType, DefaultValue, Scope, Support, Validator, all_configs, is_always_checked,
+    support,
 };
 
 use super::page;
 use crate::{Node, NodeError};
 
-/// Broker settings with which a node does not start. Without a value, any value is rejected.
-const REJECTED: &[(&str, Option<&str>)] = &[
-    ("alter.config.policy.class.name", None),
-    ("authorizer.class.name", None),
-    ("client.quota.callback.class", None),
-    ("config.providers", None),
-    ("create.topic.policy.class.name", None),
-    ("remote.log.storage.system.enable", Some("true")),
-];
-
-/// Settings that are accepted and have no effect, separated by whitespace. A final `*` matches any rest.
-const IGNORED: &[(Scope, &str, &str)] = &[
-    (
-        Scope::Broker,
-        "Broker: security",
-        "connection.failed.authentication.delay.ms connections.max.reauth.ms delegation.token.*
-         principal.builder.class sasl.* security.providers ssl.*",
-    ),
-    (
-        Scope::Broker,
-        "Broker: other unsupported features",
-        "cordoned.log.dirs errors.deadletterqueue.* follower.fetch.last.tiered.offset.enable group.share.*
-         group.streams.* kafka.metrics.* log.local.retention.* log.remote.* metric.reporters metrics.* remote.*
-         share.* transaction.two.phase.commit.enable",
-    ),
-    (
-        Scope::Broker,
-        "Broker: threads, queues and sockets",
-        "background.threads delete.records.purgatory.purge.interval.requests early.start.listeners
-         fetch.purgatory.purge.interval.requests num.io.threads num.network.threads
-         producer.purgatory.purge.interval.requests queued.max.requests socket.connection.setup.*
-         socket.listen.backlog.size socket.receive.buffer.bytes socket.send.buffer.bytes",
-    ),
-    (
-        Scope::Broker,
-        "Broker: replication and quotas",
-        "alter.log.dirs.replication.quota.* controller.quota.* num.replica.* quota.window.* replica.fetch.*
-         replica.high.watermark.checkpoint.interval.ms replica.socket.* replication.quota.*",
-    ),
-    (
-        Scope::Broker,
-        "Broker: metadata quorum",
-        "controller.quorum.append.linger.ms controller.quorum.election.backoff.max.ms controller.quorum.fetch.*
-         controller.quorum.request.timeout.ms controller.quorum.retry.backoff.ms controller.socket.timeout.ms
-         metadata.log.max.snapshot.interval.ms metadata.log.segment.* metadata.max.*",
-    ),
-    (
-        Scope::Broker,
-        "Broker: logs and coordinators",
-        "group.consumer.assignor.offload.enable group.coordinator.append.linger.ms
-         group.coordinator.background.threads group.coordinator.cached.buffer.max.bytes group.coordinator.threads
-         log.dir.failure.timeout.ms log.flush.start.offset.checkpoint.interval.ms log.preallocate
-         offsets.load.buffer.size offsets.topic.compression.codec producer.id.expiration.check.interval.ms
-         transaction.state.log.load.buffer.size",
-    ),
-    (
-        Scope::Topic,
-        "Topic",
-        "errors.deadletterqueue.group.enable local.retention.* preallocate remote.*",
-    ),
-    (
-        Scope::Group,
-        "Group",
-        "consumer.assignor.offload.enable errors.deadletterqueue.* share.* streams.*",
-    ),
-    (
-        Scope::Quota,
-        "Quota",
-        "connection_creation_rate controller_mutation_rate request_percentage",
-    ),
-];
-
-fn all() -> impl Iterator<Item = &'static ConfigDef> {
-    let others = [
-        topic_configs(),
-        group_configs(),
-        quota_configs(),
-        client_metrics_configs(),
-    ];
-    broker_configs()
-        .iter()
-        .copied()
-        .chain(others.into_iter().flatten())
-}
-
-fn matches(pattern: &str, name: &str) -> bool {
-    match pattern.strip_suffix('*') {
-        Some(prefix) => name.starts_with(prefix),
-        None => name == pattern,
-    }
+/// Broker settings with which a node never starts. Without a value, any value is rejected.
+fn always_rejected() -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
+    all_configs()
+        .filter(|def| is_always_checked(def) && support(def) != Support::Honoured)
+        .map(|def| {
+            (
+                def.name,
+                (def.kind == ConfigType::Boolean).then_some("true"),
+            )
+        })
 }
 
 /// The settings that have an effect, without Kafka's internal ones.
 fn effective() -> impl Iterator<Item = &'static ConfigDef> {
-    all().filter(|def| {
-        let of_scope = IGNORED.iter().filter(|(scope, ..)| *scope == def.scope);
-        let mut patterns = of_scope.flat_map(|(.., patterns)| patterns.split_whitespace());
-        let is_ignored = patterns.any(|pattern| matches(pattern, def.name));
-        !def.internal && !is_ignored && !REJECTED.iter().any(|(name, _)| *name == def.name)
-    })
+    all_configs().filter(|def| !def.internal && support(def) == Support::Honoured)
 }
 
 fn code_list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
@@ -167,18 +84,36 @@ fn table(defs: impl Iterator<Item = &'static ConfigDef>, column: Option<Column>)
 }
 
 fn rejected() -> String {
-    let line = |(name, value): &(&str, Option<&str>)| match value {
+    let line = |(name, value): (&str, Option<&str>)| match value {
         Some(value) => format!("- `{name}={value}`\n"),
         None => format!("- `{name}`\n"),
     };
-    REJECTED.iter().map(line).collect()
+    always_rejected().map(line).collect()
 }
 
 fn ignored() -> String {
-    let rows = IGNORED.iter().map(|(_, area, patterns)| {
-        vec![(*area).to_owned(), code_list(patterns.split_whitespace())]
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for def in all_configs().filter(|def| !def.internal) {
+        let (status, reason) = match support(def) {
+            Support::NotApplicable(reason) => ("not applicable", reason),
+            Support::Unsupported(reason) => ("unsupported", reason),
+            _ => continue,
+        };
+        let scope = format!("{:?}", def.scope).to_lowercase();
+        groups
+            .entry((scope, status, reason))
+            .or_default()
+            .push(def.name);
+    }
+    let rows = groups.into_iter().map(|((scope, status, reason), names)| {
+        vec![
+            scope,
+            status.to_owned(),
+            reason.to_owned(),
+            code_list(names),
+        ]
     });
-    page::table(&["Area", "Settings"], rows)
+    page::table(&["Set for", "Status", "Reason", "Settings"], rows)
 }
 
 #[test]
@@ -213,19 +148,9 @@ fn the_settings_reference_is_current() {
     page::assert_current("docs/configuration.md", &sections);
 }
 
-#[test]
-fn every_ignored_setting_exists() {
-    for (scope, _, patterns) in IGNORED {
-        for pattern in patterns.split_whitespace() {
-            let exists = all().any(|def| def.scope == *scope && matches(pattern, def.name));
-            assert!(exists, "no {scope:?} setting matches {pattern}");
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_does_not_start_with_a_rejected_setting() {
-    for (name, value) in REJECTED {
+    for (name, value) in always_rejected() {
         let builder = Node::builder().set(name, value.unwrap_or("com.example.Plugin"));
         match builder.start().await.err() {
             Some(NodeError::Unsupported(message)) => assert!(message.contains(name), "{message}"),

@@ -111,8 +111,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets a Kafka or Odeon broker property, such as `set("num.partitions", "12")`. An unknown property is
-    /// logged and ignored. An invalid value makes the start fail.
+    /// Sets a Kafka or Odeon broker property, such as `set("num.partitions", "12")`. A property that is unknown
+    /// or has no effect is logged. An invalid value, or a security setting without effect, makes the start fail.
     pub fn set(mut self, key: &str, value: impl Into<String>) -> Self {
         self.properties.insert(key.to_owned(), value.into());
         self
@@ -239,11 +239,7 @@ impl NodeBuilder {
         };
         all.extend(properties);
         set_over(&mut all, self.properties.clone());
-        let (config, unknown) = BrokerConfig::from_properties(&all)?;
-        if !unknown.is_empty() {
-            let keys = unknown.join(", ");
-            tracing::warn!("ignoring unknown configuration properties: {keys}");
-        }
+        let (config, _) = BrokerConfig::from_properties(&all)?;
         let defaults = NodeOptions::new(config);
         Ok(NodeOptions {
             console: self.console_port.map(|port| (HOST.to_owned(), port)),

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use odeon_actors::controller::ImageStateMachine;
 use odeon_gateway::Listening;
@@ -44,6 +43,14 @@ pub(super) async fn bind(config: &BrokerConfig) -> Result<Vec<Bound>, NodeError>
     let mut bound = Vec::new();
     for listener in &config.network.listeners {
         let listening = bind_one(&listener.name, &listener.host, listener.port).await?;
+        let options = odeon_actors::settings::listen_options(&config.properties);
+        options
+            .apply(&listening.socket())
+            .map_err(|source| NodeError::Listen {
+                address: listening.address().to_string(),
+                listener: listener.name.clone(),
+                source,
+            })?;
         bound.push(Bound {
             listener: listener.clone(),
             listening,
@@ -220,8 +227,7 @@ pub(super) fn metadata_log(config: &BrokerConfig) -> PathBuf {
 /// to be answered within three quarters of `election_min` and `heartbeat`. Who is proved to be dead is replaced at
 /// once all the same.
 fn timers(config: &BrokerConfig) -> Timers {
-    let whole_ms = u64::try_from(config.quorum.election_timeout_ms).unwrap_or(0);
-    let election_min = Duration::from_millis(whole_ms.clamp(150, 60_000));
+    let election_min = odeon_actors::settings::election_timeout(config.quorum.election_timeout_ms);
     Timers {
         heartbeat: election_min / 3,
         election_min,

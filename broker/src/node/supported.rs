@@ -1,13 +1,15 @@
-//! Rejects a configuration that uses a feature that Odeon does not support.
+//! Rejects a configuration that uses a feature that Odeon does not support, and reports settings without effect.
 
-use odeon_model::config::BrokerConfig;
+use odeon_actors::settings::values_in_force;
+use odeon_model::config::{
+    BrokerConfig, IgnoredSetting, SecurityInUse, SecurityProtocol, review_broker,
+};
 
 use super::{MeshSource, NodeError};
 
 /// Refuses what this version does not do, instead of doing something else.
 pub(super) fn check_supported(config: &BrokerConfig, mesh: &MeshSource) -> Result<(), NodeError> {
     let refuse = |text: String| Err(NodeError::Unsupported(text));
-    check_keys(config)?;
     let quorum = &config.quorum;
     let is_lost = quorum.voters.is_empty() && quorum.bootstrap_servers.is_empty();
     if is_lost && (!config.roles.controller || quorum.auto_join) {
@@ -23,49 +25,131 @@ pub(super) fn check_supported(config: &BrokerConfig, mesh: &MeshSource) -> Resul
             "controller.quorum.voters names other nodes, but this node is standalone".into(),
         );
     }
-    for listener in &config.network.listeners {
-        if listener.protocol.uses_tls() || listener.protocol.uses_sasl() {
+    // This includes the controller listener that a broker only connects to.
+    for (name, protocol) in SecurityInUse::of(config.layers()).listeners() {
+        if protocol.uses_tls() || protocol.uses_sasl() {
             return refuse(format!(
-                "listener {} uses {}, but this version supports only PLAINTEXT",
-                listener.name,
-                listener.protocol.name()
+                "listener {name} uses {protocol}, but this version supports only PLAINTEXT"
             ));
         }
     }
-    Ok(())
+    check_inter_broker_protocol(config)?;
+    check_keys(config)
 }
 
-/// Refuses settings without which more would be allowed, or something else would be done, than they say.
-fn check_keys(config: &BrokerConfig) -> Result<(), NodeError> {
-    const CLASSES: [&str; 4] = [
-        "authorizer.class.name",
-        "create.topic.policy.class.name",
-        "alter.config.policy.class.name",
-        "client.quota.callback.class",
-    ];
-    let value = |key: &str| config.properties.get(key).map_or("", |value| value.trim());
-    let refuse = |key: &str, why: &str| {
-        let text = format!("{key}={}: {why}", value(key));
-        Err(NodeError::Unsupported(text))
+/// `security.inter.broker.protocol` selects the listener of that name, which the protocol map can redefine.
+fn check_inter_broker_protocol(config: &BrokerConfig) -> Result<(), NodeError> {
+    let key = "security.inter.broker.protocol";
+    let requested = config.properties.get(key);
+    let Some(requested) = requested.and_then(|name| SecurityProtocol::from_name(name.trim()))
+    else {
+        return Ok(());
     };
-    if let Some(key) = CLASSES.iter().find(|key| !value(key).is_empty()) {
-        return refuse(
-            key,
-            "Odeon cannot load Java classes. Remove this property to start the node; the \
-                 checks of that class will then not apply",
+    let mut listeners = config.network.listeners.iter();
+    match listeners.find(|listener| listener.name == requested.name()) {
+        Some(listener) if listener.protocol != requested => Err(NodeError::Unsupported(format!(
+            "{key} is {requested}, but listener.security.protocol.map gives that listener {}",
+            listener.protocol
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn ignored_settings(config: &BrokerConfig) -> Vec<IgnoredSetting> {
+    review_broker(&config.properties, &SecurityInUse::of(config.layers()))
+}
+
+/// Rejects settings without which more would be allowed, or something else would be done, than they say.
+fn check_keys(config: &BrokerConfig) -> Result<(), NodeError> {
+    let mut rejected = ignored_settings(config);
+    rejected.retain(|setting| setting.is_rejected);
+    if rejected.is_empty() {
+        return Ok(());
+    }
+    let rejected: Vec<_> = rejected.iter().map(ToString::to_string).collect();
+    Err(NodeError::Unsupported(format!(
+        "the node does not start with settings that it cannot honour and that are not safe to ignore; correct or \
+         remove {}",
+        rejected.join("; ")
+    )))
+}
+
+/// Logs the settings that are set but have no effect, or whose value Odeon limits.
+pub(super) fn warn_of_ignored(config: &BrokerConfig) {
+    for warning in warnings(config) {
+        tracing::warn!("{warning}");
+    }
+}
+
+/// One line for each reason, and one for each limited value.
+fn warnings(config: &BrokerConfig) -> Vec<String> {
+    let mut by_reason = std::collections::BTreeMap::<_, Vec<_>>::new();
+    for setting in ignored_settings(config) {
+        by_reason
+            .entry(setting.reason)
+            .or_default()
+            .push(setting.key);
+    }
+    let ignored = by_reason.iter();
+    let ignored =
+        ignored.map(|(reason, keys)| format!("not honoured: {}: {reason}", keys.join(", ")));
+    let in_force = values_in_force(&config.properties).into_iter();
+    let limited = in_force.filter_map(|(key, in_force)| {
+        let set: i64 = config.properties.get(key)?.trim().parse().ok()?;
+        let differs = set.to_string() != in_force;
+        differs.then(|| format!("{key} is set to {set}, but the node uses {in_force}"))
+    });
+    ignored.chain(limited).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use odeon_model::config::HostPort;
+    use odeon_model::parse_properties;
+
+    use super::*;
+    use crate::default_properties;
+
+    fn config(lines: &str) -> BrokerConfig {
+        let listen = HostPort {
+            host: "127.0.0.1".to_owned(),
+            port: 0,
+        };
+        let mut properties = default_properties(&listen, "data");
+        properties.extend(parse_properties(lines).unwrap());
+        BrokerConfig::from_properties(&properties).unwrap().0
+    }
+
+    #[test]
+    fn the_default_configuration_causes_no_warning() {
+        assert_eq!(warnings(&config("")), [""; 0]);
+    }
+
+    #[test]
+    fn ignored_unknown_and_limited_settings_are_named_and_the_node_may_start() {
+        let config = config(
+            "num.io.threads=8\nnum.network.threads=3\nnum.partition=2\ncontroller.quorum.election.timeout.ms=5",
+        );
+        let expected = [
+            "not honoured: num.io.threads, num.network.threads: Odeon has no such thread pool or queue",
+            "not honoured: num.partition: unknown setting; did you mean num.partitions?",
+            "controller.quorum.election.timeout.ms is set to 5, but the node uses 150",
+        ];
+        assert_eq!(warnings(&config), expected);
+        check_supported(&config, &MeshSource::Alone).unwrap();
+    }
+
+    #[test]
+    fn the_protocol_map_cannot_weaken_the_inter_broker_protocol() {
+        let config = config(
+            "listeners=SSL://:0,CONTROLLER://:0\nsecurity.inter.broker.protocol=SSL
+             listener.security.protocol.map=ssl:plaintext,CONTROLLER:PLAINTEXT",
+        );
+        let error = check_supported(&config, &MeshSource::Alone).unwrap_err();
+        assert!(
+            error
+                .to_string()
+                .starts_with("security.inter.broker.protocol is SSL")
         );
     }
-    if !value("config.providers").is_empty() {
-        return refuse(
-            "config.providers",
-            "references such as ${env:NAME} are not supported",
-        );
-    }
-    if value("remote.log.storage.system.enable") == "true" {
-        return refuse(
-            "remote.log.storage.system.enable",
-            "tiered storage is not supported",
-        );
-    }
-    Ok(())
 }

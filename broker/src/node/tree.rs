@@ -46,8 +46,6 @@ use roles::Roles;
 const CONNECTION_BYTES: usize = 2 << 20;
 /// Requests in flight on one connection.
 const CONNECTION_REQUESTS: usize = 1_024;
-/// Request bytes in flight on all connections when `queued.max.request.bytes` is not set.
-const NODE_BYTES: u64 = 512 << 20;
 
 /// What a tree is grown from.
 pub(super) struct TreeArguments {
@@ -208,9 +206,7 @@ pub(super) async fn start_tree(
 fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
     let network = &parts.config.network;
     let slots = usize::try_from(network.max_incremental_fetch_session_cache_slots).unwrap_or(0);
-    let bytes = u64::try_from(network.queued_max_request_bytes)
-        .ok()
-        .filter(|bytes| *bytes > 0);
+    let bytes = odeon_actors::settings::request_bytes(network.queued_max_request_bytes);
     let telemetry_max_bytes = node.broker_number("telemetry.max.bytes");
     let telemetry_max_bytes = telemetry_max_bytes.and_then(|bytes| i32::try_from(bytes).ok());
     GatewayState {
@@ -225,7 +221,7 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
             PARTITIONS_MAX,
             Rng::from_seed(parts.rng.next_u64()),
         ),
-        budget: ByteBudget::new(bytes.unwrap_or(NODE_BYTES)),
+        budget: ByteBudget::new(bytes),
         request_log: parts.request_log,
     }
 }

@@ -19,8 +19,12 @@ mod group;
 mod group_keys;
 mod layers;
 mod listeners;
+mod nearest;
 mod quota_keys;
 mod registry;
+mod review;
+mod security_in_use;
+mod support;
 mod topic;
 mod topic_keys;
 mod value;
@@ -41,11 +45,17 @@ pub use error::ConfigError;
 pub use group::{GroupConfig, validate_group};
 pub use layers::{BrokerLayers, ConfigSource};
 pub use listeners::{HostPort, Listener, SecurityProtocol, Voter};
+pub use nearest::nearest_broker_key;
 pub use registry::{
-    ConfigMap, broker_configs, client_metrics_configs, find_broker, find_broker_or_listener,
-    find_client_metrics, find_group, find_quota, find_topic, group_configs, is_sensitive,
-    quota_configs, topic_configs, without_listener_prefix,
+    ConfigMap, all_configs, broker_configs, client_metrics_configs, find_broker,
+    find_broker_or_listener, find_client_metrics, find_group, find_quota, find_topic,
+    group_configs, is_sensitive, quota_configs, topic_configs, without_listener_prefix,
 };
+pub use review::{
+    IgnoredSetting, is_always_checked, review_broker, review_dynamic_broker, review_setting,
+};
+pub use security_in_use::SecurityInUse;
+pub use support::{Support, support};
 pub use topic::{
     CleanupPolicy, Durability, ThrottledReplicas, TimestampType, TopicCompression, TopicConfig,
     validate_topic,

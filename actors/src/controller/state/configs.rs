@@ -113,6 +113,7 @@ impl Decisions {
         }
         check_size(&proposed)?;
         self.validate(image, resource, &existing, &proposed)?;
+        self.review_configs(image, resource, &existing, &proposed)?;
         min_insync::check(image, resource, &proposed)?;
         if let Some(policy) = &self.settings.alter_config_policy {
             policy

@@ -169,6 +169,8 @@ impl Decisions {
         });
         checked.map_err(|error| Refusal::new(error.code, error.message))?;
         super::configs::check_size(&overrides)?;
+        let resource = odeon_metadata::ConfigResource::topic(topic.name.as_str());
+        self.review_configs(image, &resource, &ConfigMap::new(), &overrides)?;
         Ok(overrides)
     }
 

@@ -10,7 +10,7 @@
 
 use std::ops::RangeInclusive;
 
-use odeon_actors::settings::{config_map, dynamic_layers};
+use odeon_actors::settings::{config_map, dynamic_layers, with_values_in_force};
 use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 use odeon_model::ErrorCode;
 use odeon_model::config::{
@@ -138,7 +138,10 @@ fn describe(
                 );
                 return Err((ErrorCode::InvalidRequest, message));
             }
-            Ok(describe_broker(layers))
+            Ok(with_values_in_force(
+                describe_broker(layers),
+                layers.statics,
+            ))
         }
         Some(kind @ ConfigResourceType::ClientMetrics) => {
             if !context.allows_cluster(Operation::DescribeConfigs) {

@@ -6,7 +6,6 @@ use super::*;
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) config: BrokerConfig,
-    pub(super) unknown: Vec<String>,
     pub(super) console: Option<HostPort>,
 }
 
@@ -45,7 +44,7 @@ pub(super) fn settings(args: &StartArgs) -> Result<Settings, Failure> {
         }
     };
     set_over(&mut properties, args.set.iter().cloned().collect());
-    let (config, unknown) = BrokerConfig::from_properties(&properties).map_err(|error| {
+    let (config, _) = BrokerConfig::from_properties(&properties).map_err(|error| {
         let place = match &args.config {
             Some(file) => format!("{}: ", file.display()),
             None => String::new(),
@@ -54,7 +53,6 @@ pub(super) fn settings(args: &StartArgs) -> Result<Settings, Failure> {
     })?;
     Ok(Settings {
         config,
-        unknown,
         console: console(args.console.as_deref(), listen.as_ref())?,
     })
 }

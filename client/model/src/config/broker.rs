@@ -346,6 +346,7 @@ impl BrokerConfig {
     /// # Errors
     /// The first property that is missing, invalid or in conflict with another.
     pub fn from_properties(set: &ConfigMap) -> Result<(Self, Vec<String>), ConfigError> {
+        broker_check::not_for_zookeeper(set)?;
         let mut set = set.clone();
         broker_check::same_node_id(&mut set)?;
         for def in broker_configs() {

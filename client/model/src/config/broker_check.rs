@@ -11,6 +11,19 @@ use super::listeners::{
 };
 use super::registry::ConfigMap;
 
+/// Rejects the configuration of a broker that runs with ZooKeeper, which lacks the keys of KRaft mode.
+pub(super) fn not_for_zookeeper(set: &ConfigMap) -> Result<(), ConfigError> {
+    let has = |key: &str| set.get(key).is_some_and(|text| !text.trim().is_empty());
+    let key = "zookeeper.connect";
+    require(!has(key) || has("process.roles"), key, || {
+        format!(
+            "this configuration is for a Kafka broker that uses ZooKeeper ({key} is set and process.roles is \
+             not), but Odeon supports only KRaft mode. Remove {key}, and set process.roles, node.id, \
+             controller.quorum.voters, controller.listener.names and a controller listener in listeners"
+        )
+    })
+}
+
 /// Makes `node.id` and its older name `broker.id` equal.
 pub(super) fn same_node_id(set: &mut ConfigMap) -> Result<(), ConfigError> {
     let (node, broker) = ("node.id", "broker.id");
@@ -78,7 +91,10 @@ pub(super) fn listener_names(
 
 /// The protocol of each listener. Without an explicit map, and with no other protocol in use,
 /// controller listeners are open, so that the smallest file works.
-fn protocols(view: &View<'_>, controller: &[String]) -> Result<ProtocolMap, ConfigError> {
+pub(super) fn protocols(
+    view: &View<'_>,
+    controller: &[String],
+) -> Result<ProtocolMap, ConfigError> {
     let key = "listener.security.protocol.map";
     let mut map = parse_protocol_map(key, &view.text(key))?;
     let secured = view.list("listeners").iter().any(|entry| {

@@ -43,6 +43,18 @@ pub fn client_metrics_configs() -> &'static [ConfigDef] {
     client_metrics_keys::KEYS
 }
 
+/// Every key of every scope.
+pub fn all_configs() -> impl Iterator<Item = &'static ConfigDef> {
+    let others = [
+        topic_configs(),
+        group_configs(),
+        quota_configs(),
+        client_metrics_configs(),
+    ];
+    let broker = broker_configs().iter().copied();
+    broker.chain(others.into_iter().flatten())
+}
+
 /// The topic key of that name.
 pub fn find_topic(name: &str) -> Option<&'static ConfigDef> {
     find(topic_keys::KEYS, name)

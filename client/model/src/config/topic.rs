@@ -299,7 +299,7 @@ pub fn validate_topic(
     }
     let was_tiered = existing
         .get("remote.storage.enable")
-        .is_some_and(|text| text == "true");
+        .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
     at_odds(
         was_tiered && !view.boolean("remote.log.delete.on.disable"),
         "remote.storage.enable",

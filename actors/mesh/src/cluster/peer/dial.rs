@@ -115,6 +115,7 @@ async fn connect(address: &str) -> io::Result<TcpStream> {
         match TcpStream::connect(place).await {
             Ok(stream) => {
                 stream.set_nodelay(true)?;
+                odeon_kernel::socket::keep_alive(&stream)?;
                 return Ok(stream);
             }
             Err(error) if last.is_none() || !is_refusal(&error) => last = Some(error),

@@ -85,7 +85,7 @@ fn options_replace_the_defaults_and_set_replaces_all() {
 }
 
 #[test]
-fn a_kafka_file_is_taken_as_it_is_and_unknown_keys_are_named() {
+fn a_kafka_file_is_taken_as_it_is_and_unknown_keys_are_kept() {
     let settings = File::new(FILE).start(&[]).unwrap();
     assert_eq!(
         (
@@ -94,7 +94,7 @@ fn a_kafka_file_is_taken_as_it_is_and_unknown_keys_are_named() {
         ),
         (7, 3)
     );
-    assert_eq!(settings.unknown, ["another.one", "no.such.key"]);
+    assert_eq!(settings.config.properties["no.such.key"], "1");
     assert_eq!(settings.config.log_dirs, ["/tmp/kraft-combined-logs"]);
 }
 

@@ -1,0 +1,98 @@
+//! The broker settings whose default Odeon changes, or whose value it limits.
+
+use std::time::Duration;
+
+use odeon_kernel::socket::ListenOptions;
+use odeon_model::config::{BrokerLayers, ConfigMap, ConfigSource, DescribedConfig, Value};
+
+use super::liveness;
+
+/// Kafka's 50 would drop connections when many clients reconnect together.
+const DEFAULT_BACKLOG: i32 = 1024;
+/// The memory for requests in flight, unless `queued.max.request.bytes` is positive.
+const DEFAULT_REQUEST_BYTES: u64 = 512 << 20;
+
+/// The value of a numeric setting, if it is set.
+fn set_number(statics: &ConfigMap, key: &str) -> Option<i64> {
+    statics.get(key)?;
+    BrokerLayers::of_statics(statics).value(key)?.as_i64()
+}
+
+/// The options of a node's listeners. Unless a buffer size is set, the system chooses it: Kafka's default of
+/// 100 KiB would switch off its automatic tuning.
+pub fn listen_options(statics: &ConfigMap) -> ListenOptions {
+    let size = |key| usize::try_from(set_number(statics, key)?).ok();
+    let backlog = set_number(statics, "socket.listen.backlog.size");
+    let backlog = backlog.and_then(|size| i32::try_from(size).ok());
+    ListenOptions {
+        send_buffer_bytes: size("socket.send.buffer.bytes").filter(|bytes| *bytes > 0),
+        receive_buffer_bytes: size("socket.receive.buffer.bytes").filter(|bytes| *bytes > 0),
+        backlog: backlog.unwrap_or(DEFAULT_BACKLOG),
+    }
+}
+
+/// The shortest election timeout of the metadata quorum (`controller.quorum.election.timeout.ms`).
+pub fn election_timeout(configured_ms: i64) -> Duration {
+    Duration::from_millis(configured_ms.clamp(150, 60_000).unsigned_abs())
+}
+
+/// The memory for all requests in flight, in bytes (`queued.max.request.bytes`).
+pub fn request_bytes(configured: i64) -> u64 {
+    let bytes = u64::try_from(configured).ok().filter(|bytes| *bytes > 0);
+    bytes.unwrap_or(DEFAULT_REQUEST_BYTES)
+}
+
+/// Returns the values in force of the settings that Odeon may not use as Kafka would.
+pub fn values_in_force(statics: &ConfigMap) -> Vec<(&'static str, String)> {
+    let value = |key| BrokerLayers::of_statics(statics).value(key);
+    let number = |key| value(key).and_then(|value| value.as_i64()).unwrap_or(0);
+    let millis = |time: Duration| time.as_millis().to_string();
+    let size = |bytes: Option<usize>| bytes.map_or("-1".to_owned(), |bytes| bytes.to_string());
+    let (liveness, listen) = (liveness(statics), listen_options(statics));
+    let election = "controller.quorum.election.timeout.ms";
+    let queued = "queued.max.request.bytes";
+    let protocols = "group.coordinator.rebalance.protocols";
+    let mut offered = match value(protocols) {
+        Some(Value::List(names)) => names,
+        _ => Vec::new(),
+    };
+    offered.retain(|name| name == "classic" || name == "consumer");
+    vec![
+        (
+            "broker.heartbeat.interval.ms",
+            millis(liveness.heartbeat_interval),
+        ),
+        (
+            "broker.session.timeout.ms",
+            millis(liveness.session_timeout),
+        ),
+        (election, millis(election_timeout(number(election)))),
+        (protocols, offered.join(",")),
+        (queued, request_bytes(number(queued)).to_string()),
+        ("socket.listen.backlog.size", listen.backlog.to_string()),
+        (
+            "socket.receive.buffer.bytes",
+            size(listen.receive_buffer_bytes),
+        ),
+        ("socket.send.buffer.bytes", size(listen.send_buffer_bytes)),
+    ]
+}
+
+/// Puts the values in force into a broker's description. The synonyms keep a value that was set.
+pub fn with_values_in_force(
+    mut described: Vec<DescribedConfig>,
+    statics: &ConfigMap,
+) -> Vec<DescribedConfig> {
+    for (key, value) in values_in_force(statics) {
+        let Some(config) = described.iter_mut().find(|config| config.name == key) else {
+            continue;
+        };
+        if config.source == ConfigSource::DefaultConfig {
+            for default in &mut config.synonyms {
+                default.value = Some(value.clone());
+            }
+        }
+        config.value = Some(value);
+    }
+    described
+}
