@@ -12,4 +12,4 @@ WORKDIR /var/lib/odeon
 VOLUME /var/lib/odeon
 EXPOSE 9092
 ENTRYPOINT ["odeon"]
-CMD ["start", "--listen", "0.0.0.0:9092", "--set", "advertised.listeners=PLAINTEXT://127.0.0.1:9092"]
+CMD ["start", "--container"]

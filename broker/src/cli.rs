@@ -24,10 +24,12 @@ mod logging;
 mod node;
 mod offset_spec;
 mod output;
+mod printable;
 mod produce;
 mod signal;
 mod start;
 mod text_file;
+mod text_stream;
 mod topic;
 
 use failure::Failure;

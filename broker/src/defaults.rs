@@ -121,12 +121,28 @@ pub(crate) fn set_over(properties: &mut ConfigMap, mut wanted: ConfigMap) {
         value.is_some_and(|value| value.contains(part))
     };
     if !wanted.contains_key("controller.listener.names")
-        && !wanted.contains_key("process.roles")
+        && wanted
+            .get("process.roles")
+            .is_none_or(|roles| roles.contains("broker") && roles.contains("controller"))
         && is_default("listeners", LONE_CONTROLLER)
         && let Some(listeners) = wanted.get_mut("listeners")
-        && !listeners.contains("CONTROLLER://")
+        && !listeners.to_uppercase().contains("CONTROLLER://")
     {
         *listeners = format!("{listeners},{LONE_CONTROLLER}");
+    }
+    let listeners = wanted.get("listeners").or(properties.get("listeners"));
+    if listeners.is_some_and(|listeners| listeners.contains(LONE_CONTROLLER))
+        && let Some(map) = wanted.get_mut("listener.security.protocol.map")
+        && !map
+            .split(',')
+            .any(|entry| entry.trim().to_uppercase().starts_with("CONTROLLER"))
+    {
+        map.push_str(",CONTROLLER:PLAINTEXT");
+    }
+    if is_default("controller.quorum.voters", LONE_VOTERS)
+        && let Some(id) = wanted.get("broker.id").cloned()
+    {
+        wanted.entry("node.id".to_owned()).or_insert(id);
     }
     if !wanted.contains_key("controller.quorum.voters")
         && is_default("controller.quorum.voters", LONE_VOTERS)

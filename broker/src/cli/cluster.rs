@@ -183,7 +183,7 @@ impl Status {
             "cluster {}\n  partitions  {partitions}, {verdict}\n  \
              metadata    led by node {} in epoch {}, committed up to {}\n  \
              actors      {} restarted\n",
-            self.cluster_id,
+            super::printable::printable(&self.cluster_id),
             self.quorum.leader,
             self.quorum.leader_epoch,
             self.quorum.high_watermark,

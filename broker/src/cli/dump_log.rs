@@ -110,7 +110,9 @@ impl Printer<'_> {
         reason = "a visitor cannot end the reading of a file"
     )]
     fn line(&mut self, text: &str) {
-        let written = self.out.write(format!("{text}\n").as_bytes());
+        let written = self
+            .out
+            .write(format!("{}\n", super::printable::printable(text)).as_bytes());
         if let Err(failure) = written {
             self.failed.get_or_insert(failure);
         }

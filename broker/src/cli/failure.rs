@@ -7,11 +7,14 @@ use std::process::ExitCode;
 use odeon_client::ClientError;
 
 use super::output;
+use super::printable::printable;
 
 /// Why a command failed, for a person, and the exit code.
 #[derive(Debug, Clone)]
 pub(crate) struct Failure {
     message: String,
+    /// Further lines of the message.
+    details: Vec<String>,
     hint: Option<String>,
     code: u8,
 }
@@ -21,6 +24,7 @@ impl Failure {
     pub(crate) fn new(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
+            details: Vec::new(),
             hint: None,
             code: 1,
         }
@@ -48,6 +52,16 @@ impl Failure {
         self
     }
 
+    /// Prints the message on as many lines as it has. Otherwise its line breaks are escaped, because they may be
+    /// part of a name.
+    pub(crate) fn multiline(mut self) -> Self {
+        let mut lines = self.message.lines().map(str::to_owned);
+        let first = lines.next().unwrap_or_default();
+        self.details = lines.collect();
+        self.message = first;
+        self
+    }
+
     /// With what it is about in front.
     pub(crate) fn prefix(mut self, about: &str) -> Self {
         self.message = format!("{about}: {}", self.message);
@@ -61,8 +75,11 @@ impl Failure {
 
     /// Tells it on standard error.
     pub(crate) fn report(self) -> ExitCode {
-        output::note(&format!("odeon: {}", self.message));
-        if let Some(hint) = &self.hint {
+        output::note(&format!("odeon: {}", printable(&self.message)));
+        for line in &self.details {
+            output::note(&format!("       {line}"));
+        }
+        for hint in self.hint.iter().flat_map(|hint| hint.lines()) {
             output::note(&format!("       {hint}"));
         }
         ExitCode::from(self.code)
@@ -71,7 +88,10 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
+        f.write_str(&self.message)?;
+        self.details
+            .iter()
+            .try_for_each(|line| write!(f, "\n{line}"))
     }
 }
 

@@ -8,6 +8,7 @@ use odeon_model::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
 use super::offset_spec::{PLACE_HELP, Place, offsets_at};
+use super::printable::printable;
 use super::{ClusterArgs, Failure, output};
 
 #[derive(Debug, Subcommand)]
@@ -172,10 +173,10 @@ async fn describe(args: DescribeArgs) -> Result<(), Failure> {
     } else {
         &group.assignor
     };
-    output::line(&format!(
+    output::line(&printable(&format!(
         "{}: {}, {count} member{plural}, assignor {assignor}",
         group.group_id, group.state
-    ))?;
+    )))?;
     if count > 0 {
         let rows: Vec<_> = group
             .members
@@ -247,7 +248,7 @@ async fn delete(args: DeleteArgs) -> Result<(), Failure> {
     let mut failure: Option<Failure> = None;
     for group in &args.groups {
         match admin.delete_group(group).await {
-            Ok(()) => output::line(&format!("{group}: deleted"))?,
+            Ok(()) => output::line(&format!("{}: deleted", printable(group)))?,
             Err(error) => {
                 if let Some(before) = failure.take() {
                     let _ = before.report();

@@ -2,12 +2,10 @@
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
-use std::sync::Arc;
 
-use odeon_kernel::disk::DiskFile;
-use odeon_kernel::{Blocking, Disk, OpenMode, RealDisk};
+use odeon_kernel::Blocking;
 
-use super::Failure;
+use super::{Failure, text_file, text_stream};
 
 /// Lines that are read at a time at most.
 const BURST: usize = 4096;
@@ -24,6 +22,12 @@ pub(super) struct Lines {
 struct Source {
     reader: BufReader<Box<dyn Read + Send>>,
     longest: usize,
+    /// Whether only LF ends a line, and all other bytes belong to it.
+    is_raw: bool,
+    /// The input, until the first read finds its encoding.
+    undecoded: Option<Box<dyn Read + Send>>,
+    /// Whether the last line ended in CR, so that an LF may follow that ends no line.
+    after_cr: bool,
     number: u64,
     /// What went wrong behind the lines of the last burst.
     failed: Option<Failure>,
@@ -36,25 +40,11 @@ pub(super) struct Burst {
 }
 
 impl Lines {
-    /// Reads standard input, or `file`; lines of more than `longest` bytes are an error.
-    pub(super) fn open(file: Option<&Path>, longest: usize) -> Result<Self, Failure> {
-        let (reader, size_bytes): (Box<dyn Read + Send>, _) = match file {
-            None => (Box::new(io::stdin()), None),
-            Some(path) => {
-                let wrong = |error: io::Error| {
-                    Failure::usage(format!("cannot read {}: {error}", path.display()))
-                };
-                let file = RealDisk.open(path, OpenMode::Read).map_err(wrong)?;
-                let size_bytes = file.len().map_err(wrong)?;
-                (Box::new(Stream { file, at: 0 }), Some(size_bytes))
-            }
-        };
-        let source = Source {
-            reader: BufReader::with_capacity(BUFFER_BYTES, reader),
-            longest,
-            number: 0,
-            failed: None,
-        };
+    /// Reads standard input, or `file`; lines of more than `longest` bytes are an error. With `is_raw`, the input
+    /// is not treated as text.
+    pub(super) fn open(file: Option<&Path>, longest: usize, is_raw: bool) -> Result<Self, Failure> {
+        let (input, size_bytes) = text_file::open(file.unwrap_or(Path::new("-")))?;
+        let source = Source::new(input, longest, is_raw);
         Ok(Self {
             source: Some(source),
             size_bytes,
@@ -85,6 +75,18 @@ impl Lines {
 }
 
 impl Source {
+    fn new(input: Box<dyn Read + Send>, longest: usize, is_raw: bool) -> Self {
+        Self {
+            reader: BufReader::new(Box::new(io::empty())),
+            longest,
+            is_raw,
+            undecoded: Some(input),
+            after_cr: false,
+            number: 0,
+            failed: None,
+        }
+    }
+
     /// The lines before one that cannot be read come first.
     fn burst(&mut self) -> Result<Burst, Failure> {
         if let Some(failed) = self.failed.take() {
@@ -106,78 +108,144 @@ impl Source {
 
     /// Returns whether these were the last.
     fn fill(&mut self, lines: &mut Vec<Vec<u8>>) -> Result<bool, Failure> {
+        if let Some(mut input) = self.undecoded.take() {
+            if !self.is_raw {
+                input = text_stream::decoded(input).map_err(unreadable)?;
+            }
+            self.reader = BufReader::with_capacity(BUFFER_BYTES, input);
+        }
+        let is_raw = self.is_raw;
+        let is_end = |byte: &u8| *byte == b'\n' || *byte == b'\r' && !is_raw;
+        let mut line = Vec::new();
         loop {
-            let mut line = Vec::new();
-            let limit = self.longest as u64 + 1;
-            let read = (&mut self.reader)
-                .take(limit)
-                .read_until(b'\n', &mut line)?;
-            if read == 0 {
+            // Returns before a read that may block.
+            let must_return = !lines.is_empty() && line.is_empty();
+            if must_return && (lines.len() >= BURST || self.reader.buffer().is_empty()) {
+                return Ok(false);
+            }
+            let buffer = self.reader.fill_buf().map_err(unreadable)?;
+            if buffer.is_empty() {
+                lines.extend((!line.is_empty()).then_some(line));
                 return Ok(true);
             }
-            self.number += 1;
-            if line.last() == Some(&b'\n') {
-                line.pop();
-            } else if line.len() > self.longest {
-                let (number, longest) = (self.number, self.longest);
+            if std::mem::take(&mut self.after_cr) && buffer.starts_with(b"\n") {
+                self.reader.consume(1);
+                continue;
+            }
+            let end = buffer.iter().position(is_end);
+            if must_return && end.is_none() {
+                return Ok(false);
+            }
+            let (text, rest) = buffer.split_at(end.unwrap_or(buffer.len()));
+            if line.len() + text.len() > self.longest {
+                let (number, longest) = (self.number + 1, self.longest);
                 let message = format!("line {number} is longer than {longest} bytes");
                 return Err(
                     Failure::new(message).hint("Use --max-record-bytes to raise the limit.")
                 );
             }
-            lines.push(line);
-            let has_more = self.reader.buffer().contains(&b'\n');
-            if lines.len() >= BURST || !has_more {
-                return Ok(false);
+            line.extend_from_slice(text);
+            self.after_cr = rest.starts_with(b"\r");
+            let count = text.len() + usize::from(end.is_some());
+            self.reader.consume(count);
+            if end.is_some() {
+                self.number += 1;
+                lines.push(std::mem::take(&mut line));
             }
         }
     }
 }
 
-/// A file read from its beginning to its end.
-struct Stream {
-    file: Arc<dyn DiskFile>,
-    at: u64,
-}
-
-impl Read for Stream {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        let read = self.file.read_at(buf, self.at)?;
-        self.at += read as u64;
-        Ok(read)
+fn unreadable(error: io::Error) -> Failure {
+    match error.kind() {
+        io::ErrorKind::InvalidData => Failure::new(error.to_string())
+            .hint("Save it as UTF-8, or use --raw to send its bytes unchanged."),
+        _ => error.into(),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::Cursor;
+
     use super::*;
 
-    fn source(text: &'static [u8], longest: usize) -> Source {
-        Source {
-            reader: BufReader::new(Box::new(text)),
+    /// Returns at most `step` bytes from each read, as a pipe may.
+    struct Trickle(Cursor<Vec<u8>>, usize);
+
+    impl Read for Trickle {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            let count = buffer.len().min(self.1);
+            self.0.read(&mut buffer[..count])
+        }
+    }
+
+    fn source(bytes: &[u8], step: usize, longest: usize, is_raw: bool) -> Source {
+        Source::new(
+            Box::new(Trickle(Cursor::new(bytes.to_vec()), step)),
             longest,
-            number: 0,
-            failed: None,
+            is_raw,
+        )
+    }
+
+    fn all(mut source: Source) -> Result<Vec<Vec<u8>>, Failure> {
+        let mut lines = Vec::new();
+        loop {
+            let burst = source.burst()?;
+            lines.extend(burst.lines);
+            if burst.is_last {
+                return Ok(lines);
+            }
+        }
+    }
+
+    fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(bytes).collect()
+    }
+
+    #[test]
+    fn line_ends_marks_and_utf16_give_the_same_lines_however_the_bytes_arrive() {
+        let windows = "\u{feff}a\r\n\r\né😀\r\n";
+        let files = [
+            "a\n\né😀".into(),
+            "a\r\ré😀\r".into(),
+            windows.into(),
+            utf16(windows, u16::to_le_bytes),
+            utf16(windows, u16::to_be_bytes),
+        ];
+        for bytes in files {
+            for step in 1..=bytes.len() {
+                let lines = all(source(&bytes, step, 6, false)).unwrap();
+                assert_eq!(
+                    lines,
+                    ["a", "", "é😀"].map(str::as_bytes),
+                    "{bytes:?} by {step}"
+                );
+            }
         }
     }
 
     #[test]
-    fn lines_come_without_their_ends_and_the_last_needs_none() {
-        let mut source = source(b"a\n\nbc", 10);
-        let mut lines = Vec::new();
-        loop {
-            let burst = source.burst().unwrap();
-            lines.extend(burst.lines);
-            if burst.is_last {
-                break;
-            }
+    fn raw_input_keeps_every_byte_but_the_line_feeds() {
+        let lines = all(source(b"\xff\xfea\r\n\rb", 64, 10, true)).unwrap();
+        assert_eq!(lines, [&b"\xff\xfea\r"[..], b"\rb"]);
+    }
+
+    #[test]
+    fn text_that_cannot_be_decoded_is_named() {
+        for (bytes, named) in [
+            (&b"a\0b\0\n\0"[..], "without a byte order mark"),
+            (b"\xff\xfe\0\0a\0\0\0", "UTF-32"),
+            (b"\xff\xfea\0b", "not valid UTF-16"),
+        ] {
+            let error = all(source(bytes, 64, 10, false)).unwrap_err();
+            assert!(error.to_string().contains(named), "{error}");
         }
-        assert_eq!(lines, [b"a".to_vec(), vec![], b"bc".to_vec()]);
     }
 
     #[test]
     fn a_line_beyond_the_limit_is_an_error_with_its_number() {
-        let mut source = source(b"1234\n12345\n", 4);
+        let mut source = source(b"1234\n12345\n", 64, 4, false);
         let burst = source.burst().unwrap();
         assert_eq!(
             (burst.lines, burst.is_last),

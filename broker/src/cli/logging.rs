@@ -3,8 +3,11 @@
 use std::io::IsTerminal;
 
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 use super::Failure;
+use super::printable::printable;
 
 /// A node tells what it does; a client command only what is wrong.
 const NODE: &str = "warn,odeon=info,openraft=error";
@@ -20,6 +23,7 @@ pub(super) fn start(is_node: bool) -> Result<(), Failure> {
     let default = if is_node { NODE } else { CLIENT };
     let filter = filter(wanted.as_deref().unwrap_or(default))?;
     tracing_subscriber::fmt()
+        .fmt_fields(PrintableFields)
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         // It would panic where standard error is full or closed, and that is no reason to end.
@@ -27,6 +31,21 @@ pub(super) fn start(is_node: bool) -> Result<(), Failure> {
         .with_ansi(std::io::stderr().is_terminal())
         .init();
     Ok(())
+}
+
+/// Keeps every event on one line, whatever ids its message and fields contain.
+struct PrintableFields;
+
+impl<'writer> FormatFields<'writer> for PrintableFields {
+    fn format_fields<R: RecordFields>(
+        &self,
+        mut writer: Writer<'writer>,
+        fields: R,
+    ) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&printable(&text))
+    }
 }
 
 fn filter(text: &str) -> Result<EnvFilter, Failure> {

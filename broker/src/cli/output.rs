@@ -7,6 +7,7 @@ use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use odeon_kernel::system::has_reader;
 
 use super::Failure;
+use super::printable::{printable, printable_json, printable_lines};
 
 /// Standard output, written in large pieces.
 #[derive(Debug)]
@@ -56,7 +57,7 @@ impl Output {
     }
 }
 
-/// Prints lines of columns, each as wide as its widest text.
+/// Prints lines of columns, each as wide as its widest text. Control characters in a cell are escaped.
 pub(super) fn table(heads: &[&str], rows: &[Vec<String>]) -> Result<(), Failure> {
     let mut out = Output::new();
     out.write(render(heads, rows).as_bytes())?;
@@ -64,6 +65,8 @@ pub(super) fn table(heads: &[&str], rows: &[Vec<String>]) -> Result<(), Failure>
 }
 
 fn render(heads: &[&str], rows: &[Vec<String>]) -> String {
+    let escape = |row: &Vec<String>| row.iter().map(|cell| printable(cell)).collect();
+    let rows: Vec<Vec<String>> = rows.iter().map(escape).collect();
     let width = |column: usize| {
         let texts = rows.iter().filter_map(|row| row.get(column));
         let widest = texts.map(|text| text.chars().count()).max().unwrap_or(0);
@@ -81,7 +84,7 @@ fn render(heads: &[&str], rows: &[Vec<String>]) -> String {
         line
     };
     let mut text = line(&mut heads.iter().copied());
-    for row in rows {
+    for row in &rows {
         text.push_str(&line(&mut row.iter().map(String::as_str)));
     }
     text
@@ -90,19 +93,19 @@ fn render(heads: &[&str], rows: &[Vec<String>]) -> String {
 /// Prints a value as JSON, on one line.
 pub(super) fn json(value: &serde_json::Value) -> Result<(), Failure> {
     let mut out = Output::new();
-    out.write(format!("{value}\n").as_bytes())?;
+    out.write(format!("{}\n", printable_json(value)).as_bytes())?;
     out.flush()
 }
 
 /// Says something on standard error; nobody has to be there to read it.
 pub(super) fn note(text: &str) {
-    let _ = writeln!(io::stderr(), "{text}");
+    let _ = writeln!(io::stderr(), "{}", printable_lines(text));
 }
 
-/// Prints a line.
+/// Prints text with its control characters escaped. Line breaks stay, so pass names through [`printable`].
 pub(super) fn line(text: &str) -> Result<(), Failure> {
     let mut out = Output::new();
-    out.write(format!("{text}\n").as_bytes())?;
+    out.write(format!("{}\n", printable_lines(text)).as_bytes())?;
     out.flush()
 }
 

@@ -42,6 +42,10 @@ pub(super) struct ProduceArgs {
     /// Read this file instead of standard input.
     #[arg(long, short = 'f', value_name = "FILE")]
     file: Option<PathBuf>,
+    /// Send the exact bytes between line feeds. By default the input is text: CRLF and CR also end a line, a byte
+    /// order mark is dropped, and UTF-16 is converted to UTF-8.
+    #[arg(long)]
+    raw: bool,
     /// Separator between the key and the value of a line; `\t` means a tab. A line without the separator has no
     /// key.
     #[arg(long, short = 'K', value_name = "TEXT", value_parser = parse_separator)]
@@ -177,7 +181,7 @@ impl Run {
 
 pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     let template = Template::new(&args)?;
-    let mut lines = Lines::open(args.file.as_deref(), args.max_record_bytes)?;
+    let mut lines = Lines::open(args.file.as_deref(), args.max_record_bytes, args.raw)?;
     let mut interrupts = Interrupts::new()?;
     let clock = SystemClock::new();
     let client = tokio::select! {
@@ -269,7 +273,7 @@ fn config(args: &ProduceArgs) -> ProducerConfig {
         buffer_bytes: (64 * 1024 * 1024).max(largest),
         request_timeout: timeout,
         delivery_timeout: timeout,
-        max_block: timeout.max(Duration::from_secs(120)),
+        max_block: timeout,
         ..Default::default()
     }
 }

@@ -8,7 +8,7 @@ use clap::Args;
 use odeon_client::{parse_address, parse_addresses};
 use odeon_connect::Plugin;
 use odeon_kernel::system::parent_process;
-use odeon_kernel::{Clock, Disk, RealDisk, SystemClock};
+use odeon_kernel::{Clock, SystemClock};
 use odeon_log::LogError;
 use odeon_model::config::{BrokerConfig, ConfigMap, Durability, HostPort, TopicConfig};
 use odeon_model::parse_properties;
@@ -25,8 +25,10 @@ use crate::{
     ephemeral_properties,
 };
 
+mod environment;
 mod settings;
 
+use environment::Environment;
 use settings::settings;
 pub(super) use settings::{address_with_default_port, console_address};
 
@@ -76,13 +78,17 @@ pub(super) struct StartArgs {
     /// --ephemeral].
     #[arg(long, value_name = "HOST:PORT|off")]
     connect: Option<String>,
-    /// Set a configuration property, overriding `--config`. Can be repeated.
+    /// Set a configuration property, overriding `--config` and KAFKA_* environment variables. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
     /// Run a throwaway broker for tests: keep data in memory, use free ports, print one line of JSON when ready,
     /// and exit when the parent process exits.
     #[arg(long, conflicts_with_all = ["config", "data", "cluster"])]
     ephemeral: bool,
+    /// Use the defaults of the container image: listen on every interface and advertise 127.0.0.1:9092, unless
+    /// KAFKA_* environment variables set the listeners.
+    #[arg(long, conflicts_with_all = ["config", "listen", "cluster", "ephemeral"])]
+    container: bool,
     /// Log every request.
     #[arg(long)]
     request_log: bool,
@@ -107,17 +113,19 @@ pub(super) fn node_config(
         connect: None,
         set,
         ephemeral: false,
+        container: false,
         request_log: false,
         json: false,
     };
-    Ok(settings(&args)?.config)
+    Ok(settings(&args, &Environment::of_process()?)?.config)
 }
 
 /// Runs a node until it is told to stop, or fails.
 pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Failure> {
-    let mut interrupts = Interrupts::new()?;
     let parent = parent_process();
-    let settings = settings(&args)?;
+    // Before the signals are caught, so that Ctrl-C ends a wait for a pipe.
+    let settings = settings(&args, &Environment::of_process()?)?;
+    let mut interrupts = Interrupts::new()?;
     let durability = durability(&settings.config);
     let default_rest = match &args.listen {
         _ if args.ephemeral => Rest::IfConfigured,

@@ -1,39 +1,69 @@
-//! Reading a small configuration file in whatever encoding an editor saved it.
+//! Opens the files that a user names, and reads small text files in whatever encoding an editor saved them.
 
 use std::io::Read;
 use std::path::Path;
 
-use odeon_connect::MAX_REQUEST_BYTES;
-
 use super::Failure;
+use super::text_stream::is_utf32;
 
-/// Reads a file, or standard input for `-`.
+/// The largest configuration file.
+const MAX_BYTES: usize = 1 << 20;
+
+/// Opens a file, pipe or device, or standard input for `-`. Also returns the size of a regular file.
 #[expect(
     clippy::disallowed_methods,
     reason = "the file is the user's, and may be a pipe"
 )]
-pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    let failed = |error| Failure::usage(format!("failed to read {}: {error}", path.display()));
-    let input: Box<dyn Read> = match path == Path::new("-") {
-        true => Box::new(std::io::stdin()),
-        false => Box::new(std::fs::File::open(path).map_err(failed)?),
-    };
+pub(super) fn open(path: &Path) -> Result<(Box<dyn Read + Send>, Option<u64>), Failure> {
+    if path == Path::new("-") {
+        return Ok((Box::new(std::io::stdin()), None));
+    }
+    let file = std::fs::File::open(path).map_err(|error| unreadable(path, error))?;
+    let metadata = file.metadata().map_err(|error| unreadable(path, error))?;
+    if metadata.is_dir() {
+        return Err(unreadable(path, "it is a directory"));
+    }
+    Ok((Box::new(file), metadata.is_file().then_some(metadata.len())))
+}
+
+fn unreadable(path: &Path, reason: impl std::fmt::Display) -> Failure {
+    Failure::usage(format!("cannot read {}: {reason}", path.display()))
+}
+
+/// Reads the bytes of a configuration file.
+pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
+    let mut input = open(path)?.0.take(MAX_BYTES as u64 + 1);
     input
-        .take(MAX_REQUEST_BYTES as u64 + 1)
         .read_to_end(&mut bytes)
-        .map_err(failed)?;
-    if bytes.len() > MAX_REQUEST_BYTES {
+        .map_err(|error| unreadable(path, error))?;
+    if bytes.len() > MAX_BYTES {
         return Err(Failure::usage(format!(
-            "{} is larger than the limit of {MAX_REQUEST_BYTES} bytes",
+            "{} is larger than the limit of {MAX_BYTES} bytes",
             path.display()
         )));
     }
-    Ok(decode(&bytes))
+    Ok(bytes)
+}
+
+/// Reads the text of a configuration file.
+pub(super) fn read(path: &Path) -> Result<String, Failure> {
+    let bytes = read_bytes(path)?;
+    if is_utf32(&bytes) {
+        return Err(unreadable(path, "it is UTF-32 text; save it as UTF-8"));
+    }
+    let text = decode(&bytes);
+    if text.contains('\0') {
+        return Err(unreadable(
+            path,
+            "it contains zero bytes, so it is not a text file",
+        ));
+    }
+    Ok(text)
 }
 
 /// A byte order mark decides. Without one, text that is not UTF-8 is Latin-1, as Java reads properties files.
-fn decode(bytes: &[u8]) -> String {
+pub(super) fn decode(bytes: &[u8]) -> String {
     let encoding = match bytes {
         [_, 0, ..] => encoding_rs::UTF_16LE,
         [0, _, ..] => encoding_rs::UTF_16BE,
@@ -46,6 +76,12 @@ fn decode(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_endless_file_is_rejected_at_the_limit() {
+        let error = read(Path::new("/dev/zero")).unwrap_err().to_string();
+        assert_eq!(error, "/dev/zero is larger than the limit of 1048576 bytes");
+    }
 
     #[test]
     fn every_common_encoding_gives_the_same_text() {

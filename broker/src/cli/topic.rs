@@ -5,6 +5,7 @@ use odeon_client::{Admin, ConfigChange, ConfigEntry, NewTopic, Topic};
 use odeon_model::ErrorCode;
 use serde_json::{Value, json};
 
+use super::printable::printable;
 use super::{ClusterArgs, Failure, interruptible, output};
 
 /// What acks=all means for a topic.
@@ -295,7 +296,7 @@ fn print(topic: &Topic, configs: &[ConfigEntry]) -> Result<(), Failure> {
             Some(value) => value,
             None => "",
         };
-        output::line(&format!("  {} = {value}", config.name))?;
+        output::line(&printable(&format!("  {} = {value}", config.name)))?;
     }
     let list = |ids: &[i32]| {
         ids.iter()
@@ -353,7 +354,7 @@ async fn delete(args: DeleteArgs) -> Result<(), Failure> {
             Err(error)
                 if args.if_exists && error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
             {
-                output::line(&format!("{name}: does not exist"))?;
+                output::line(&format!("{}: does not exist", printable(&name)))?;
             }
             Err(error) => failure = last(failure, error.into()),
         }

@@ -9,7 +9,6 @@ use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
-use super::show::printable;
 use crate::cli::{Failure, text_file};
 
 /// The largest response that is read.
@@ -132,16 +131,16 @@ impl Api {
         let message = match body {
             Ok(body) if response.status().is_success() => return Ok(body),
             Ok(body) if body["message"].is_string() => {
-                let lines = body["message"].as_str().unwrap_or_default().lines();
-                lines.map(printable).collect::<Vec<_>>().join("\n       ")
+                body["message"].as_str().unwrap_or_default().to_owned()
             }
             _ => format!("{url} responded with status {status}, and is not a Connect worker"),
         };
-        Err(match status {
+        let failure = match status {
             400 => Failure::usage(message),
             401 => Failure::new(message)
                 .hint("Use --credentials to name a file with a user:password line."),
             _ => Failure::new(message),
-        })
+        };
+        Err(failure.multiline())
     }
 }

@@ -3,19 +3,8 @@
 use odeon_kernel::{Clock, SystemClock};
 use serde_json::Value;
 
+pub(super) use crate::cli::printable::printable;
 use crate::cli::{Failure, output};
-
-/// Escapes control characters, so that names and errors cannot drive the terminal.
-pub(super) fn printable(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character.is_control() {
-            true => shown.extend(character.escape_default()),
-            false => shown.push(character),
-        }
-    }
-    shown
-}
 
 pub(super) fn text(value: &Value) -> String {
     match value {

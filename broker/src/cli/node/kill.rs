@@ -6,6 +6,7 @@ use clap::Args;
 use odeon_kernel::Blocking;
 use serde_json::{Value, json};
 
+use super::super::printable::printable;
 use super::super::start::{DEFAULT_CONSOLE, console_address};
 use super::super::{Failure, output};
 
@@ -38,7 +39,7 @@ pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
         let killed = answer["killed"].as_str().unwrap_or_default();
         return match args.json {
             true => output::json(&answer),
-            false => output::line(&format!("killed {killed}")),
+            false => output::line(&format!("killed {}", printable(killed))),
         };
     }
     let error = answer["error"].as_str();

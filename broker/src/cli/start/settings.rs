@@ -1,6 +1,18 @@
-//! From arguments and a file to a node's settings.
+//! From arguments, the environment and a file to a node's settings.
 
 use super::*;
+use crate::cli::text_file;
+
+/// The settings that `--cluster` and `--node` decide.
+const CLUSTER_KEYS: [&str; 7] = [
+    "broker.id",
+    "controller.listener.names",
+    "controller.quorum.bootstrap.servers",
+    "controller.quorum.voters",
+    "listeners",
+    "node.id",
+    "process.roles",
+];
 
 /// What a node starts with.
 #[derive(Debug)]
@@ -9,52 +21,121 @@ pub(super) struct Settings {
     pub(super) console: Option<HostPort>,
 }
 
-/// The settings: the file's, or the defaults of a lone node; over them the options; over those
-/// `--set`.
-pub(super) fn settings(args: &StartArgs) -> Result<Settings, Failure> {
-    let listen = match (&args.listen, args.ephemeral) {
-        (None, true) => Some(EPHEMERAL_LISTEN),
-        (listen, _) => listen.as_deref(),
+/// Returns the settings. From the weakest source to the strongest: the file or the defaults, the environment,
+/// the options, and `--set`.
+pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Settings, Failure> {
+    let listen = args.listen.as_deref().map(parse_address).transpose()?;
+    let default_listen = match args.ephemeral {
+        true => EPHEMERAL_LISTEN,
+        false => DEFAULT_LISTEN,
     };
-    let listen = listen.map(parse_address).transpose()?;
+    let address = listen
+        .clone()
+        .map_or_else(|| parse_address(default_listen), Ok)?;
+    let mut wanted = environment.settings.clone();
+    let names_quorum = [
+        "controller.quorum.voters",
+        "controller.quorum.bootstrap.servers",
+    ]
+    .iter()
+    .any(|key| wanted.contains_key(*key));
+    let data = args.data.as_deref().unwrap_or(DEFAULT_DATA);
     let mut properties = match &args.config {
-        Some(file) => {
-            let mut properties = read(file)?;
-            if let Some(listen) = &listen {
-                listen_at(&mut properties, listen)?;
-            }
-            if let Some(data) = &args.data {
-                properties.remove("log.dir");
-                properties.insert("log.dirs".to_owned(), data.clone());
-            }
-            properties
-        }
+        Some(file) => read(file)?,
         None if let (Some(nodes), Some(node)) = (&args.cluster, args.node) => {
+            wanted.retain(|key, _| !CLUSTER_KEYS.contains(&key.as_str()));
             one_of_many(nodes, node, args.data.as_deref())?
         }
-        None => {
-            let listen = match &listen {
-                Some(listen) => listen.clone(),
-                None => parse_address(DEFAULT_LISTEN)?,
-            };
-            match args.ephemeral {
-                true => ephemeral_properties(&listen),
-                false => default_properties(&listen, args.data.as_deref().unwrap_or(DEFAULT_DATA)),
-            }
-        }
+        // The variables are a whole configuration. A standalone node's single replicas would not suit a cluster.
+        None if names_quorum => ConfigMap::from([("log.dirs".to_owned(), data.to_owned())]),
+        None if args.ephemeral => ephemeral_properties(&address),
+        None => default_properties(&address, data),
     };
-    set_over(&mut properties, args.set.iter().cloned().collect());
+    if args.config.is_some() && properties.contains_key("log.dirs") {
+        // As in Kafka, log.dirs takes precedence, so the variable must not move the file's data.
+        wanted.remove("log.dir");
+    }
+    if let Some(data) = &args.data {
+        properties.remove("log.dir");
+        wanted.remove("log.dir");
+        wanted.insert("log.dirs".to_owned(), data.clone());
+    }
+    if let Some(listen) = &listen {
+        if args.config.is_some() || names_quorum || wanted.contains_key("listeners") {
+            let mut moved = properties.clone();
+            moved.extend(wanted.clone());
+            listen_at(&mut moved, listen)?;
+            wanted.extend(moved.remove_entry("listeners"));
+            properties.remove("advertised.listeners");
+        }
+    } else if args.cluster.is_none()
+        && (args.config.is_none() || !properties.contains_key("listeners"))
+    {
+        derive_listeners(&mut wanted, args.container);
+    }
+    let set: ConfigMap = args.set.iter().cloned().collect();
+    if set.contains_key("log.dir") {
+        wanted.remove("log.dirs");
+    }
+    wanted.extend(set.clone());
+    set_over(&mut properties, wanted);
+    read_piped_secret(&mut properties)?;
+    environment.report(&properties);
     let (config, _) = BrokerConfig::from_properties(&properties).map_err(|error| {
-        let place = match &args.config {
-            Some(file) => format!("{}: ", file.display()),
-            None => String::new(),
-        };
-        Failure::usage(format!("{place}{error}"))
+        let failure = Failure::usage(error.to_string());
+        match (environment.variable(&error.key), &args.config) {
+            _ if set.contains_key(&error.key) => failure,
+            (Some(variable), _) => failure.prefix(variable),
+            (None, Some(file)) => failure.prefix(&file.display().to_string()),
+            (None, None) => failure,
+        }
     })?;
     Ok(Settings {
         config,
-        console: console(args.console.as_deref(), listen.as_ref())?,
+        console: console(args.console.as_deref(), Some(&address))?,
     })
+}
+
+/// As in Kafka's image, a broker without `listeners` listens on every interface at the advertised ports.
+fn derive_listeners(wanted: &mut ConfigMap, is_container: bool) {
+    let is_set =
+        |wanted: &ConfigMap, key| wanted.get(key).is_some_and(|text| !text.trim().is_empty());
+    let key = "advertised.listeners";
+    if is_set(wanted, "listeners") {
+        return;
+    }
+    if is_container && !is_set(wanted, key) {
+        wanted.insert(key.to_owned(), format!("PLAINTEXT://{DEFAULT_LISTEN}"));
+    }
+    let advertised = wanted.get(key).into_iter().flat_map(|text| text.split(','));
+    let listeners: Vec<_> = advertised
+        .filter_map(|entry| {
+            let (name, address) = entry.trim().split_once("://")?;
+            Some(format!("{name}://:{}", address.rsplit_once(':')?.1))
+        })
+        .collect();
+    if !listeners.is_empty() {
+        wanted.insert("listeners".to_owned(), listeners.join(","));
+    }
+}
+
+/// The node reads only regular files, so a cluster secret that comes through a pipe is read here.
+fn read_piped_secret(properties: &mut ConfigMap) -> Result<(), Failure> {
+    let (file_key, key) = ("odeon.cluster.secret.file", "odeon.cluster.secret");
+    if let Some(path) = properties.get(file_key).map(Path::new)
+        && path.exists()
+        && !path.is_file()
+        && !properties.contains_key(key)
+    {
+        let bytes = text_file::read_bytes(path)?;
+        let secret = String::from_utf8_lossy(&bytes);
+        properties.insert(
+            key.to_owned(),
+            secret.trim_end_matches(['\r', '\n']).to_owned(),
+        );
+        properties.remove(file_key);
+    }
+    Ok(())
 }
 
 /// The settings of a node of `--cluster`.
@@ -103,13 +184,8 @@ pub(in crate::cli) fn address_with_default_port(
 }
 
 fn read(file: &Path) -> Result<ConfigMap, Failure> {
-    let shown = file.display();
-    let bytes = RealDisk
-        .read(file)
-        .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))?;
-    let text = String::from_utf8(bytes)
-        .map_err(|_| Failure::usage(format!("{shown} is not valid UTF-8")))?;
-    parse_properties(&text).map_err(|error| Failure::usage(format!("{shown}, {error}")))
+    parse_properties(&text_file::read(file)?)
+        .map_err(|error| Failure::usage(format!("{}, {error}", file.display())))
 }
 
 /// Moves a file's only listener for clients to another address.
@@ -136,7 +212,7 @@ fn listen_at(properties: &mut ConfigMap, listen: &HostPort) -> Result<(), Failur
     let mut clients: Vec<_> = listeners.iter_mut().filter(is_client).collect();
     let [only] = clients.as_mut_slice() else {
         return Err(Failure::usage(
-            "--listen requires a configuration file with exactly one client listener",
+            "--listen requires a configuration with exactly one client listener",
         )
         .hint("Use --set listeners=... and --set advertised.listeners=... instead."));
     };
@@ -147,7 +223,6 @@ fn listen_at(properties: &mut ConfigMap, listen: &HostPort) -> Result<(), Failur
         format!("{name}://{listen}")
     };
     properties.insert("listeners".to_owned(), listeners.join(","));
-    properties.remove("advertised.listeners");
     Ok(())
 }
 

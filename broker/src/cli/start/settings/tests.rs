@@ -1,5 +1,6 @@
 use clap::Parser;
 
+use super::super::environment::tests::environment;
 use super::*;
 
 #[derive(Debug, Parser)]
@@ -9,8 +10,15 @@ struct Line {
 }
 
 fn start(line: &[&str]) -> Result<Settings, Failure> {
+    start_in("", line)
+}
+
+fn start_in(variables: &str, line: &[&str]) -> Result<Settings, Failure> {
     let line = std::iter::once("odeon").chain(line.iter().copied());
-    settings(&Line::try_parse_from(line).unwrap().args)
+    settings(
+        &Line::try_parse_from(line).unwrap().args,
+        &environment(variables),
+    )
 }
 
 /// A file as Kafka ships it for a combined node, shortened.
@@ -155,4 +163,73 @@ fn the_file_that_kafka_ships_for_one_node_needs_no_secret() {
     let settings = File::new(FILE).start(&[]).unwrap();
     let source = MeshSource::of_process(&settings.config);
     assert!(matches!(source, MeshSource::Alone), "{source:?}");
+}
+
+#[test]
+fn variables_override_the_file_and_options_override_variables() {
+    let file = File::new(FILE);
+    let path = file.0.path().to_str().unwrap();
+    let variables =
+        "KAFKA_NUM_PARTITIONS=5\nKAFKA_LOG_DIRS=e\nKAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:1";
+    let settings = start_in(variables, &["-c", path]).unwrap();
+    assert_eq!(settings.config.topics.num_partitions, 5);
+    assert_eq!(settings.config.log_dirs, ["e"]);
+    assert_eq!(listeners(&settings), "PLAINTEXT://:9092 CONTROLLER://:9093");
+    let line = [
+        "-c",
+        path,
+        "-d",
+        "d",
+        "-l",
+        "b:2",
+        "--set",
+        "num.partitions=6",
+    ];
+    let settings = start_in(variables, &line).unwrap();
+    assert_eq!(settings.config.topics.num_partitions, 6);
+    assert_eq!(settings.config.log_dirs, ["d"]);
+    assert_eq!(listeners(&settings), "PLAINTEXT://b:2 CONTROLLER://:9093");
+    assert_eq!(settings.config.network.advertised_listeners[0].host, "a");
+}
+
+#[test]
+fn variables_that_name_a_quorum_get_kafkas_defaults() {
+    let variables = "KAFKA_NODE_ID=2
+        KAFKA_PROCESS_ROLES=broker
+        KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER
+        KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=controller:9093
+        KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://broker:19092";
+    let settings = start_in(variables, &["--container"]).unwrap();
+    assert_eq!(listeners(&settings), "PLAINTEXT://:19092");
+    assert_eq!(settings.config.offsets.topic_replication_factor, 3);
+    assert_eq!(settings.config.quorum.voters, []);
+}
+
+#[test]
+fn other_variables_adjust_a_standalone_node() {
+    let variables = "KAFKA_BROKER_ID=7
+        KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:29092,HOST://localhost:9092
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT";
+    let settings = start_in(variables, &[]).unwrap();
+    let expected = "PLAINTEXT://:29092 HOST://:9092 CONTROLLER://127.0.0.1:0";
+    assert_eq!(listeners(&settings), expected);
+    assert_eq!(settings.config.node_id, 7);
+    assert_eq!(settings.config.offsets.topic_replication_factor, 1);
+}
+
+#[test]
+fn a_container_listens_on_every_interface_and_advertises_loopback() {
+    let settings = start(&["--container"]).unwrap();
+    assert!(listeners(&settings).starts_with("PLAINTEXT://:9092 "));
+    let advertised = &settings.config.network.advertised_listeners;
+    assert_eq!(advertised[0].to_string(), "PLAINTEXT://127.0.0.1:9092");
+}
+
+#[test]
+fn an_invalid_value_names_its_variable() {
+    let failure = start_in("KAFKA_NUM_PARTITIONS=many", &[]).unwrap_err();
+    assert!(
+        failure.to_string().starts_with("KAFKA_NUM_PARTITIONS: "),
+        "{failure}"
+    );
 }
