@@ -1,6 +1,7 @@
 //! Calls that describe and change topics, configs and groups.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use odeon_model::{ErrorCode, NodeId, PartitionId, TopicId};
 use odeon_protocol::Request;
@@ -13,11 +14,13 @@ use odeon_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, Del
 
 use crate::connection::Connection;
 use crate::error::check;
+use crate::response::{error_message, throttle_time};
 use crate::{Client, ClientError, Cluster, Topic};
 
 mod configs;
 mod group_cleanup;
 mod groups;
+mod mutation_quota;
 mod nodes;
 mod quotas;
 mod records;
@@ -146,9 +149,9 @@ impl Admin {
             // lost its answer, as we may lose the broker's.
             if matches!(code, ErrorCode::NotController | ErrorCode::RequestTimedOut) {
                 return Err(ClientError::refused(
-                    "send a request to the controller",
+                    format!("send {:?} to the controller", R::KEY),
                     code.code(),
-                    None,
+                    error_message(&answer),
                 ));
             }
             Ok(answer)
@@ -205,6 +208,16 @@ impl Admin {
         topics: &[NewTopic],
         validate_only: bool,
     ) -> Result<Results<CreatedTopic>, ClientError> {
+        let attempt = |topics| self.create_topics_once(topics, validate_only);
+        self.within_mutation_quota(topics.to_vec(), |topic| &topic.name, attempt)
+            .await
+    }
+
+    async fn create_topics_once(
+        &self,
+        topics: Vec<NewTopic>,
+        validate_only: bool,
+    ) -> Result<(Results<CreatedTopic>, Duration), ClientError> {
         let creatable = topics.iter().map(|topic| CreatableTopic {
             name: topic.name.clone(),
             num_partitions: topic.partitions.unwrap_or(-1),
@@ -241,6 +254,7 @@ impl Admin {
                 |answer| answer.topics.first().map_or(0, |one| one.error_code),
             )
             .await?;
+        let throttle = throttle_time(&response);
         let results = response.topics.into_iter().map(|topic| {
             let what = || format!("create topic '{}'", topic.name);
             let created = check(what, topic.error_code, topic.error_message.as_ref());
@@ -251,7 +265,7 @@ impl Admin {
             });
             (topic.name.clone(), created)
         });
-        Ok(results.collect())
+        Ok((results.collect(), throttle))
     }
 
     /// Deletes topics. Each topic has its own result.
@@ -259,12 +273,23 @@ impl Admin {
     /// # Errors
     /// The cluster does not respond.
     pub async fn delete_topics(&self, names: &[&str]) -> Result<Results<()>, ClientError> {
+        let names = names.iter().map(|name| (*name).to_owned()).collect();
+        self.within_mutation_quota(names, String::as_str, |names| {
+            self.delete_topics_once(names)
+        })
+        .await
+    }
+
+    async fn delete_topics_once(
+        &self,
+        names: Vec<String>,
+    ) -> Result<(Results<()>, Duration), ClientError> {
         let request = |version| {
             let mut request = DeleteTopicsRequest {
                 timeout_ms: self.timeout_ms(),
                 ..Default::default()
             };
-            let names = names.iter().map(|name| (*name).to_owned());
+            let names = names.iter().cloned();
             if version >= 6 {
                 let topics = names.map(|name| DeleteTopicState {
                     name: Some(name),
@@ -281,6 +306,7 @@ impl Admin {
                 answer.responses.first().map_or(0, |one| one.error_code)
             })
             .await?;
+        let throttle = throttle_time(&response);
         let results = response.responses.into_iter().map(|answer| {
             let name = answer.name.unwrap_or_default();
             let what = || format!("delete topic '{name}'");
@@ -290,7 +316,7 @@ impl Admin {
             }
             (name, deleted)
         });
-        Ok(results.collect())
+        Ok((results.collect(), throttle))
     }
 
     /// Increases a topic's number of partitions to `count`.
@@ -298,6 +324,20 @@ impl Admin {
     /// # Errors
     /// The cluster rejects the request or does not respond.
     pub async fn create_partitions(&self, topic: &str, count: i32) -> Result<(), ClientError> {
+        let attempt = |_| self.create_partitions_once(topic, count);
+        let results = self
+            .within_mutation_quota(vec![topic.to_owned()], String::as_str, attempt)
+            .await?;
+        results.into_iter().try_for_each(|(_, result)| result)?;
+        self.client.forget_topic(topic);
+        Ok(())
+    }
+
+    async fn create_partitions_once(
+        &self,
+        topic: &str,
+        count: i32,
+    ) -> Result<(Results<()>, Duration), ClientError> {
         let request = CreatePartitionsRequest {
             topics: vec![CreatePartitionsTopic {
                 name: topic.to_owned(),
@@ -314,11 +354,13 @@ impl Admin {
                 |answer| answer.results.first().map_or(0, |one| one.error_code),
             )
             .await?;
-        for result in response.results {
+        let results = response.results.iter().map(|result| {
             let what = || format!("add partitions to topic '{topic}'");
-            check(what, result.error_code, result.error_message.as_ref())?;
-        }
-        self.client.forget_topic(topic);
-        Ok(())
+            (
+                topic.to_owned(),
+                check(what, result.error_code, result.error_message.as_ref()),
+            )
+        });
+        Ok((results.collect(), throttle_time(&response)))
     }
 }

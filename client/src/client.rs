@@ -20,7 +20,9 @@ use crate::{
 
 mod asking;
 mod config;
+mod replicas;
 
+pub(crate) use asking::found;
 pub use config::ClientConfig;
 
 /// A client of one cluster (Odeon, or Kafka 3.0 or later). It creates producers, consumers and admin clients,
@@ -220,6 +222,23 @@ impl Client {
         true
     }
 
+    /// Waits before the next attempt after `error`, or returns the error if it is permanent or the deadline comes
+    /// first.
+    pub(crate) async fn retry_after(
+        &self,
+        error: ClientError,
+        backoff: &mut Backoff,
+        deadline: &Deadline,
+    ) -> Result<(), ClientError> {
+        if !error.is_retriable() {
+            return Err(error);
+        }
+        match self.pause(backoff, deadline).await {
+            true => Ok(()),
+            false => Err(error.after_retries(deadline.timeout())),
+        }
+    }
+
     fn lock(&self) -> std::sync::MutexGuard<'_, Arc<Cluster>> {
         locks::lock(&self.inner.cluster)
     }
@@ -281,11 +300,9 @@ impl Client {
                 Ok(topic) => return Ok(topic),
                 Err(error) => error,
             };
-            let limit = match error.code() {
-                Some(ErrorCode::UnknownTopicOrPartition) => &unknown,
-                _ => &deadline,
-            };
-            if !error.is_retriable() || !self.pause(&mut backoff, limit).await {
+            if error.code() != Some(ErrorCode::UnknownTopicOrPartition) {
+                self.retry_after(error, &mut backoff, &deadline).await?;
+            } else if !self.pause(&mut backoff, &unknown).await {
                 return Err(error);
             }
         }
@@ -309,7 +326,7 @@ impl Client {
         Arc::make_mut(&mut self.lock()).forget_leader(partition);
     }
 
-    /// Forgets what is known of a topic, since a broker disagreed.
+    /// Makes the next user of a topic fetch its metadata, since a broker disagreed. Its leader epochs are kept.
     pub(crate) fn forget_topic(&self, name: &str) {
         let mut current = self.lock();
         if current.topic(name).is_some() {
@@ -336,10 +353,9 @@ impl Client {
         let mut backoff = self.backoff();
         loop {
             match attempt().await {
-                Err(error)
-                    if error.is_retriable()
-                        && !error.is_unheard()
-                        && self.pause(&mut backoff, &deadline).await => {}
+                Err(error) if !error.is_unheard() => {
+                    self.retry_after(error, &mut backoff, &deadline).await?;
+                }
                 result => return result,
             }
         }

@@ -14,7 +14,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,6 +32,7 @@ mod io;
 mod pending;
 mod sasl;
 mod scram;
+mod throttle;
 mod tls;
 mod transport;
 mod versions;
@@ -81,6 +82,7 @@ struct Link {
     address: Arc<str>,
     in_flight: AtomicUsize,
     failure: OnceLock<ClientError>,
+    throttled_until: Mutex<Duration>,
     closed: watch::Sender<bool>,
 }
 
@@ -90,6 +92,7 @@ impl Link {
             address,
             in_flight: AtomicUsize::new(0),
             failure: OnceLock::new(),
+            throttled_until: Mutex::default(),
             closed: watch::Sender::new(false),
         }
     }
@@ -334,6 +337,7 @@ impl Connection {
         version: i16,
         timeout: Duration,
     ) -> Result<R::Response, ClientError> {
+        self.wait_for_quota(R::KEY, timeout).await?;
         self.submit(request, version)?.wait(timeout).await
     }
 
@@ -394,7 +398,7 @@ impl Connection {
         answer: oneshot::Receiver<T>,
         timeout: Duration,
     ) -> Result<T, ClientError> {
-        match clock::timeout(&*self.inner.options.clock, timeout, answer).await {
+        match self.timeout_unthrottled(timeout, answer).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(_)) => {
                 self.inner.link.fail("closed by the broker");

@@ -10,7 +10,7 @@ use odeon_protocol::messages::FetchResponse;
 use tokio::sync::mpsc;
 
 use crate::pool::Pool;
-use crate::retry::Deadline;
+use crate::retry::{Deadline, Outage};
 use crate::{Client, ClientError, Cluster, OffsetSpec};
 
 pub(crate) mod assignor;
@@ -20,16 +20,20 @@ mod fetch;
 mod fetching;
 mod finding;
 mod group;
+mod leader_check;
 mod metrics;
 mod rebalancing;
+mod session;
 mod steering;
 
 pub use config::{ConsumedRecord, ConsumerConfig, Isolation, OffsetReset, Start};
 use fetch::{Fetched, Place, Wanted};
 use group::Group;
 pub use group::{GroupConfig, GroupProtocol, Rebalance, RebalanceListener, Rebalanced};
+use leader_check::LeaderCheck;
 pub use metrics::ConsumerMetrics;
 use rebalancing::Farewell;
+use session::FetchSession;
 
 /// What a poll takes longer than it was told to, at most, where brokers do not answer: with less a slow one
 /// would be asked again and again.
@@ -52,6 +56,9 @@ struct Position {
     not_before: Duration,
     /// The user wants nothing of it for now.
     is_paused: bool,
+    leader_check: LeaderCheck,
+    /// Set while all fetches fail.
+    outage: Option<Outage>,
 }
 
 impl Position {
@@ -68,6 +75,8 @@ impl Position {
             in_flight: false,
             not_before: Duration::ZERO,
             is_paused: false,
+            leader_check: LeaderCheck::default(),
+            outage: None,
         }
     }
 
@@ -142,13 +151,14 @@ pub struct Consumer {
     busy: HashSet<NodeId>,
     /// The first partition that each gave something of, the last time: the next answer begins behind it.
     served: HashMap<NodeId, TopicPartition>,
+    sessions: BTreeMap<NodeId, FetchSession>,
     buffered: VecDeque<Fetched>,
     done: mpsc::UnboundedReceiver<Done>,
     done_in: mpsc::UnboundedSender<Done>,
     group: Option<Group>,
     /// A group that was subscribed to before and is to be left.
     former: Option<Farewell>,
-    leaving: Option<TaskGuard<Result<(), ClientError>>>,
+    leaving: Option<TaskGuard<()>>,
     committed_at: Duration,
     /// A commit in the background.
     committing: Option<TaskGuard<Result<(), ClientError>>>,
@@ -169,6 +179,7 @@ impl Consumer {
             positions: BTreeMap::new(),
             busy: HashSet::new(),
             served: HashMap::new(),
+            sessions: BTreeMap::new(),
             buffered: VecDeque::new(),
             done,
             done_in,
@@ -227,7 +238,8 @@ impl Consumer {
     /// joins, rebalances, runs the rebalance listener, and periodically commits what earlier polls returned.
     ///
     /// Transient failures are logged and retried at the next poll, while other partitions continue. Examples are
-    /// a topic that does not exist yet, a partition without a leader and an unavailable coordinator.
+    /// a topic that does not exist yet, a partition without a leader and an unavailable coordinator (see
+    /// [`coordinator_error`](Self::coordinator_error)).
     ///
     /// Cancel safe.
     ///

@@ -13,12 +13,17 @@ use odeon_protocol::messages::FindCoordinatorRequest;
 use crate::connection::Connection;
 use crate::error::check;
 use crate::pool::Pool;
-use crate::retry::{Backoff, Deadline};
+use crate::response::error_message;
+use crate::retry::{Backoff, Deadline, Outage};
 use crate::{Client, ClientError};
 
 /// The first pause for a transactional id. Mostly its last transaction stands in the way, which takes
 /// milliseconds to end.
 const TRANSACTION_BACKOFF: Duration = Duration::from_millis(20);
+
+/// After failing for this long, the lookup goes to other brokers too: the usual one may have stale metadata. A
+/// normal failover is faster, and is not delayed by a request to the failed broker.
+const LOOK_ELSEWHERE_AFTER: Duration = Duration::from_secs(3);
 
 /// What has a coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +60,8 @@ pub(crate) struct Coordinator {
     pool: Arc<Pool>,
     /// As far as it is known; for all clones.
     address: Arc<Mutex<Option<HostPort>>>,
+    /// The current series of failed requests and its last error; for all clones.
+    outage: Arc<Mutex<Option<(Outage, ClientError)>>>,
 }
 
 impl Coordinator {
@@ -70,11 +77,36 @@ impl Coordinator {
             key: key.into(),
             kind,
             address: Arc::default(),
+            outage: Arc::default(),
         }
     }
 
-    /// A connection to the coordinator.
+    /// Returns a handle with its own connection, for requests that may block it for long.
+    pub(crate) fn with_own_connection(&self) -> Self {
+        Self {
+            outage: Arc::clone(&self.outage),
+            ..Self::of(self.kind, self.client.clone(), &self.key)
+        }
+    }
+
+    /// Returns a connection to the coordinator. Retries until the API timeout.
     pub(crate) async fn connection(&mut self) -> Result<Connection, ClientError> {
+        let deadline = Deadline::after(self.client.clock(), self.client.config().api_timeout);
+        let mut backoff = self.backoff();
+        loop {
+            match self.connect().await {
+                Ok(connection) => return Ok(connection),
+                Err(error) => {
+                    self.note_failure(&error);
+                    self.client
+                        .retry_after(error, &mut backoff, &deadline)
+                        .await?;
+                }
+            }
+        }
+    }
+
+    async fn connect(&self) -> Result<Connection, ClientError> {
         let known = self.address().clone();
         let address = match known {
             Some(address) => address,
@@ -85,6 +117,33 @@ impl Coordinator {
         };
         let connection = self.pool.get(&address).await;
         connection.inspect_err(|_| self.forget())
+    }
+
+    /// Returns the last error if all requests have been failing for at least `duration`. A request in flight does
+    /// not count: a join may rightly take minutes.
+    pub(crate) fn failing_for(&self, duration: Duration) -> Option<ClientError> {
+        let outage = locks::lock(&self.outage);
+        let (outage, error) = outage.as_ref()?;
+        (outage.duration() >= duration).then(|| error.clone())
+    }
+
+    fn note_failure(&self, error: &ClientError) {
+        let now = self.client.clock().monotonic();
+        let mut current = locks::lock(&self.outage);
+        let mut outage = current
+            .as_ref()
+            .map_or(Outage::new(now), |(outage, _)| *outage);
+        if outage.note_failure(now) {
+            let of_kind = |kind| (self.kind == kind).then_some(&*self.key);
+            tracing::warn!(
+                %error,
+                group = of_kind(Coordinated::Group),
+                transactional_id = of_kind(Coordinated::TransactionalId),
+                seconds = outage.duration().as_secs(),
+                "the coordinator is unavailable; the client keeps retrying"
+            );
+        }
+        *current = Some((outage, error.clone()));
     }
 
     /// The coordinator is another broker by now, perhaps.
@@ -130,21 +189,8 @@ impl Coordinator {
         request: impl Fn(i16) -> R,
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, ClientError> {
-        let is_known = self.address().is_some();
-        if !is_known {
-            let found = self.ask_where().await?;
-            *self.address() = Some(found);
-        }
         let timeout = self.client.config().request_timeout;
-        let answer = self.call_once(newest, timeout, request).await;
-        let may_have_moved = match &answer {
-            Ok(answer) => is_about_coordinator(ErrorCode::from_code(code(answer))),
-            Err(_) => true,
-        };
-        if may_have_moved {
-            self.forget();
-        }
-        answer
+        self.call_once(newest, timeout, request, code).await
     }
 
     async fn call_while<R: Request>(
@@ -158,31 +204,27 @@ impl Coordinator {
         let deadline = Deadline::after(self.client.clock(), self.client.config().api_timeout);
         let mut backoff = self.backoff();
         loop {
-            let error = match self.call_once(newest, timeout, &request).await {
-                Ok(response) => {
-                    let code = ErrorCode::from_code(code(&response));
-                    if !is_passing(code) {
-                        return Ok(response);
-                    }
-                    if is_about_coordinator(code) {
-                        self.forget();
-                    }
-                    let what = format!(
-                        "send a request to the coordinator of {} '{}'",
-                        self.kind, self.key
-                    );
-                    ClientError::refused(what, code.code(), None)
+            let error = match self.call_once(newest, timeout, &request, &code).await {
+                Ok(response) if !is_passing(ErrorCode::from_code(code(&response))) => {
+                    return Ok(response);
                 }
-                Err(error) => {
-                    self.forget();
-                    error
-                }
+                Ok(response) => self.rejection::<R>(code(&response), &response),
+                Err(error) => error,
             };
-            let retriable = error.is_retriable();
-            if !retriable || !self.client.pause(&mut backoff, &deadline).await {
-                return Err(error);
-            }
+            self.client
+                .retry_after(error, &mut backoff, &deadline)
+                .await?;
         }
+    }
+
+    fn rejection<R: Request>(&self, code: i16, response: &R::Response) -> ClientError {
+        let what = format!(
+            "send {:?} to the coordinator of {} '{}'",
+            R::KEY,
+            self.kind,
+            self.key
+        );
+        ClientError::refused(what, code, error_message(response))
     }
 
     fn backoff(&self) -> Backoff {
@@ -194,35 +236,53 @@ impl Coordinator {
         Backoff::new(first, config.retry_backoff_max)
     }
 
+    /// One attempt. If it shows that the coordinator may have moved, the next one looks it up again.
     async fn call_once<R: Request>(
         &mut self,
         newest: i16,
         timeout: Duration,
         request: impl Fn(i16) -> R,
+        code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, ClientError> {
-        let connection = self.connection().await?;
-        let version = connection.version_up_to::<R>(newest)?;
-        connection
-            .call_at(&request(version), version, timeout)
-            .await
+        let result = match self.connect().await {
+            Ok(connection) => {
+                let version = connection.version_up_to::<R>(newest)?;
+                connection
+                    .call_at(&request(version), version, timeout)
+                    .await
+            }
+            Err(error) => Err(error),
+        };
+        let failure = match &result {
+            Ok(response) => {
+                let code = code(response);
+                is_about_coordinator(ErrorCode::from_code(code))
+                    .then(|| self.rejection::<R>(code, response))
+            }
+            Err(error) => Some(error.clone()),
+        };
+        match failure {
+            Some(error) => {
+                self.forget();
+                self.note_failure(&error);
+            }
+            None => *locks::lock(&self.outage) = None,
+        }
+        result
     }
 
-    /// Where the coordinator is; asks again while there is none.
+    /// Looks the coordinator up once.
     async fn find(&self) -> Result<HostPort, ClientError> {
-        let client = &self.client;
-        let deadline = Deadline::after(client.clock(), client.config().api_timeout);
-        let mut backoff = client.backoff();
-        loop {
-            match self.ask_where().await {
-                Err(error)
-                    if error.is_retriable() && client.pause(&mut backoff, &deadline).await => {}
-                result => return result,
+        if self.failing_for(LOOK_ELSEWHERE_AFTER).is_some() {
+            let found = self.client.ask_random_broker(|other| self.find_at(other));
+            if let Some(address) = found.await {
+                return Ok(address);
             }
         }
+        self.find_at(self.client.any_broker().await?).await
     }
 
-    async fn ask_where(&self) -> Result<HostPort, ClientError> {
-        let connection = self.client.any_broker().await?;
+    async fn find_at(&self, connection: Connection) -> Result<HostPort, ClientError> {
         let version = connection.version_up_to::<FindCoordinatorRequest>(i16::MAX)?;
         let mut request = FindCoordinatorRequest {
             key_type: self.kind.key_type(),
@@ -260,5 +320,6 @@ fn is_about_coordinator(code: ErrorCode) -> bool {
         ErrorCode::NotCoordinator
             | ErrorCode::CoordinatorNotAvailable
             | ErrorCode::CoordinatorLoadInProgress
+            | ErrorCode::RequestTimedOut
     )
 }

@@ -1,6 +1,7 @@
 //! What can go wrong between a client and a cluster.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use odeon_model::{ErrorCode, Offset, TopicPartition};
 use odeon_protocol::{ApiKey, DecodeError, EncodeError};
@@ -168,7 +169,7 @@ fn explanation(code: ErrorCode, message: Option<&str>) -> &str {
         .unwrap_or(code.message())
 }
 
-fn detail(message: Option<&str>) -> String {
+pub(crate) fn detail(message: Option<&str>) -> String {
     match message {
         Some(message) if !message.is_empty() => format!("; last error: {message}"),
         _ => String::new(),
@@ -189,12 +190,29 @@ impl ClientError {
         }
     }
 
+    /// `what` failed because a Metadata response lists no brokers. The error is retriable.
+    pub(crate) fn no_brokers(what: &str) -> Self {
+        let message = "the cluster's metadata lists no live broker".to_owned();
+        Self::refused(what, ErrorCode::LeaderNotAvailable.code(), Some(message))
+    }
+
     /// A response from `address` did not parse.
     pub(crate) fn malformed(address: &Arc<str>, error: &DecodeError) -> Self {
         Self::Malformed {
             address: Arc::clone(address),
             reason: error.to_string().into(),
         }
+    }
+
+    /// Marks this as the last error of a call that was retried until `timeout`. The variant and the code stay.
+    pub(crate) fn after_retries(mut self, timeout: Duration) -> Self {
+        const NOTE: &str = " (gave up retrying within ";
+        if let Self::Refused { what, .. } = &mut self
+            && !what.contains(NOTE)
+        {
+            *what = format!("{what}{NOTE}{} ms)", timeout.as_millis());
+        }
+        self
     }
 
     /// A transaction fails because of this.
@@ -221,6 +239,11 @@ impl ClientError {
     /// Returns whether retrying the same call may succeed.
     pub fn is_retriable(&self) -> bool {
         match self {
+            // The client has already gone back to its bootstrap addresses.
+            Self::Refused {
+                code: ErrorCode::RebootstrapRequired,
+                ..
+            } => true,
             Self::Refused { code, .. } => code.is_retriable(),
             Self::NoBroker { last, .. } => last.is_retriable(),
             Self::Remote { retriable, .. } => *retriable,
@@ -230,6 +253,11 @@ impl ClientError {
             | Self::Timeout { .. } => true,
             _ => false,
         }
+    }
+
+    /// Whether a read should be retried: unlike a write, it is also safe to repeat after an unknown error.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.is_retriable() || self.code() == Some(ErrorCode::UnknownServerError)
     }
 
     /// Whether nobody listens where a broker should be.

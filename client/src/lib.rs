@@ -40,7 +40,10 @@ mod offsets;
 pub mod partitioner;
 mod pool;
 mod producer;
+mod response;
 mod retry;
+#[cfg(test)]
+mod scripted;
 mod security;
 
 pub use address::{DEFAULT_PORT, parse_address, parse_addresses};

@@ -125,7 +125,17 @@ pub struct Cluster {
 struct Known {
     topic: Arc<Topic>,
     learned: Duration,
+    /// Whether the metadata must be fetched again before use. It is kept for its leader epochs.
+    is_invalid: bool,
+    /// Since when all responses have been older than the cached metadata.
+    stale_since: Option<Duration>,
 }
+
+/// If brokers report only older metadata for this long, the client accepts it: the cluster was probably restored
+/// from a backup.
+const STALE_LIMIT: Duration = Duration::from_secs(300);
+/// How long the leader epochs of a deleted or unused topic are kept.
+const INVALID_LIMIT: Duration = Duration::from_secs(3600);
 
 impl Cluster {
     /// Returns a broker's address.
@@ -143,13 +153,30 @@ impl Cluster {
 
     /// Returns a topic's cached metadata.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
+        let known = self.topics.get(name)?;
+        (!known.is_invalid).then_some(&known.topic)
+    }
+
+    /// A topic's newest metadata, even if it was invalidated.
+    pub(crate) fn last_known_topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name).map(|known| &known.topic)
+    }
+
+    /// A partition's newest metadata, even if it was invalidated.
+    pub(crate) fn last_known_partition(&self, of: &TopicPartition) -> Option<&Partition> {
+        self.last_known_topic(&of.topic)?.partition(of.partition)
+    }
+
+    /// The highest leader epoch seen for a partition, or -1.
+    pub(crate) fn leader_epoch(&self, of: &TopicPartition) -> LeaderEpoch {
+        self.last_known_partition(of)
+            .map_or(-1, |partition| partition.leader_epoch)
     }
 
     /// A topic that was learned at `since` or later.
     pub(crate) fn topic_since(&self, name: &str, since: Duration) -> Option<&Arc<Topic>> {
         let known = self.topics.get(name)?;
-        (known.learned >= since).then_some(&known.topic)
+        (!known.is_invalid && known.learned >= since).then_some(&known.topic)
     }
 
     /// Returns all cached topics, sorted by name.
@@ -157,6 +184,7 @@ impl Cluster {
         let mut topics: Vec<_> = self
             .topics
             .values()
+            .filter(|known| !known.is_invalid)
             .map(|known| Arc::clone(&known.topic))
             .collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
@@ -181,43 +209,67 @@ impl Cluster {
         }
     }
 
-    /// Forgets a topic, so that its next user asks anew.
+    /// Invalidates a topic, so that its next user fetches its metadata. The leader epochs of a topic without an id
+    /// are dropped, because they would hide that the topic was recreated.
     pub(crate) fn forget(&mut self, name: &str) {
-        self.topics.remove(name);
+        match self.topics.get_mut(name) {
+            Some(known) if !known.topic.id.is_zero() => known.is_invalid = true,
+            _ => drop(self.topics.remove(name)),
+        }
     }
 
-    /// The snapshot with an answer laid over it, and the errors of single topics. An answer about
-    /// all topics replaces them; leaders of an older epoch than known are not taken over.
+    /// Forgets the brokers and invalidates all topics.
+    pub(crate) fn forget_all(&mut self) {
+        self.brokers.clear();
+        self.controller = None;
+        self.forget_topics();
+    }
+
+    fn forget_topics(&mut self) {
+        self.topics.retain(|_, known| {
+            known.is_invalid = true;
+            !known.topic.id.is_zero()
+        });
+    }
+
+    /// Returns the snapshot with a response merged into it, and the errors of single topics. A response about
+    /// `all` topics invalidates those that it omits. A partition never goes back to an older leader epoch, unless its
+    /// topic or the cluster has a new id.
     pub(crate) fn with(
         &self,
         response: MetadataResponse,
         all: bool,
         now: Duration,
     ) -> (Self, HashMap<String, ErrorCode>) {
-        let mut errors = HashMap::new();
-        let mut topics = if all {
-            HashMap::new()
-        } else {
-            self.topics.clone()
-        };
+        let is_other_cluster =
+            response.cluster_id.is_some() && self.id.is_some() && response.cluster_id != self.id;
+        let empty = Self::default();
+        let before = if is_other_cluster { &empty } else { self };
+        let mut cluster = before.clone();
+        cluster
+            .topics
+            .retain(|_, known| !known.is_invalid || now < known.learned + INVALID_LIMIT);
+        if all {
+            cluster.forget_topics();
+        }
+        let (mut errors, mut is_stale) = (HashMap::new(), false);
         for topic in response.topics {
             let name = topic.name.clone().unwrap_or_default();
             match Topic::read(topic) {
-                Ok(mut topic) => {
-                    if let Some(old) = self.topic(&name) {
-                        keep_newer_leaders(&mut topic, old);
-                    }
-                    let known = Known {
-                        topic: Arc::new(topic),
-                        learned: now,
-                    };
-                    topics.insert(name.into(), known);
+                Ok(topic) => {
+                    let known = Known::merge(topic, before.topics.get(&*name), now);
+                    is_stale |= known.stale_since.is_some();
+                    cluster.topics.insert(name.into(), known);
                 }
                 Err(code) => {
-                    topics.remove(&*name);
+                    cluster.forget(&name);
                     errors.insert(name, code);
                 }
             }
+        }
+        if is_stale && !cluster.brokers.is_empty() {
+            // The list of brokers is as old, and may lack the new leader.
+            return (cluster, errors);
         }
         let brokers = response.brokers.into_iter().filter_map(|broker| {
             let address = HostPort {
@@ -231,13 +283,26 @@ impl Cluster {
             };
             Some((broker.id, broker))
         });
-        let cluster = Self {
-            id: response.cluster_id.or_else(|| self.id.clone()),
-            controller: Some(response.controller_id).filter(|id| *id >= 0),
-            brokers: brokers.collect(),
-            topics,
-        };
+        cluster.brokers = brokers.collect();
+        cluster.controller = Some(response.controller_id).filter(|id| *id >= 0);
+        cluster.id = response.cluster_id.or(cluster.id);
         (cluster, errors)
+    }
+}
+
+impl Known {
+    fn merge(mut topic: Topic, old: Option<&Self>, now: Duration) -> Self {
+        let stale_since = old.and_then(|old| {
+            let since = old.stale_since.unwrap_or(now);
+            (now < since + STALE_LIMIT && keep_newer_partitions(&mut topic, &old.topic))
+                .then_some(since)
+        });
+        Self {
+            topic: Arc::new(topic),
+            learned: now,
+            is_invalid: false,
+            stale_since,
+        }
     }
 }
 
@@ -252,89 +317,30 @@ pub(crate) fn by_topic<'a, T>(
     topics
 }
 
-/// A broker that lags behind may still name the leader of before.
-fn keep_newer_leaders(topic: &mut Topic, old: &Topic) {
+/// A broker with stale metadata reports former leaders, and lacks partitions that were added. Replaces these from
+/// `old`, and returns whether there were any. An epoch of -1 cannot be compared, and is accepted.
+fn keep_newer_partitions(topic: &mut Topic, old: &Topic) -> bool {
     if topic.id != old.id {
-        return;
+        return false;
     }
+    let mut is_stale = false;
     for partition in &mut topic.partitions {
         if let Some(known) = old.partition(partition.index)
             && known.leader_epoch > partition.leader_epoch
             && partition.leader_epoch >= 0
         {
             *partition = known.clone();
+            is_stale = true;
         }
     }
+    if !topic.id.is_zero() {
+        let last = topic.partitions.last().map_or(-1, |last| last.index);
+        let added = &old.partitions[old.partitions.partition_point(|one| one.index <= last)..];
+        is_stale |= !added.is_empty();
+        topic.partitions.extend_from_slice(added);
+    }
+    is_stale
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use odeon_protocol::messages::metadata_response::MetadataResponseBroker;
-
-    fn answer(epoch: i32, leader: i32, error_code: i16) -> MetadataResponse {
-        MetadataResponse {
-            brokers: vec![MetadataResponseBroker {
-                node_id: 1,
-                host: "h".to_owned(),
-                port: 9,
-                ..Default::default()
-            }],
-            topics: vec![MetadataResponseTopic {
-                name: Some("t".to_owned()),
-                error_code,
-                partitions: vec![MetadataResponsePartition {
-                    partition_index: 0,
-                    leader_id: leader,
-                    leader_epoch: epoch,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        }
-    }
-
-    #[test]
-    fn a_leader_of_an_older_epoch_is_not_taken_over() {
-        let (cluster, _) = Cluster::default().with(answer(5, 1, 0), false, Duration::ZERO);
-        let (cluster, _) = cluster.with(answer(4, 2, 0), false, Duration::ZERO);
-        assert_eq!(cluster.leader("t", 0).unwrap().0, 1);
-        let (cluster, _) = cluster.with(answer(6, -1, 0), false, Duration::ZERO);
-        assert!(cluster.leader("t", 0).is_none());
-        assert!(cluster.topic("t").unwrap().partition(1).is_none());
-    }
-
-    #[test]
-    fn a_forgotten_leader_is_not_named_again_by_who_lags_behind() {
-        let (mut cluster, _) = Cluster::default().with(answer(5, 1, 0), false, Duration::ZERO);
-        cluster.forget_leader(&TopicPartition::new("t", 0));
-        assert!(cluster.leader("t", 0).is_none() && cluster.topic("t").is_some());
-        let (cluster, _) = cluster.with(answer(4, 1, 0), false, Duration::ZERO);
-        assert!(cluster.leader("t", 0).is_none());
-        let (cluster, _) = cluster.with(answer(5, 1, 0), false, Duration::ZERO);
-        assert_eq!(cluster.leader("t", 0).unwrap().0, 1);
-    }
-
-    #[test]
-    fn a_topic_that_fails_is_forgotten_and_its_error_told() {
-        let (cluster, _) = Cluster::default().with(answer(5, 1, 0), false, Duration::ZERO);
-        let (cluster, errors) = cluster.with(answer(0, 0, 3), false, Duration::ZERO);
-        assert_eq!(errors["t"], ErrorCode::UnknownTopicOrPartition);
-        assert!(cluster.topic("t").is_none());
-    }
-
-    #[test]
-    fn an_answer_about_all_topics_replaces_them() {
-        let (cluster, _) = Cluster::default().with(answer(5, 1, 0), true, Duration::ZERO);
-        let (cluster, _) = cluster.with(MetadataResponse::default(), true, Duration::ZERO);
-        assert!(cluster.topics().is_empty());
-    }
-
-    #[test]
-    fn a_topic_grows_too_old() {
-        let (cluster, _) = Cluster::default().with(answer(5, 1, 0), true, Duration::from_secs(5));
-        assert!(cluster.topic_since("t", Duration::from_secs(5)).is_some());
-        assert!(cluster.topic_since("t", Duration::from_secs(6)).is_none());
-    }
-}
+mod tests;

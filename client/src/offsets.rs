@@ -99,15 +99,38 @@ impl Client {
             let limit = self.config().api_timeout;
             let asked = self.ask_leaders(&by_leader, isolation, limit, &mut found);
             let passing = asked.await?;
-            match passing.or(last) {
-                None => return Ok(found),
-                Some(error) => {
-                    if !self.pause(&mut backoff, &deadline).await {
-                        return Err(error);
-                    }
-                }
+            let Some(error) = passing.or(last) else {
+                return Ok(found);
+            };
+            if !self.pause(&mut backoff, &deadline).await {
+                return Err(error.after_retries(deadline.timeout()));
+            }
+            // The usual broker may have stale metadata. If this fails, the next attempt reports why.
+            let missing = wanted.keys().filter(|one| !found.contains_key(*one));
+            let mut topics: Vec<&str> = missing.map(|one| &*one.topic).collect();
+            topics.dedup();
+            let _ = Box::pin(self.refresh_elsewhere(&topics)).await;
+        }
+    }
+
+    /// Makes sure that the cached leaders of replicated partitions are not deposed, as far as the replicas respond.
+    /// A deposed leader reports an end offset that is too low, and a new client has no epoch to notice that by.
+    pub(crate) async fn confirm_leaders(&self, wanted: &Wanted) -> Result<(), ClientError> {
+        let mut replicated = Vec::new();
+        for (partition, _) in wanted
+            .iter()
+            .filter(|(_, spec)| **spec != OffsetSpec::Earliest)
+        {
+            let topic = self.topic(&partition.topic, false).await?;
+            if topic
+                .partition(partition.partition)
+                .is_some_and(|one| one.replicas.len() > 1)
+            {
+                replicated.push(partition.clone());
             }
         }
+        self.refresh_from_replicas(&replicated).await;
+        Ok(())
     }
 
     /// Asks each leader once, for at most `limit`, and adds what is found. Returns what may go better the
@@ -132,7 +155,7 @@ impl Client {
         let (mut last, mut failure) = (None, Ok(()));
         for (answer, asked) in join_all(asks).await.into_iter().zip(by_leader.values()) {
             match self.take_answer(answer, asked, found) {
-                Err(error) if error.is_retriable() => last = Some(error),
+                Err(error) if error.is_transient() => last = Some(error),
                 taken => failure = failure.and(taken),
             }
         }
@@ -181,9 +204,11 @@ impl Client {
         asked: &Wanted,
         isolation: Isolation,
     ) -> Result<Vec<(TopicPartition, i16, FoundOffset)>, ClientError> {
+        let cluster = self.cluster();
         let entries = asked.iter().map(|(partition, spec)| {
             let entry = ListOffsetsPartition {
                 partition_index: partition.partition,
+                current_leader_epoch: cluster.leader_epoch(partition),
                 timestamp: spec.timestamp(),
                 ..Default::default()
             };
@@ -237,7 +262,10 @@ impl Client {
             }
             self.forget_topic(&partition.topic);
             let what = format!("find an offset of {partition}");
-            failure = Some(ClientError::refused(what, code, None));
+            // A permanent error must not be hidden by one that is retried.
+            if failure.as_ref().is_none_or(ClientError::is_transient) {
+                failure = Some(ClientError::refused(what, code, None));
+            }
         }
         let missing = asked.keys().find(|one| !found.contains_key(*one));
         match (failure, missing) {

@@ -78,13 +78,20 @@ impl Pool {
         }
     }
 
-    /// Any connection that lives.
+    /// Any connection that lives; a throttled one only if all are.
     pub(crate) fn any_open(&self) -> Option<Connection> {
         let slots = locks::lock(&self.slots);
-        slots.values().find_map(|slot| {
+        let open = slots.values().filter_map(|slot| {
             let connection = slot.connection.try_lock().ok()?;
             connection.clone().filter(|one| !one.is_closed())
-        })
+        });
+        let now = self.options.clock.monotonic();
+        open.min_by_key(|connection| connection.throttled_until().max(now))
+    }
+
+    /// Drops all connections. Each closes when its requests in flight have completed.
+    pub(crate) fn clear(&self) {
+        locks::lock(&self.slots).clear();
     }
 
     fn slot(&self, address: &HostPort) -> Arc<Slot> {

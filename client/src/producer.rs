@@ -8,9 +8,10 @@ use std::time::Duration;
 use odeon_kernel::locks;
 use odeon_kernel::{ByteBudget, Permit, TaskGuard, clock};
 use odeon_model::PartitionId;
-use odeon_records::{Codec, HEADER_BYTES};
+use odeon_records::Codec;
 use tokio::sync::Notify;
 
+use crate::error::detail;
 use crate::partitioner::Partitioner;
 use crate::{Client, ClientError};
 
@@ -97,8 +98,8 @@ pub struct ProducerConfig {
     /// The timeout for one produce request (`request.timeout.ms`). Default: 30 s.
     pub request_timeout: Duration,
     /// How long a record may wait to be sent or retried (`delivery.timeout.ms`). The response to the last
-    /// attempt may take up to `request_timeout` longer, or `delivery_timeout` if that is smaller.
-    /// Default: 120 s.
+    /// attempt may take up to `request_timeout` longer, or `delivery_timeout` if that is smaller, plus the time
+    /// for which the broker throttles the client. Default: 120 s.
     pub delivery_timeout: Duration,
     /// How long `send` and `enqueue` wait for buffer memory (`max.block.ms`). Default: 60 s.
     pub max_block: Duration,
@@ -275,7 +276,7 @@ impl Producer {
 
     /// The partition of its topic that a record goes to, if it is not too large for any.
     async fn place(&self, record: &Record) -> Result<PartitionId, ClientError> {
-        let bytes = record.size_bytes() + HEADER_BYTES;
+        let bytes = record.batch_size_bytes();
         if bytes > self.config.max_request_bytes {
             return Err(ClientError::RecordTooLarge {
                 bytes,
@@ -338,7 +339,10 @@ impl Producer {
         clock::timeout(&**self.client.clock(), limit, wait)
             .await
             .map_err(|_| ClientError::Timeout {
-                what: "producer buffer memory".to_owned(),
+                what: format!(
+                    "producer buffer memory{}",
+                    detail(self.shared.lock().last_error.as_deref())
+                ),
                 timeout_ms: limit.as_millis(),
             })
     }

@@ -11,6 +11,7 @@ use crate::ClientError;
 pub(crate) struct Deadline {
     clock: SharedClock,
     at: Duration,
+    timeout: Duration,
 }
 
 impl Deadline {
@@ -18,11 +19,17 @@ impl Deadline {
         Self {
             at: clock.monotonic().saturating_add(whole),
             clock: SharedClock::clone(clock),
+            timeout: whole,
         }
     }
 
     pub(crate) fn left(&self) -> Duration {
         self.at.saturating_sub(self.clock.monotonic())
+    }
+
+    /// The time from the start to the deadline.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -54,6 +61,43 @@ impl Backoff {
         self.attempts += 1;
         let spread = 80 + u32::try_from(rng.below(41)).unwrap_or(20);
         doubled.min(self.longest) * spread / 100
+    }
+}
+
+/// A series of failed attempts. It decides when the failure is worth a warning: short ones are normal during a
+/// failover.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Outage {
+    since: Duration,
+    last_failure: Duration,
+    next_warning: Duration,
+}
+
+impl Outage {
+    const FIRST_WARNING: Duration = Duration::from_secs(5);
+    const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+    pub(crate) fn new(now: Duration) -> Self {
+        Self {
+            since: now,
+            last_failure: now,
+            next_warning: now + Self::FIRST_WARNING,
+        }
+    }
+
+    /// The time from the first failure to the last.
+    pub(crate) fn duration(&self) -> Duration {
+        self.last_failure.saturating_sub(self.since)
+    }
+
+    /// Records a failure, and returns whether to log a warning for it.
+    pub(crate) fn note_failure(&mut self, now: Duration) -> bool {
+        self.last_failure = now;
+        let is_due = now >= self.next_warning;
+        if is_due {
+            self.next_warning = now + Self::WARNING_INTERVAL;
+        }
+        is_due
     }
 }
 

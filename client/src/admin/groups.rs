@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::join_all;
 use odeon_model::{ErrorCode, Offset, TopicPartition};
 use odeon_protocol::ApiKey;
 use odeon_protocol::messages::{
@@ -57,21 +58,29 @@ pub struct GroupMember {
 }
 
 impl Admin {
-    /// Lists the groups of all brokers, sorted by id.
+    /// Lists the groups of all brokers, sorted by id. Waits for coordinators that are loading their groups.
     ///
     /// # Errors
-    /// A broker rejects the request or does not respond.
+    /// A broker rejects the request or does not respond. The list is never partial.
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>, ClientError> {
+        // Every attempt includes all brokers, because groups may have moved to one that has already responded.
+        self.client.patiently(|| self.list_groups_once()).await
+    }
+
+    async fn list_groups_once(&self) -> Result<Vec<GroupListing>, ClientError> {
         let (cluster, _) = self.client.refresh(Some(&[]), false).await?;
+        if cluster.brokers.is_empty() {
+            return Err(ClientError::no_brokers("list groups"));
+        }
+        let requests = cluster.brokers.keys().map(|id| async move {
+            let connection = self.client.broker(*id).await?;
+            let response = connection.call(&ListGroupsRequest::default()).await?;
+            let what = || format!("list the groups of broker {id}");
+            check(what, response.error_code, None).map(|()| response)
+        });
         let mut groups = BTreeMap::new();
-        for id in cluster.brokers.keys() {
-            let request = ListGroupsRequest::default();
-            let attempt = || async { self.client.broker(*id).await?.call(&request).await };
-            let response = self.client.patiently(attempt).await?;
-            // A broker that still loads its share has none to list yet.
-            if response.error_code != ErrorCode::CoordinatorLoadInProgress.code() {
-                check(|| "list groups".to_owned(), response.error_code, None)?;
-            }
+        for response in join_all(requests).await {
+            let response = response?;
             for group in response.groups {
                 let listing = GroupListing {
                     group_id: group.group_id.clone(),
@@ -167,6 +176,7 @@ impl Admin {
         wanted: &BTreeMap<TopicPartition, OffsetSpec>,
         isolation: Isolation,
     ) -> Result<BTreeMap<TopicPartition, Option<FoundOffset>>, ClientError> {
+        Box::pin(self.client.confirm_leaders(wanted)).await?;
         self.client.list_offsets(wanted, isolation).await
     }
 }

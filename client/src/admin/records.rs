@@ -58,7 +58,11 @@ impl Admin {
                     .topics
                     .into_iter()
                     .flat_map(|topic| topic.partitions);
-                let answer = answers.next().unwrap_or_default();
+                let answer = answers.next().ok_or_else(|| ClientError::Malformed {
+                    address: format!("broker {leader}").into(),
+                    reason: format!("the DeleteRecords response has no result for {partition}")
+                        .into(),
+                })?;
                 let what = || format!("delete records of {partition}");
                 check(what, answer.error_code, None)?;
                 Ok(answer.low_watermark)

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Connection;
 use crate::ClientError;
+use crate::response::throttle_time;
 
 /// Brings an answer.
 #[derive(Debug)]
@@ -54,11 +55,16 @@ impl<R: Request> Pending<R> {
             Answer::Value(answer) => {
                 let answer = connection.wait_for(R::KEY, answer, timeout).await?;
                 let answer = answer.downcast::<R::Response>();
-                return Ok(*answer.expect("the response of the API"));
+                let response = *answer.expect("the response of the API");
+                connection.throttle(throttle_time(&response));
+                return Ok(response);
             }
         };
         match decode_response::<R>(frame, self.version) {
-            Ok((_, response)) => Ok(response),
+            Ok((_, response)) => {
+                connection.throttle(throttle_time(&response));
+                Ok(response)
+            }
             Err(error) => {
                 let link = &connection.inner.link;
                 link.fail(format!("cannot decode {}", R::Response::NAME));

@@ -169,6 +169,11 @@ impl Consumer {
             if let Some(start) = committed.or(began) {
                 self.seek(partition, start);
             }
+            if let Some((position, committed)) =
+                self.positions.get_mut(partition).zip(known.get(partition))
+            {
+                position.epoch = committed.leader_epoch;
+            }
         }
         Ok(())
     }

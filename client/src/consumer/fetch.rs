@@ -44,15 +44,13 @@ pub(super) fn build(
     let (first, last): (Vec<_>, Vec<_>) = wanted.iter().partition(|(one, _)| is_first(one));
     let mut topics: Vec<FetchTopic> = Vec::new();
     for (partition, place) in first.into_iter().chain(last) {
-        let topic = cluster.topic(&partition.topic);
+        let topic = cluster.last_known_topic(&partition.topic);
         let entry = FetchPartition {
             partition: partition.partition,
             fetch_offset: place.offset,
             last_fetched_epoch: place.epoch,
             partition_max_bytes: bytes(config.max_partition_bytes),
-            current_leader_epoch: topic
-                .and_then(|topic| topic.partition(partition.partition))
-                .map_or(-1, |one| one.leader_epoch),
+            current_leader_epoch: cluster.leader_epoch(partition),
             ..Default::default()
         };
         match topics.last_mut() {
@@ -127,7 +125,7 @@ pub(super) fn take_apart(
 ) -> Vec<Fetched> {
     let by_id: HashMap<TopicId, Arc<str>> = wanted
         .keys()
-        .filter_map(|partition| cluster.topic(&partition.topic))
+        .filter_map(|partition| cluster.last_known_topic(&partition.topic))
         .map(|topic| (topic.id, Arc::clone(&topic.name)))
         .collect();
     let mut fetched = Vec::new();

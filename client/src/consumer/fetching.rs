@@ -4,12 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use odeon_kernel::clock;
 use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition};
 use odeon_protocol::messages::FetchRequest;
 
 use super::fetch::{self, Fetched, Wanted};
 use super::{ConsumedRecord, Consumer, Done, LONG, OffsetReset, Place, Start};
 use crate::ClientError;
+use crate::error::check;
+
+/// How long closing a consumer waits for brokers to close its fetch sessions. They evict unused ones anyway.
+const CLOSE_SESSIONS_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Consumer {
     /// Sends a fetch to every broker that leads an idle partition and has none under way, unless enough
@@ -38,26 +44,38 @@ impl Consumer {
         // Whose leader is known need not wait for what the cluster says of others.
         let is_known = |(one, _): &(TopicPartition, _)| self.client.knows(&one.topic);
         let (known, others): (Vec<_>, Vec<_>) = idle.into_iter().partition(is_known);
-        let next_try = self.fetch_from_leaders(known).await;
-        let later = self.fetch_from_leaders(others).await;
+        let mut doubtful = Vec::new();
+        let next_try = self.fetch_from_leaders(known, &mut doubtful).await;
+        let later = self.fetch_from_leaders(others, &mut doubtful).await;
+        if !doubtful.is_empty() {
+            again = again.min(Box::pin(self.check_leaders(&doubtful)).await);
+        }
         Ok(again.min(next_try?).min(later?))
     }
 
+    /// Sends the fetches. Partitions whose leader must be checked first are added to `doubtful` instead.
     async fn fetch_from_leaders(
         &mut self,
         idle: Vec<(TopicPartition, Place)>,
+        doubtful: &mut Vec<TopicPartition>,
     ) -> Result<Duration, ClientError> {
         let mut again = LONG;
         let mut by_leader: BTreeMap<NodeId, Wanted> = BTreeMap::new();
         let mut failure = Ok(());
         for (partition, next) in idle {
             match self.client.leader_now(&partition).await {
+                Ok(_) if self.must_check_leader(&partition) => doubtful.push(partition),
                 Ok(leader) => {
                     by_leader.entry(leader).or_default().insert(partition, next);
                 }
-                Err(ClientError::NoLeader(_)) => again = again.min(self.postpone(&partition)),
+                Err(error @ ClientError::NoLeader(_)) => {
+                    self.note_failure(&partition, &error);
+                    again = again.min(self.postpone(&partition));
+                }
                 Err(error) if error.is_retriable() => {
-                    tracing::debug!(%partition, %error, "failed to fetch a partition; retrying");
+                    let group = self.group_id();
+                    tracing::debug!(%partition, group, %error, "failed to fetch a partition; retrying");
+                    self.note_failure(&partition, &error);
                     let pause = self.client.config().retry_backoff_max;
                     again = again.min(self.put_off(&partition, pause));
                 }
@@ -85,6 +103,7 @@ impl Consumer {
         let cluster = self.client.cluster();
         let served = self.served.get(&node);
         let (mut request, newest) = fetch::build(&wanted, served, &cluster, &self.config);
+        self.sessions.entry(node).or_default().prepare(&mut request);
         let timeout = self.client.config().request_timeout;
         let timeout = timeout.saturating_add(self.config.max_wait);
         let (pool, done) = (Arc::clone(&self.pool), self.done_in.clone());
@@ -132,29 +151,46 @@ impl Consumer {
                 position.in_flight = false;
             }
         }
-        let response = match done.answer {
-            Ok(response) if response.error_code == 0 => response,
-            Ok(response) => {
-                return Err(ClientError::refused("fetch", response.error_code, None));
-            }
-            Err(error) if error.is_retriable() => {
-                tracing::debug!(%error, broker = done.node, "fetch request failed; retrying");
-                for partition in done.wanted.keys() {
-                    self.client.forget_topic(&partition.topic);
-                    self.postpone(partition);
-                }
-                return Ok(());
-            }
-            Err(error) => return Err(error),
+        let session = self.sessions.entry(done.node).or_default();
+        let must_resend = session.complete(done.answer.as_ref().ok());
+        let response = done.answer.and_then(|response| {
+            let what = || format!("fetch from broker {}", done.node);
+            check(what, response.error_code, None).map(|()| response)
+        });
+        let response = match response {
+            Ok(response) => response,
+            Err(_) if must_resend => return Ok(()),
+            Err(error) => return self.fetch_failed(done.node, &done.wanted, error),
         };
+        let results = fetch::take_apart(response, &done.wanted, &done.cluster);
+        for fetched in results.iter().filter(|one| one.code.is_none()) {
+            session.set_high_watermark(&fetched.partition, fetched.high_watermark);
+        }
+        // An incremental response omits what has not changed, even if the position is new.
+        for partition in done.wanted.keys() {
+            if let Some(position) = self.positions.get_mut(partition)
+                && position.high_watermark.is_none()
+            {
+                position.high_watermark = session.high_watermark(partition);
+            }
+        }
         self.metrics.fetches += 1;
+        let now = self.client.clock().monotonic();
         let mut failure = Ok(());
         let mut has_served = false;
-        for fetched in fetch::take_apart(response, &done.wanted, &done.cluster) {
+        for fetched in results {
             let Some(position) = self.positions.get_mut(&fetched.partition) else {
                 continue;
             };
             if position.wanted().map(|place| place.offset) != Some(fetched.asked) {
+                continue;
+            }
+            let is_truncated = fetched.cut_at.is_some_and(|end| end < fetched.asked);
+            if (is_truncated || fetched.code == ErrorCode::OffsetOutOfRange)
+                && !position
+                    .leader_check
+                    .may_move(done.cluster.leader_epoch(&fetched.partition), now)
+            {
                 continue;
             }
             if let Some(end) = fetched.cut_at
@@ -167,6 +203,8 @@ impl Consumer {
                 position.ahead = position.ahead.map(|ahead| Place { epoch: -1, ..ahead });
             } else if fetched.code.is_none() {
                 position.high_watermark = Some(fetched.high_watermark);
+                position.outage = None;
+                position.leader_check.fetched();
                 if !fetched.batches.is_empty() {
                     if !has_served {
                         has_served = true;
@@ -186,9 +224,59 @@ impl Consumer {
         failure
     }
 
+    /// Handles the failure of a whole fetch request.
+    fn fetch_failed(
+        &mut self,
+        broker: NodeId,
+        wanted: &Wanted,
+        error: ClientError,
+    ) -> Result<(), ClientError> {
+        if !error.is_transient() {
+            for partition in wanted.keys() {
+                self.put_off(partition, self.client.config().retry_backoff_max);
+            }
+            return Err(error);
+        }
+        let (group, partition) = (
+            self.group_id(),
+            wanted.keys().next().map(tracing::field::display),
+        );
+        tracing::debug!(%error, group, partition, partitions = wanted.len(), broker, "fetch request failed; retrying");
+        for partition in wanted.keys() {
+            self.client.forget_topic(&partition.topic);
+            self.note_failure(partition, &error);
+            self.postpone(partition);
+        }
+        Ok(())
+    }
+
+    /// Frees the brokers' fetch sessions. The fetch connections may be blocked by a waiting fetch, so this uses the
+    /// client's.
+    pub(super) async fn close_sessions(&self) {
+        let client = &self.client;
+        let requests = self.sessions.iter().filter_map(|(node, session)| {
+            let request = session.close_request()?;
+            Some(async move { client.broker(*node).await?.call(&request).await })
+        });
+        let _ = clock::timeout(
+            &**client.clock(),
+            CLOSE_SESSIONS_TIMEOUT,
+            join_all(requests),
+        )
+        .await;
+    }
+
     /// Goes on where the log was cut: a leader was elected that lacked what was read behind that, and has other
     /// records there by now, or will have.
     fn go_back(&mut self, partition: &TopicPartition, cut_at: Offset) -> Result<(), ClientError> {
+        if let Some(position) = self.positions.get_mut(partition)
+            && position.next.is_some_and(|next| next <= cut_at)
+        {
+            // Only prefetched records are affected.
+            position.ahead = None;
+            self.buffered.retain(|one| one.partition != *partition);
+            return Ok(());
+        }
         if self.config.reset == OffsetReset::Error {
             self.put_off(partition, self.client.config().retry_backoff_max);
             let (code, message) = (
@@ -198,15 +286,13 @@ impl Consumer {
             let what = format!("read {partition}");
             return Err(ClientError::refused(what, code.code(), Some(message)));
         }
-        let next = self
-            .position(partition)
-            .map_or(cut_at, |next| next.min(cut_at));
         tracing::warn!(
             %partition,
-            offset = next,
+            group = self.group_id(),
+            offset = cut_at,
             "the partition's log was truncated; the consumer resumes at the given offset"
         );
-        self.seek(partition, Start::At(next));
+        self.seek(partition, Start::At(cut_at));
         Ok(())
     }
 
@@ -218,6 +304,7 @@ impl Consumer {
             let start = self.config.reset.start(partition)?;
             tracing::warn!(
                 %partition,
+                group = self.group_id(),
                 offset = fetched.asked,
                 "fetch offset is out of range; resetting the consumer's position"
             );
@@ -226,17 +313,17 @@ impl Consumer {
             }
             return Ok(());
         }
-        if code.is_retriable() || code == ErrorCode::UnknownServerError {
+        let what = format!("read {partition} at offset {}", fetched.asked);
+        let error = ClientError::refused(what, code.code(), None);
+        // The code for a corrupt log is retriable only for a producer.
+        if error.is_transient() && code != ErrorCode::CorruptMessage {
             self.client.forget_topic(&partition.topic);
+            self.note_failure(partition, &error);
             self.postpone(partition);
             return Ok(());
         }
         self.put_off(partition, self.client.config().retry_backoff_max);
-        Err(ClientError::refused(
-            format!("read {partition}"),
-            code.code(),
-            None,
-        ))
+        Err(error)
     }
 
     /// The records of a fetch; none if it is void by now. What is good before a damaged batch comes first.

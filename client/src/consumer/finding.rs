@@ -7,6 +7,7 @@ use odeon_model::{NodeId, TopicPartition};
 
 use super::{Consumer, LONG, Start, TROUBLE};
 use crate::offsets::{Found, Wanted};
+use crate::retry::Outage;
 use crate::{ClientError, OffsetSpec};
 
 impl Consumer {
@@ -49,7 +50,10 @@ impl Consumer {
                     let asked = by_leader.entry(leader).or_default();
                     asked.insert(partition.clone(), *spec);
                 }
-                Err(error) if error.is_retriable() => self.note_missing(partition, &error),
+                Err(error) if error.is_retriable() => {
+                    self.note_missing(partition, &error);
+                    self.note_failure(partition, &error);
+                }
                 Err(error) => failure = Err(error),
             }
         }
@@ -61,6 +65,9 @@ impl Consumer {
         match asked.await {
             Ok(None) => {}
             Ok(Some(error)) => {
+                for partition in wanted.keys().filter(|one| !found.contains_key(*one)) {
+                    self.note_failure(partition, &error);
+                }
                 tracing::debug!(
                     %error,
                     group = self.group_id(),
@@ -81,6 +88,7 @@ impl Consumer {
                 Some(found) => {
                     position.start = Some(Start::At(found.offset));
                     position.next = Some(found.offset);
+                    position.outage = None;
                 }
                 // A time behind the last record: one more round finds the end.
                 None => position.start = Some(Start::Find(OffsetSpec::Latest)),
@@ -93,7 +101,24 @@ impl Consumer {
     pub(super) fn note_missing(&self, partition: &TopicPartition, error: &ClientError) {
         let position = self.positions.get(partition);
         if position.is_some_and(|position| position.not_before.is_zero()) {
-            tracing::warn!(%partition, %error, "cannot read the partition yet; the consumer will retry");
+            let group = self.group_id();
+            tracing::warn!(%partition, group, %error, "cannot read the partition yet; the consumer will retry");
+        }
+    }
+
+    /// Records a failure that will be retried, and warns if the partition has been failing for a while.
+    pub(super) fn note_failure(&mut self, partition: &TopicPartition, error: &ClientError) {
+        let now = self.client.clock().monotonic();
+        let Some(position) = self.positions.get_mut(partition) else {
+            return;
+        };
+        if position
+            .outage
+            .get_or_insert(Outage::new(now))
+            .note_failure(now)
+        {
+            let group = self.group_id();
+            tracing::warn!(%partition, group, %error, "cannot read the partition; the consumer keeps retrying");
         }
     }
 }

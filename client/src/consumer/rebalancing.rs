@@ -73,16 +73,19 @@ impl Consumer {
     async fn leave_former(&mut self) {
         loop {
             if let Some(task) = &mut self.leaving {
-                if let Some(Err(error)) = task.join().await {
-                    tracing::warn!(%error, "failed to leave the previous consumer group cleanly");
-                }
+                task.join().await;
                 self.leaving = None;
             }
             // On its own: a poll may be dropped half-way.
             let Some(former) = self.former.take() else {
                 return;
             };
-            self.leaving = Some(TaskGuard::spawn(former.say()));
+            self.leaving = Some(TaskGuard::spawn(async move {
+                let group = former.group.config.group_id.clone();
+                if let Err(error) = former.say().await {
+                    tracing::warn!(%error, group, "failed to leave the previous consumer group cleanly");
+                }
+            }));
         }
     }
 
@@ -93,10 +96,23 @@ impl Consumer {
     /// The commit or the leave request failed. The consumer is closed anyway.
     pub async fn close(mut self) -> Result<(), ClientError> {
         self.leave_former().await;
-        match self.part() {
+        let left = match self.part() {
             Some(farewell) => farewell.say().await,
             None => Ok(()),
-        }
+        };
+        Box::pin(self.close_sessions()).await;
+        left
+    }
+
+    /// Returns why the group's coordinator is unavailable, once it has been for
+    /// [`ClientConfig::api_timeout`](crate::ClientConfig::api_timeout). The error includes the broker's message.
+    ///
+    /// The consumer keeps retrying, and [`poll`](Self::poll) does not fail for this reason. Call this after an empty
+    /// poll to give up instead, or in a health check.
+    pub fn coordinator_error(&self) -> Option<ClientError> {
+        let timeout = self.client.config().api_timeout;
+        let error = self.group.as_ref()?.ties.coordinator.failing_for(timeout)?;
+        Some(error.after_retries(timeout))
     }
 
     /// Counts as a poll: what polls returned is still being worked on.

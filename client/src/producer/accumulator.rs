@@ -104,6 +104,8 @@ pub(super) struct Accumulator {
     /// Buffers of batches that are done with: memory that is in use costs less than new.
     spare: Vec<Vec<u8>>,
     pub(super) metrics: ProducerMetrics,
+    /// The last error that was retried, until a batch is acknowledged.
+    pub(super) last_error: Option<String>,
 }
 
 impl Accumulator {
@@ -280,6 +282,9 @@ impl Accumulator {
         }
         self.unfinished.remove(&batch.order);
         self.metrics.note_end(&batch, outcome.is_ok());
+        if outcome.is_ok() {
+            self.last_error = None;
+        }
         if let (Some(transaction), Err(error)) = (&mut self.transaction, &outcome) {
             transaction.fail(error);
         }

@@ -81,7 +81,13 @@ impl Record {
         self
     }
 
-    /// An upper bound of the record's size in a batch of its own, in bytes.
+    /// Returns an upper bound of the size of an uncompressed batch that holds only this record, in bytes. The
+    /// producer rejects the record if this exceeds `max_request_bytes`.
+    pub fn batch_size_bytes(&self) -> usize {
+        self.size_bytes() + odeon_records::HEADER_BYTES
+    }
+
+    /// An upper bound of what the record adds to a batch, in bytes.
     pub(super) fn size_bytes(&self) -> usize {
         let length = |bytes: Option<&Bytes>| bytes.map_or(0, Bytes::len) + 5;
         let headers = self.headers.iter();

@@ -17,14 +17,17 @@ use super::record::BatchWritten;
 use super::request::{Verdicts, build};
 use super::transaction::Ongoing;
 use super::{Acks, ProducerConfig, Shared, Target};
+use crate::client::found;
 use crate::connection::Connection;
 use crate::pool::Pool;
 use crate::retry::Backoff;
 use crate::{Client, ClientError};
 
+mod expiry;
 mod identity;
 mod verdict;
 
+use expiry::Obstacles;
 use identity::Identification;
 
 /// What came back.
@@ -38,7 +41,8 @@ enum Event {
     },
     /// Batches have left that nobody answers, or could not.
     Left(NodeId, Vec<Batch>, Result<(), ClientError>),
-    Refreshed(bool),
+    /// A metadata refresh ended, with an error for each topic that it did not find.
+    Refreshed(HashMap<Arc<str>, ClientError>),
     Identified(Result<Identity, ClientError>),
 }
 
@@ -59,6 +63,7 @@ pub(super) struct Sender {
     pool: Arc<Pool>,
     nodes: BTreeMap<NodeId, Node>,
     identification: Identification,
+    obstacles: Obstacles,
     refreshing: bool,
     refresh_not_before: Duration,
     refresh_backoff: Backoff,
@@ -84,6 +89,7 @@ impl Sender {
             shared,
             nodes: BTreeMap::new(),
             identification,
+            obstacles: Obstacles::default(),
             refreshing: false,
             refresh_not_before: Duration::ZERO,
             events,
@@ -177,18 +183,6 @@ impl Sender {
         }
     }
 
-    fn expire(&mut self, now: Duration) {
-        let expired = self.shared.lock().expire(now, &self.shared.rules);
-        for batch in expired {
-            let error = ClientError::Expired {
-                partition: batch.partition.clone(),
-                timeout_ms: self.config.delivery_timeout.as_millis(),
-                last: batch.last_error.clone(),
-            };
-            self.give_up(batch, error);
-        }
-    }
-
     /// A batch ends without success.
     fn give_up(&mut self, batch: Batch, error: ClientError) {
         if batch.stamp.is_some() {
@@ -209,7 +203,11 @@ impl Sender {
         });
         match &node.connection {
             Some(connection) if !connection.is_closed() => {
-                return if node.in_flight < limit {
+                let throttled_until = connection.throttled_until();
+                return if throttled_until > now {
+                    *wake = earlier(*wake, Some(throttled_until));
+                    Target::Busy
+                } else if node.in_flight < limit {
                     Target::Node(id)
                 } else {
                     Target::Busy
@@ -256,14 +254,15 @@ impl Sender {
         let (client, events) = (self.client.clone(), self.events_in.clone());
         odeon_kernel::spawn(async move {
             let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
-            let found = match client.refresh_elsewhere(&names).await {
-                Ok((cluster, _)) => names.iter().all(|name| cluster.topic(name).is_some()),
-                Err(error) => {
-                    tracing::debug!(%error, ?names, "producer failed to refresh topic metadata");
-                    false
-                }
-            };
-            let _ = events.send(Event::Refreshed(found));
+            let learned = client.refresh_elsewhere(&names).await;
+            let errors = topics.iter().filter_map(|name| {
+                let topic = learned
+                    .as_ref()
+                    .map_err(Clone::clone)
+                    .and_then(|learned| found(learned, name));
+                Some((Arc::clone(name), topic.err()?))
+            });
+            let _ = events.send(Event::Refreshed(errors.collect()));
         });
         None
     }
@@ -359,14 +358,18 @@ impl Sender {
                 node.connecting = false;
                 match result {
                     Ok(connection) => {
+                        self.obstacles.brokers.remove(&id);
                         node.connection = Some(connection);
                         node.backoff = self.client.backoff();
                     }
                     Err(error) => {
-                        tracing::debug!(%error, broker = id, "producer failed to connect to a broker");
+                        let transactional_id = self.shared.transactional_id.as_deref();
+                        tracing::debug!(%error, transactional_id, broker = id, "producer failed to connect");
                         let pause = node.backoff.next(self.client.rng());
                         node.not_before = self.client.clock().monotonic() + pause;
                         self.forget_leads_of(id);
+                        self.shared.lock().last_error = Some(error.to_string());
+                        self.obstacles.brokers.insert(id, error);
                     }
                 }
             }
@@ -392,11 +395,17 @@ impl Sender {
                 self.landed(node);
                 self.sent_unanswered(batches, left);
             }
-            Some(Event::Refreshed(found)) => {
+            Some(Event::Refreshed(errors)) => {
                 self.refreshing = false;
-                if found {
-                    self.refresh_backoff = self.client.backoff();
+                match errors.iter().min_by_key(|(topic, _)| *topic) {
+                    None => self.refresh_backoff = self.client.backoff(),
+                    Some((topic, error)) => {
+                        let transactional_id = self.shared.transactional_id.as_deref();
+                        tracing::debug!(%error, transactional_id, %topic, "producer failed to refresh topic metadata");
+                        self.shared.lock().last_error = Some(error.to_string());
+                    }
                 }
+                self.obstacles.topics = errors;
                 let pause = self.refresh_backoff.next(self.client.rng());
                 self.refresh_not_before = self.now() + pause;
             }

@@ -137,7 +137,7 @@ impl TransactionalProducer {
     /// # Errors
     /// - [`ClientError::ProducerFenced`]: the producer can no longer be used.
     /// - [`ClientError::TransactionAborted`]: the pending commit of the previous transaction failed.
-    /// - The coordinator does not respond in time.
+    /// - Any other error: the outcome of the previous transaction is still unknown, and `begin` can be retried.
     pub async fn begin(&mut self) -> Result<Transaction<'_>, ClientError> {
         self.settle().await?;
         self.producer.shared.lock().transaction = Some(Ongoing::new(self.identity));
@@ -390,7 +390,8 @@ impl Transaction<'_> {
     /// - [`ClientError::TransactionAborted`]: nothing was committed.
     /// - [`ClientError::ProducerFenced`]: nothing was committed, unless the producer was fenced after the
     ///   commit.
-    /// - A [retriable](ClientError::is_retriable) error: the request timed out and the outcome is unknown.
+    /// - Any other error, such as a timeout or `UNKNOWN_SERVER_ERROR`: the outcome is unknown. Do not repeat the
+    ///   work: the producer's next `begin` repeats the commit and reports its outcome.
     pub async fn commit(self) -> Result<(), ClientError> {
         let owner = self.owner;
         owner.producer.flush().await;

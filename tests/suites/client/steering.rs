@@ -126,3 +126,34 @@ async fn whoever_chooses_partitions_has_left_the_group() {
     let members = admin.describe_group(&group).await.unwrap().members;
     assert!(members.is_empty(), "{members:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_session_follows_the_partitions_and_ends_with_the_consumer() {
+    let node = Node::builder().start().await.unwrap();
+    let client = Client::connect(&node.bootstrap()).await.unwrap();
+    let sessions = &node.gateway().fetch_sessions;
+    let topic = topic(&client, 3).await;
+    write(&client, &topic, 3, 1).await;
+    let mut consumer = reader(&client, &topic, 3);
+    for _ in 0..3 {
+        next(&mut consumer).await;
+    }
+    assert_eq!((sessions.len(), sessions.partitions()), (1, 3));
+
+    // The second round is fetched after the pause.
+    consumer.pause([&TopicPartition::new(topic.as_str(), 0)]);
+    for offset in 1..3 {
+        write(&client, &topic, 3, 1).await;
+        for _ in 0..2 {
+            assert_eq!(next(&mut consumer).await[0].offset, offset);
+        }
+    }
+    assert_eq!((sessions.len(), sessions.partitions()), (1, 2));
+    consumer.close().await.unwrap();
+    let closed = async {
+        while !sessions.is_empty() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, closed).await.unwrap();
+}

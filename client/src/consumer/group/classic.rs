@@ -20,7 +20,6 @@ use crate::committed::Committer;
 use crate::consumer::assignor::{
     COOPERATIVE, PROTOCOL_TYPE, RANGE, decode_assignment, encode_subscription,
 };
-use crate::coordinator::Coordinator;
 use crate::retry::millis;
 
 mod heartbeats;
@@ -34,7 +33,7 @@ use sharing::{Shared, share, watch_topics};
 pub(super) async fn take_part(mut seat: Seat) {
     let client = seat.coordinator.client.clone();
     // Joining takes as long as the others need, which shall hold up no commit.
-    seat.coordinator = Coordinator::new(client.clone(), &seat.config.group_id);
+    seat.coordinator = seat.coordinator.with_own_connection();
     let mut member = Member::new(seat);
     loop {
         let claimed = match member.join().await {
@@ -198,7 +197,7 @@ impl Member {
         let skips_assignment = joined.skip_assignment;
         let protocol = joined.protocol_name.clone().unwrap_or_default();
         let (mut assignments, shared) = match leads {
-            true => share(&client, joined).await?,
+            true => share(&client, &self.seat.config.group_id, joined).await?,
             false => (Vec::new(), Shared::new()),
         };
         if skips_assignment {

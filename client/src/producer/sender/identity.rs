@@ -84,10 +84,12 @@ impl Sender {
     }
 
     pub(super) fn identified(&mut self, result: Result<Identity, ClientError>) {
+        self.obstacles.identity = result.as_ref().err().cloned();
         self.identification = match result {
             Ok(identity) => Identification::Have(identity),
             Err(error) => {
                 tracing::debug!(%error, "producer failed to get a producer id");
+                self.shared.lock().last_error = Some(error.to_string());
                 // A broker that cannot be reached, or a token that cannot be had, may be there soon.
                 if !error.is_retriable() && error.code().is_some() {
                     self.shared.lock().give_up_queued(&error);

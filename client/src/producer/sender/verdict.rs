@@ -59,7 +59,10 @@ impl Sender {
         }
         let what = format!("write to {}", batch.partition);
         let error = ClientError::refused(what, code.code(), verdict.message);
-        if is_about_metadata(code) {
+        if is_about_replication(code) {
+            // A deposed leader has no followers, and does not know that it was replaced.
+            self.client.forget_leader(&batch.partition);
+        } else if is_about_metadata(code) {
             match code {
                 ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch => {
                     self.client.forget_leader(&batch.partition);
@@ -116,8 +119,20 @@ impl Sender {
         }
         batch.not_before = self.now() + pause;
         batch.last_error = Some(error.to_string());
-        self.shared.lock().requeue(batch);
+        let mut accumulator = self.shared.lock();
+        accumulator.last_error.clone_from(&batch.last_error);
+        accumulator.requeue(batch);
     }
+}
+
+/// Whether the leader could not replicate a batch.
+fn is_about_replication(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::RequestTimedOut
+            | ErrorCode::NotEnoughReplicas
+            | ErrorCode::NotEnoughReplicasAfterAppend
+    )
 }
 
 /// Whether a batch is larger than its topic, or a segment of it, takes.

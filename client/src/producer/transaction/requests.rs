@@ -206,6 +206,12 @@ pub(super) async fn end(
         ErrorCode::None => Ok(identity),
         // Nothing of what was to be aborted has reached the coordinator.
         ErrorCode::InvalidTxnState if is_classic && !commit => Ok(identity),
+        // The coordinator may have logged the decision before it failed. The next `begin` repeats the request.
+        _ if code == ErrorCode::UnknownServerError || commit && !rules_out_commit(code) => {
+            let action = if commit { "commit" } else { "abort" };
+            let what = format!("{action} the transaction of '{id}' (outcome unknown)");
+            Err(ClientError::refused(what, answer.error_code, None))
+        }
         _ if commit => judge(what, answer.error_code).map(|()| identity),
         _ => {
             let error = ClientError::refused(what(), answer.error_code, None);
@@ -214,18 +220,37 @@ pub(super) async fn end(
     }
 }
 
+/// Whether an error of EndTxn shows that the coordinator did not accept the request.
+fn rules_out_commit(code: ErrorCode) -> bool {
+    is_fatal(code)
+        || matches!(
+            code,
+            ErrorCode::TransactionAbortable
+                | ErrorCode::InvalidProducerIdMapping
+                | ErrorCode::UnknownProducerId
+        )
+}
+
+/// Whether the producer cannot continue after an error.
+fn is_fatal(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::InvalidProducerEpoch
+            | ErrorCode::ProducerFenced
+            | ErrorCode::InvalidTxnState
+            | ErrorCode::TransactionalIdAuthorizationFailed
+            | ErrorCode::ClusterAuthorizationFailed
+            | ErrorCode::UnsupportedVersion
+            | ErrorCode::UnsupportedForMessageFormat
+    )
+}
+
 /// What a coordinator's code means: that all is well, that the transaction is to be aborted, or that the
 /// producer is shut out.
 fn judge(what: impl FnOnce() -> String, code: i16) -> Result<(), ClientError> {
-    check(what, code, None).map_err(|error| match ErrorCode::from_code(code) {
-        ErrorCode::InvalidProducerEpoch
-        | ErrorCode::ProducerFenced
-        | ErrorCode::InvalidTxnState
-        | ErrorCode::TransactionalIdAuthorizationFailed
-        | ErrorCode::ClusterAuthorizationFailed
-        | ErrorCode::UnsupportedVersion
-        | ErrorCode::UnsupportedForMessageFormat => ClientError::ProducerFenced(Box::new(error)),
-        _ => error.aborts(),
+    check(what, code, None).map_err(|error| match is_fatal(ErrorCode::from_code(code)) {
+        true => ClientError::ProducerFenced(Box::new(error)),
+        false => error.aborts(),
     })
 }
 

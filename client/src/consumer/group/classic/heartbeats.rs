@@ -37,8 +37,9 @@ impl Word {
 pub(super) async fn beat(mut seat: Seat, member: Committer, word: watch::Sender<Word>) {
     let client = seat.coordinator.client.clone();
     let clock = SharedClock::clone(client.clock());
-    let timeout = client.config().request_timeout;
     let config = seat.config.clone();
+    // An unresponsive coordinator may have a successor, which expects a heartbeat within the session timeout.
+    let timeout = client.config().request_timeout.min(config.session_timeout);
     loop {
         clock.sleep(config.heartbeat_interval).await;
         if seat.has_lost_attention() {

@@ -26,6 +26,7 @@ const MISSING_PAUSE: Duration = Duration::from_secs(5);
 /// Shares the partitions among the members that joined.
 pub(super) async fn share(
     client: &Client,
+    group: &str,
     joined: JoinGroupResponse,
 ) -> Result<(Vec<SyncGroupRequestAssignment>, Shared), ClientError> {
     let is_cooperative = joined.protocol_name.as_deref() == Some(COOPERATIVE);
@@ -37,7 +38,7 @@ pub(super) async fn share(
     let subscribers = subscribers.collect::<Result<Vec<_>, _>>()?;
     let names = subscribers.iter().flat_map(|one| &one.topics);
     let names: BTreeSet<&str> = names.map(String::as_str).collect();
-    let partitions = count(client, &Vec::from_iter(names)).await?;
+    let partitions = count(client, group, &Vec::from_iter(names)).await?;
     let assignment = match is_cooperative {
         true => assign_cooperatively(&subscribers, &partitions),
         false => assign(&subscribers, &partitions),
@@ -54,7 +55,7 @@ pub(super) async fn share(
 }
 
 /// Asks how many partitions there are. All members wait for it.
-async fn count(client: &Client, names: &[&str]) -> Result<Shared, ClientError> {
+async fn count(client: &Client, group: &str, names: &[&str]) -> Result<Shared, ClientError> {
     let deadline = Deadline::after(client.clock(), NEW_TOPIC);
     let mut backoff = client.backoff();
     loop {
@@ -70,6 +71,7 @@ async fn count(client: &Client, names: &[&str]) -> Result<Shared, ClientError> {
         }
         if !client.pause(&mut backoff, &deadline).await {
             tracing::warn!(
+                group,
                 ?missing,
                 "subscribed topics do not exist; the group's assignment omits them until they are created"
             );
