@@ -172,13 +172,17 @@ impl Reader {
             self.unprinted = first.map(|first| (first.partition.clone(), first.offset));
             if records.is_empty() {
                 self.out.look();
+                // Once the consumer has joined, it waits out any outage.
+                if self.consumer.metrics().rebalances == 0 {
+                    self.consumer.coordinator_error().map_or(Ok(()), Err)?;
+                }
             }
             if args.until_end && args.group.is_some() {
                 self.find_ends_of_assignment().await?;
             }
             for record in &records {
                 if !self.is_wanted(record) {
-                    self.end(&record.partition);
+                    self.end(record);
                     continue;
                 }
                 if self.left == 0 {
@@ -217,13 +221,12 @@ impl Reader {
         end.is_none_or(|end| record.offset < *end)
     }
 
-    /// What is behind a partition's end stays for the group's next member.
-    fn end(&mut self, partition: &TopicPartition) {
-        let end = self.ends.as_ref().and_then(|ends| ends.get(partition));
-        if let Some(end) = end.copied()
-            && self.consumer.position(partition) > Some(end)
-        {
-            self.consumer.seek(partition, Start::At(end));
+    /// Leaves `record`, which is after its partition's end, and those that follow for the group's next member. The
+    /// end itself may be lower than the committed offset, if a deposed leader reported it.
+    fn end(&mut self, record: &ConsumedRecord) {
+        let partition = &record.partition;
+        if self.consumer.position(partition) > Some(record.offset) {
+            self.consumer.seek(partition, Start::At(record.offset));
             self.consumer.pause([partition]);
         }
     }
