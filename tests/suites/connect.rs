@@ -17,6 +17,7 @@ use tempfile::TempDir;
 mod actors;
 mod cluster;
 mod processes;
+mod rebalances;
 mod records;
 mod rest;
 mod supervision;

@@ -166,8 +166,9 @@ impl<'a> Sink<'a> {
         if let Ok(Ok(true)) = clock::timeout(run.clock(), CHECK_TIMEOUT, checking).await {
             self.flush().await?;
             run.check_assignment().await?;
+            let revoked = self.consumer.assignment();
             self.consumer = self.client.consumer(self.config.consumer.config());
-            let revoked: Vec<_> = std::mem::take(&mut self.delivered).into_keys().collect();
+            self.delivered.clear();
             self.committed.clear();
             if !revoked.is_empty() {
                 self.connector.revoked(revoked).await?;
