@@ -73,17 +73,9 @@ fn is_key_of<C: Config>() -> impl Fn(&str) -> bool {
     move |key| keys.iter().any(|known| known.is_named(key))
 }
 
-/// Whether Kafka allows a character in a topic's name.
-pub(crate) fn is_topic_character(character: char) -> bool {
-    character.is_ascii_alphanumeric() || matches!(character, '.' | '_' | '-')
-}
-
 /// Whether Kafka accepts `name` as a topic's.
 pub(crate) fn is_topic_name(name: &str) -> bool {
-    (1..=249).contains(&name.len())
-        && name.chars().all(is_topic_character)
-        && name != "."
-        && name != ".."
+    odeon_model::check_topic_name(name).is_ok()
 }
 
 /// What [`is_topic_name`] checks, for an error message.

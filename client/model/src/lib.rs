@@ -6,6 +6,7 @@ pub mod config;
 mod error_code;
 mod ids;
 mod properties;
+mod topic_name;
 
 pub use error_code::ErrorCode;
 pub use ids::{
@@ -13,3 +14,4 @@ pub use ids::{
     TopicPartition, Uuid, is_internal,
 };
 pub use properties::{PropertiesError, parse_properties};
+pub use topic_name::{check_topic_name, is_topic_character, topic_name_problem};

@@ -15,8 +15,6 @@ use crate::config::keys::Tolerance;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How much of a key or value `errors.log.include.messages` shows.
 const LOGGED_BYTES: usize = 1_000;
-/// An upper bound of what a batch and its framing add to a record.
-const OVERHEAD_BYTES: usize = 128;
 
 /// A bad record as it was before converters and transforms.
 #[derive(Debug)]
@@ -92,16 +90,6 @@ impl BadRecord {
             self.origin()
         ))
     }
-}
-
-/// An upper bound of the size of a batch that holds only `record`.
-pub(super) fn batch_bytes(record: &Record) -> usize {
-    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-    let headers = record
-        .headers
-        .iter()
-        .map(|header| header.key.len() + length(&header.value) + 10);
-    length(&record.key) + length(&record.value) + headers.sum::<usize>() + OVERHEAD_BYTES
 }
 
 /// Applies `errors.tolerance` to the bad records of one run.
@@ -212,7 +200,7 @@ fn dead_letter(run: &Run, topic: &str, bad: BadRecord, mut error: String) -> Rec
     }
     record.headers.extend(context.iter().cloned());
     let limit = run.config.producer.config().max_request_bytes;
-    if batch_bytes(&record) > limit {
+    if record.batch_size_bytes() > limit {
         // The record may be bad because of its size. Its start is more use than a failed task.
         let size = record.value.as_ref().map_or(0, Bytes::len).to_string();
         record.headers = context;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use odeon_client::Record;
 
-use super::bad_records::{BadRecord, batch_bytes, tolerates};
+use super::bad_records::{BadRecord, tolerates};
 use super::failure::Failure;
 use super::pipeline::RecordError;
 use super::run::Run;
@@ -151,7 +151,7 @@ fn encode(batch: SourceBatch, pipeline: &mut Pipeline, rules: &Rules) -> Result<
 impl Rules {
     /// Why the broker would reject `record`, which follows the accepted record `previous`.
     fn problem(&self, record: &Record, previous: Option<&Record>) -> Option<String> {
-        let (size, topic) = (batch_bytes(record), &*record.topic);
+        let (size, topic) = (record.batch_size_bytes(), &*record.topic);
         if size > self.max_bytes {
             let limit = self.max_bytes;
             return Some(format!(

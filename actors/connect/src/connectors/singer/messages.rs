@@ -4,11 +4,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use odeon_model::is_topic_character;
 use serde_json::{Value as Json, json};
 
 use super::SingerSourceConfig;
 use super::shape::Stream;
-use crate::config::is_topic_character;
 use crate::connectors::output::Output;
 use crate::connectors::parser::EXCERPT_BYTES;
 use crate::{ConnectError, Record, Result, SourceBatch, Value};
