@@ -269,6 +269,7 @@ fn nodes_come_and_go() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn nodes_that_were_stopped_leave_nothing_behind() {
     let inner = [
         "embedded::nodes_come_and_go",

@@ -145,8 +145,8 @@ pub trait DiskFile: Send + Sync + Debug {
         bytes.truncate(read);
         Ok(bytes)
     }
-    /// As [`DiskFile::read_at`] if all of it is in memory, `None` if the device would have to be
-    /// waited for. A disk that cannot tell reads.
+    /// As [`DiskFile::read_at`] if all of it is in memory, and `None` if the read might wait for a device. Async
+    /// threads call this. The default suits disks that never wait.
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
         self.read_at(buf, offset).map(Some)
     }

@@ -115,6 +115,9 @@ impl Drop for Runtime {
 
 /// The calling thread's id on Linux, which sets priorities by thread.
 fn thread_id() -> Option<Pid> {
+    if !crate::system::uses_linux_calls() {
+        return None;
+    }
     let link = std::fs::read_link("/proc/thread-self").ok()?;
     Pid::from_raw(link.file_name()?.to_str()?.parse().ok()?)
 }

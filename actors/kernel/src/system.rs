@@ -2,10 +2,21 @@
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
+use std::sync::LazyLock;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// Whether system calls that only Linux has are used. `ODEON_PORTABLE=1` in the environment selects the fallbacks of
+/// other systems on Linux too, so that they can be tested there.
+pub fn uses_linux_calls() -> bool {
+    static USED: LazyLock<bool> = LazyLock::new(|| {
+        cfg!(target_os = "linux")
+            && std::env::var_os("ODEON_PORTABLE").is_none_or(|value| value != "1")
+    });
+    *USED
+}
 
 /// The machine's own name, `localhost` when it has none.
 pub fn host_name() -> String {
@@ -29,8 +40,11 @@ pub fn parent_process() -> Option<i32> {
 /// this process. For threads that are short of time and need little of it: on a machine with too much to
 /// do they would be late otherwise, and be taken for dead.
 pub fn prefer_this_thread() {
-    // Not allowed without a right to it: then it stays one of many.
-    let _ = rustix::process::setpriority_process(None, PREFERRED);
+    // Elsewhere the call would apply to the whole process.
+    if uses_linux_calls() {
+        // Without the privilege, the thread keeps its priority.
+        let _ = rustix::process::setpriority_process(None, PREFERRED);
+    }
 }
 
 /// How nice a preferred thread is to others.
@@ -38,33 +52,43 @@ const PREFERRED: i32 = -10;
 
 /// Whether the other end of a pipe is still there; true for all that is no pipe.
 pub fn has_reader(pipe: &impl AsFd) -> bool {
-    let mut asked = [PollFd::new(pipe, PollFlags::empty())];
+    // macOS reports a closed pipe only when an event is requested, and as a hang-up.
+    let mut asked = [PollFd::new(pipe, PollFlags::OUT)];
     let at_once = Timespec {
         tv_sec: 0,
         tv_nsec: 0,
     };
     let has_news = poll(&mut asked, Some(&at_once)).is_ok_and(|count| count > 0);
-    let is_gone = |one: &PollFd<'_>| one.revents().contains(PollFlags::ERR);
+    let is_gone = |one: &PollFd<'_>| one.revents().intersects(PollFlags::ERR | PollFlags::HUP);
     !(has_news && asked.iter().any(is_gone))
 }
 
 /// Has a TCP socket whose other end is on this machine send without pacing: there is no link to spare. Where a
 /// system paces all sockets (BBR), its timers cost as much as the sending itself.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
 pub fn send_unpaced(socket: &impl AsFd) {
-    // Linux always has this one, and allows it to everybody unless told otherwise: then it stays as it is.
-    let _ = rustix::net::sockopt::set_tcp_congestion(socket, "reno");
+    #[cfg(target_os = "linux")]
+    if uses_linux_calls() {
+        // Linux always has Reno. Where it is not permitted, the socket keeps its congestion control.
+        let _ = rustix::net::sockopt::set_tcp_congestion(socket, "reno");
+    }
 }
 
-/// Raises the limit of open files to what the system allows: descriptors are cheap, running out of
-/// them is not.
+/// Raises the limit of open files as far as the system allows.
 pub fn raise_descriptor_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        maximum: limit.maximum,
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let Some(current) = current else {
+        return;
     };
-    // Where it is not allowed, what is in force must do.
-    let _ = setrlimit(Resource::Nofile, raised);
+    // macOS reports no hard limit, but rejects values above `kern.maxfilesperproc`.
+    let candidates =
+        std::iter::successors(Some(maximum.unwrap_or(1 << 20)), |limit| Some(limit / 2));
+    for limit in candidates.take_while(|limit| *limit > current) {
+        let current = Some(limit);
+        if setrlimit(Resource::Nofile, Rlimit { current, maximum }).is_ok() {
+            return;
+        }
+    }
 }
 
 /// How many files and sockets the process may have open.
@@ -94,7 +118,7 @@ pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     )
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use rustix::net::{AddressFamily, SocketType, socket, sockopt};
 
@@ -103,7 +127,9 @@ mod tests {
     #[test]
     fn an_unpaced_socket_leaves_the_systems_congestion_control() {
         let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+        let default = sockopt::tcp_congestion(&socket).unwrap();
         send_unpaced(&socket);
-        assert_eq!(sockopt::tcp_congestion(&socket).unwrap(), "reno");
+        let expected = if uses_linux_calls() { "reno" } else { &default };
+        assert_eq!(sockopt::tcp_congestion(&socket).unwrap(), expected);
     }
 }

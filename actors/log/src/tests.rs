@@ -63,6 +63,16 @@ fn try_manager_on(disk: SharedDisk, dir: &Path) -> Result<LogManager> {
     LogManager::open(config, disk, clock(), Arc::new(Rng::from_seed(1)))
 }
 
+/// Ends a test of an optimization that the portable fallbacks do not have.
+macro_rules! needs_linux_calls {
+    () => {
+        if !odeon_kernel::system::uses_linux_calls() {
+            return;
+        }
+    };
+}
+use needs_linux_calls;
+
 fn clock() -> SharedClock {
     Arc::new(SystemClock::new())
 }

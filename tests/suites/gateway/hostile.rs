@@ -240,6 +240,7 @@ async fn describe(target: &Target, group: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn hostile_frames_do_no_harm() {
     let mut target = tokio::task::block_in_place(Target::start);
     let samples = Arc::new(samples::all(&target.world));

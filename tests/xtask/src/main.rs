@@ -18,6 +18,7 @@ mod fuzz;
 mod groups;
 mod nodes;
 mod package;
+mod portable;
 mod records;
 mod release;
 mod released;
@@ -129,6 +130,8 @@ enum Command {
     Upgrade(upgrade::Arguments),
     /// Build a tarball and a Debian package in target/packages
     Package(package::Arguments),
+    /// Type-check for macOS, and run the tests with the fallbacks that macOS uses
+    Portable(portable::Arguments),
 }
 
 fn main() -> ExitCode {
@@ -162,6 +165,7 @@ fn main() -> ExitCode {
         Command::ReleasedExamples => released::check_examples(),
         Command::Upgrade(arguments) => upgrade::run(&arguments),
         Command::Package(arguments) => package::run(&arguments),
+        Command::Portable(arguments) => portable::run(&arguments),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -2,20 +2,18 @@
 #![expect(clippy::disallowed_methods, reason = "this is the seam")]
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags};
-use rustix::io::{Errno, ReadWriteFlags};
+use super::{DirEntry, DirLock, Disk, DiskFile, OpenMode};
+#[cfg(target_os = "linux")]
+use crate::system::uses_linux_calls;
 
-use super::{DirEntry, DirLock, Disk, DiskFile, DiskTree, OpenMode, SpareFile};
-
-/// More than two blocks of any file system.
-const APART_BYTES: u64 = 256 << 10;
+#[cfg(target_os = "linux")]
+mod linux;
 
 /// The operating system's file systems.
 #[derive(Debug, Clone, Copy, Default)]
@@ -30,7 +28,7 @@ impl Disk for RealDisk {
             OpenMode::Create => options.read(true).write(true).create(true).truncate(false),
             OpenMode::CreateNew => options.read(true).write(true).create_new(true),
         };
-        Ok(Arc::new(RealFile(options.open(path)?)))
+        Ok(Arc::new(RealFile::new(options.open(path)?)))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -70,31 +68,23 @@ impl Disk for RealDisk {
         } else {
             path
         };
-        File::open(path)?.sync_all()
+        sync(&File::open(path)?, File::sync_all)
     }
 
-    fn tree(&self, path: &Path) -> io::Result<Option<Arc<dyn DiskTree>>> {
-        for entry in fs::read_dir(path)? {
-            let entry = entry?;
-            if entry.file_type()?.is_symlink() && entry.path().is_dir() {
-                // What it leads to may be on another disk, which would not be synced.
-                return Ok(None);
-            }
+    #[cfg(target_os = "linux")]
+    fn tree(&self, path: &Path) -> io::Result<Option<Arc<dyn super::DiskTree>>> {
+        match uses_linux_calls() {
+            true => linux::tree(path),
+            false => Ok(None),
         }
-        Ok(Some(Arc::new(RealTree(File::open(path)?))))
     }
 
-    fn spare(&self, folder: &Path, size_bytes: u64) -> io::Result<Box<dyn SpareFile>> {
-        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-        let file = rustix::fs::open(folder, flags, Mode::from_raw_mode(0o666))?;
-        let file = RealFile(file.into());
-        file.allocate(0, size_bytes)?;
-        // ext4 keeps four extents in the inode and more in a block, which it would take and free again with each
-        // sync while appends wait. With five more that lie apart, the block stays.
-        for extent in 1..=5 {
-            file.allocate(size_bytes + extent * APART_BYTES, 1)?;
+    #[cfg(target_os = "linux")]
+    fn spare(&self, folder: &Path, size_bytes: u64) -> io::Result<Box<dyn super::SpareFile>> {
+        match uses_linux_calls() {
+            true => linux::spare(folder, size_bytes),
+            false => Err(io::ErrorKind::Unsupported.into()),
         }
-        Ok(Box::new(file))
     }
 
     fn exists(&self, path: &Path) -> bool {
@@ -113,17 +103,8 @@ impl Disk for RealDisk {
             .write(true)
             .open(path)?;
         rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
-        if rustix::fs::fstatfs(&file)?.f_type == rustix::fs::NFS_SUPER_MAGIC {
-            // There both kinds are one, and the second would be refused for the first.
-            return Ok(Box::new(RealLock(file)));
-        }
-        // Java's kind of lock, so that Apache Kafka and a node never use one directory together.
-        let refused = |error| match error {
-            Errno::ACCESS | Errno::AGAIN => io::ErrorKind::WouldBlock.into(),
-            other => io::Error::from(other),
-        };
-        rustix::fs::fcntl_lock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)
-            .map_err(refused)?;
+        #[cfg(target_os = "linux")]
+        linux::lock_against_java(&file)?;
         Ok(Box::new(RealLock(file)))
     }
 }
@@ -133,25 +114,38 @@ struct RealLock(#[expect(dead_code, reason = "held open: closing it releases the
 
 impl DirLock for RealLock {}
 
-#[derive(Debug)]
-struct RealTree(File);
+/// On macOS `fsync` leaves data in the drive's cache, and only `F_FULLFSYNC` survives a power loss.
+#[cfg(target_vendor = "apple")]
+fn sync(file: &File, _: fn(&File) -> io::Result<()>) -> io::Result<()> {
+    use rustix::io::{Errno, retry_on_intr};
 
-impl DiskTree for RealTree {
-    // Linux tells each opened file of the failures since it was opened.
-    fn sync_all(&self) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(&self.0)?)
-    }
+    Ok(match retry_on_intr(|| rustix::fs::fcntl_fullfsync(file)) {
+        // Network file systems have only `fsync`.
+        Err(Errno::NOTSUP | Errno::NOTTY) => retry_on_intr(|| rustix::fs::fsync(file)),
+        synced => synced,
+    }?)
+}
+
+#[cfg(not(target_vendor = "apple"))]
+fn sync(file: &File, call: fn(&File) -> io::Result<()>) -> io::Result<()> {
+    call(file)
 }
 
 #[derive(Debug)]
-struct RealFile(File);
+struct RealFile {
+    file: File,
+    /// Whether the file system keeps its files in memory. Looked up only where it rejects `RWF_NOWAIT`.
+    #[cfg(target_os = "linux")]
+    is_in_memory: std::sync::OnceLock<bool>,
+}
 
-impl SpareFile for RealFile {
-    fn name(&self, path: &Path) -> io::Result<()> {
-        // Linking the descriptor itself takes a privilege.
-        let from = format!("/proc/self/fd/{}", self.0.as_raw_fd());
-        let follows = AtFlags::SYMLINK_FOLLOW;
-        Ok(rustix::fs::linkat(CWD, from, CWD, path, follows)?)
+impl RealFile {
+    fn new(file: File) -> Self {
+        Self {
+            file,
+            #[cfg(target_os = "linux")]
+            is_in_memory: std::sync::OnceLock::new(),
+        }
     }
 }
 
@@ -159,7 +153,7 @@ impl DiskFile for RealFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut filled = 0;
         while let Some(rest) = buf.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-            match self.0.read_at(rest, offset + filled as u64) {
+            match self.file.read_at(rest, offset + filled as u64) {
                 Ok(0) => break,
                 Ok(n) => filled += n,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -169,40 +163,35 @@ impl DiskFile for RealFile {
         Ok(filled)
     }
 
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
-        let wanted = buf.len();
-        let flags = ReadWriteFlags::NOWAIT;
-        match rustix::io::preadv2(&self.0, &mut [IoSliceMut::new(buf)], offset, flags) {
-            Ok(read) if read == wanted => Ok(Some(read)),
-            // A part is in memory, or the file ends here.
-            Ok(_) | Err(Errno::AGAIN | Errno::INTR) => Ok(None),
-            // A file system or a kernel that cannot tell.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
-                self.read_at(buf, offset).map(Some)
-            }
-            Err(error) => Err(error.into()),
+        #[cfg(target_os = "linux")]
+        if uses_linux_calls() {
+            return linux::read_cached_at(self, buf, offset);
         }
+        Ok(None)
     }
 
+    #[cfg(target_os = "linux")]
     fn can_send(&self) -> bool {
-        true
+        uses_linux_calls()
     }
 
-    fn send_at(&self, socket: BorrowedFd<'_>, offset: u64, len: usize) -> io::Result<usize> {
-        let mut offset = offset;
-        Ok(rustix::fs::sendfile(
-            socket,
-            &self.0,
-            Some(&mut offset),
-            len,
-        )?)
+    #[cfg(target_os = "linux")]
+    fn send_at(
+        &self,
+        socket: std::os::fd::BorrowedFd<'_>,
+        offset: u64,
+        len: usize,
+    ) -> io::Result<usize> {
+        linux::send_at(&self.file, socket, offset, len)
     }
 
     fn write_all_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         let mut offset = offset;
-        // IOV_MAX is 1024 on Linux.
+        // IOV_MAX is 1024 on Linux and macOS.
         for group in slices.chunks(1024) {
-            let mut written = rustix::io::pwritev(&self.0, group, offset)?;
+            let mut written = rustix::io::pwritev(&self.file, group, offset)?;
             offset += written as u64;
             // A short write is rare (a full disk, a signal): finish slice by slice.
             for slice in group {
@@ -211,7 +200,7 @@ impl DiskFile for RealFile {
                     continue;
                 }
                 let rest = slice.get(written..).unwrap_or_default();
-                self.0.write_all_at(rest, offset)?;
+                self.file.write_all_at(rest, offset)?;
                 offset += rest.len() as u64;
                 written = 0;
             }
@@ -220,33 +209,33 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        sync(&self.file, File::sync_data)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
-        Ok(rustix::fs::fallocate(
-            &self.0,
-            rustix::fs::FallocateFlags::KEEP_SIZE,
-            offset,
-            len,
-        )?)
+        #[cfg(target_os = "linux")]
+        if uses_linux_calls() {
+            return linux::allocate(&self.file, offset, len);
+        }
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     fn reserved_bytes(&self) -> io::Result<u64> {
-        let metadata = self.0.metadata()?;
+        let metadata = self.file.metadata()?;
         Ok((metadata.blocks() * 512).saturating_sub(metadata.len()))
     }
 
     fn modified_ms(&self) -> io::Result<i64> {
-        let modified = self.0.metadata()?.modified()?;
+        let modified = self.file.metadata()?.modified()?;
         let since_epoch = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
     }

@@ -305,6 +305,7 @@ impl LogManager {
             None => self.emptiest()?,
         };
         let path = dir.state.path().join(dir_name(partition));
+        self.check_letter_case(dir, &path)?;
         self.make_way(dir, partition)?;
         let recovered = self.make_folder(dir, &path, topic_id)?;
         let place = self.place(path);
@@ -345,6 +346,22 @@ impl LogManager {
             dir.state.judge(error);
         }
         result
+    }
+
+    /// Rejects a path that leads to a directory of another name, as it can on macOS. Two logs would share its files.
+    fn check_letter_case(&self, dir: &Dir, path: &Path) -> Result<()> {
+        if !self.disk.exists(path) {
+            return Ok(());
+        }
+        let parent = dir.state.path();
+        let entries = self.disk.read_dir(parent).at("listing", parent)?;
+        if entries.iter().any(|entry| path.ends_with(&entry.name)) {
+            return Ok(());
+        }
+        Err(LogError::Corrupt {
+            path: path.to_owned(),
+            detail: "this file system ignores letter case, and another topic's name differs only in case".to_owned(),
+        })
     }
 
     /// Makes the folder of a new log, which is durable after the log's first sync.

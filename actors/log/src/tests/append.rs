@@ -57,6 +57,7 @@ fn an_offset_inside_a_batch_returns_that_batch() {
 
 #[test]
 fn a_read_that_would_wait_for_the_disk_says_so() {
+    needs_linux_calls!();
     let faults = Arc::new(Mutex::new(Faults::default()));
     let disk = FaultyDisk {
         faults: faults.clone(),
@@ -409,6 +410,7 @@ fn page_cache_mode_publishes_at_once_and_keeps_the_recovery_point() {
 
 #[test]
 fn large_appends_reserve_blocks_and_give_them_back() {
+    needs_linux_calls!();
     use std::os::unix::fs::MetadataExt;
     let bed = Bed::new();
     let log = bed.create(LogConfig::default());
@@ -426,6 +428,7 @@ fn large_appends_reserve_blocks_and_give_them_back() {
 
 #[test]
 fn a_log_of_the_page_cache_reserves_blocks_only_while_the_disk_is_quiet() {
+    needs_linux_calls!();
     use std::os::unix::fs::MetadataExt;
     let bed = Bed::new();
     let log = bed.create(LogConfig {

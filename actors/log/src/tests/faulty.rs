@@ -19,6 +19,8 @@ pub(super) struct Faults {
     pub(super) reads: Vec<PathBuf>,
     /// Nothing is in memory.
     pub(super) cold: bool,
+    /// A name exists if it does in lower case.
+    pub(super) ignores_case: bool,
     /// Files that are open, and how many may be.
     pub(super) open: usize,
     pub(super) open_max: usize,
@@ -31,6 +33,7 @@ impl Default for Faults {
             syncs: None,
             reads: Vec::new(),
             cold: false,
+            ignores_case: false,
             open: 0,
             open_max: usize::MAX,
         }
@@ -105,7 +108,8 @@ impl Disk for FaultyDisk {
         RealDisk.sync_dir(path)
     }
     fn exists(&self, path: &Path) -> bool {
-        RealDisk.exists(path)
+        let lower = || path.with_file_name(path.file_name().unwrap().to_ascii_lowercase());
+        RealDisk.exists(path) || self.faults.lock().unwrap().ignores_case && lower().exists()
     }
     fn space_bytes(&self, path: &Path) -> io::Result<(u64, u64)> {
         RealDisk.space_bytes(path)
@@ -155,4 +159,19 @@ impl DiskFile for FaultyFile {
     fn modified_ms(&self) -> io::Result<i64> {
         self.file.modified_ms()
     }
+}
+
+#[test]
+fn topics_that_differ_in_case_do_not_share_a_directory_where_case_is_ignored() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), FaultyDisk::default());
+    disk.faults.lock().unwrap().ignores_case = true;
+    let manager = manager_on(Arc::new(disk), dir.path());
+    let create = |topic, id| {
+        let partition = TopicPartition::new(topic, 0);
+        manager.create(&partition, Uuid([id; 16]), LogConfig::default())
+    };
+    create("orders", 1).unwrap();
+    let error = create("Orders", 2).unwrap_err().to_string();
+    assert!(error.contains("differs only in case"), "{error}");
+    create("Payments", 3).unwrap();
 }

@@ -39,6 +39,7 @@ fn filled(log: &Log, batches: usize) -> LogWriter {
 
 #[test]
 fn a_socket_takes_what_a_reader_reads() {
+    needs_linux_calls!();
     let bed = Bed::new();
     let log = bed.create(LogConfig {
         segment_bytes: 3 << 20,
@@ -73,6 +74,7 @@ fn a_socket_takes_what_a_reader_reads() {
 
 #[test]
 fn what_is_better_read_is_no_part() {
+    needs_linux_calls!();
     let bed = Bed::new();
     let log = bed.create(LogConfig::default());
     let mut writer = filled(&log, 10);
@@ -102,6 +104,7 @@ fn what_is_better_read_is_no_part() {
 
 #[test]
 fn a_part_outlives_its_log_but_not_a_truncation() {
+    needs_linux_calls!();
     let bed = Bed::new();
     let log = bed.create(LogConfig::default());
     let mut writer = filled(&log, 10);

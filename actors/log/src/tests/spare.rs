@@ -64,6 +64,7 @@ fn idle(writer: &mut LogWriter) {
 
 #[test]
 fn a_log_keeps_its_next_segment_through_a_short_pause_but_not_as_a_trickle() {
+    needs_linux_calls!();
     let bed = Bed::new();
     let mut writer = writer_of(&bed, SyncMode::PageCache);
     keep(&mut writer, 10);
@@ -78,6 +79,7 @@ fn a_log_keeps_its_next_segment_through_a_short_pause_but_not_as_a_trickle() {
 
 #[test]
 fn only_a_busy_log_of_the_page_cache_has_its_next_segment_made_ahead() {
+    needs_linux_calls!();
     for (mode, a_sync, has_room, is_made) in [
         (SyncMode::PageCache, 5, true, true),
         (SyncMode::PageCache, 5, false, false),
@@ -98,6 +100,7 @@ fn only_a_busy_log_of_the_page_cache_has_its_next_segment_made_ahead() {
 
 #[test]
 fn a_flow_counts_only_what_is_still_ahead_of_it() {
+    needs_linux_calls!();
     let bed = Bed::new();
     let mut writer = writer_of(&bed, SyncMode::PageCache);
     flow(&mut writer, 50, 5);
@@ -110,6 +113,7 @@ fn a_flow_counts_only_what_is_still_ahead_of_it() {
 
 #[test]
 fn a_log_that_idles_is_stopped_or_is_deleted_gives_its_next_segment_back() {
+    needs_linux_calls!();
     let ends: [fn(&Bed, &mut LogWriter); 3] = [
         |_, writer| idle(writer),
         |bed, _| assert_eq!(bed.manager().shutdown(-1), 1),
@@ -128,6 +132,7 @@ fn a_log_that_idles_is_stopped_or_is_deleted_gives_its_next_segment_back() {
 
 #[test]
 fn a_file_that_has_the_next_segments_name_is_emptied_as_ever() {
+    needs_linux_calls!();
     let bed = Bed::new();
     let mut writer = writer_of(&bed, SyncMode::PageCache);
     flow(&mut writer, 18, 5);
@@ -140,6 +145,7 @@ fn a_file_that_has_the_next_segments_name_is_emptied_as_ever() {
 
 #[test]
 fn what_a_killed_process_had_reserved_is_given_back_by_the_next() {
+    needs_linux_calls!();
     let mut bed = Bed::new();
     flow(&mut writer_of(&bed, SyncMode::PageCache), 19, 5);
     let mut writer = bed.crash().take_lease(lease(1)).unwrap();

@@ -186,6 +186,7 @@ fn trusting(authorities: &[u8]) -> TlsConfig {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "listens on 127.0.0.2")]
 async fn a_broker_is_trusted_by_its_certificate_and_its_host() {
     let trusts = trusting(AUTHORITY);
     let connection = connect_by_tls("127.0.0.1", &trusts).await.unwrap();

@@ -6,14 +6,19 @@
 //! But only whole blocks are given back, and Linux hands out broken blocks first: so one page of each is held.
 //! Compaction would move these pages together within minutes. It cannot move what a pipe refers to.
 
+// The benchmark runs only on Linux. Elsewhere it compiles, and says so.
+#![cfg_attr(not(target_os = "linux"), expect(dead_code))]
+
 use std::fs::{self, File};
-use std::io::{self, PipeReader, Write};
+use std::io::{PipeReader, Write};
 use std::path::{Path, PathBuf};
 
+#[cfg(target_os = "linux")]
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
+#[cfg(target_os = "linux")]
 use rustix::pipe::{SpliceFlags, fcntl_setpipe_size, splice};
 
-use crate::sh::{self, Result};
+use crate::sh::Result;
 
 /// More than both clusters, a client and a run's records take; a third of what is available where that is less.
 const KEPT_BYTES: u64 = 8 << 30;
@@ -35,9 +40,15 @@ pub(super) struct WarmMemory {
 }
 
 impl WarmMemory {
-    /// Touches the memory, and frees all but a page of each block. Takes up to half a minute.
+    #[cfg(not(target_os = "linux"))]
     pub(super) fn keep() -> Result<Self> {
-        let available_bytes = sh::proc_kib("meminfo", "MemAvailable:").unwrap_or(0) * 1024;
+        Err("this benchmark runs only on Linux".into())
+    }
+
+    /// Touches the memory, and frees all but a page of each block. Takes up to half a minute.
+    #[cfg(target_os = "linux")]
+    pub(super) fn keep() -> Result<Self> {
+        let available_bytes = crate::sh::proc_kib("meminfo", "MemAvailable:").unwrap_or(0) * 1024;
         let size_bytes = KEPT_BYTES.min(available_bytes / 3);
         let file = File::from(memfd_create("warm", MemfdFlags::CLOEXEC)?);
         fill(&file, size_bytes)?;
@@ -55,8 +66,9 @@ impl WarmMemory {
 }
 
 /// A pipe that refers to the pages at these positions.
+#[cfg(target_os = "linux")]
 fn pin(file: &File, pages: &[u64]) -> Result<PipeReader> {
-    let (reader, writer) = io::pipe()?;
+    let (reader, writer) = std::io::pipe()?;
     fcntl_setpipe_size(&writer, PIPE_PAGES * PAGE_BYTES as usize)?;
     for mut position in pages.iter().copied() {
         splice(
@@ -95,6 +107,7 @@ pub(super) fn evict(folders: &[PathBuf]) -> Result<()> {
             if path.extension().is_some_and(|suffix| suffix == "log") {
                 let segment = File::open(path)?;
                 segment.sync_data()?;
+                #[cfg(target_os = "linux")]
                 rustix::fs::fadvise(&segment, 0, None, rustix::fs::Advice::DontNeed)?;
             }
         }

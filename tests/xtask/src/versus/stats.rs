@@ -111,6 +111,7 @@ impl DiskWork {
     /// Of the disk that holds `path`; none where no single device does.
     pub(crate) fn of(path: &Path) -> Option<Self> {
         let device = path.metadata().ok()?.dev();
+        let device = device as rustix::fs::Dev;
         let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
         let stat = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).ok()?;
         let field = |at| stat.split_whitespace().nth(at)?.parse::<f64>().ok();

@@ -1,0 +1,138 @@
+//! File operations that only Linux has. Each one is an optimization; `real.rs` has the portable fallbacks.
+
+use std::fs::File;
+use std::io::{self, IoSliceMut};
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::path::Path;
+use std::sync::Arc;
+
+use rustix::fs::{AtFlags, CWD, FallocateFlags, FlockOperation, Mode, OFlags};
+use rustix::io::{Errno, ReadWriteFlags};
+
+use super::RealFile;
+use crate::disk::{DiskFile, DiskTree, SpareFile};
+
+/// More than two blocks of any file system.
+const APART_BYTES: u64 = 256 << 10;
+/// `TMPFS_MAGIC` and `RAMFS_MAGIC`.
+const MEMORY_FILE_SYSTEMS: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+
+/// The file system of a directory, for syncing it as a whole.
+#[derive(Debug)]
+struct RealTree(File);
+
+impl DiskTree for RealTree {
+    // Linux reports to each open file the failures since it was opened.
+    fn sync_all(&self) -> io::Result<()> {
+        Ok(rustix::fs::syncfs(&self.0)?)
+    }
+}
+
+pub(super) fn tree(path: &Path) -> io::Result<Option<Arc<dyn DiskTree>>> {
+    for entry in std::fs::read_dir(path)? {
+        let entry = entry?;
+        if entry.file_type()?.is_symlink() && entry.path().is_dir() {
+            // The link's target may be on another disk, which would not be synced.
+            return Ok(None);
+        }
+    }
+    Ok(Some(Arc::new(RealTree(File::open(path)?))))
+}
+
+pub(super) fn spare(folder: &Path, size_bytes: u64) -> io::Result<Box<dyn SpareFile>> {
+    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+    let file = rustix::fs::open(folder, flags, Mode::from_raw_mode(0o666))?;
+    let file = RealFile::new(file.into());
+    allocate(&file.file, 0, size_bytes)?;
+    // ext4 keeps four extents in the inode and more in a block, which it would allocate and free again with each
+    // sync while appends wait. With five more extents that lie apart, the block stays.
+    for extent in 1..=5 {
+        allocate(&file.file, size_bytes + extent * APART_BYTES, 1)?;
+    }
+    Ok(Box::new(file))
+}
+
+impl SpareFile for RealFile {
+    fn name(&self, path: &Path) -> io::Result<()> {
+        // Linking the descriptor itself needs a privilege.
+        let from = format!("/proc/self/fd/{}", self.file.as_raw_fd());
+        let follows = AtFlags::SYMLINK_FOLLOW;
+        Ok(rustix::fs::linkat(CWD, from, CWD, path, follows)?)
+    }
+}
+
+pub(super) fn allocate(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    let flags = FallocateFlags::KEEP_SIZE;
+    Ok(rustix::fs::fallocate(file, flags, offset, len)?)
+}
+
+pub(super) fn send_at(
+    file: &File,
+    socket: BorrowedFd<'_>,
+    mut offset: u64,
+    len: usize,
+) -> io::Result<usize> {
+    Ok(rustix::fs::sendfile(socket, file, Some(&mut offset), len)?)
+}
+
+pub(super) fn read_cached_at(
+    real: &RealFile,
+    buf: &mut [u8],
+    offset: u64,
+) -> io::Result<Option<usize>> {
+    let len = buf.len();
+    let flags = ReadWriteFlags::NOWAIT;
+    match rustix::io::preadv2(&real.file, &mut [IoSliceMut::new(buf)], offset, flags) {
+        Ok(read) if read == len => Ok(Some(read)),
+        // Only a part is in memory, or the file ends here.
+        Ok(_) | Err(Errno::AGAIN | Errno::INTR) => Ok(None),
+        // The file system rejects the flag. On tmpfs no read waits for a device; on overlayfs any read may.
+        Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
+            let is_in_memory = real.is_in_memory.get_or_init(|| is_in_memory(&real.file));
+            is_in_memory.then(|| real.read_at(buf, offset)).transpose()
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn is_in_memory(file: &File) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|stat| MEMORY_FILE_SYSTEMS.contains(&(stat.f_type as u32)))
+}
+
+/// Adds the kind of lock that Java takes, so that Apache Kafka and a node never share a directory. Only on Linux is
+/// it independent of `flock`.
+pub(super) fn lock_against_java(file: &File) -> io::Result<()> {
+    if rustix::fs::fstatfs(file)?.f_type == rustix::fs::NFS_SUPER_MAGIC {
+        // On NFS both kinds are the same, and the second would conflict with the first.
+        return Ok(());
+    }
+    match rustix::fs::fcntl_lock(file, FlockOperation::NonBlockingLockExclusive) {
+        Err(Errno::ACCESS | Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
+        locked => Ok(locked?),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// procfs rejects `RWF_NOWAIT` as overlayfs does, and needs no privilege to mount.
+    #[test]
+    fn a_file_system_that_rejects_nowait_is_not_read_on_the_callers_thread() {
+        let file = RealFile::new(File::open("/proc/self/status").unwrap());
+        let mut name = [0; 4];
+        assert_eq!(read_cached_at(&file, &mut name, 0).unwrap(), None);
+        assert_eq!(file.read_at(&mut name, 0).unwrap(), 4);
+        assert_eq!(&name, b"Name");
+    }
+
+    #[test]
+    fn a_file_in_memory_is_read_on_the_callers_thread() {
+        let memory = rustix::fs::memfd_create("test", rustix::fs::MemfdFlags::CLOEXEC).unwrap();
+        let file = RealFile::new(memory.into());
+        file.write_all_at(&[io::IoSlice::new(b"abcd")], 0).unwrap();
+        let mut read = [0; 2];
+        assert_eq!(read_cached_at(&file, &mut read, 1).unwrap(), Some(2));
+        assert_eq!(&read, b"bc");
+    }
+}

@@ -1,0 +1,107 @@
+//! `cargo xtask portable`: what can be checked for macOS on a Linux machine.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::sh::{self, Result};
+
+const TARGET: &str = "aarch64-apple-darwin";
+/// A compiler that conda-forge has together with the target's standard library.
+const CONDA_RUST: &str = "1.96.0";
+/// The packages whose build scripts compile C. Cross-compiling them needs Apple's SDK, and type checking does not.
+const C_PACKAGES: [&str; 4] = ["aws-lc-sys", "libmimalloc-sys", "lz4-sys", "zstd-sys"];
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Run only this part
+    #[arg(value_enum)]
+    part: Option<Part>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Part {
+    /// Type-check the workspace and its tests for macOS
+    Check,
+    /// Run the tests with the fallbacks that macOS uses
+    Test,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<()> {
+    if arguments.part != Some(Part::Test) {
+        check()?;
+        println!("the workspace type-checks for {TARGET}");
+    }
+    if arguments.part != Some(Part::Check) {
+        let mut cargo = Command::new("cargo");
+        cargo.args(["test", "--workspace", "--no-fail-fast"]);
+        sh::run(cargo.env("ODEON_PORTABLE", "1").current_dir(sh::root()))?;
+    }
+    Ok(())
+}
+
+fn check() -> Result<()> {
+    let mut cargo = Command::new("cargo");
+    cargo.args(["check", "--workspace", "--all-targets", "--target", TARGET]);
+    cargo.arg("--target-dir").arg(sh::target().join("portable"));
+    // Build scripts and macros are compiled for this machine, and run only once.
+    cargo.args(["--config", "profile.dev.package.\"*\".opt-level=0"]);
+    if let Some(rustc) = install_target()? {
+        cargo.env("RUSTC", rustc);
+    }
+    for (package, links) in c_libraries()? {
+        // Replaces the build script by its output. aws-lc-sys selects its bindings with a cfg.
+        let output = match package.as_str() {
+            "aws-lc-sys" => [r#"rustc-cfg=["universal"]"#, r#"include="""#].as_slice(),
+            _ => &["rustc-cfg=[]"],
+        };
+        for line in output {
+            cargo.args(["--config", &format!("target.{TARGET}.{links}.{line}")]);
+        }
+    }
+    sh::run(cargo.current_dir(sh::root()))
+}
+
+/// Installs the target's standard library with rustup. Where rustup cannot download, installs a compiler from
+/// conda-forge and returns its path.
+fn install_target() -> Result<Option<PathBuf>> {
+    let prefix = std::path::absolute(sh::target().join("portable/rust"))?;
+    let rustc = prefix.join("bin/rustc");
+    if rustc.exists() {
+        return Ok(Some(rustc));
+    }
+    let mut rustup = Command::new("rustup");
+    rustup.args(["target", "add", TARGET]);
+    if sh::run(rustup.current_dir(sh::root())).is_ok() {
+        return Ok(None);
+    }
+    eprintln!("rustup cannot add {TARGET}; installing Rust {CONDA_RUST} from conda-forge");
+    let mut micromamba = Command::new("micromamba");
+    micromamba.args(["create", "--yes", "--quiet", "--channel", "conda-forge"]);
+    micromamba.arg("--prefix").arg(&prefix);
+    micromamba.arg(format!("rust={CONDA_RUST}"));
+    sh::run(micromamba.arg(format!("rust-std-{TARGET}={CONDA_RUST}")))?;
+    Ok(Some(rustc))
+}
+
+/// The name and the `links` key of each of [`C_PACKAGES`].
+fn c_libraries() -> Result<Vec<(String, String)>> {
+    let mut cargo = Command::new("cargo");
+    cargo.args([
+        "metadata",
+        "--format-version=1",
+        "--filter-platform",
+        TARGET,
+    ]);
+    let metadata: Value = serde_json::from_slice(&sh::output(cargo.current_dir(sh::root()))?)?;
+    let packages = metadata["packages"].as_array().into_iter().flatten();
+    let libraries = packages.filter_map(|package| {
+        let name = package["name"].as_str()?;
+        let links = package["links"].as_str()?;
+        C_PACKAGES
+            .contains(&name)
+            .then(|| (name.to_owned(), links.to_owned()))
+    });
+    Ok(libraries.collect())
+}
