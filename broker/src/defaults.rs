@@ -144,6 +144,14 @@ pub(crate) fn set_over(properties: &mut ConfigMap, mut wanted: ConfigMap) {
     {
         wanted.entry("node.id".to_owned()).or_insert(id);
     }
+    // The default voter would hide the bootstrap servers, and the node would bootstrap a cluster of its own.
+    if wanted.contains_key("controller.quorum.bootstrap.servers")
+        && is_default("controller.quorum.voters", LONE_VOTERS)
+    {
+        wanted
+            .entry("controller.quorum.voters".to_owned())
+            .or_default();
+    }
     if !wanted.contains_key("controller.quorum.voters")
         && is_default("controller.quorum.voters", LONE_VOTERS)
         && let Some(id) = wanted.get("node.id")

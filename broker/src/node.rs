@@ -30,21 +30,27 @@ use odeon_actors::node::NodeHandle;
 use odeon_actors::partition::RoutingTable;
 use odeon_gateway::{AllowAll, Authorizer, GatewayState, Listening};
 use odeon_kernel::supervisor::{RootExit, RootSupervisor, SupervisorHandle};
-use odeon_kernel::{MemoryDisk, Rng, Seams, SharedDisk, Watch, watch};
+use odeon_kernel::{MemoryDisk, Rng, Seams, SharedDisk, TaskGuard, Watch, watch};
 use odeon_log::LogError;
 use odeon_model::Uuid;
 use odeon_model::config::{BrokerConfig, ConfigError};
-use odeon_quorum::{StartError, bootstrap};
+use odeon_quorum::StartError;
 
+mod address;
 mod adopt;
 mod builder;
 mod connect;
+mod directories;
 mod find;
+mod health;
 mod local;
+mod locate;
 mod mesh;
 mod open;
+mod probes;
 mod ready;
 mod runtime;
+mod start;
 mod stop;
 mod supported;
 mod tree;
@@ -129,6 +135,10 @@ pub enum NodeError {
     /// The configuration requires a feature that this node does not support.
     #[error("{0}")]
     Unsupported(String),
+    /// The node found signs of an existing cluster that it cannot join, such as partitions without a metadata log,
+    /// or a directory of Apache Kafka. It has changed no file. The text says what to do.
+    #[error("{0}")]
+    ExistingCluster(String),
     /// A log directory cannot be used.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -173,6 +183,8 @@ pub struct Node {
     /// Its end is that of the clients in this process.
     life: watch::Sender<()>,
     membership: mesh::Membership,
+    /// The tasks that report problems and look for nodes that have moved.
+    monitors: Vec<TaskGuard<()>>,
     disk: SharedDisk,
     rng: Arc<Rng>,
     system: SystemRuntime,
@@ -244,15 +256,10 @@ impl Node {
         } = seams;
         let started = clock.monotonic();
         supported::warn_of_ignored(&options.config);
-        let mut config = options.config;
-        if find::must_ask(&config) {
-            let (disk, dir) = (disk.clone(), open::metadata_log(&config));
-            let has_log = blocking.run(move || bootstrap::has_log(&disk, &dir));
-            let has_log = has_log.await.map_err(StartError::from)?;
-            let knows = config.roles.controller && has_log;
-            config.quorum.voters = find::voters(&config, &clock, knows).await;
-        }
-        let config = Arc::new(config);
+        let config = Arc::new(options.config);
+        let startup = health::Startup::new(&clock);
+        let starting_console = console.as_ref().map(|console| startup.serve(console));
+        let stored = start::inspect(&config, &disk, blocking).await?;
         let system = SystemRuntime::start(system)?;
         // The process's life in the cluster and in the mesh are one.
         let incarnation_id = Uuid::from_random(rng.bytes16());
@@ -264,8 +271,19 @@ impl Node {
             system: &system.handle,
             bound: &mut bound,
         };
-        let mesh::Joined { mesh, cluster } = mesh::join(options.mesh.clone(), entry).await?;
-        let membership = mesh::Membership::new(&mesh);
+        let joined = mesh::join(options.mesh.clone(), entry).await?;
+        let membership = mesh::Membership::new(&joined.mesh);
+        let search = find::Search {
+            config: &config,
+            stored: &stored,
+            source: &options.mesh,
+            joined: &joined,
+            startup: &startup,
+            clock: &clock,
+            blocking,
+        };
+        let plan = start::find_cluster(search, &disk, &rng).await?;
+        let mesh::Joined { mesh, cluster } = joined;
         let data_dirs: Vec<PathBuf> = config.log_dirs.iter().map(PathBuf::from).collect();
         let logs = {
             let (config, clock, rng) = (config.clone(), clock.clone(), rng.clone());
@@ -282,6 +300,8 @@ impl Node {
             blocking,
             logs: logs.clone(),
             mesh: mesh.clone(),
+            plan,
+            startup,
         };
         let open::Opened {
             cluster_id,
@@ -292,6 +312,8 @@ impl Node {
         if let Some(cluster) = &cluster {
             cluster.set_cluster_id(&cluster_id);
         }
+        let health = health::Health::new(&quorum, &mesh, &clock, &open::timers(&config));
+        let health = Arc::new(health);
         let routing = Arc::new(RoutingTable::default());
         let tree = tree::TreeArguments {
             config: config.clone(),
@@ -304,7 +326,8 @@ impl Node {
             image,
             quorum,
             mesh: mesh.clone(),
-            cluster,
+            cluster: cluster.clone(),
+            health: health.clone(),
             routing,
             bound,
             console,
@@ -314,6 +337,8 @@ impl Node {
         };
         let life = watch::Sender::new(());
         let grown = tree::start_tree(tree, connect, life.subscribe()).await?;
+        drop(starting_console);
+        let monitors = start::monitors(&options.mesh, cluster, health, &grown);
         let node = Self {
             handle: grown.handle,
             gateway: grown.gateway,
@@ -326,6 +351,7 @@ impl Node {
             connect: grown.connect,
             life,
             membership,
+            monitors,
             disk,
             rng,
             system,
@@ -335,6 +361,7 @@ impl Node {
             Box::pin(node.abandon()).await;
             return Err(error);
         }
+        node.record_directories().await;
         tracing::info!(
             node_id = config.node_id,
             cluster_id = &*cluster_id,
@@ -398,50 +425,5 @@ impl Node {
             RootExit::Stopped => Ok(()),
             RootExit::Failed(reason) => Err(NodeError::Failed(reason)),
         }
-    }
-
-    /// Shuts the node down cleanly. It hands over partition and quorum leadership, stops the listeners and the
-    /// broker and controller roles, closes the log directories, and stops the quorum. Returns the number of log
-    /// directories that were closed cleanly.
-    ///
-    /// Not cancel safe: cancelling makes the shutdown unclean.
-    pub async fn stop(self) -> usize {
-        self.stop_connect().await;
-        stop::hand_over(&self.handle, &self.stopping, &self.status).await;
-        self.handle.quorum.resign().await;
-        self.abandon().await
-    }
-
-    /// Like [`Node::stop`], but without handing over leadership. Use it for a node that is cut off, or when the
-    /// whole cluster is shutting down.
-    pub async fn abandon(self) -> usize {
-        self.stop_connect().await;
-        let Self {
-            handle,
-            root,
-            status,
-            life,
-            membership,
-            system,
-            ..
-        } = self;
-        drop(life);
-        let exit = root.shutdown().await;
-        tracing::debug!(?exit, "supervision tree stopped");
-        let logs = handle.logs.clone();
-        let broker_epoch = match status.get().broker_epoch {
-            // It took no part, so what counted before still does.
-            -1 => logs.previous_broker_epoch(),
-            epoch => epoch,
-        };
-        let clean = handle
-            .blocking
-            .run(move || logs.shutdown(broker_epoch))
-            .await;
-        handle.quorum.shutdown().await;
-        drop(membership);
-        drop(system);
-        tracing::info!(clean_directories = clean, "node has stopped");
-        clean
     }
 }

@@ -21,6 +21,7 @@ mod embedded;
 mod examples;
 mod failover;
 mod gateway;
+mod membership;
 mod processes;
 mod sim;
 mod transactions;

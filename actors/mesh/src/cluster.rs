@@ -41,6 +41,7 @@ mod accept;
 mod call;
 mod gate;
 mod handshake;
+mod identity;
 mod link;
 mod options;
 mod peer;
@@ -50,6 +51,7 @@ mod stream;
 mod tests;
 
 pub use handshake::PREAMBLE;
+pub use identity::{IdentifyError, Identity};
 use link::Link;
 pub use options::{ClusterError, ClusterOptions, LinkStatus, Secret};
 use peer::PeerMessage;
@@ -170,6 +172,14 @@ impl ClusterMesh {
     /// without any other listener.
     pub async fn serve(&self, listener: TcpListener) {
         accept::serve(&self.inner, listener).await;
+    }
+
+    /// Finds out which node listens at `address`, without making a link.
+    ///
+    /// # Errors
+    /// See [`IdentifyError`].
+    pub async fn identify(&self, address: &str) -> Result<Identity, IdentifyError> {
+        peer::identify(&self.inner, address).await
     }
 
     /// Waits until the mesh has ended. Its node must end then, too. Cancel safe.

@@ -35,7 +35,10 @@ pub mod contract;
 mod local;
 mod services;
 
-pub use cluster::{ClusterError, ClusterMesh, ClusterOptions, LinkStatus, PREAMBLE, Secret};
+pub use cluster::{
+    ClusterError, ClusterMesh, ClusterOptions, IdentifyError, Identity, LinkStatus, PREAMBLE,
+    Secret,
+};
 pub use codec::{CodecError, MAX_NESTING, call, decode, encode, payload, serve};
 pub use local::{Cut, LinkFault, LocalMesh, LocalNetwork, LocalOptions};
 

@@ -25,7 +25,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use odeon_kernel::clock::SharedClock;
 use odeon_kernel::disk::SharedDisk;
-use odeon_kernel::{Blocking, Rng};
+use odeon_kernel::{Blocking, Rng, watch};
 use odeon_model::Uuid;
 
 use crate::config::{StartError, Voter};
@@ -33,17 +33,17 @@ use crate::network::{Peers, Standing, answer_with, ask};
 use crate::store;
 
 mod decision;
+mod presence;
 #[cfg(test)]
 mod tests;
 
 use decision::{Verdict, decide};
+pub use presence::{Presence, owner};
 
 /// How long a voter may take to answer.
 const ANSWER: Duration = Duration::from_millis(500);
 /// Between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Rounds between two lines in the log that say who is missing.
-const ROUNDS_A_WORD: u64 = 100;
 
 /// A node that looks for its cluster.
 #[derive(Debug)]
@@ -68,6 +68,8 @@ pub struct Applicant {
     pub peers: Arc<dyn Peers>,
     /// Where blocking work goes.
     pub blocking: Blocking,
+    /// Receives the voters that have not responded, after each round that decided nothing.
+    pub missing: watch::Sender<Vec<i32>>,
 }
 
 /// What a [`Quorum`](crate::Quorum) is to be started with.
@@ -118,9 +120,9 @@ impl Applicant {
             cluster_id: self.cluster_id.clone(),
             founded: false,
             voters: self.voters.iter().map(|(id, _)| *id).collect(),
+            endpoints: Vec::new(),
         };
         self.peers.serve(answer_with(own.clone()));
-        let mut rounds: u64 = 0;
         loop {
             let answers = self.ask_all(&own).await;
             match decide(&own, &answers) {
@@ -131,15 +133,9 @@ impl Applicant {
                 Verdict::Found(cluster_id) => return Ok(self.found(cluster_id, &answers)),
                 Verdict::Conflict(why) => return Err(StartError::Foreign(why)),
                 Verdict::Wait(missing) => {
-                    if rounds % ROUNDS_A_WORD == ROUNDS_A_WORD - 1 {
-                        tracing::warn!(
-                            ?missing,
-                            "waiting for the other quorum voters before bootstrapping or joining the cluster"
-                        );
-                    }
+                    self.missing.send_replace(missing);
                 }
             }
-            rounds += 1;
             self.clock.sleep(PAUSE).await;
         }
     }

@@ -5,15 +5,17 @@
 //!
 //! - A replica that is not a member asks to follow: as a learner, without a vote.
 //! - A learner that has caught up may become a voter.
+//! - A member whose address has changed asks to follow again, and the leader records the new address.
 //! - A voter that is removed goes on as a learner.
 //! - A learner that the leader has not heard of for [`GONE`] is dropped; it asks again when it is
 //!   back.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use odeon_kernel::clock::{SharedClock, timeout};
+use odeon_kernel::locks::lock;
 use odeon_kernel::watch;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
@@ -80,7 +82,8 @@ struct Shared {
     cluster_id: Arc<str>,
     clock: SharedClock,
     peers: Arc<dyn Peers>,
-    contacts: Vec<i32>,
+    /// The nodes whose addresses come from the configuration or were verified, not from the log.
+    contacts: Mutex<Vec<i32>>,
     role: watch::Receiver<QuorumRole>,
     caught_up: watch::Receiver<CaughtUp>,
     /// Held while a change is decided and committed.
@@ -104,7 +107,7 @@ impl Members {
                 cluster_id,
                 clock,
                 peers,
-                contacts,
+                contacts: Mutex::new(contacts),
                 role,
                 caught_up,
                 change,
@@ -117,6 +120,15 @@ impl Members {
         let metrics = self.shared.raft.metrics();
         let metrics = metrics.borrow_watched();
         Metrics::clone(&metrics)
+    }
+
+    /// Reaches `node` at `address` from now on, and includes it when looking for the leader.
+    pub(crate) fn add_contact(&self, node: i32, address: &str) {
+        let mut contacts = lock(&self.shared.contacts);
+        if !contacts.contains(&node) {
+            contacts.push(node);
+        }
+        self.shared.peers.learn(node, address);
     }
 
     fn leads(&self) -> bool {
@@ -176,7 +188,7 @@ impl Members {
     fn whom_to_ask(&self) -> Vec<i32> {
         let metrics = self.metrics();
         let members = metrics.membership_config.membership();
-        let mut nodes: Vec<i32> = self.shared.contacts.clone();
+        let mut nodes: Vec<i32> = lock(&self.shared.contacts).clone();
         nodes.extend(members.voter_ids().map(|voter| voter.node_id));
         nodes.extend(self.shared.role.borrow().leader);
         nodes
@@ -276,7 +288,9 @@ fn follow(
         return Err(MemberError::Refused(text));
     }
     let known = members.nodes().find(|(id, _)| **id == replica);
-    if known.is_some_and(|(id, at)| at.0 == endpoint || voters.contains(id)) {
+    if known
+        .is_some_and(|(id, at)| at.0 == endpoint || (endpoint.is_empty() && voters.contains(id)))
+    {
         return Ok(None);
     }
     if members.nodes().count() >= MAX_MEMBERS && known.is_none() {
@@ -285,7 +299,8 @@ fn follow(
     }
     let older = namesakes(members.learner_ids(), replica);
     let added = BTreeMap::from([(replica, Endpoint(endpoint.to_owned()))]);
-    // Only a learner's address is ever replaced here: no vote depends on it.
+    // Replacing a voter's address is safe: every message names the replica that it is for, so no other node can
+    // vote in its place.
     let changes = vec![
         ChangeMembers::RemoveNodes(older),
         ChangeMembers::SetNodes(added),

@@ -179,7 +179,7 @@ impl Quorum {
             clock: Arc::clone(clock),
             role: role_sender,
             caught_up: caught_up_sender,
-            failed: failed_sender,
+            failed: failed_sender.clone(),
             patience: timers.election_max * 2,
             stopping: stopping.subscribe(),
         };
@@ -204,6 +204,8 @@ impl Quorum {
             endpoint: parts.endpoint.clone(),
             joins: parts.joins,
             is_known: false,
+            history_checked: false,
+            failed: failed_sender,
             told: BTreeMap::new(),
             heard: BTreeMap::new(),
         };

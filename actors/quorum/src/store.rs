@@ -106,6 +106,11 @@ pub(crate) fn held_by(disk: &SharedDisk, dir: &Path) -> io::Result<Option<String
     Ok(HardState::read(disk, dir)?.map(|state| state.cluster_id))
 }
 
+/// The cluster and the replica that the state in `dir` belongs to. Blocks.
+pub(crate) fn owner(disk: &SharedDisk, dir: &Path) -> io::Result<Option<(String, ReplicaId)>> {
+    Ok(HardState::read(disk, dir)?.map(|state| (state.cluster_id, state.replica)))
+}
+
 impl LogStore {
     /// Opens the log in `dir`, making it when there is none. Blocks.
     pub(crate) fn open(

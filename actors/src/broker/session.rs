@@ -20,6 +20,10 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(2), Duration::from_mi
 /// How often a broker that wants to stop asks whether it may.
 const STOPPING_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The interval between two warnings about a rejected registration. The first comes after the same time, because a
+/// registration is rejected until the session of the previous process has expired.
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
+
 /// A session that begins with the next registration.
 #[derive(Debug)]
 pub(super) struct Session {
@@ -28,6 +32,8 @@ pub(super) struct Session {
     stopping: watch::Receiver<bool>,
     /// When the controller last answered a heartbeat.
     heard_at: Duration,
+    /// When a registration that is still rejected is logged.
+    warn_at: Option<Duration>,
 }
 
 impl Session {
@@ -37,6 +43,7 @@ impl Session {
             arguments,
             broker_epoch: -1,
             heard_at: Duration::ZERO,
+            warn_at: None,
         }
     }
 
@@ -93,6 +100,7 @@ impl Session {
                     return false;
                 }
                 self.broker_epoch = epoch;
+                self.warn_at = None;
                 tracing::info!(
                     broker_epoch = epoch,
                     "broker registered with the controller"
@@ -101,6 +109,16 @@ impl Session {
             }
             Err(refusal) => {
                 tracing::debug!(%refusal, "broker registration failed; retrying");
+                // The node reports a missing controller itself.
+                let is_rejected = !matches!(
+                    refusal.code,
+                    ErrorCode::NotController | ErrorCode::RequestTimedOut
+                );
+                let now = arguments.clock.monotonic();
+                if is_rejected && now >= *self.warn_at.get_or_insert(now + WARN_INTERVAL) {
+                    self.warn_at = Some(now + WARN_INTERVAL);
+                    tracing::warn!(%refusal, "the controller rejects this broker's registration; retrying");
+                }
                 false
             }
         }

@@ -117,7 +117,7 @@ impl Courier {
                 Attempt::NotDone => {}
             }
             if self.link.clock.monotonic().saturating_sub(started) >= patience {
-                return Err(if unsure { perhaps() } else { not_controller() });
+                return Err(if unsure { perhaps() } else { no_controller() });
             }
             tokio::select! {
                 biased;
@@ -271,6 +271,12 @@ async fn answer(
         false => DEADLINE,
     };
     decide_here(slot, command, deadline).await
+}
+
+fn no_controller() -> Refusal {
+    let message =
+        "There is no active controller: a majority of the metadata quorum's voters must be running";
+    Refusal::new(ErrorCode::NotController, message)
 }
 
 fn unreadable(error: &CodecError) -> Refusal {

@@ -3,7 +3,7 @@
 //! | path | what |
 //! |---|---|
 //! | `/` | what is here |
-//! | `/health` | 200 once the node serves, 503 before and after |
+//! | `/health` | 200 while the node serves, otherwise 503 with the reason |
 //! | `/metrics` | Prometheus text |
 //! | `/clients` | what clients measure themselves and push (KIP-714), as Prometheus text |
 //! | `/tree` | the supervision tree as JSON |
@@ -32,8 +32,10 @@ use serde_json::{Value, json};
 mod connect_rest;
 mod kill;
 mod server;
+mod starting;
 
 pub use connect_rest::ConnectRest;
+pub use starting::serve_while_starting;
 
 /// How many children of one supervisor `/tree` shows.
 const CHILDREN_SHOWN: usize = 1_000;
@@ -47,8 +49,8 @@ pub struct Sources {
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
     /// The same of the metrics that clients push.
     pub clients: Arc<dyn Fn() -> String + Send + Sync>,
-    /// Whether the node serves.
-    pub ready: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Why the node does not serve; `None` while it does.
+    pub problem: Arc<dyn Fn() -> Option<String> + Send + Sync>,
     /// The top of the tree.
     pub tree: SupervisorHandle,
     /// Whether `/kill` kills.
@@ -154,11 +156,14 @@ async fn index() -> HttpResponse {
 }
 
 async fn health(sources: web::Data<Sources>) -> HttpResponse {
-    if (sources.ready)() {
-        HttpResponse::Ok().json(json!({"status": "ready"}))
-    } else {
-        HttpResponse::ServiceUnavailable().json(json!({"status": "not ready"}))
+    match (sources.problem)() {
+        None => HttpResponse::Ok().json(json!({"status": "ready"})),
+        Some(reason) => not_ready(&reason),
     }
+}
+
+fn not_ready(reason: &str) -> HttpResponse {
+    HttpResponse::ServiceUnavailable().json(json!({"status": "not ready", "reason": reason}))
 }
 
 async fn metrics(sources: web::Data<Sources>) -> HttpResponse {

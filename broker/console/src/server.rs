@@ -16,6 +16,16 @@ pub(crate) async fn start(
     owner: ActorRef<ConsoleMsg>,
     create: impl FnOnce() -> io::Result<Server> + Send + 'static,
 ) -> Result<ConsoleState, ActorProcessingErr> {
+    let ended = move |reason| drop(owner.cast(ConsoleMsg::Ended(reason)));
+    start_thread(thread, ended, create).await
+}
+
+/// Like [`start`], for a server without an actor. `ended` is called with the reason when the server ends.
+pub(crate) async fn start_thread(
+    thread: &str,
+    ended: impl FnOnce(String) + Send + 'static,
+    create: impl FnOnce() -> io::Result<Server> + Send + 'static,
+) -> Result<ConsoleState, ActorProcessingErr> {
     let (started, starting) = mpsc::channel();
     let serve = async move || match create() {
         Ok(server) => {
@@ -34,12 +44,15 @@ pub(crate) async fn start(
             let reason = outcome
                 .err()
                 .map_or_else(|| "stopped".to_owned(), |error| error.to_string());
-            let _ = owner.cast(ConsoleMsg::Ended(reason));
+            ended(reason);
         })?;
-    let server = odeon_kernel::Blocking::Pool
-        .run(move || starting.recv())
-        .await??;
-    Ok(ConsoleState { server })
+    // The state is made on the blocking thread, so that the server also stops if this future is dropped.
+    let receive = move || {
+        Ok(ConsoleState {
+            server: starting.recv()??,
+        })
+    };
+    odeon_kernel::Blocking::Pool.run(receive).await
 }
 
 /// Whether a request names the server by an address or as `localhost`. A server on loopback accepts no other name,

@@ -26,6 +26,7 @@ use crate::{
 };
 
 mod environment;
+mod ports;
 mod settings;
 
 use environment::Environment;
@@ -233,6 +234,7 @@ pub(super) fn failed_start(error: NodeError) -> Failure {
             "The directory belongs to another node or cluster. Choose another with --data, or \
                  set the matching node.id and cluster id.",
         ),
+        NodeError::ExistingCluster(_) => failure.hint("No file was changed."),
         NodeError::Unsupported(_) => Failure::usage(text),
         _ => failure,
     }

@@ -36,9 +36,9 @@ impl MeshSource {
     /// names other nodes or a cluster secret.
     pub fn of_process(config: &BrokerConfig) -> Self {
         let quorum = &config.quorum;
-        // A controller's only bootstrap server is itself: so Kafka's file for one node has it.
         let others = quorum.voters.iter().any(|voter| voter.id != config.node_id)
             || quorum.bootstrap_servers.len() > 1
+            || super::address::has_other_bootstrap_server(config)
             || !(config.roles.controller && config.roles.broker);
         let secret = [SECRET, SECRET_FILE];
         if others
@@ -202,6 +202,7 @@ pub(super) struct MeshGuardArguments {
     pub(super) mesh: ClusterMesh,
     pub(super) config: Arc<BrokerConfig>,
     pub(super) image: Watch<MetadataImage>,
+    pub(super) quorum: odeon_quorum::Quorum,
 }
 
 /// The mesh has ended.
@@ -239,20 +240,23 @@ impl Actor for MeshGuard {
     }
 }
 
-/// Passes on what brokers register. Voters are reached where the settings say.
+/// Passes on what brokers register. Voters are reached at their controller listeners.
 async fn teach(arguments: MeshGuardArguments) {
     let MeshGuardArguments {
         mesh,
         config,
         mut image,
+        quorum,
     } = arguments;
     let voters = &config.quorum.voters;
     loop {
         let now = image.get();
+        let in_quorum = quorum.status().voters;
         for broker in now.brokers() {
             let endpoint = broker.endpoint(&config.network.inter_broker_listener_name);
             if let Some(endpoint) = endpoint
                 && !voters.iter().any(|voter| voter.id == broker.id)
+                && !in_quorum.iter().any(|voter| voter.node_id == broker.id)
             {
                 mesh.learn(broker.id, &format!("{}:{}", endpoint.host, endpoint.port));
             }

@@ -6,17 +6,20 @@ use std::sync::Arc;
 use odeon_actors::controller::ImageStateMachine;
 use odeon_gateway::Listening;
 use odeon_kernel::system::descriptor_limit;
-use odeon_kernel::{Blocking, Rng, SharedClock, SharedDisk, Watch};
+use odeon_kernel::{Blocking, Rng, SharedClock, SharedDisk, Watch, watch};
 use odeon_log::{LogConfig, LogManager, ManagerConfig};
 use odeon_mesh::Mesh;
 use odeon_metadata::MetadataImage;
 use odeon_model::Uuid;
-use odeon_model::config::{BrokerConfig, HostPort, Listener};
-use odeon_quorum::bootstrap::{self, Applicant};
-use odeon_quorum::{MeshPeers, Quorum, QuorumConfig, Timers};
+use odeon_model::config::{BrokerConfig, Listener};
+use odeon_quorum::bootstrap::{self, Applicant, Founding};
+use odeon_quorum::{MeshPeers, Peers, Quorum, QuorumConfig, Timers};
 
+use super::address::own_endpoint;
+use super::directories::metadata_log;
+use super::find::Plan;
+use super::health::Startup;
 use super::{MeshSource, NodeError};
-use crate::defaults::is_every_interface;
 
 /// The most files of logs that are kept open at once: each takes a good kilobyte of the system's memory.
 const OPEN_FILES: usize = 100_000;
@@ -124,6 +127,8 @@ pub(super) struct QuorumParts {
     pub(super) blocking: Blocking,
     pub(super) logs: Arc<LogManager>,
     pub(super) mesh: Arc<dyn Mesh>,
+    pub(super) plan: Plan,
+    pub(super) startup: Startup,
 }
 
 /// What opening the quorum gives.
@@ -156,50 +161,6 @@ pub(super) fn check_lone(mesh: &MeshSource, quorum: &Quorum, own: i32) -> Result
     )))
 }
 
-/// The configured voters and their addresses; this node alone when none are named.
-fn voters(config: &BrokerConfig) -> Vec<(i32, String)> {
-    if config.quorum.voters.is_empty() {
-        return vec![(config.node_id, own_endpoint(config))];
-    }
-    let voters = config.quorum.voters.iter();
-    voters
-        .map(|voter| (voter.id, voter.address.to_string()))
-        .collect()
-}
-
-/// Where the other nodes reach this one: empty when its address does not say.
-fn own_endpoint(config: &BrokerConfig) -> String {
-    let voters = &config.quorum.voters;
-    if let Some(own) = voters.iter().find(|voter| voter.id == config.node_id) {
-        return own.address.to_string();
-    }
-    let network = &config.network;
-    let (name, listeners) = match config.roles.controller {
-        true => (
-            network.controller_listener_names.first(),
-            &network.listeners,
-        ),
-        false => (
-            Some(&network.inter_broker_listener_name),
-            &network.advertised_listeners,
-        ),
-    };
-    let listener = listeners
-        .iter()
-        .find(|listener| Some(&listener.name) == name);
-    let Some(listener) = listener.filter(|listener| listener.port != 0) else {
-        return String::new();
-    };
-    let address = HostPort {
-        host: match is_every_interface(&listener.host) {
-            true => odeon_kernel::system::host_name(),
-            false => listener.host.clone(),
-        },
-        port: listener.port,
-    };
-    address.to_string()
-}
-
 /// The id of the directory that holds the metadata log, and whether it is none of the log
 /// directories.
 async fn metadata_directory(parts: &QuorumParts) -> Result<(Uuid, bool), NodeError> {
@@ -218,21 +179,69 @@ async fn metadata_directory(parts: &QuorumParts) -> Result<(Uuid, bool), NodeErr
     Ok((parts.blocking.run(claim).await?, true))
 }
 
-/// Where the metadata log lies, or will.
-pub(super) fn metadata_log(config: &BrokerConfig) -> PathBuf {
-    Path::new(&config.metadata_log_dir).join("__cluster_metadata-0")
-}
-
 /// How fast the quorum reacts. Votes are synced by disks that may be busy, and appends cross networks: each has
 /// to be answered within three quarters of `election_min` and `heartbeat`. Who is proved to be dead is replaced at
 /// once all the same.
-fn timers(config: &BrokerConfig) -> Timers {
+pub(super) fn timers(config: &BrokerConfig) -> Timers {
     let election_min = odeon_actors::settings::election_timeout(config.quorum.election_timeout_ms);
     Timers {
         heartbeat: election_min / 3,
         election_min,
         election_max: election_min * 5 / 3,
         ..Timers::default()
+    }
+}
+
+/// Joins the cluster that was found, or waits for the other voters to join or bootstrap one.
+async fn agree(parts: &QuorumParts, directory_id: Uuid) -> Result<Founding, NodeError> {
+    let Plan {
+        cluster_id,
+        exists,
+        voters,
+    } = parts.plan.clone();
+    if let Some(cluster_id) = cluster_id.clone().filter(|_| exists) {
+        let voters = Vec::new();
+        return Ok(Founding { cluster_id, voters });
+    }
+    let (missing, mut changes) = watch::channel(Vec::new());
+    let agreed = bootstrap::agree(Applicant {
+        node_id: parts.config.node_id,
+        directory_id,
+        cluster_id,
+        voters: voters.clone(),
+        dir: metadata_log(&parts.config),
+        disk: parts.disk.clone(),
+        clock: parts.clock.clone(),
+        rng: parts.rng.clone(),
+        peers: Arc::new(MeshPeers(parts.mesh.clone())),
+        blocking: parts.blocking,
+        missing,
+    });
+    let mut agreed = std::pin::pin!(agreed);
+    loop {
+        tokio::select! {
+            biased;
+            founding = &mut agreed => return Ok(founding?),
+            Ok(()) = changes.changed() => {
+                let missing = changes.borrow_and_update().clone();
+                parts.startup.waiting(waiting_for(&voters, &missing));
+            }
+        }
+    }
+}
+
+fn waiting_for(voters: &[(i32, String)], missing: &[i32]) -> String {
+    let missing = voters.iter().filter(|(id, _)| missing.contains(id));
+    let missing: Vec<_> = missing
+        .map(|(id, address)| format!("{id}@{address}"))
+        .collect();
+    match missing.is_empty() {
+        true => "waiting for the voter with the lowest id to bootstrap the cluster".to_owned(),
+        false => format!(
+            "waiting for the quorum voters {}. This node joins a cluster as soon as one of them has one; a new \
+             cluster needs all of them",
+            missing.join(", ")
+        ),
     }
 }
 
@@ -243,23 +252,11 @@ async fn quorum(parts: QuorumParts) -> Result<Opened, NodeError> {
     let (directory_id, is_apart) = metadata_directory(&parts).await?;
     let dir = metadata_log(config);
     let peers = Arc::new(MeshPeers(parts.mesh.clone()));
-    let voters = voters(config);
-    for (node, address) in voters.iter().filter(|(node, _)| *node != config.node_id) {
-        parts.mesh.learn(*node, address);
+    for (node, address) in &parts.plan.voters {
+        peers.learn(*node, address);
     }
-    let founding = bootstrap::agree(Applicant {
-        node_id: config.node_id,
-        directory_id,
-        cluster_id: parts.logs.cluster_id(),
-        voters,
-        dir: dir.clone(),
-        disk: parts.disk.clone(),
-        clock: parts.clock.clone(),
-        rng: parts.rng.clone(),
-        peers: peers.clone(),
-        blocking: parts.blocking,
-    })
-    .await?;
+    let founding = agree(&parts, directory_id).await?;
+    parts.startup.working("opening the metadata log");
     let cluster_id: Arc<str> = founding.cluster_id.as_str().into();
     let (logs, joined) = (parts.logs.clone(), cluster_id.clone());
     let (disk, apart) = (
@@ -287,7 +284,7 @@ async fn quorum(parts: QuorumParts) -> Result<Opened, NodeError> {
     );
     quorum.blocking = parts.blocking;
     quorum.timers = timers(config);
-    quorum.contacts = config.quorum.voters.iter().map(|voter| voter.id).collect();
+    quorum.contacts = parts.plan.voters.iter().map(|(id, _)| *id).collect();
     quorum.endpoint = own_endpoint(config);
     quorum.auto_join = config.quorum.auto_join;
     quorum.limits.snapshot_bytes = u64::try_from(config.quorum.max_record_bytes_between_snapshots)

@@ -37,8 +37,11 @@ impl Node {
             };
             image.wait_for(shown).await.map(drop)
         };
+        let mut failure = self.handle.quorum.failed();
+        let failed = async { failure.wait_for(Option::is_some).await.ok()?.clone() };
         tokio::select! {
             biased;
+            Some(reason) = failed => Err(NodeError::Failed(reason)),
             ready = ready => {
                 ready.map_err(|_| NodeError::Failed("the broker actor stopped".to_owned()))
             }

@@ -7,12 +7,68 @@ use odeon_actors::node::NodeHandle;
 use odeon_kernel::clock::timeout;
 use odeon_kernel::{Watch, watch};
 
+use super::Node;
+use super::health::reaches_majority;
+
 /// How long the controller may take to move what this broker leads.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(10);
 
+/// How often a stopping node checks its links to the voters, and after how many checks in a row without a majority
+/// it gives up the hand-over.
+const QUORUM_CHECKS: (Duration, u32) = (Duration::from_millis(100), 5);
+
+impl Node {
+    /// Shuts the node down cleanly. It hands over partition and quorum leadership, stops the listeners and the
+    /// broker and controller roles, closes the log directories, and stops the quorum. Returns the number of log
+    /// directories that were closed cleanly.
+    ///
+    /// Not cancel safe: cancelling makes the shutdown unclean.
+    pub async fn stop(self) -> usize {
+        self.stop_connect().await;
+        hand_over(&self.handle, &self.stopping, &self.status).await;
+        self.handle.quorum.resign().await;
+        self.abandon().await
+    }
+
+    /// Like [`Node::stop`], but without handing over leadership. Use it for a node that is cut off, or when the
+    /// whole cluster is shutting down.
+    pub async fn abandon(self) -> usize {
+        self.stop_connect().await;
+        let Self {
+            handle,
+            root,
+            status,
+            life,
+            membership,
+            monitors,
+            system,
+            ..
+        } = self;
+        drop(monitors);
+        drop(life);
+        let exit = root.shutdown().await;
+        tracing::debug!(?exit, "supervision tree stopped");
+        let logs = handle.logs.clone();
+        let broker_epoch = match status.get().broker_epoch {
+            // It took no part, so what counted before still does.
+            -1 => logs.previous_broker_epoch(),
+            epoch => epoch,
+        };
+        let clean = handle
+            .blocking
+            .run(move || logs.shutdown(broker_epoch))
+            .await;
+        handle.quorum.shutdown().await;
+        drop(membership);
+        drop(system);
+        tracing::info!(clean_directories = clean, "node has stopped");
+        clean
+    }
+}
+
 /// Lets the controller move the partitions that this broker leads, if there is another broker that
 /// could take one, and `controlled.shutdown.enable` is on.
-pub(super) async fn hand_over(
+async fn hand_over(
     node: &NodeHandle,
     stopping: &watch::Sender<bool>,
     status: &Watch<BrokerStatus>,
@@ -26,10 +82,32 @@ pub(super) async fn hand_over(
     stopping.send_replace(true);
     let mut status = status.clone();
     let may_stop = status.wait_for(|status| status.may_stop);
-    match timeout(&*node.clock, HAND_OVER_LIMIT, may_stop).await {
+    let outcome = tokio::select! {
+        biased;
+        outcome = timeout(&*node.clock, HAND_OVER_LIMIT, may_stop) => outcome,
+        () = quorum_gone(node) => {
+            return tracing::info!(
+                "stopping without handing over partition leadership: a majority of the voters is down or unreachable"
+            );
+        }
+    };
+    match outcome {
         Ok(Ok(_)) => tracing::info!("handed over partition leadership to other brokers"),
         _ => {
             tracing::warn!("stopping before partition leadership was handed over to other brokers")
         }
+    }
+}
+
+/// Completes when no controller can decide anything, as when the whole cluster is being stopped.
+async fn quorum_gone(node: &NodeHandle) {
+    let (interval, limit) = QUORUM_CHECKS;
+    let mut failed = 0;
+    while failed < limit {
+        node.clock.sleep(interval).await;
+        failed = match reaches_majority(&node.quorum, &*node.mesh) {
+            true => 0,
+            false => failed + 1,
+        };
     }
 }

@@ -33,6 +33,7 @@ use odeon_quorum::Quorum;
 
 use super::NodeError;
 use super::connect::{NodeWorker, Prepared};
+use super::health::Health;
 use super::open::Bound;
 
 mod coordinators;
@@ -60,6 +61,7 @@ pub(super) struct TreeArguments {
     pub(super) quorum: Quorum,
     pub(super) mesh: Arc<dyn Mesh>,
     pub(super) cluster: Option<ClusterMesh>,
+    pub(super) health: Arc<Health>,
     pub(super) routing: Arc<RoutingTable>,
     pub(super) bound: Vec<Bound>,
     pub(super) console: Option<Listening>,
@@ -346,7 +348,10 @@ fn edge(
                 gateway.telemetry.prometheus(now)
             })
         },
-        ready: Arc::new(move || status.get().unfenced),
+        problem: {
+            let health = parts.health.clone();
+            Arc::new(move || health.problem(&status.get()))
+        },
         tree: root.clone(),
         may_kill: parts.config.developer_kill_actors,
     };

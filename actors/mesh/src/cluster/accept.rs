@@ -89,7 +89,9 @@ async fn handshake(
         // A test's cut: whatever it says is lost.
         return std::future::pending().await;
     }
-    if let Err(reason) = inner.admissible(&proved.peer) {
+    // A node probes its own address to find itself among its bootstrap servers.
+    let is_own_probe = proved.peer.purpose == Purpose::Probe && inner.is_self(&proved.peer);
+    if !is_own_probe && let Err(reason) = inner.admissible(&proved.peer) {
         tracing::warn!(
             node = proved.peer.node,
             reason,
@@ -129,6 +131,10 @@ impl Inner {
             cluster,
             purpose,
         )
+    }
+
+    pub(super) fn is_self(&self, peer: &Hello) -> bool {
+        (peer.node, peer.incarnation) == (self.options.node, self.options.incarnation)
     }
 
     /// Why a node that knows the secret is refused all the same.

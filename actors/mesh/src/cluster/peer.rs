@@ -30,6 +30,7 @@ mod dial;
 mod state;
 
 use dial::Outcome;
+pub(super) use dial::identify;
 use state::{Action, Dialled, Event, PeerState};
 
 /// A connection that the node has made, proved but not decided on.

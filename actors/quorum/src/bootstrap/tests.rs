@@ -11,6 +11,7 @@ fn standing(node_id: i32) -> Standing {
         cluster_id: None,
         founded: false,
         voters: vec![1, 2, 3],
+        endpoints: Vec::new(),
     }
 }
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use odeon_kernel::locks::lock;
 use odeon_kernel::watch;
 use openraft::{ChangeMembers, Instant};
 
 use super::{GONE, Members};
 use crate::network::{Answer, Question};
-use crate::role::Metrics;
+use crate::role::{Metrics, QuorumStatus};
 use crate::types::ReplicaId;
 
 /// While there is nothing to do.
@@ -25,6 +26,10 @@ pub(crate) struct Attendant {
     pub(crate) joins: bool,
     /// Whether a leader has said in this life that it is a member.
     pub(crate) is_known: bool,
+    /// Whether the current leader is known to continue the history in this replica's log.
+    pub(crate) history_checked: bool,
+    /// Fails the replica.
+    pub(crate) failed: watch::Sender<Option<String>>,
     /// Where each node is reached, as others were told.
     pub(crate) told: BTreeMap<i32, String>,
     /// When each learner was last heard of, by the clock.
@@ -52,24 +57,46 @@ impl Attendant {
     async fn step(&mut self) -> Duration {
         let metrics = self.members.metrics();
         self.tell(&metrics);
-        if self.members.leads() {
-            self.tidy(&metrics).await;
-            return IDLE;
-        }
-        self.heard.clear();
         let own = self.members.shared.own;
         let members = metrics.membership_config.membership();
         let follow = Question::Follow {
             replica: own,
             endpoint: self.endpoint.clone(),
         };
+        let recorded = members.get_node(&own);
+        let has_moved =
+            !self.endpoint.is_empty() && recorded.is_some_and(|at| at.0 != self.endpoint);
+        if self.members.leads() {
+            self.tidy(&metrics).await;
+            if has_moved && let Answer::No(why) = self.members.answer(follow).await {
+                tracing::debug!(%why, "failed to record this node's new address; retrying");
+            }
+            return IDLE;
+        }
+        self.heard.clear();
         if members.voter_ids().any(|voter| voter == own) {
             self.joins = false;
-            if !self.is_known || metrics.current_leader.is_none() {
+            if !self.is_known || has_moved || metrics.current_leader.is_none() {
                 // Its vote may have been taken away while it was down, and then nobody tells it anything.
                 self.is_known = matches!(self.members.ask(follow).await, Answer::Done);
             }
             return IDLE;
+        }
+        if !self.history_checked && members.voter_ids().next().is_some() {
+            let Answer::Status(leader) = self.members.ask(Question::Describe).await else {
+                return RETRY;
+            };
+            if is_other_history(&metrics, &leader) {
+                let text = format!(
+                    "the controllers have lost their metadata log and bootstrapped a new cluster with the id of \
+                     this node's cluster ({}). Restore their metadata directories. To give up the old cluster, \
+                     start this node with empty log directories and import its topics with `odeon topic adopt`",
+                    self.members.shared.cluster_id
+                );
+                self.failed.send_replace(Some(text));
+                return IDLE;
+            }
+            self.history_checked = true;
         }
         // An earlier self has this node's vote: its disk is lost, or was replaced.
         let is_earlier = |voter: ReplicaId| voter.node_id == own.node_id;
@@ -83,6 +110,7 @@ impl Attendant {
                 RETRY
             }
             Answer::No(why) => {
+                self.history_checked = false;
                 tracing::debug!(%why, "this node could not become a quorum observer yet; retrying");
                 RETRY
             }
@@ -90,14 +118,14 @@ impl Attendant {
         }
     }
 
-    /// Passes on where members are reached. Of those that the settings name, these know better than what the
-    /// log says at first: it may be as old as the cluster.
+    /// Passes on the members' addresses as they change in the log. Contacts keep theirs: the log may be outdated,
+    /// and this node may need another route than a member's own address.
     fn tell(&mut self, metrics: &Metrics) {
         let shared = &self.members.shared;
         for (replica, endpoint) in metrics.membership_config.membership().nodes() {
             let known = self.told.insert(replica.node_id, endpoint.0.clone());
-            let is_set = known.is_none() && shared.contacts.contains(&replica.node_id);
-            if known.as_ref() != Some(&endpoint.0) && !is_set {
+            let is_contact = lock(&shared.contacts).contains(&replica.node_id);
+            if known.as_ref() != Some(&endpoint.0) && !is_contact {
                 shared.peers.learn(replica.node_id, &endpoint.0);
             }
         }
@@ -148,4 +176,17 @@ impl Attendant {
         }
         gone
     }
+}
+
+/// Whether the leader's log started again from nothing. If its voters had replaced all those that this replica
+/// knows, one by one, then both its term and its log would be ahead of this replica's.
+fn is_other_history(own: &Metrics, leader: &QuorumStatus) -> bool {
+    let is_shared = |known: ReplicaId| {
+        let mut voters = leader.voters.iter();
+        voters.any(|voter| voter.directory_id == known.directory_id)
+    };
+    let applied = own.last_applied.map_or(0, |id| id.index);
+    let is_ahead = leader.leader_epoch > own.current_term
+        && u64::try_from(leader.high_watermark).is_ok_and(|end| end > applied);
+    !is_ahead && !own.membership_config.voter_ids().any(is_shared)
 }

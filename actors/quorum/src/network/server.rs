@@ -140,12 +140,16 @@ impl Server {
     fn standing(&self) -> Standing {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
+        let members = metrics.membership_config.membership();
+        let endpoint =
+            |voter: ReplicaId| Some((voter.node_id, members.get_node(&voter)?.0.clone()));
         Standing {
             node_id: self.own.node_id,
             directory_id: self.own.directory_id,
             cluster_id: Some(self.cluster_id.to_string()),
             founded: metrics.last_log_index.is_some() || metrics.snapshot.is_some(),
             voters: Vec::new(),
+            endpoints: members.voter_ids().filter_map(endpoint).collect(),
         }
     }
 

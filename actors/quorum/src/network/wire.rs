@@ -8,6 +8,7 @@ use openraft::raft::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::bootstrap::Presence;
 use crate::members::MemberError;
 use crate::role::QuorumStatus;
 use crate::types::{
@@ -80,6 +81,9 @@ pub(crate) struct Standing {
     /// The voters it is configured with, while it looks for its cluster.
     #[serde(rename = "v", default)]
     pub(crate) voters: Vec<i32>,
+    /// The voters in its log, and their addresses. Release 0.1.0 does not send them.
+    #[serde(rename = "e", default)]
+    pub(crate) endpoints: Vec<(i32, String)>,
 }
 
 /// A request and whom it is for.
@@ -154,6 +158,9 @@ pub(super) enum Reply {
     Answer(Answer),
     /// The request is not for this replica, or it cannot answer.
     Refused(String),
+    /// The response to `Hello` of a node that is still looking for its cluster. Release 0.1.0 cannot decode it,
+    /// and treats it as no response.
+    Seeking(Presence),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -26,6 +26,11 @@ impl Quorum {
         }
     }
 
+    /// Reports that `node` was found at `address`, which then takes precedence over the address in the log.
+    pub fn add_contact(&self, node: i32, address: &str) {
+        self.shared.members.add_contact(node, address);
+    }
+
     /// Gives a vote to a replica that follows and has caught up. Any node may ask for it.
     ///
     /// # Errors

@@ -125,6 +125,12 @@ fn nodes(context: &RequestContext, status: &QuorumStatus) -> Vec<Node> {
 }
 
 fn failed(request: DescribeQuorumRequest, code: ErrorCode) -> DescribeQuorumResponse {
+    let message = match code {
+        ErrorCode::NotLeaderOrFollower => {
+            "The metadata quorum has no leader: a majority of its voters must be running"
+        }
+        _ => code.message(),
+    };
     let topics = request.topics.into_iter().map(|topic| TopicData {
         topic_name: topic.topic_name,
         partitions: topic
@@ -133,7 +139,7 @@ fn failed(request: DescribeQuorumRequest, code: ErrorCode) -> DescribeQuorumResp
             .map(|partition| PartitionData {
                 partition_index: partition.partition_index,
                 error_code: code.code(),
-                error_message: Some(code.message().to_owned()),
+                error_message: Some(message.to_owned()),
                 ..Default::default()
             })
             .collect(),

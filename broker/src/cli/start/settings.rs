@@ -141,6 +141,7 @@ fn read_piped_secret(properties: &mut ConfigMap) -> Result<(), Failure> {
 /// The settings of a node of `--cluster`.
 fn one_of_many(nodes: &str, node: u32, data: Option<&str>) -> Result<ConfigMap, Failure> {
     let nodes = parse_addresses(nodes)?;
+    super::ports::check(&nodes)?;
     let data = data.map_or_else(|| format!("{DEFAULT_DATA}-{node}"), str::to_owned);
     let at = usize::try_from(node).unwrap_or(usize::MAX);
     cluster_properties(&nodes, at, &data).ok_or_else(|| {
@@ -183,7 +184,7 @@ pub(in crate::cli) fn address_with_default_port(
     Ok(address)
 }
 
-fn read(file: &Path) -> Result<ConfigMap, Failure> {
+pub(in crate::cli) fn read(file: &Path) -> Result<ConfigMap, Failure> {
     parse_properties(&text_file::read(file)?)
         .map_err(|error| Failure::usage(format!("{}, {error}", file.display())))
 }

@@ -45,6 +45,7 @@ pub(super) fn ground(
         mesh,
         config: parts.config.clone(),
         image: parts.image.clone(),
+        quorum: parts.quorum.clone(),
     });
     Supervisor::child(handle, options, Restart::Permanent, move || {
         let (storage, mover, quorum) = (storage.clone(), mover.clone(), quorum.clone());

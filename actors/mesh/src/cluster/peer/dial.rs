@@ -9,8 +9,8 @@ use tokio::net::TcpStream;
 
 use super::is_refusal;
 use crate::Incarnation;
-use crate::cluster::Inner;
 use crate::cluster::handshake::{self, Answered, HandshakeError, Purpose};
+use crate::cluster::{IdentifyError, Identity, Inner};
 
 /// How it ended.
 #[derive(Debug)]
@@ -96,6 +96,34 @@ pub(super) async fn dial(
             Outcome::Declined(peer.incarnation)
         }
     }
+}
+
+/// Probes an address whose node is not known.
+pub(in crate::cluster) async fn identify(
+    inner: &Inner,
+    address: &str,
+) -> Result<Identity, IdentifyError> {
+    let probe = async {
+        let connected = connect(address).await;
+        let mut stream =
+            connected.map_err(|error| IdentifyError::Unreachable(error.to_string()))?;
+        let hello = inner.hello(Purpose::Probe);
+        match handshake::dial(&mut stream, &inner.options.secret, &hello).await {
+            Ok(answered) => Ok(answered.peer),
+            Err(HandshakeError::Io(_) | HandshakeError::Garbage(_)) => Err(IdentifyError::NoMesh),
+            Err(error) => Err(IdentifyError::Incompatible(error.to_string())),
+        }
+    };
+    let probed = timeout(&*inner.clock, inner.options.handshake_limit, probe).await;
+    let peer = probed.map_err(|_| IdentifyError::Unreachable("no response".to_owned()))??;
+    let is_self = inner.is_self(&peer);
+    if !is_self {
+        inner
+            .admissible(&peer)
+            .map_err(IdentifyError::Incompatible)?;
+    }
+    let node = peer.node;
+    Ok(Identity { node, is_self })
 }
 
 fn log(node: NodeId, address: &str, error: &HandshakeError) {

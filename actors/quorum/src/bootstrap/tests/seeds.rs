@@ -64,6 +64,7 @@ impl World {
             rng: self.rng.clone(),
             peers: peers.clone(),
             blocking: Blocking::Delayed(Pace::default()),
+            missing: odeon_kernel::watch::Sender::new(Vec::new()),
         });
         let founding = founding.await.unwrap();
         let cluster_id = keep(&disk, "cluster", || founding.cluster_id.clone());

@@ -1,0 +1,231 @@
+//! Why a node cannot work, for `/health` and for the log.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use odeon_actors::broker::BrokerStatus;
+use odeon_gateway::Listening;
+use odeon_kernel::locks::lock;
+use odeon_kernel::{SharedClock, TaskGuard, Watch};
+use odeon_mesh::Mesh;
+use odeon_quorum::{Quorum, Timers};
+
+use super::probes::linked_nodes;
+
+/// How long a problem lasts before it is logged. Starts and elections are usually faster.
+const FIRST_REPORT: Duration = Duration::from_secs(2);
+/// The interval between two log lines about a problem: if its reason has changed, and if it has not.
+const REPORT_INTERVAL: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(30));
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A start that is faster than this goes without a temporary console.
+const CONSOLE_DELAY: Duration = Duration::from_millis(100);
+
+/// Decides when a lasting problem is logged. Pure.
+#[derive(Debug, Default)]
+struct Reports {
+    since: Option<Duration>,
+    last: Option<(Duration, String)>,
+}
+
+impl Reports {
+    fn is_due(&mut self, reason: &str, now: Duration) -> bool {
+        let since = *self.since.get_or_insert(now);
+        let due = match &self.last {
+            None => since + FIRST_REPORT,
+            Some((at, last)) if last != reason => *at + REPORT_INTERVAL.0,
+            Some((at, _)) => *at + REPORT_INTERVAL.1,
+        };
+        if now >= due {
+            self.last = Some((now, reason.to_owned()));
+        }
+        now >= due
+    }
+
+    fn report(&mut self, reason: &str, now: Duration) {
+        if self.is_due(reason, now) {
+            tracing::warn!("this node is not ready: {reason}");
+        }
+    }
+}
+
+/// What a node is doing before its supervision tree runs. Clones share the state.
+#[derive(Debug, Clone)]
+pub(super) struct Startup {
+    clock: SharedClock,
+    state: Arc<Mutex<(String, Reports)>>,
+}
+
+impl Startup {
+    pub(super) fn new(clock: &SharedClock) -> Self {
+        let state = ("starting".to_owned(), Reports::default());
+        Self {
+            clock: clock.clone(),
+            state: Arc::new(Mutex::new(state)),
+        }
+    }
+
+    /// Notes work that the node does by itself.
+    pub(super) fn working(&self, step: &str) {
+        *lock(&self.state) = (step.to_owned(), Reports::default());
+    }
+
+    /// Notes that the node waits for others, and logs it periodically. To be called repeatedly.
+    pub(super) fn waiting(&self, reason: String) {
+        let mut state = lock(&self.state);
+        state.1.report(&reason, self.clock.monotonic());
+        state.0 = reason;
+    }
+
+    /// Responds with 503 on the console's socket until the result is dropped.
+    pub(super) fn serve(&self, console: &Listening) -> TaskGuard<()> {
+        let (socket, Self { clock, state }) = (console.socket(), self.clone());
+        TaskGuard::spawn(async move {
+            clock.sleep(CONSOLE_DELAY).await;
+            let reason = Arc::new(move || lock(&state).0.clone());
+            match odeon_console::serve_while_starting(&socket, reason).await {
+                Ok(_server) => std::future::pending().await,
+                Err(error) => {
+                    tracing::warn!(%error, "the console will not respond until the node has started")
+                }
+            }
+        })
+    }
+}
+
+/// The health of a node whose quorum runs.
+#[derive(Debug)]
+pub(super) struct Health {
+    quorum: Quorum,
+    mesh: Arc<dyn Mesh>,
+    clock: SharedClock,
+    /// How long the quorum may be without a leader before it counts as lost: the time for an election.
+    grace: Duration,
+    /// When this node last led the quorum.
+    led_at: Mutex<Option<Duration>>,
+    /// The addresses at which no node was found, and why.
+    unreachable: Mutex<BTreeMap<String, String>>,
+}
+
+impl Health {
+    pub(super) fn new(
+        quorum: &Quorum,
+        mesh: &Arc<dyn Mesh>,
+        clock: &SharedClock,
+        timers: &Timers,
+    ) -> Self {
+        Self {
+            quorum: quorum.clone(),
+            mesh: mesh.clone(),
+            clock: clock.clone(),
+            grace: timers.election_max * 2,
+            led_at: Mutex::default(),
+            unreachable: Mutex::default(),
+        }
+    }
+
+    pub(super) fn set_unreachable(&self, problems: BTreeMap<String, String>) {
+        *lock(&self.unreachable) = problems;
+    }
+
+    /// Whether this node has recently led the quorum or heard from its leader.
+    pub(super) fn has_leader(&self) -> bool {
+        let now = self.clock.monotonic();
+        let mut led_at = lock(&self.led_at);
+        if self.quorum.role().borrow().ready {
+            *led_at = Some(now);
+        }
+        let heard_at = self.quorum.leader_last_heard().map(|(_, at)| at);
+        heard_at
+            .max(*led_at)
+            .is_some_and(|at| now.saturating_sub(at) <= self.grace)
+    }
+
+    /// Returns why the node does not serve, or `None` if it does.
+    pub(super) fn problem(&self, status: &BrokerStatus) -> Option<String> {
+        if !self.has_leader() {
+            return Some(self.quorum_problem());
+        }
+        if status.unfenced {
+            // A leader that has lost its majority still sends heartbeats to the rest. A broker notices that by its
+            // session, a controller only by its links.
+            let is_cut_off =
+                status.broker_epoch < 0 && !reaches_majority(&self.quorum, &*self.mesh);
+            return is_cut_off.then(|| self.quorum_problem());
+        }
+        Some(if !reaches_majority(&self.quorum, &*self.mesh) {
+            self.quorum_problem()
+        } else if status.may_stop {
+            "the node is shutting down".to_owned()
+        } else if status.broker_epoch < 0 {
+            "waiting for the controller to accept this broker's registration".to_owned()
+        } else {
+            "this broker is fenced until it has caught up with the metadata log and reaches the controller".to_owned()
+        })
+    }
+
+    fn quorum_problem(&self) -> String {
+        let voters: Vec<_> = self
+            .quorum
+            .status()
+            .voters
+            .iter()
+            .map(|one| one.node_id)
+            .collect();
+        let mut linked = linked_nodes(&*self.mesh);
+        linked.insert(self.mesh.node_id());
+        let missing: Vec<_> = voters.iter().filter(|id| !linked.contains(id)).collect();
+        let mut text = match voters.len() {
+            0 => "waiting for the leader of the metadata quorum to add this node".to_owned(),
+            count => format!(
+                "the metadata quorum has no leader: it needs {} of the voters {voters:?}",
+                count / 2 + 1
+            ),
+        };
+        if !missing.is_empty() {
+            text.push_str(&format!(", and this node cannot reach {missing:?}"));
+        }
+        for (address, problem) in lock(&self.unreachable).iter() {
+            text.push_str(&format!("; {address}: {problem}"));
+        }
+        text
+    }
+
+    /// Logs a lasting problem periodically, and its end.
+    pub(super) async fn report(self: Arc<Self>, status: Watch<BrokerStatus>) {
+        let mut reports = Reports::default();
+        loop {
+            self.clock.sleep(CHECK_INTERVAL).await;
+            match self.problem(&status.get()) {
+                Some(reason) => reports.report(&reason, self.clock.monotonic()),
+                None if std::mem::take(&mut reports).last.is_some() => {
+                    tracing::info!("this node is in contact with the controller and serves");
+                }
+                None => {}
+            }
+        }
+    }
+}
+
+/// Whether this node and those that it has links to are a majority of the voters.
+pub(super) fn reaches_majority(quorum: &Quorum, mesh: &dyn Mesh) -> bool {
+    let (voters, linked) = (quorum.status().voters, linked_nodes(mesh));
+    let reached = voters
+        .iter()
+        .filter(|one| one.node_id == mesh.node_id() || linked.contains(&one.node_id));
+    reached.count() * 2 > voters.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lasting_problem_is_logged_periodically_and_sooner_when_it_changes() {
+        let mut reports = Reports::default();
+        let reason = |second| if second < 64 { "a" } else { "b" };
+        let logged =
+            (0..100).filter(|second| reports.is_due(reason(*second), Duration::from_secs(*second)));
+        assert_eq!(logged.collect::<Vec<_>>(), [2, 32, 62, 67, 97]);
+    }
+}

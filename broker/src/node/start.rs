@@ -1,0 +1,76 @@
+//! The steps of a start that decide which cluster a node belongs to, and that keep it in touch with that cluster.
+
+use std::sync::Arc;
+
+use odeon_kernel::{Blocking, Rng, SharedDisk, TaskGuard};
+use odeon_mesh::ClusterMesh;
+use odeon_model::config::BrokerConfig;
+
+use super::directories::{self, State, Stored};
+use super::find::{Plan, Search};
+use super::health::Health;
+use super::locate::Locator;
+use super::tree::RunningTree;
+use super::{MeshSource, Node, NodeError};
+
+/// Finds out what the node has stored, without changing a file.
+pub(super) async fn inspect(
+    config: &Arc<BrokerConfig>,
+    disk: &SharedDisk,
+    blocking: Blocking,
+) -> Result<Stored, NodeError> {
+    let (config, disk) = (config.clone(), disk.clone());
+    blocking
+        .run(move || directories::inspect(&config, &disk))
+        .await
+}
+
+/// Waits until the node knows its cluster. Only then may its directories be changed.
+pub(super) async fn find_cluster(
+    search: Search<'_>,
+    disk: &SharedDisk,
+    rng: &Arc<Rng>,
+) -> Result<Plan, NodeError> {
+    let plan = search.run().await?;
+    if let State::LostMetadata(found) = &search.stored.state {
+        tracing::warn!(
+            "{found}; this node rejoins its cluster as a new replica of the metadata log"
+        );
+        let (config, disk, rng) = (search.config.clone(), disk.clone(), rng.clone());
+        let renew = move || directories::renew_identity(&config, &disk, &rng);
+        search.blocking.run(renew).await?;
+    }
+    search.startup.working("loading the partition logs");
+    Ok(plan)
+}
+
+/// Starts the tasks that a node with peers needs.
+pub(super) fn monitors(
+    source: &MeshSource,
+    cluster: Option<ClusterMesh>,
+    health: Arc<Health>,
+    tree: &RunningTree,
+) -> Vec<TaskGuard<()>> {
+    if matches!(source, MeshSource::Alone) {
+        return Vec::new();
+    }
+    let reporter = TaskGuard::spawn(health.clone().report(tree.status.clone()));
+    let locator = cluster.map(|mesh| Locator {
+        config: tree.handle.config.clone(),
+        mesh,
+        quorum: tree.handle.quorum.clone(),
+        health,
+        clock: tree.handle.clock.clone(),
+    });
+    let locator = locator.map(|locator| TaskGuard::spawn(locator.run()));
+    locator.into_iter().chain([reporter]).collect()
+}
+
+impl Node {
+    /// Records the directories of a node whose metadata log has entries, for the next start to check.
+    pub(super) async fn record_directories(&self) {
+        let (config, disk) = (self.handle.config.clone(), self.disk.clone());
+        let record = move || directories::record(&config, &disk);
+        self.handle.blocking.run(record).await;
+    }
+}

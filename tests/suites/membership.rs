@@ -1,0 +1,314 @@
+//! Processes that bootstrap a cluster, lose their state, move, lose their quorum and stop together.
+
+#![expect(
+    clippy::disallowed_methods,
+    reason = "real processes have real files and clocks"
+)]
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use odeon_client::{Client, ClientConfig, QuorumState, parse_addresses};
+use odeon_tests::process::{binary, free_port_pairs, says};
+use serde_json::{Value, json};
+
+use crate::cli::odeon;
+
+/// Nodes that are configured with bootstrap servers. Dropping it kills them.
+struct Cluster {
+    home: tempfile::TempDir,
+    /// For each node: its port for clients, which the controller's follows, and its console's port.
+    ports: BTreeMap<i32, [u16; 2]>,
+    running: BTreeMap<i32, Child>,
+}
+
+/// Polls until `check` succeeds.
+fn until<T>(mut check: impl FnMut() -> Result<T, String>) -> T {
+    let started = Instant::now();
+    loop {
+        match check() {
+            Ok(value) => return value,
+            Err(state) => assert!(started.elapsed() < Duration::from_secs(60), "{state}"),
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+impl Cluster {
+    fn new(nodes: i32) -> Self {
+        Self {
+            home: tempfile::TempDir::with_prefix("odeon-membership-").unwrap(),
+            ports: (1..=nodes).map(|id| (id, free_port_pairs())).collect(),
+            running: BTreeMap::new(),
+        }
+    }
+
+    fn data(&self, id: i32) -> PathBuf {
+        self.home.path().join(format!("data-{id}"))
+    }
+
+    fn log(&self, id: i32) -> String {
+        fs::read_to_string(self.home.path().join(format!("{id}.log"))).unwrap()
+    }
+
+    fn address(&self, id: i32) -> String {
+        format!("127.0.0.1:{}", self.ports[&id][0])
+    }
+
+    fn controller(&self, id: i32) -> String {
+        format!("127.0.0.1:{}", self.ports[&id][0] + 1)
+    }
+
+    fn start(&mut self, id: i32, roles: &str, servers: &[i32]) {
+        let servers: Vec<_> = servers.iter().map(|id| self.controller(*id)).collect();
+        let listeners = roles.split(',').map(|role| match role {
+            "broker" => format!("PLAINTEXT://{}", self.address(id)),
+            _ => format!("CONTROLLER://{}", self.controller(id)),
+        });
+        let text = format!(
+            "node.id={id}\nprocess.roles={roles}\nlisteners={}\ncontroller.listener.names=CONTROLLER\n\
+             controller.quorum.bootstrap.servers={}\ncontroller.quorum.election.timeout.ms=500\n\
+             odeon.cluster.id=chosen\nlog.dirs={}\n",
+            listeners.collect::<Vec<_>>().join(","),
+            servers.join(","),
+            self.data(id).display()
+        );
+        let file = self.home.path().join(format!("{id}.properties"));
+        fs::write(&file, text).unwrap();
+        let console = format!("127.0.0.1:{}", self.ports[&id][1]);
+        let mut command = Command::new(binary());
+        command
+            .args([
+                "start",
+                "--connect",
+                "off",
+                "--console",
+                &console,
+                "--config",
+            ])
+            .arg(file);
+        let log = File::create(self.home.path().join(format!("{id}.log"))).unwrap();
+        self.running.insert(
+            id,
+            command.stdout(Stdio::null()).stderr(log).spawn().unwrap(),
+        );
+    }
+
+    fn kill(&mut self, id: i32) {
+        let mut child = self.running.remove(&id).unwrap();
+        child.kill().unwrap();
+        child.wait().unwrap();
+    }
+
+    /// Waits until a node exits, and returns whether it succeeded.
+    fn exit(&mut self, id: i32) -> bool {
+        let status = until(|| {
+            let status = self.running.get_mut(&id).unwrap().try_wait().unwrap();
+            status.ok_or_else(|| self.log(id))
+        });
+        self.running.remove(&id);
+        status.success()
+    }
+
+    /// Waits until `/health` has this status and contains `text`.
+    fn until_health(&self, id: i32, status: u16, text: &str) {
+        let get = || -> std::io::Result<String> {
+            let mut stream = TcpStream::connect(("127.0.0.1", self.ports[&id][1]))?;
+            stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+            stream.write_all(b"GET /health HTTP/1.0\r\n\r\n")?;
+            let mut response = String::new();
+            stream.read_to_string(&mut response).map(|_| response)
+        };
+        until(|| match get() {
+            Ok(response)
+                if response.contains(&format!(" {status} ")) && response.contains(text) =>
+            {
+                Ok(())
+            }
+            other => Err(format!("{other:?}\n{}", self.log(id))),
+        });
+    }
+
+    fn until_ready(&self) {
+        for id in self.running.keys() {
+            self.until_health(*id, 200, r#"{"status":"ready"}"#);
+        }
+    }
+
+    fn until_logged(&self, id: i32, text: &str) {
+        until(|| {
+            Some(self.log(id))
+                .filter(|log| !log.contains(text))
+                .map_or(Ok(()), Err)
+        });
+    }
+
+    fn status(&self, id: i32) -> Value {
+        until(|| says(&self.address(id), &["cluster", "status"]))
+    }
+
+    fn run(&self, id: i32, command: &str, input: &str) -> String {
+        let line = format!("{command} -b {}", self.address(id));
+        let output = odeon(&line.split(' ').collect::<Vec<_>>(), input);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn quorum(&self, id: i32) -> Result<QuorumState, String> {
+        let config = ClientConfig::new(parse_addresses(&self.address(id)).unwrap());
+        let describe = async { Client::with_config(config).await?.admin().quorum().await };
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        runtime
+            .block_on(Box::pin(describe))
+            .map_err(|error| error.to_string())
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for child in self.running.values_mut() {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
+
+const BOTH: &str = "broker,controller";
+const ALL: [i32; 3] = [1, 2, 3];
+
+#[test]
+fn nodes_that_list_each_other_form_one_cluster_and_report_a_missing_quorum() {
+    let mut cluster = Cluster::new(3);
+    cluster.start(3, BOTH, &ALL);
+    cluster.start(1, BOTH, &[2, 3]);
+    cluster.until_health(1, 503, &cluster.controller(2));
+    cluster.until_logged(3, "waiting for the bootstrap servers");
+    assert!(!cluster.data(1).exists() && !cluster.data(3).exists());
+    cluster.start(2, BOTH, &ALL);
+    cluster.until_ready();
+    for id in ALL {
+        let status = cluster.status(id);
+        assert_eq!(status["cluster_id"], "chosen");
+        assert_eq!(status["quorum"]["voters"], json!(ALL));
+    }
+    cluster.kill(1);
+    cluster.kill(2);
+    cluster.until_health(3, 503, "it needs 2 of the voters [1, 2, 3]");
+    cluster.until_logged(3, "cannot reach [1, 2]");
+    cluster.start(1, BOTH, &ALL);
+    cluster.until_ready();
+}
+
+#[test]
+fn voters_that_lost_their_state_rejoin_and_all_nodes_stop_together_quickly() {
+    let mut cluster = Cluster::new(3);
+    ALL.into_iter().for_each(|id| cluster.start(id, BOTH, &ALL));
+    cluster.until_ready();
+    cluster.run(1, "topic create single -p 3 -r 1", "");
+    for partition in 0..3 {
+        cluster.run(
+            1,
+            &format!("produce single --partition {partition}"),
+            "kept\n",
+        );
+    }
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.data(1).join("__cluster_metadata-0")).unwrap();
+    cluster.start(1, BOTH, &ALL);
+    cluster.until_ready();
+    let read = cluster.run(1, "consume single --from beginning --until-end", "");
+    assert_eq!(read, "kept\n".repeat(3));
+    let until_all_vote = |cluster: &Cluster| {
+        until(|| {
+            let quorum = cluster.quorum(3)?;
+            let is_current = quorum
+                .voters
+                .iter()
+                .all(|one| one.log_end_offset == quorum.high_watermark);
+            let is_done = is_current && quorum.voters.len() == 3 && quorum.observers.is_empty();
+            is_done.then_some(()).ok_or(format!("{quorum:?}"))
+        });
+    };
+    until_all_vote(&cluster);
+    // This needs the new vote of node 1.
+    cluster.kill(2);
+    fs::remove_dir_all(cluster.data(2)).unwrap();
+    cluster.start(2, BOTH, &[1]);
+    cluster.until_ready();
+    until_all_vote(&cluster);
+
+    let pids = cluster.running.values().map(|child| child.id().to_string());
+    assert!(Command::new("kill").args(pids).status().unwrap().success());
+    for id in ALL {
+        assert!(cluster.exit(id));
+        let log = cluster.log(id);
+        assert!(
+            !log.contains("stopping before partition leadership"),
+            "{log}"
+        );
+    }
+}
+
+#[test]
+fn controllers_that_moved_are_found_and_reported_at_their_new_addresses() {
+    let mut cluster = Cluster::new(4);
+    let start = |cluster: &mut Cluster| {
+        ALL.into_iter()
+            .for_each(|id| cluster.start(id, "controller", &ALL));
+        cluster.start(4, "broker", &[2]);
+        cluster.until_ready();
+        let expected: Vec<_> = ALL
+            .iter()
+            .map(|id| (*id, cluster.controller(*id)))
+            .collect();
+        until(|| {
+            let addresses = cluster.quorum(4)?.addresses.into_iter();
+            let addresses: Vec<_> = addresses
+                .map(|(id, address)| (id, address.to_string()))
+                .collect();
+            (addresses == expected)
+                .then_some(())
+                .ok_or(format!("{addresses:?}"))
+        });
+    };
+    start(&mut cluster);
+    for id in 1..=4 {
+        cluster.kill(id);
+        cluster.ports.insert(id, free_port_pairs());
+    }
+    start(&mut cluster);
+}
+
+#[test]
+fn a_sole_controller_that_lost_its_disk_does_not_take_over_the_old_brokers() {
+    let mut cluster = Cluster::new(2);
+    cluster.start(1, "controller", &[1]);
+    cluster.start(2, "broker", &[1]);
+    cluster.until_ready();
+    cluster.run(2, "produce orders", "kept\n");
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.data(1)).unwrap();
+    cluster.start(1, "controller", &[1]);
+    assert!(!cluster.exit(1));
+    assert!(cluster.log(1).contains("whose only voter is this node"));
+    assert!(!cluster.data(1).exists());
+    // Without a running broker, nothing shows the controller that its cluster exists.
+    cluster.kill(2);
+    cluster.start(1, "controller", &[1]);
+    cluster.until_ready();
+    cluster.start(2, "broker", &[1]);
+    assert!(!cluster.exit(2));
+    assert!(
+        cluster
+            .log(2)
+            .contains("the controllers have lost their metadata log"),
+        "{}",
+        cluster.log(2)
+    );
+    assert!(cluster.data(2).join("orders-0").exists());
+}
