@@ -56,6 +56,7 @@ mod supported;
 mod tree;
 
 pub use adopt::{AdoptError, AdoptedTopic, TopicAdoption};
+pub(crate) use adopt::{SourceCluster, TopicSettings};
 pub use builder::NodeBuilder;
 pub(crate) use connect::ConnectOptions;
 pub use mesh::MeshSource;

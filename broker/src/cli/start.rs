@@ -31,7 +31,7 @@ mod settings;
 
 use environment::Environment;
 use settings::settings;
-pub(super) use settings::{address_with_default_port, console_address};
+pub(super) use settings::{address_with_default_port, console_address, read as read_properties};
 
 /// Where a node listens unless it is told otherwise.
 const DEFAULT_LISTEN: &str = "127.0.0.1:9092";

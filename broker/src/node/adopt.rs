@@ -11,9 +11,19 @@ use odeon_actors::controller::{NewTopic, Refusal, TopicOrigin};
 use odeon_actors::node::{NodeHandle, OFFSETS_TOPIC};
 use odeon_kernel::SharedDisk;
 use odeon_log::{Adopted, Adoption, LogError, LogManager, LogSource, SourceLock, SourceReport};
+use odeon_metadata::ConfigResource;
+use odeon_model::config::BrokerLayers;
 use odeon_model::{ErrorCode, Offset, PartitionId, TopicId, TopicPartition, Uuid};
 
 use super::Node;
+
+mod configs;
+mod kafka_log;
+#[cfg(test)]
+mod tests;
+
+use configs::{Candidate, oldest_timestamp_ms};
+pub(crate) use configs::{SourceCluster, TopicSettings};
 
 /// Hears how many bytes more are done.
 type Progress = Arc<dyn Fn(u64) + Send + Sync>;
@@ -55,7 +65,7 @@ pub struct TopicAdoption {
     pub name: String,
     /// The source of every partition of the topic.
     pub sources: Vec<LogSource>,
-    /// The configuration properties of the new topic.
+    /// Configuration properties of the new topic, which override those that it had in Kafka.
     pub configs: Vec<(String, String)>,
     /// Whether to move the directories instead of copying them.
     pub moves: bool,
@@ -110,6 +120,9 @@ impl Node {
     /// sources are locked during the import. `progress` counts each source byte three times. Not cancel safe:
     /// partly imported partitions are left as stray directories.
     ///
+    /// The topic keeps the configuration that Kafka's metadata log beside the sources has for it. Without such a
+    /// log, it gets unlimited retention, and a warning is logged.
+    ///
     /// # Errors
     /// See [`AdoptError`].
     pub async fn adopt(
@@ -117,10 +130,32 @@ impl Node {
         topic: TopicAdoption,
         progress: Progress,
     ) -> Result<AdoptedTopic, AdoptError> {
+        let roots = topic
+            .sources
+            .iter()
+            .map(|source| source.root().to_owned())
+            .collect();
+        let disk = self.disk.clone();
+        let read = move || SourceCluster::read(&disk, roots, None);
+        let cluster = self.handle.blocking.run(read).await;
+        let name = topic.name.clone();
+        let (adopted, settings) = self.adopt_from(&cluster, topic, progress).await?;
+        for note in settings.notes {
+            tracing::warn!(topic = name, "imported a topic with other settings: {note}");
+        }
+        Ok(adopted)
+    }
+
+    /// Like [`Node::adopt`], for several topics of one cluster. Also returns the settings that the topic got.
+    pub(crate) async fn adopt_from(
+        &self,
+        cluster: &SourceCluster,
+        mut topic: TopicAdoption,
+        progress: Progress,
+    ) -> Result<(AdoptedTopic, TopicSettings), AdoptError> {
         let handle = self.handle().clone();
         let sources = in_order(&topic.sources)?;
-        let new = new_topic(&handle, &topic, &sources);
-        create(&handle, new.clone(), true).await?;
+        create(&handle, new_topic(&handle, &topic, &sources), true).await?;
         let disk = self.disk.clone();
         let own = handle.logs.clone();
         let checking = {
@@ -129,6 +164,10 @@ impl Node {
         };
         let (checked, locks) = handle.blocking.run(checking).await?;
         let reports: Vec<SourceReport> = checked.iter().map(|(_, report)| report.clone()).collect();
+        let settings = self.settings_of(cluster, &topic, &reports).await;
+        topic.configs = settings.configs.clone().into_iter().collect();
+        let new = new_topic(&handle, &topic, &topic.sources);
+        create(&handle, new.clone(), true).await?;
         let topic_id = free_id(&handle, &checked, &self.rng);
         let mut left_behind = Vec::new();
         if !topic.validate_only {
@@ -154,13 +193,53 @@ impl Node {
         drop(locks);
         let compacts = handle.topic_config(&topic.name).cleanup_policy.compact;
         let was_compacted = reports.iter().any(|report| report.compacted);
-        Ok(AdoptedTopic {
+        let adopted = AdoptedTopic {
             topic_id,
             was_compacted: was_compacted && !compacts && !topic.validate_only,
             expired_segments: expired(&handle, &topic, &reports),
             partitions: reports,
             left_behind,
-        })
+        };
+        Ok((adopted, settings))
+    }
+
+    async fn settings_of(
+        &self,
+        cluster: &SourceCluster,
+        topic: &TopicAdoption,
+        reports: &[SourceReport],
+    ) -> TopicSettings {
+        let handle = &self.handle;
+        // A coordinator's topic has the settings that this node's coordinator needs.
+        if handle.internal_topic(&topic.name).is_some() {
+            return TopicSettings {
+                configs: topic.configs.iter().cloned().collect(),
+                ..TopicSettings::default()
+            };
+        }
+        let (disk, sources) = (self.disk.clone(), topic.sources.clone());
+        let oldest = move || {
+            sources
+                .iter()
+                .filter_map(|one| oldest_timestamp_ms(&disk, &one.folder))
+                .min()
+        };
+        let oldest_ms = handle.blocking.run(oldest).await;
+        let candidate = Candidate {
+            sources: &topic.sources,
+            given: &topic.configs,
+            age_ms: oldest_ms.map_or(0, |oldest| handle.clock.now_ms().saturating_sub(oldest)),
+            has_gaps: reports.iter().any(|report| report.compacted),
+        };
+        let dynamic_default = handle
+            .image
+            .get()
+            .config_map(&ConfigResource::default_broker());
+        let node = BrokerLayers {
+            dynamic_default: &dynamic_default,
+            ..BrokerLayers::of_statics(&handle.properties)
+        };
+        cluster.settings(candidate, node)
     }
 }
 

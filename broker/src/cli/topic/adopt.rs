@@ -16,6 +16,7 @@ use serde_json::json;
 use super::{last, parse_pair};
 use crate::cli::signal::Interrupts;
 use crate::cli::{Failure, output, start};
+use crate::node::{SourceCluster, TopicSettings};
 use crate::{AdoptError, AdoptedTopic, Node, NodeOptions, TopicAdoption};
 
 const ADOPT_HELP: &str = "\
@@ -26,7 +27,9 @@ Examples:
 
 Stop both the broker that wrote the directories and the node that imports them.
 Import __consumer_offsets too (or use --all) to keep the committed offsets of consumer groups.
-A topic's configuration is not stored in its directories: set it with --config.";
+Topics keep the settings in Kafka's metadata log. If Kafka had a separate metadata.log.dir or
+dedicated controllers, name that directory as a DIR too. A topic whose settings are not found
+gets unlimited retention.";
 
 #[derive(Debug, Args)]
 #[command(after_help = ADOPT_HELP)]
@@ -46,9 +49,12 @@ pub(in crate::cli) struct AdoptArgs {
     /// Move the directories instead of copying them.
     #[arg(long = "move")]
     moves: bool,
-    /// Set a topic configuration property, such as retention.ms=-1. Can be repeated.
+    /// Set a topic configuration property, such as retention.ms=-1, overriding Kafka's. Can be repeated.
     #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = parse_pair)]
     configs: Vec<(String, String)>,
+    /// The server.properties of the Kafka broker, for the retention and compaction defaults that it sets.
+    #[arg(long, value_name = "FILE")]
+    kafka_config: Option<PathBuf>,
     /// Verify every batch in the directories without importing anything.
     #[arg(long)]
     validate_only: bool,
@@ -82,6 +88,7 @@ pub(super) async fn run(args: AdoptArgs) -> Result<(), Failure> {
             "--as requires exactly one topic, but several were found",
         ));
     }
+    let cluster = source_cluster(&args, &found)?;
     let config = start::node_config(
         args.server_config.clone(),
         args.data.clone(),
@@ -96,12 +103,39 @@ pub(super) async fn run(args: AdoptArgs) -> Result<(), Failure> {
         node = Box::pin(Node::start(options)) => node.map_err(start::failed_start)?,
         _ = interrupts.next() => return Err(Failure::interrupted()),
     };
-    let adopted = adopt_all(&node, &args, found, &mut interrupts).await;
+    let adopted = adopt_all(&node, &args, &cluster, found, &mut interrupts).await;
     tokio::select! {
         _ = node.stop() => {}
         _ = interrupts.next() => {}
     }
     adopted
+}
+
+/// Reads Kafka's configuration from the directories that were named and those that hold the partitions.
+fn source_cluster(args: &AdoptArgs, found: &Found) -> Result<SourceCluster, Failure> {
+    let disk: SharedDisk = Arc::new(RealDisk);
+    let roots = found
+        .values()
+        .flatten()
+        .map(|source| source.root().to_owned());
+    let named = args
+        .sources
+        .iter()
+        .filter_map(|path| std::path::absolute(path).ok());
+    let named = named.map(|path| match path.parent() {
+        Some(parent) if path.ends_with("__cluster_metadata-0") => parent.to_owned(),
+        _ => path,
+    });
+    let statics = args
+        .kafka_config
+        .as_deref()
+        .map(start::read_properties)
+        .transpose()?;
+    Ok(SourceCluster::read(
+        &disk,
+        roots.chain(named).collect(),
+        statics,
+    ))
 }
 
 /// The partitions that are meant, by topic.
@@ -116,7 +150,7 @@ fn find(args: &AdoptArgs) -> Result<Found, Failure> {
             let topic = &*source.partition.topic;
             let named = args.topic.iter().any(|name| name == topic);
             let wanted = if args.topic.is_empty() {
-                is_one || (args.all && !NOT_ALL.contains(&topic))
+                (is_one && topic != "__cluster_metadata") || (args.all && !NOT_ALL.contains(&topic))
             } else {
                 named
             };
@@ -144,11 +178,12 @@ fn find(args: &AdoptArgs) -> Result<Found, Failure> {
 async fn adopt_all(
     node: &Node,
     args: &AdoptArgs,
+    cluster: &SourceCluster,
     found: Found,
     interrupts: &mut Interrupts,
 ) -> Result<(), Failure> {
     let (mut results, mut failure) = (Vec::new(), None);
-    let mut is_interrupted = false;
+    let (mut is_interrupted, mut with_default_retention) = (false, 0);
     for (topic, sources) in found {
         if is_interrupted {
             failure = last(
@@ -173,7 +208,7 @@ async fn adopt_all(
             moves: args.moves,
             validate_only: args.validate_only,
         };
-        let mut work = std::pin::pin!(node.adopt(adoption, progress));
+        let mut work = std::pin::pin!(node.adopt_from(cluster, adoption, progress));
         let adopted = loop {
             tokio::select! {
                 adopted = &mut work => break adopted,
@@ -187,11 +222,24 @@ async fn adopt_all(
             }
         };
         bar.finish_and_clear();
+        with_default_retention += usize::from(
+            adopted
+                .as_ref()
+                .is_ok_and(|(_, one)| one.uses_default_retention),
+        );
         match adopted {
-            Ok(adopted) if args.json => results.push(to_json(&name, &adopted, bytes)),
-            Ok(adopted) => print(args, &name, &adopted, bytes)?,
+            Ok((adopted, settings)) if args.json => {
+                results.push(to_json(&name, &adopted, &settings, bytes))
+            }
+            Ok((adopted, settings)) => print(args, &name, &adopted, &settings, bytes)?,
             Err(error) => failure = last(failure, refused(&name, error)),
         }
+    }
+    if with_default_retention > 0 {
+        output::note(&format!(
+            "note: topics without a retention.ms in Kafka's metadata log ({with_default_retention}) use this node's \
+             default. If Kafka's server.properties set another one, pass that file as --kafka-config."
+        ));
     }
     if args.json {
         output::json(&results.into())?;
@@ -208,7 +256,12 @@ fn configs(args: &AdoptArgs, topic: &str) -> Vec<(String, String)> {
     }
 }
 
-fn to_json(name: &str, adopted: &AdoptedTopic, bytes: u64) -> serde_json::Value {
+fn to_json(
+    name: &str,
+    adopted: &AdoptedTopic,
+    settings: &TopicSettings,
+    bytes: u64,
+) -> serde_json::Value {
     let partitions = (0..)
         .zip(&adopted.partitions)
         .map(|(index, report): (i32, _)| {
@@ -227,10 +280,18 @@ fn to_json(name: &str, adopted: &AdoptedTopic, bytes: u64) -> serde_json::Value 
         "bytes": bytes,
         "partitions": partitions.collect::<Vec<_>>(),
         "expired_segments": adopted.expired_segments,
+        "configs": settings.configs,
+        "notes": settings.notes,
     })
 }
 
-fn print(args: &AdoptArgs, name: &str, adopted: &AdoptedTopic, bytes: u64) -> Result<(), Failure> {
+fn print(
+    args: &AdoptArgs,
+    name: &str,
+    adopted: &AdoptedTopic,
+    settings: &TopicSettings,
+    bytes: u64,
+) -> Result<(), Failure> {
     let size = indicatif::HumanBytes(bytes);
     let count = adopted.partitions.len();
     let plural = if count == 1 { "" } else { "s" };
@@ -258,6 +319,14 @@ fn print(args: &AdoptArgs, name: &str, adopted: &AdoptedTopic, bytes: u64) -> Re
             ));
         }
         output::line(&text)?;
+    }
+    // Both come from files that another program wrote.
+    let text = |text: &str| text.replace(char::is_control, " ");
+    for (key, value) in &settings.configs {
+        output::line(&text(&format!("  config: {key}={value}")))?;
+    }
+    for note in &settings.notes {
+        output::line(&text(&format!("  note: {note}")))?;
     }
     if adopted.expired_segments > 0 {
         let count = adopted.expired_segments;
