@@ -12,6 +12,7 @@
 //!   begins again from what is committed, after an entry of its own has been.
 
 mod actor;
+mod credentials;
 mod deaths;
 mod dispatch;
 mod handle;
@@ -22,6 +23,7 @@ mod state;
 mod vocabulary;
 
 pub use actor::{ClusterController, ControllerArguments, ControllerState};
+pub use credentials::{NewToken, ScramChange, ScramCredential, TokenCommand};
 pub use handle::ControllerHandle;
 pub use link::{ControllerLink, serve};
 pub use machine::ImageStateMachine;

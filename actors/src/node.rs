@@ -32,7 +32,6 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 pub struct NodeHandle(Arc<NodeParts>);
 
 /// The parts of a [`NodeHandle`].
-#[derive(Debug)]
 pub struct NodeParts {
     /// This node's id.
     pub node_id: NodeId,
@@ -68,6 +67,17 @@ pub struct NodeParts {
     pub producer_ids: Arc<ProducerIds>,
     /// Counts what happens to this node's actors.
     pub actors: Arc<Counters>,
+}
+
+/// Leaves out the parts that hold the node's properties, among which are passwords.
+impl std::fmt::Debug for NodeParts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NodeParts")
+            .field("node_id", &self.node_id)
+            .field("cluster_id", &self.cluster_id)
+            .field("config", &self.config)
+            .finish_non_exhaustive()
+    }
 }
 
 impl NodeHandle {

@@ -7,10 +7,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use odeon_client::{Client, ClientConfig, parse_addresses};
+use odeon_client::{Client, parse_addresses};
 use odeon_connect::Plugin;
 
 mod cluster;
+mod command_config;
 mod completions;
 mod connect;
 mod connector;
@@ -31,6 +32,7 @@ mod start;
 mod text_file;
 mod text_stream;
 mod topic;
+mod user;
 
 use failure::Failure;
 
@@ -76,6 +78,9 @@ enum Command {
     /// List, describe and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// Add, list and remove users who log in with SCRAM.
+    #[command(subcommand)]
+    User(user::UserCommand),
     /// Create, inspect and control connectors.
     #[command(subcommand)]
     Connector(connector::ConnectorCommand),
@@ -96,14 +101,14 @@ enum Command {
 /// Connection options for all client commands.
 #[derive(Debug, Clone, Args)]
 struct ClusterArgs {
-    /// Brokers to connect to first (bootstrap.servers). The client discovers the others from them.
-    #[arg(
-        long,
-        short = 'b',
-        value_name = "HOST:PORT,...",
-        default_value = "127.0.0.1:9092"
-    )]
-    bootstrap: String,
+    /// Brokers to connect to first (bootstrap.servers). The client discovers the others from them [default:
+    /// those of --command-config, or 127.0.0.1:9092].
+    #[arg(long, short = 'b', value_name = "HOST:PORT,...")]
+    bootstrap: Option<String>,
+    /// A Kafka client's properties file, for TLS and SASL. Values may refer to ${env:NAME}, ${file:PATH:KEY} and
+    /// ${directory:PATH:FILE} [default: the file that ODEON_COMMAND_CONFIG names].
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<std::path::PathBuf>,
     /// How long to retry a request before failing, in seconds (1 to 86400).
     #[arg(
         long,
@@ -116,9 +121,12 @@ struct ClusterArgs {
 
 impl ClusterArgs {
     async fn connect(&self) -> Result<Client, Failure> {
-        let mut config = ClientConfig::new(parse_addresses(&self.bootstrap)?);
+        let mut config = command_config::read(self.command_config.as_deref())?;
+        if self.bootstrap.is_some() || config.bootstrap.is_empty() {
+            config.bootstrap =
+                parse_addresses(self.bootstrap.as_deref().unwrap_or("127.0.0.1:9092"))?;
+        }
         let timeout = Duration::from_secs(self.timeout);
-        config.client_id = "odeon-cli".to_owned();
         config.api_timeout = timeout;
         config.request_timeout = timeout;
         config.connect_timeout = config.connect_timeout.min(timeout);
@@ -177,6 +185,7 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
         Command::Produce(args) => Box::pin(produce::run(args)).await,
         Command::Consume(args) => Box::pin(consume::run(args)).await,
         Command::Group(command) => interruptible(group::run(command)).await,
+        Command::User(command) => interruptible(user::run(command)).await,
         Command::Cluster(command) => interruptible(cluster::run(command)).await,
         Command::Node(command) => interruptible(node::run(command)).await,
         Command::DumpLog(args) => dump_log::run(&args),

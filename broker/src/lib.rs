@@ -10,6 +10,7 @@ mod defaults;
 #[cfg(any(test, doctest))]
 mod manual;
 mod node;
+mod providers;
 
 pub use defaults::{cluster_properties, default_properties, ephemeral_properties};
 pub use node::{
@@ -17,3 +18,4 @@ pub use node::{
 };
 pub use odeon_gateway::authorizer::{Authorizer, Operation, Requester, Resource, ResourceKind};
 pub use odeon_model::config::{BrokerConfig, ConfigMap, HostPort};
+pub use providers::resolve_config;

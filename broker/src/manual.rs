@@ -32,5 +32,9 @@ struct Client;
 struct Embedding;
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/security/sasl.md")]
+struct Sasl;
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/connect/writing.md")]
 struct WritingConnectors;

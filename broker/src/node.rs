@@ -28,9 +28,10 @@ use std::time::Duration;
 use odeon_actors::broker::BrokerStatus;
 use odeon_actors::node::NodeHandle;
 use odeon_actors::partition::RoutingTable;
+use odeon_gateway::login::PasswordCheck;
 use odeon_gateway::{AllowAll, Authorizer, GatewayState, Listening};
 use odeon_kernel::supervisor::{RootExit, RootSupervisor, SupervisorHandle};
-use odeon_kernel::{MemoryDisk, Rng, Seams, SharedDisk, TaskGuard, Watch, watch};
+use odeon_kernel::{Blocking, MemoryDisk, Rng, Seams, SharedDisk, TaskGuard, Watch, watch};
 use odeon_log::LogError;
 use odeon_model::Uuid;
 use odeon_model::config::{BrokerConfig, ConfigError};
@@ -47,9 +48,11 @@ mod local;
 mod locate;
 mod mesh;
 mod open;
+mod private;
 mod probes;
 mod ready;
 mod runtime;
+mod sasl;
 mod start;
 mod stop;
 mod supported;
@@ -61,6 +64,7 @@ pub use builder::NodeBuilder;
 pub(crate) use connect::ConnectOptions;
 pub use mesh::MeshSource;
 use runtime::SystemRuntime;
+pub(crate) use sasl::FIRST_USERS;
 
 /// Longer than any node runs.
 const NEVER: Duration = Duration::from_secs(365 * 86_400);
@@ -211,8 +215,17 @@ impl Node {
         options: NodeOptions,
         connect: ConnectOptions,
     ) -> Result<Self, NodeError> {
+        Box::pin(Self::start_with_check(options, connect, None)).await
+    }
+
+    async fn start_with_check(
+        options: NodeOptions,
+        connect: ConnectOptions,
+        password_check: Option<PasswordCheck>,
+    ) -> Result<Self, NodeError> {
         odeon_kernel::system::raise_descriptor_limit();
         supported::check_supported(&options.config, &options.mesh)?;
+        let sasl = sasl::prepare(&options.config, password_check, Blocking::Pool).await?;
         let bound = if options.serves {
             open::bind(&options.config).await?
         } else {
@@ -227,7 +240,7 @@ impl Node {
         if let Some(capacity_bytes) = options.memory_bytes {
             seams.disk = Arc::new(MemoryDisk::new(seams.clock.clone(), capacity_bytes));
         }
-        Self::start_bound(options, seams, bound, console, connect).await
+        Self::start_bound(options, seams, bound, console, connect, sasl).await
     }
 
     /// Starts a node without listeners, on the given disk, clock and runtime. Clients connect through
@@ -238,7 +251,8 @@ impl Node {
     /// See [`NodeError`]. Nothing is left running after an error.
     pub async fn start_on(seams: Seams, options: NodeOptions) -> Result<Self, NodeError> {
         supported::check_supported(&options.config, &options.mesh)?;
-        Self::start_bound(options, seams, Vec::new(), None, None).await
+        let sasl = sasl::prepare(&options.config, None, seams.blocking).await?;
+        Self::start_bound(options, seams, Vec::new(), None, None, sasl).await
     }
 
     async fn start_bound(
@@ -247,6 +261,7 @@ impl Node {
         mut bound: Vec<open::Bound>,
         console: Option<Listening>,
         connect: Option<connect::Prepared>,
+        sasl: sasl::Prepared,
     ) -> Result<Self, NodeError> {
         let Seams {
             disk,
@@ -316,6 +331,7 @@ impl Node {
         let health = health::Health::new(&quorum, &mesh, &clock, &open::timers(&config));
         let health = Arc::new(health);
         let routing = Arc::new(RoutingTable::default());
+        let first_users = sasl.first_users.clone();
         let tree = tree::TreeArguments {
             config: config.clone(),
             cluster_id: cluster_id.clone(),
@@ -333,6 +349,7 @@ impl Node {
             bound,
             console,
             request_log: options.request_log,
+            sasl,
             authorizer: options.authorizer,
             system: system.handle.clone(),
         };
@@ -363,6 +380,7 @@ impl Node {
             return Err(error);
         }
         node.record_directories().await;
+        sasl::report_first_users(&first_users, &node.handle.image.get());
         tracing::info!(
             node_id = config.node_id,
             cluster_id = &*cluster_id,

@@ -24,11 +24,13 @@ mod mutation_quota;
 mod nodes;
 mod quotas;
 mod records;
+mod users;
 
 pub use configs::{ConfigChange, ConfigEntry};
 pub use groups::{DescribedGroup, GroupListing, GroupMember};
 pub use nodes::{Placement, QuorumReplica, QuorumState, RegisteredBroker};
 pub use quotas::ClientQuotas;
+pub use users::ScramCredential;
 
 /// A topic to create with [`Admin::create_topics`].
 #[derive(Debug, Clone, PartialEq, Eq)]

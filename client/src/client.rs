@@ -20,6 +20,7 @@ use crate::{
 
 mod asking;
 mod config;
+mod properties;
 mod replicas;
 
 pub(crate) use asking::found;

@@ -47,6 +47,7 @@ mod scripted;
 mod security;
 
 pub use address::{DEFAULT_PORT, parse_address, parse_addresses};
+pub use admin::ScramCredential;
 pub use admin::{
     Admin, ClientQuotas, ConfigChange, ConfigEntry, CreatedTopic, DescribedGroup, GroupListing,
     GroupMember, NewTopic, Placement, QuorumReplica, QuorumState, RegisteredBroker, Results,
@@ -65,7 +66,9 @@ pub use odeon_model::config::HostPort;
 pub use odeon_model::{
     ErrorCode, LeaderEpoch, NodeId, Offset, PartitionId, TopicId, TopicPartition,
 };
+pub use odeon_model::{PropertiesError, parse_properties};
 pub use odeon_records::{Codec, Compression, Limits, RecordHeader};
+pub use odeon_sasl::scram::ScramHash;
 pub use offsets::{FoundOffset, OffsetSpec};
 pub use producer::{
     Acks, Delivery, Produce, Producer, ProducerActor, ProducerConfig, ProducerMetrics, Record,

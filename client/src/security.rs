@@ -6,6 +6,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+pub(crate) use odeon_sasl::scram::ScramHash;
+
 /// TLS configuration (`security.protocol=SSL`, or `SASL_SSL` together with [`Sasl`]). A broker's certificate
 /// must be valid for the host name that the client connects to.
 ///
@@ -70,13 +72,8 @@ pub(crate) enum Mechanism {
 pub(crate) struct Credentials {
     pub(crate) username: String,
     pub(crate) password: String,
-}
-
-/// What SCRAM hashes with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ScramHash {
-    Sha256,
-    Sha512,
+    /// Whether these are the id and the HMAC of a delegation token.
+    pub(crate) is_token: bool,
 }
 
 type Token = Result<String, Box<dyn Error + Send + Sync>>;
@@ -109,6 +106,21 @@ impl Sasl {
         }
     }
 
+    /// SCRAM with a delegation token: its id, and its HMAC in base64. The client acts as the token's owner.
+    pub fn delegation_token(hash: ScramHash, token_id: &str, hmac: &str) -> Self {
+        Self::scram(hash, token_id, hmac, true)
+    }
+
+    pub(crate) fn scram(hash: ScramHash, username: &str, password: &str, is_token: bool) -> Self {
+        let credentials = Credentials {
+            is_token,
+            ..Credentials::new(username, password)
+        };
+        Self {
+            mechanism: Mechanism::Scram(hash, credentials),
+        }
+    }
+
     /// `OAUTHBEARER`: authenticates with a token from an issuer that the brokers trust. `tokens` is called for
     /// each connection and each re-authentication; it may cache a token while the token is valid.
     ///
@@ -137,8 +149,7 @@ impl Sasl {
     pub(crate) fn name(&self) -> &'static str {
         match self.mechanism {
             Mechanism::Plain(_) => "PLAIN",
-            Mechanism::Scram(ScramHash::Sha256, _) => "SCRAM-SHA-256",
-            Mechanism::Scram(ScramHash::Sha512, _) => "SCRAM-SHA-512",
+            Mechanism::Scram(hash, _) => hash.mechanism(),
             Mechanism::OAuthBearer(_) => "OAUTHBEARER",
         }
     }
@@ -156,6 +167,7 @@ impl Credentials {
         Self {
             username: username.into(),
             password: password.into(),
+            is_token: false,
         }
     }
 }

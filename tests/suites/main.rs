@@ -23,6 +23,7 @@ mod failover;
 mod gateway;
 mod membership;
 mod processes;
+mod security;
 mod sim;
 mod transactions;
 mod upgrade;

@@ -38,6 +38,8 @@ pub use odeon_client::TopicPartition;
 pub use odeon_connect_data as data;
 pub use odeon_connect_data::{ConfigError, Data, Password, Properties, Record, Schema, Value};
 pub use plugin::Plugin;
+#[doc(hidden)]
+pub use providers::resolve_own_references;
 pub use rest::{Request, Response};
 pub use serde_json::json;
 pub use worker::{Host, Worker};

@@ -144,6 +144,28 @@ impl Providers {
     }
 }
 
+/// Resolves the references in an operator's own file, such as a node's `server.properties`, and also returns the
+/// substituted values. As in Kafka, a provider without an allow list may read everything.
+///
+/// # Errors
+/// A provider is invalid, or a reference cannot be resolved. The error contains no resolved value.
+pub fn resolve_own_references(
+    properties: &Properties,
+) -> Result<(Properties, Vec<String>), ConfigError> {
+    let mut definitions = properties.clone();
+    for alias in items(properties.get(PROVIDERS)) {
+        for (parameter, everything) in [("allowed.paths", "/"), ("allowlist.pattern", ".*")] {
+            let key = format!("{PROVIDERS}.{alias}.param.{parameter}");
+            definitions
+                .entry(key)
+                .or_insert_with(|| everything.to_owned());
+        }
+    }
+    let resolved = Providers::new(&definitions, &[])?.resolve(properties);
+    let resolved = resolved.map_err(|mut errors| errors.swap_remove(0))?;
+    Ok((resolved.properties, resolved.secrets))
+}
+
 impl Provider {
     fn new(alias: &str, worker: &Properties, forbidden: &[PathBuf]) -> Result<Self, ConfigError> {
         let class_key = format!("{PROVIDERS}.{alias}.class");
@@ -205,7 +227,7 @@ impl Provider {
                     ));
                 }
                 std::env::var(name)
-                    .map_err(|_| format!("the worker has no variable {name:?}, or it is not UTF-8"))
+                    .map_err(|_| format!("there is no variable {name:?}, or it is not UTF-8"))
             }
         }
     }

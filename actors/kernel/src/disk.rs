@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 mod gather;
 mod memory;
+mod private;
 mod real;
 
 pub use gather::GatheringDisk;
@@ -65,6 +66,11 @@ pub trait Disk: Send + Sync + Debug + 'static {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
     /// Makes a directory and its missing parents.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
+    /// Restricts a directory, its files and the files that are created in it later to their owner. A disk without
+    /// permissions does nothing.
+    fn make_private(&self, _dir: &Path) -> io::Result<()> {
+        Ok(())
+    }
     /// The names in a directory, sorted.
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
     /// Moves a file or directory, replacing a file at `to`.

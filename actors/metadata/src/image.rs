@@ -40,7 +40,7 @@ pub struct Position {
 }
 
 /// The state of the cluster's metadata. Kafka: `MetadataImage`.
-#[derive(Debug, Clone, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct MetadataImage {
     cluster_id: Arc<str>,
     position: Position,
@@ -56,6 +56,17 @@ pub struct MetadataImage {
     quotas: OrdMap<QuotaEntity, OrdMap<String, f64>>,
     tokens: OrdMap<String, Arc<DelegationTokenRecord>>,
     open_transaction: Option<Arc<Vec<MetadataRecord>>>,
+}
+
+/// Shows the image as records, which hide passwords and keys.
+impl std::fmt::Debug for MetadataImage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("MetadataImage")
+            .field("cluster_id", &self.cluster_id)
+            .field("position", &self.position)
+            .field("records", &self.snapshot_records())
+            .finish()
+    }
 }
 
 impl MetadataImage {
@@ -224,6 +235,16 @@ impl MetadataImage {
         user: &str,
     ) -> Option<&Arc<UserScramCredentialRecord>> {
         self.scram.get(&(mechanism, user.to_owned()))
+    }
+
+    /// All SCRAM credentials, by mechanism and user.
+    pub fn scram_credentials(&self) -> impl Iterator<Item = &Arc<UserScramCredentialRecord>> {
+        self.scram.values()
+    }
+
+    /// A delegation token by its id.
+    pub fn delegation_token(&self, id: &str) -> Option<&Arc<DelegationTokenRecord>> {
+        self.tokens.get(id)
     }
 
     /// All delegation tokens, by token id.

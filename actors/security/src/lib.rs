@@ -1,1 +1,3 @@
 //! SASL mechanisms and ACL evaluation for Odeon.
+
+pub mod sasl;

@@ -61,6 +61,8 @@ pub struct ControllerArguments {
     pub clock: SharedClock,
     /// Chooses topic ids and where placement begins.
     pub rng: Arc<Rng>,
+    /// The SCRAM credentials that a new cluster starts with.
+    pub first_users: Vec<odeon_schema::metadata::UserScramCredentialRecord>,
 }
 
 /// A running controller.
@@ -131,9 +133,10 @@ impl Actor for ClusterController {
                 }
             }
         });
+        let mut settings = ControllerSettings::new(arguments.config.properties.clone());
+        settings.first_users.clone_from(&arguments.first_users);
         Ok(ControllerState {
-            settings: ControllerSettings::new(arguments.config.properties.clone())
-                .with_own_features(),
+            settings: settings.with_own_features(),
             arguments,
             role: QuorumRole::default(),
             phase: Phase::Standby,
@@ -411,6 +414,10 @@ impl ControllerState {
                 "moved partition leadership back to preferred replicas"
             );
         }
+        let now_ms = self.arguments.clock.now_ms();
+        active
+            .decisions
+            .remove_expired_tokens(&mut draft, now, now_ms);
         if !draft.records.is_empty() {
             self.stage(myself, draft.records, Box::new(|_| {}));
         }

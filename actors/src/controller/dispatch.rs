@@ -66,6 +66,13 @@ pub(super) fn decide(
             alterations,
             validate_only,
         } => Outcome::Quotas(Decisions::alter_quotas(draft, alterations, validate_only)),
+        Command::AlterScram(changes) => {
+            let alter = |change| Decisions::alter_scram(draft, change);
+            Outcome::Scram(changes.into_iter().map(alter).collect())
+        }
+        Command::ChangeToken(command) => {
+            Outcome::TokenExpiry(Decisions::change_token(draft, command)?)
+        }
         Command::RegisterBroker(request) => {
             Outcome::Registered(decisions.register_broker(draft, *request, now)?)
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use odeon_kernel::Slot;
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, PartitionId, Uuid};
 
+use super::credentials::{ScramChange, TokenCommand};
 use super::link::{ControllerLink, Courier};
 use super::message::{
     AlterConfigs, AlterPartition, AlteredPartition, AssignDirectories, BrokerHeartbeat,
@@ -151,6 +152,25 @@ impl ControllerHandle {
         request: BrokerHeartbeat,
     ) -> Result<HeartbeatReply, Refusal> {
         expect!(self, Command::BrokerHeartbeat(request), Outcome::Heartbeat)
+    }
+
+    /// Sets and deletes SCRAM credentials. The results are in the order of the request.
+    ///
+    /// # Errors
+    /// See [`ControllerHandle`].
+    pub async fn alter_scram(
+        &self,
+        changes: Vec<ScramChange>,
+    ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
+        expect!(self, Command::AlterScram(changes), Outcome::Scram)
+    }
+
+    /// Creates, renews or removes a delegation token, and returns when it expires.
+    ///
+    /// # Errors
+    /// See [`ControllerHandle`]; and the token is unknown, expired or another user's.
+    pub async fn change_token(&self, command: TokenCommand) -> Result<i64, Refusal> {
+        expect!(self, Command::ChangeToken(command), Outcome::TokenExpiry)
     }
 
     /// Tells that a broker's process is proved to be gone. It is fenced at once, unless another

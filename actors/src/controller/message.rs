@@ -156,7 +156,7 @@ pub struct NewPartitions {
 }
 
 /// One operation on one key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigOperation {
     /// What to do.
     pub op: AlterOp,
@@ -164,6 +164,13 @@ pub struct ConfigOperation {
     pub name: String,
     /// With which value; a deletion has none.
     pub value: Option<String>,
+}
+
+/// Hides the value, which may be a password.
+impl std::fmt::Debug for ConfigOperation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:?} {:?}", self.op, self.name)
+    }
 }
 
 /// Operations on one resource.

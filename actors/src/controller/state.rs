@@ -15,6 +15,7 @@
 //! | `elections` | AlterPartition, ElectLeaders, and who leads when brokers come and go |
 //! | `balance` | when leaders go back to preferred replicas |
 //! | `quotas` | AlterClientQuotas |
+//! | `credentials` | SCRAM credentials and delegation tokens |
 //! | `features` | UpdateFeatures |
 //! | `min_insync` | what eligible leader replicas ask of `min.insync.replicas` |
 //! | `cluster` | producer ids, the first boot |
@@ -28,6 +29,7 @@ use odeon_metadata::{ConfigResource, FEATURES, Feature, METADATA_VERSION_FEATURE
 use odeon_metadata::{MetadataImage, MetadataRecord};
 use odeon_model::config::{BrokerLayers, ConfigMap, Value, find_topic, validate};
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId};
+use odeon_schema::metadata::UserScramCredentialRecord;
 
 use super::message::{NewTopic, Refusal};
 use super::vocabulary::Now;
@@ -39,6 +41,7 @@ mod balance;
 mod brokers;
 mod cluster;
 mod configs;
+mod credentials;
 mod directories;
 mod elections;
 mod features;
@@ -109,6 +112,8 @@ pub struct ControllerSettings {
     pub create_topic_policy: Option<Arc<dyn CreateTopicPolicy>>,
     /// Asked before a configuration is changed.
     pub alter_config_policy: Option<Arc<dyn AlterConfigPolicy>>,
+    /// The SCRAM credentials that a new cluster starts with (`--add-scram`).
+    pub first_users: Vec<UserScramCredentialRecord>,
 }
 
 impl ControllerSettings {
@@ -129,6 +134,7 @@ impl ControllerSettings {
             features: own_features(|feature| feature.name == METADATA_VERSION_FEATURE),
             create_topic_policy: None,
             alter_config_policy: None,
+            first_users: Vec::new(),
             properties,
         }
     }
@@ -198,6 +204,8 @@ pub(super) struct Decisions {
     sessions: Sessions,
     /// When it was last looked whether leaders are where they belong.
     last_balance: Duration,
+    /// When expired delegation tokens are removed next.
+    next_token_check: Duration,
     rng: Rng,
 }
 
@@ -218,6 +226,7 @@ impl Decisions {
             settings,
             sessions,
             last_balance: now.monotonic,
+            next_token_check: now.monotonic,
             rng,
         }
     }

@@ -7,6 +7,7 @@ use odeon_quorum::{Proposed, QuorumRole};
 use ractor::RpcReplyPort;
 use serde::{Deserialize, Serialize};
 
+use super::credentials::{ScramChange, TokenCommand};
 use super::message::{
     AlterConfigs, AlterPartition, AlteredPartition, AssignDirectories, BrokerHeartbeat,
     BrokerRegistration, ConfigResult, Election, ElectionResult, FeatureUpdate, HeartbeatReply,
@@ -110,6 +111,10 @@ pub(super) enum Command {
         updates: Vec<FeatureUpdate>,
         validate_only: bool,
     },
+    /// Set and delete SCRAM credentials.
+    AlterScram(Vec<ScramChange>),
+    /// Create, renew or remove a delegation token.
+    ChangeToken(TokenCommand),
 }
 
 /// What a decision answers, by kind; which command gets which, its method of the handle says.
@@ -139,6 +144,10 @@ pub(super) enum Outcome {
     Reassignments(Vec<Result<(), Refusal>>),
     /// Producer ids.
     ProducerIds(ProducerIdBlock),
+    /// What became of SCRAM credentials.
+    Scram(Vec<Result<(), Refusal>>),
+    /// When a delegation token expires.
+    TokenExpiry(i64),
 }
 
 /// An outcome that is committed.
@@ -171,6 +180,7 @@ impl Command {
             | Self::AlterQuotas { validate_only, .. }
             | Self::UpdateFeatures { validate_only, .. } => *validate_only,
             Self::AlterConfigs(request) => request.validate_only,
+            Self::AlterScram(_) | Self::ChangeToken(_) => false,
             Self::DeleteTopics { .. }
             | Self::UnregisterBroker { .. }
             | Self::ElectLeaders { .. } => false,
@@ -182,6 +192,7 @@ impl Command {
         match self {
             Self::CreateTopics { topics, .. } => topics.len(),
             Self::DeleteTopics { topics } => topics.len(),
+            Self::AlterScram(changes) => changes.len(),
             Self::CreatePartitions { topics, .. } => topics.len(),
             Self::AlterConfigs(request) => request.resources.len(),
             Self::AlterQuotas { alterations, .. } => alterations.len(),
@@ -233,6 +244,7 @@ impl Command {
                     validate_only,
                 })
             }
+            Self::AlterScram(changes) => Some(Self::AlterScram(halve(changes)?)),
             Self::AlterConfigs(request) => Some(Self::AlterConfigs(AlterConfigs {
                 resources: halve(&mut request.resources)?,
                 ..*request
@@ -287,6 +299,7 @@ impl Outcome {
         match (self, second) {
             (Self::Created(first), Self::Created(second)) => first.extend(second),
             (Self::Topics(first), Self::Topics(second)) => first.extend(second),
+            (Self::Scram(first), Self::Scram(second)) => first.extend(second),
             (Self::Configs(first), Self::Configs(second)) => first.extend(second),
             (Self::Partitions(first), Self::Partitions(second)) => first.extend(second),
             (Self::Elections(first), Self::Elections(second)) => first.extend(second),

@@ -91,6 +91,14 @@ apis! {
     OffsetDelete offset_delete OffsetDeleteRequest;
     DescribeClientQuotas describe_client_quotas DescribeClientQuotasRequest;
     AlterClientQuotas alter_client_quotas AlterClientQuotasRequest;
+    SaslHandshake sasl_handshake SaslHandshakeRequest;
+    SaslAuthenticate sasl_authenticate SaslAuthenticateRequest;
+    CreateDelegationToken create_delegation_token CreateDelegationTokenRequest;
+    RenewDelegationToken renew_delegation_token RenewDelegationTokenRequest;
+    ExpireDelegationToken expire_delegation_token ExpireDelegationTokenRequest;
+    DescribeDelegationToken describe_delegation_token DescribeDelegationTokenRequest;
+    DescribeUserScramCredentials describe_user_scram_credentials DescribeUserScramCredentialsRequest;
+    AlterUserScramCredentials alter_user_scram_credentials AlterUserScramCredentialsRequest;
     DescribeQuorum describe_quorum DescribeQuorumRequest;
     UpdateFeatures update_features UpdateFeaturesRequest;
     DescribeCluster describe_cluster DescribeClusterRequest;

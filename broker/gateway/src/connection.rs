@@ -4,7 +4,7 @@
 //! handshake --> authenticate --> serve --> closed
 //! ```
 //!
-//! On a plaintext listener the first two states are passed through at once.
+//! On a plaintext listener the first two states are skipped. [`crate::login`] has the second, and re-authentication.
 //!
 //! **Order.** Answers leave in request order. Produce overlaps only with Produce: its batches are
 //! handed to their leaders in arrival order and the answers are awaited behind; those that must ask a
@@ -27,8 +27,9 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use crate::context::{GatewayState, Peer};
 use crate::dispatch::{self, Outcome};
-use crate::frame::{FrameError, Frames};
+use crate::frame::{Frame, FrameError, Frames};
 use crate::local::Arrival;
+use crate::login::{self, ListenerSasl, PendingLogin, Screening, Session};
 use crate::response_writer::{self, Outlet};
 
 /// Limits of one connection.
@@ -74,16 +75,57 @@ pub async fn serve_split<R, W>(
     R: AsyncRead + Send + Unpin + 'static,
     W: Outlet + Send + 'static,
 {
+    let frames = Frames::new(read, gateway.node.clock.clone());
+    serve_frames(frames, write, gateway, peer, limits, None).await;
+}
+
+/// As [`serve_split`], for a connection to a secured listener. With `sasl`, the client must log in before `pending`
+/// runs out, and the login decides its principal.
+pub async fn serve_secured<R, W>(
+    read: R,
+    mut write: W,
+    gateway: Arc<GatewayState>,
+    peer: Peer,
+    limits: ConnectionLimits,
+    sasl: Option<Arc<ListenerSasl>>,
+    mut pending: PendingLogin,
+) where
+    R: AsyncRead + Send + Unpin + 'static,
+    W: Outlet + Send + 'static,
+{
+    let mut frames = Frames::new(read, gateway.node.clock.clone());
+    let (login, peer) = match sasl {
+        None => (None, peer),
+        Some(sasl) => {
+            let login = Box::pin(login::log_in(&mut frames, &mut write, &gateway, sasl, peer));
+            let Some((login, peer)) = pending.guard(login).await.flatten() else {
+                pending.guard(write.shutdown()).await;
+                return;
+            };
+            (Some(Box::new(login)), peer)
+        }
+    };
+    drop(pending);
+    serve_frames(frames, write, gateway, peer, limits, login).await;
+}
+
+async fn serve_frames<R: AsyncRead + Unpin, W: Outlet>(
+    frames: Frames<R>,
+    write: W,
+    gateway: Arc<GatewayState>,
+    peer: Peer,
+    limits: ConnectionLimits,
+    login: Option<Box<Session>>,
+) {
     let budget = gateway.budget.child(limits.in_flight_bytes as u64);
     let (budget, frame_bytes) = (&budget, limits.frame_bytes);
-    // The stream keeps what was read of a frame while others are looked after.
-    let frames = Frames::new(read, gateway.node.clock.clone());
     let is_receiving = frames.is_receiving();
+    // The stream keeps what was read of a frame while others are looked after.
     let frames = stream::unfold(frames, |mut frames| async move {
         let frame = frames.next(frame_bytes, budget).await;
         Some((frame.map(Arrival::Frame), frames))
     });
-    serve_arrivals(frames, write, gateway, peer, limits, is_receiving).await;
+    serve_arrivals(frames, write, gateway, peer, limits, is_receiving, login).await;
 }
 
 /// Serves whoever sends `arrivals`; encoded answers go to `write`. Nobody is idle while `is_receiving`.
@@ -94,6 +136,7 @@ pub(crate) async fn serve_arrivals<W: Outlet>(
     peer: Peer,
     limits: ConnectionLimits,
     is_receiving: Arc<AtomicBool>,
+    login: Option<Box<Session>>,
 ) {
     let active_at = gateway.node.clock.monotonic();
     let mut session = dispatch::ConnectionState::default();
@@ -103,6 +146,7 @@ pub(crate) async fn serve_arrivals<W: Outlet>(
         peer: Arc::new(peer),
         limits,
         is_receiving,
+        login,
         session,
         write,
         started: VecDeque::new(),
@@ -119,6 +163,8 @@ struct Connection<W> {
     peer: Arc<Peer>,
     limits: ConnectionLimits,
     is_receiving: Arc<AtomicBool>,
+    /// The SASL session, on a listener that has one.
+    login: Option<Box<Session>>,
     write: W,
     session: dispatch::ConnectionState,
     /// Requests without an answer yet, in their order.
@@ -133,6 +179,8 @@ struct Connection<W> {
 
 enum Held {
     Request(Box<dispatch::Request>),
+    /// A step of a re-authentication.
+    Login(Frame),
     /// The end of the connection.
     Close,
 }
@@ -153,6 +201,12 @@ impl<W: Outlet> Connection<W> {
                 match self.held.take() {
                     None => {}
                     Some(Held::Request(request)) => self.start(*request),
+                    Some(Held::Login(frame)) => {
+                        let Some(login) = &mut self.login else { return };
+                        if !Box::pin(login.receive(frame, &mut self.write)).await {
+                            return;
+                        }
+                    }
                     Some(Held::Close) => return,
                 }
             }
@@ -186,6 +240,17 @@ impl<W: Outlet> Connection<W> {
     fn take(&mut self, arrival: Arrival) {
         let arrived = self.gateway.node.clock.monotonic();
         self.active_at = arrived;
+        let screening = self
+            .login
+            .as_ref()
+            .map(|login| login.screen(arrival.api(), arrived));
+        if let Some(screening @ (Screening::Authenticate | Screening::Close)) = screening {
+            self.held = Some(match (screening, arrival) {
+                (Screening::Authenticate, Arrival::Frame(frame)) => Held::Login(frame),
+                _ => Held::Close,
+            });
+            return;
+        }
         if let Some(api) = arrival.api() {
             let answered_at = self.answered_at.filter(|_| self.started.is_empty());
             let pause = answered_at.map(|answered_at| arrived.saturating_sub(answered_at));

@@ -11,6 +11,7 @@ use odeon_model::Uuid;
 use crate::apis::ListenerRole;
 use crate::authorizer::{Authorizer, Operation, Requester, Resource, ResourceKind, operations_of};
 use crate::connection_rate::Pace;
+use crate::login::Logins;
 use crate::metrics::RequestMetrics;
 use crate::quotas::ClientQuotas;
 use crate::response_writer::Parts;
@@ -30,6 +31,8 @@ pub struct GatewayState {
     pub metrics: RequestMetrics,
     /// Clients' own metrics.
     pub telemetry: Telemetry,
+    /// SASL listeners, and connections that have not logged in yet.
+    pub logins: Logins,
     /// Incremental fetch sessions.
     pub fetch_sessions: FetchSessions,
     /// The node-wide budget of request bytes in flight.
@@ -56,6 +59,8 @@ impl GatewayState {
 pub struct Peer {
     /// `User:NAME`.
     pub principal: String,
+    /// Whether the client logged in with a delegation token.
+    pub is_delegated: bool,
     /// The client's address without its port.
     pub host: String,
     /// The client's port.

@@ -16,12 +16,16 @@ pub mod alter_configs;
 pub mod alter_partition_reassignments;
 #[path = "handlers/34_alter_replica_log_dirs.rs"]
 pub mod alter_replica_log_dirs;
+#[path = "handlers/51_alter_user_scram_credentials.rs"]
+pub mod alter_user_scram_credentials;
 #[path = "handlers/18_api_versions.rs"]
 pub mod api_versions;
 #[path = "handlers/69_consumer_group_describe.rs"]
 pub mod consumer_group_describe;
 #[path = "handlers/68_consumer_group_heartbeat.rs"]
 pub mod consumer_group_heartbeat;
+#[path = "handlers/38_create_delegation_token.rs"]
+pub mod create_delegation_token;
 #[path = "handlers/37_create_partitions.rs"]
 pub mod create_partitions;
 #[path = "handlers/19_create_topics.rs"]
@@ -38,6 +42,8 @@ pub mod describe_client_quotas;
 pub mod describe_cluster;
 #[path = "handlers/32_describe_configs.rs"]
 pub mod describe_configs;
+#[path = "handlers/41_describe_delegation_token.rs"]
+pub mod describe_delegation_token;
 #[path = "handlers/15_describe_groups.rs"]
 pub mod describe_groups;
 #[path = "handlers/35_describe_log_dirs.rs"]
@@ -50,10 +56,14 @@ pub mod describe_quorum;
 pub mod describe_topic_partitions;
 #[path = "handlers/65_describe_transactions.rs"]
 pub mod describe_transactions;
+#[path = "handlers/50_describe_user_scram_credentials.rs"]
+pub mod describe_user_scram_credentials;
 #[path = "handlers/43_elect_leaders.rs"]
 pub mod elect_leaders;
 #[path = "handlers/26_end_txn.rs"]
 pub mod end_txn;
+#[path = "handlers/40_expire_delegation_token.rs"]
+pub mod expire_delegation_token;
 #[path = "handlers/01_fetch.rs"]
 pub mod fetch;
 #[path = "handlers/10_find_coordinator.rs"]
@@ -96,6 +106,12 @@ pub mod produce;
 pub mod push_telemetry;
 #[path = "handlers/81_remove_raft_voter.rs"]
 pub mod remove_raft_voter;
+#[path = "handlers/39_renew_delegation_token.rs"]
+pub mod renew_delegation_token;
+#[path = "handlers/36_sasl_authenticate.rs"]
+pub mod sasl_authenticate;
+#[path = "handlers/17_sasl_handshake.rs"]
+pub mod sasl_handshake;
 #[path = "handlers/14_sync_group.rs"]
 pub mod sync_group;
 #[path = "handlers/28_txn_offset_commit.rs"]
@@ -109,6 +125,7 @@ pub mod write_txn_markers;
 
 pub mod configs;
 mod controllers;
+mod delegation;
 pub mod groups;
 pub mod lookup;
 mod read;

@@ -9,6 +9,7 @@
 //! | [`listener`] | accepts, limits, starts connections |
 //! | [`port_demux`] | hands non-Kafka connections on a shared port to the mesh |
 //! | [`connection`] | one client: read, order, answer |
+//! | [`login`] | SASL, and the bounds on connections before their login |
 //! | [`local`] | clients in this process: values instead of frames |
 //! | [`response_writer`] | writes responses, with zero-copy for records |
 //! | [`frame`] | length-prefixed frames under a byte budget |
@@ -35,6 +36,7 @@ pub mod frame;
 pub mod handlers;
 pub mod listener;
 pub mod local;
+pub mod login;
 pub mod metrics;
 pub mod port_demux;
 pub mod quotas;

@@ -22,8 +22,9 @@ use odeon_kernel::{SharedClock, TaskGuard, Watch, spawn};
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 
-use crate::connection::{ConnectionLimits, serve_split};
+use crate::connection::{ConnectionLimits, serve_secured, serve_split};
 use crate::context::{GatewayState, Peer};
+use crate::login::ListenerSasl;
 use crate::port_demux::{Door, Takeover};
 
 /// How a listener behaves.
@@ -35,6 +36,8 @@ pub struct ListenerConfig {
     pub security_protocol: Arc<str>,
     /// Limits of each connection.
     pub connection: ConnectionLimits,
+    /// How clients log in, if the listener uses SASL.
+    pub sasl: Option<Arc<ListenerSasl>>,
 }
 
 /// How many connections there may be. The settings change while the listener runs, and hold for
@@ -274,6 +277,7 @@ impl Actor for Listener {
             stream,
             peer: Peer {
                 principal: "User:ANONYMOUS".to_owned(),
+                is_delegated: false,
                 host: ip.to_string(),
                 port: address.port(),
                 software: OnceLock::new(),
@@ -281,6 +285,8 @@ impl Actor for Listener {
                 security_protocol: config.security_protocol.clone(),
             },
             limits: config.connection.clone(),
+            sasl: config.sasl.clone(),
+            ip,
             gateway: state.arguments.gateway.clone(),
         };
         let started = Actor::spawn_linked(None, Connection, arguments, myself.get_cell()).await;
@@ -351,6 +357,8 @@ struct ConnectionArguments {
     stream: TcpStream,
     peer: Peer,
     limits: ConnectionLimits,
+    sasl: Option<Arc<ListenerSasl>>,
+    ip: IpAddr,
     gateway: Arc<GatewayState>,
 }
 
@@ -374,12 +382,20 @@ impl Actor for Connection {
             stream,
             peer,
             limits,
+            sasl,
+            ip,
             gateway,
         } = arguments;
         stream.set_nodelay(true)?;
         let (read, write) = stream.into_split();
         Ok(TaskGuard::spawn(async move {
-            let outcome = catch_panic(serve_split(read, write, gateway, peer, limits)).await;
+            let outcome = if sasl.is_some() {
+                let pending = gateway.logins.admit(ip);
+                let serving = serve_secured(read, write, gateway, peer, limits, sasl, pending);
+                catch_panic(Box::pin(serving)).await
+            } else {
+                catch_panic(serve_split(read, write, gateway, peer, limits)).await
+            };
             let _ = myself.cast(Served(outcome));
         }))
     }

@@ -134,5 +134,5 @@ pub async fn serve_local(
         Some((arrival, requests))
     });
     let out = tokio::io::sink();
-    serve_arrivals(arrivals, out, gateway, peer, limits, Arc::default()).await;
+    serve_arrivals(arrivals, out, gateway, peer, limits, Arc::default(), None).await;
 }

@@ -126,6 +126,14 @@ responses! {
     UpdateFeaturesResponse: throttle error;
     AddRaftVoterResponse: throttle error;
     RemoveRaftVoterResponse: throttle error;
+    SaslHandshakeResponse: error;
+    SaslAuthenticateResponse: error;
+    CreateDelegationTokenResponse: throttle error;
+    RenewDelegationTokenResponse: throttle error;
+    ExpireDelegationTokenResponse: throttle error;
+    DescribeDelegationTokenResponse: throttle error;
+    DescribeUserScramCredentialsResponse: throttle error;
+    AlterUserScramCredentialsResponse: throttle;
     InitProducerIdResponse: throttle error;
     AddPartitionsToTxnResponse: throttle error;
     AddOffsetsToTxnResponse: throttle error;

@@ -210,6 +210,10 @@ impl Printer<'_> {
             };
             return format!("{text} {words}");
         }
+        if self.file.contains("__cluster_metadata-") {
+            // Kafka's metadata records hold SCRAM keys and passwords.
+            return format!("{text} payload: [hidden]");
+        }
         for (name, bytes) in [("key", &record.key), ("payload", &record.value)] {
             if let Some(bytes) = bytes {
                 text.push_str(&format!(" {name}: {}", String::from_utf8_lossy(bytes)));

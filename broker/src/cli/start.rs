@@ -82,6 +82,10 @@ pub(super) struct StartArgs {
     /// Set a configuration property, overriding `--config` and KAFKA_* environment variables. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
+    /// Create a SCRAM user when the cluster is created: `SCRAM-SHA-256=[name=NAME,password=PASSWORD]`, or a file of
+    /// such lines, which keeps the password out of the process list. Give every node the same users. Can be repeated.
+    #[arg(long, value_name = "USER|FILE")]
+    add_scram: Vec<String>,
     /// Run a throwaway broker for tests: keep data in memory, use free ports, print one line of JSON when ready,
     /// and exit when the parent process exits.
     #[arg(long, conflicts_with_all = ["config", "data", "cluster"])]
@@ -113,6 +117,7 @@ pub(super) fn node_config(
         console: None,
         connect: None,
         set,
+        add_scram: Vec::new(),
         ephemeral: false,
         container: false,
         request_log: false,

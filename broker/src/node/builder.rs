@@ -6,9 +6,10 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use odeon_connect::Plugin;
 use odeon_gateway::Authorizer;
+use odeon_gateway::login::PasswordCheck;
 use odeon_kernel::{SystemClock, TaskGuard};
 use odeon_mesh::LocalNetwork;
-use odeon_model::config::{BrokerConfig, ConfigMap, HostPort};
+use odeon_model::config::{ConfigMap, HostPort};
 
 use super::{ConnectOptions, MeshSource, Node, NodeError, NodeOptions};
 use crate::connect::Rest;
@@ -37,7 +38,7 @@ const HOST: &str = "127.0.0.1";
 ///
 /// The node requires a multi-threaded tokio runtime with I/O and timers enabled. It also starts one thread of
 /// its own for work that must never be blocked. A process can run any number of nodes.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 #[must_use = "a builder does nothing until it is started"]
 pub struct NodeBuilder {
     storage: Storage,
@@ -46,12 +47,26 @@ pub struct NodeBuilder {
     properties: ConfigMap,
     authorizer: Option<Arc<dyn Authorizer>>,
     connect: ConnectOptions,
+    password_check: Option<PasswordCheck>,
 }
 
 #[derive(Debug, Clone)]
 enum Storage {
     Memory { capacity_bytes: u64 },
     Directory(PathBuf),
+}
+
+impl std::fmt::Debug for NodeBuilder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NodeBuilder")
+            .field("storage", &self.storage)
+            .field("port", &self.port)
+            .field(
+                "properties",
+                &odeon_model::config::Redacted(&self.properties),
+            )
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for NodeBuilder {
@@ -65,6 +80,7 @@ impl Default for NodeBuilder {
             properties: ConfigMap::new(),
             authorizer: None,
             connect: ConnectOptions::default(),
+            password_check: None,
         }
     }
 }
@@ -145,6 +161,38 @@ impl NodeBuilder {
         self
     }
 
+    /// Checks the passwords of SASL/PLAIN logins, like Kafka's `sasl.server.callback.handler.class`. `check` gets
+    /// the user's name and password, and returns whether they are valid. It is not called for users whom the
+    /// listener's JAAS text defines. It must not block, and should compare secrets in constant time.
+    ///
+    /// ```
+    /// # async fn ask_the_directory(_: &str, _: &str) -> bool { false }
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = odeon::Node::builder()
+    ///     .set("listeners", "CLIENT://127.0.0.1:0")
+    ///     .set("listener.security.protocol.map", "CLIENT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT")
+    ///     .set("inter.broker.listener.name", "CLIENT")
+    ///     .set("sasl.enabled.mechanisms", "PLAIN")
+    ///     .set("sasl.mechanism.inter.broker.protocol", "PLAIN")
+    ///     .password_check(|user, password| async move { ask_the_directory(&user, &password).await })
+    ///     .start()
+    ///     .await?;
+    /// # node.stop().await;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn password_check<F, T>(mut self, check: F) -> Self
+    where
+        F: Fn(String, String) -> T + Send + Sync + 'static,
+        T: Future<Output = bool> + Send + 'static,
+    {
+        self.password_check = Some(PasswordCheck(Arc::new(move |user, password| {
+            Box::pin(check(user, password))
+        })));
+        self
+    }
+
     /// Starts the node and returns when it is ready.
     ///
     /// Not cancel safe: cancelling shuts the node down uncleanly.
@@ -153,7 +201,12 @@ impl NodeBuilder {
     /// See [`NodeError`]. Nothing is left running after an error.
     pub async fn start(self) -> Result<Node, NodeError> {
         let options = self.options(ConfigMap::new(), "", MeshSource::Alone)?;
-        Box::pin(Node::start_with(options, self.connect)).await
+        Box::pin(Node::start_with_check(
+            options,
+            self.connect,
+            self.password_check,
+        ))
+        .await
     }
 
     /// Starts a cluster of `nodes` nodes, numbered from 1, each of which is both broker and controller. The
@@ -203,9 +256,10 @@ impl NodeBuilder {
             }
             let mesh = MeshSource::Local(network.clone());
             let options = one.options(properties, &format!("node-{id}"), mesh)?;
-            starting.push(TaskGuard::spawn(Box::pin(Node::start_with(
+            starting.push(TaskGuard::spawn(Box::pin(Node::start_with_check(
                 options,
                 one.connect,
+                one.password_check,
             ))));
         }
         // All at once: one that fails is heard of while the others wait for it.
@@ -239,7 +293,7 @@ impl NodeBuilder {
         };
         all.extend(properties);
         set_over(&mut all, self.properties.clone());
-        let (config, _) = BrokerConfig::from_properties(&all)?;
+        let (config, _) = crate::resolve_config(&all)?;
         let defaults = NodeOptions::new(config);
         Ok(NodeOptions {
             console: self.console_port.map(|port| (HOST.to_owned(), port)),

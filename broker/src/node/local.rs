@@ -21,14 +21,36 @@ const HOST: &str = "127.0.0.1";
 
 impl Node {
     /// Serves one client on a stream that the caller accepted, with the settings of the first listener, until
-    /// the client disconnects. Dropping the future closes the connection.
+    /// the client disconnects. Dropping the future closes the connection. If that listener uses SASL, the client
+    /// must log in; TLS is left to the caller.
     pub fn serve<S>(&self, stream: S, host: &str) -> impl Future<Output = ()> + Send + use<S>
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let config = &self.handle.config;
         let limits = tree::connection_limits(config);
-        connection::serve(stream, self.gateway.clone(), peer(config, host), limits)
+        let (gateway, peer) = (self.gateway.clone(), peer(config, host));
+        async move {
+            let Some(sasl) = gateway.logins.listener(&peer.listener) else {
+                return connection::serve(stream, gateway, peer, limits).await;
+            };
+            let address = peer
+                .host
+                .parse()
+                .unwrap_or(std::net::Ipv4Addr::UNSPECIFIED.into());
+            let (pending, (read, write)) =
+                (gateway.logins.admit(address), tokio::io::split(stream));
+            Box::pin(connection::serve_secured(
+                read,
+                write,
+                gateway,
+                peer,
+                limits,
+                Some(sasl),
+                pending,
+            ))
+            .await;
+        }
     }
 
     /// Returns a client that reaches this node without a socket, and other nodes over the network:
@@ -79,6 +101,7 @@ fn peer(config: &BrokerConfig, host: &str) -> Peer {
     let listener = open::client_listeners(config).next();
     Peer {
         principal: "User:ANONYMOUS".to_owned(),
+        is_delegated: false,
         host: host.to_owned(),
         port: 0,
         software: OnceLock::new(),

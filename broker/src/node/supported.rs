@@ -10,6 +10,15 @@ use super::{MeshSource, NodeError};
 /// Refuses what this version does not do, instead of doing something else.
 pub(super) fn check_supported(config: &BrokerConfig, mesh: &MeshSource) -> Result<(), NodeError> {
     let refuse = |text: String| Err(NodeError::Unsupported(text));
+    if config
+        .properties
+        .get("config.providers")
+        .is_some_and(|list| !list.trim().is_empty())
+    {
+        return refuse(
+            "config.providers: the references are not resolved; use odeon::resolve_config".into(),
+        );
+    }
     let quorum = &config.quorum;
     let is_lost = quorum.voters.is_empty() && quorum.bootstrap_servers.is_empty();
     if is_lost && (!config.roles.controller || quorum.auto_join) {
@@ -27,7 +36,18 @@ pub(super) fn check_supported(config: &BrokerConfig, mesh: &MeshSource) -> Resul
     }
     // This includes the controller listener that a broker only connects to.
     for (name, protocol) in SecurityInUse::of(config.layers()).listeners() {
-        if protocol.uses_tls() || protocol.uses_sasl() {
+        let network = &config.network;
+        let links_nodes = network
+            .controller_listener_names
+            .iter()
+            .any(|one| one == name)
+            || network.inter_broker_listener_name == name;
+        if protocol.uses_sasl() && links_nodes && matches!(mesh, MeshSource::Cluster) {
+            return refuse(format!(
+                "listener.security.protocol.map: listener {name} uses SASL, which links between nodes lack"
+            ));
+        }
+        if protocol.uses_tls() {
             return refuse(format!(
                 "listener {name} uses {protocol}, but this version supports only PLAINTEXT"
             ));

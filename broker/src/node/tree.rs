@@ -14,6 +14,7 @@ use odeon_actors::quota::ReplicationQuotas;
 use odeon_console::{Console, ConsoleArguments, Sources};
 use odeon_gateway::connection::ConnectionLimits;
 use odeon_gateway::listener::ListenerArguments;
+use odeon_gateway::login::Logins;
 use odeon_gateway::metrics::{self, RequestMetrics};
 use odeon_gateway::quotas::ClientQuotas;
 use odeon_gateway::session::{FetchSessions, PARTITIONS_MAX};
@@ -66,6 +67,7 @@ pub(super) struct TreeArguments {
     pub(super) bound: Vec<Bound>,
     pub(super) console: Option<Listening>,
     pub(super) request_log: bool,
+    pub(super) sasl: super::sasl::Prepared,
     pub(super) authorizer: Arc<dyn Authorizer>,
     pub(super) system: tokio::runtime::Handle,
 }
@@ -217,6 +219,7 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
         quotas: ClientQuotas::default(),
         metrics: RequestMetrics::default(),
         telemetry: Telemetry::new(telemetry_max_bytes.unwrap_or(0), parts.rng.clone()),
+        logins: Logins::new(parts.sasl.logins.clone(), parts.clock.clone()),
         pace: std::sync::Mutex::default(),
         fetch_sessions: FetchSessions::new(
             slots,
@@ -240,6 +243,7 @@ fn controller_arguments(
         config: parts.config.clone(),
         clock: parts.clock.clone(),
         rng: parts.rng.clone(),
+        first_users: parts.sasl.first_users.clone(),
     }
 }
 
@@ -328,7 +332,7 @@ fn edge(
 ) -> ChildSpec {
     let listener = |bound: &Bound| {
         let arguments = ListenerArguments {
-            config: listener_config(&parts.config, bound),
+            config: listener_config(&parts.config, bound, &gateway.logins),
             listening: bound.listening.clone(),
             gateway: gateway.clone(),
             status: status.clone(),
@@ -339,7 +343,11 @@ fn edge(
     let sources = Sources {
         metrics: {
             let gateway = gateway.clone();
-            Arc::new(move || gateway.metrics.prometheus() + &metrics::of_logs(&gateway.node.logs))
+            Arc::new(move || {
+                gateway.metrics.prometheus()
+                    + &gateway.logins.prometheus()
+                    + &metrics::of_logs(&gateway.node.logs)
+            })
         },
         clients: {
             let gateway = gateway.clone();
@@ -360,6 +368,7 @@ fn edge(
         sources,
     });
     let clock = parts.clock.clone();
+    let (refreshers, blocking) = (parts.sasl.refreshers.clone(), parts.blocking);
     Supervisor::child(handle, options.clone(), Restart::Permanent, move || {
         let backoff = || Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
         let listeners = arguments.clone().into_iter().map(|(name, arguments)| {
@@ -378,15 +387,23 @@ fn edge(
             .backoff(backoff())
         });
         let connect = connect.as_ref().map(|connect| connect.child_spec(&options));
-        listeners.chain(console).chain(connect).collect()
+        let refreshers = refreshers
+            .iter()
+            .map(|one| one.child_spec(&clock, blocking));
+        listeners
+            .chain(refreshers)
+            .chain(console)
+            .chain(connect)
+            .collect()
     })
 }
 
-fn listener_config(config: &BrokerConfig, bound: &Bound) -> ListenerConfig {
+fn listener_config(config: &BrokerConfig, bound: &Bound, logins: &Logins) -> ListenerConfig {
     ListenerConfig {
         name: Arc::from(&*bound.listener.name),
         security_protocol: Arc::from(bound.listener.protocol.name()),
         connection: connection_limits(config),
+        sasl: logins.listener(&bound.listener.name),
     }
 }
 

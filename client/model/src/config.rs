@@ -21,6 +21,7 @@ mod layers;
 mod listeners;
 mod nearest;
 mod quota_keys;
+mod redacted;
 mod registry;
 mod review;
 mod security_in_use;
@@ -46,6 +47,7 @@ pub use group::{GroupConfig, validate_group};
 pub use layers::{BrokerLayers, ConfigSource};
 pub use listeners::{HostPort, Listener, SecurityProtocol, Voter};
 pub use nearest::nearest_broker_key;
+pub use redacted::Redacted;
 pub use registry::{
     ConfigMap, all_configs, broker_configs, client_metrics_configs, find_broker,
     find_broker_or_listener, find_client_metrics, find_group, find_quota, find_topic,

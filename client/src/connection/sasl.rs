@@ -44,7 +44,10 @@ pub(super) async fn authenticate(
         }
         Mechanism::Scram(hash, credentials) => {
             let nonce = BASE64_STANDARD.encode(unpredictable::<18>());
-            let scram = Scram::new(*hash, &credentials.username, nonce);
+            let mut scram = Scram::new(*hash, &credentials.username, nonce);
+            if credentials.is_token {
+                scram.use_token();
+            }
             let challenge = say(connection, scram.first()).await?;
             let challenge = String::from_utf8_lossy(&challenge.auth_bytes);
             let answer = scram.answer(credentials, &challenge).map_err(nonsense)?;

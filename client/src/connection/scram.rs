@@ -13,9 +13,7 @@
 use std::ops::RangeInclusive;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use hmac::digest::{Digest, KeyInit};
-use hmac::{Hmac, Mac};
-use sha2::{Sha256, Sha512};
+use odeon_sasl::scram::{escape_name, is_equal};
 
 use crate::security::{Credentials, ScramHash};
 
@@ -44,12 +42,17 @@ pub(super) struct Answer {
 impl Scram {
     /// `nonce` is random, and without commas.
     pub(super) fn new(hash: ScramHash, username: &str, nonce: String) -> Self {
-        let name = username.replace('=', "=3D").replace(',', "=2C");
+        let name = escape_name(username);
         Self {
             hash,
             opening: format!("n={name},r={nonce}"),
             nonce,
         }
+    }
+
+    /// Marks the credentials as those of a delegation token (KIP-48).
+    pub(super) fn use_token(&mut self) {
+        self.opening.push_str(",tokenauth=true");
     }
 
     /// The first message.
@@ -78,12 +81,10 @@ impl Scram {
         let iterations = iterations.ok_or("the SCRAM iteration count is out of range")?;
         let unproved = format!("c={NO_BINDING},r={nonce}");
         let signed = format!("{},{challenge},{unproved}", self.opening);
-        let sign = match self.hash {
-            ScramHash::Sha256 => sign::<Hmac<Sha256>, Sha256>,
-            ScramHash::Sha512 => sign::<Hmac<Sha512>, Sha512>,
-        };
         let password = credentials.password.as_bytes();
-        let (proof, signature) = sign(password, &salt, iterations, signed.as_bytes());
+        let salted = self.hash.salted_password(password, &salt, iterations);
+        let proof = self.hash.client_proof(&salted, signed.as_bytes());
+        let signature = self.hash.keys(&salted).server_signature(signed.as_bytes());
         Ok(Answer {
             message: format!("{unproved},p={}", BASE64_STANDARD.encode(proof)),
             signature,
@@ -95,7 +96,7 @@ impl Answer {
     /// Whether the broker's last message shows that it knows the password too.
     pub(super) fn check(&self, last: &str) -> Result<(), String> {
         match last.strip_prefix("v=") {
-            Some(signature) if decode(signature)? == self.signature => Ok(()),
+            Some(signature) if is_equal(&decode(signature)?, &self.signature) => Ok(()),
             Some(_) => Err("the broker's SCRAM signature is invalid".to_owned()),
             None => Err(format!("unexpected SCRAM response '{last}'")),
         }
@@ -105,53 +106,6 @@ impl Answer {
 fn decode(text: &str) -> Result<Vec<u8>, String> {
     let decoded = BASE64_STANDARD.decode(text);
     decoded.map_err(|error| format!("'{text}' is not base64: {error}"))
-}
-
-/// The client's proof and the broker's signature.
-fn sign<M: Mac + KeyInit + Clone, D: Digest>(
-    password: &[u8],
-    salt: &[u8],
-    iterations: u32,
-    signed: &[u8],
-) -> (Vec<u8>, Vec<u8>) {
-    let salted = stretch::<M>(password, salt, iterations);
-    let client_key = mac::<M>(&salted, b"Client Key");
-    let stored_key = D::digest(&client_key);
-    let mut proof = client_key;
-    xor(&mut proof, &mac::<M>(&stored_key, signed));
-    let server_key = mac::<M>(&salted, b"Server Key");
-    (proof, mac::<M>(&server_key, signed))
-}
-
-/// PBKDF2 with one block.
-fn stretch<M: Mac + KeyInit + Clone>(password: &[u8], salt: &[u8], iterations: u32) -> Vec<u8> {
-    let keyed = keyed::<M>(password);
-    let next = |text: &[u8]| {
-        let mac = keyed.clone().chain_update(text);
-        mac.finalize().into_bytes()
-    };
-    let mut last = next(&[salt, &1_u32.to_be_bytes()].concat());
-    let mut sum = last.to_vec();
-    for _ in 1..iterations {
-        last = next(&last);
-        xor(&mut sum, &last);
-    }
-    sum
-}
-
-fn mac<M: Mac + KeyInit>(key: &[u8], text: &[u8]) -> Vec<u8> {
-    let mac = keyed::<M>(key).chain_update(text);
-    mac.finalize().into_bytes().to_vec()
-}
-
-fn keyed<M: Mac + KeyInit>(key: &[u8]) -> M {
-    <M as Mac>::new_from_slice(key).expect("a key of any length will do")
-}
-
-fn xor(bytes: &mut [u8], others: &[u8]) {
-    for (byte, other) in bytes.iter_mut().zip(others) {
-        *byte ^= other;
-    }
 }
 
 #[cfg(test)]
@@ -170,6 +124,7 @@ mod tests {
         Credentials {
             username: "user".to_owned(),
             password: "pencil".to_owned(),
+            is_token: false,
         }
     }
 

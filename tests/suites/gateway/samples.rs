@@ -13,6 +13,7 @@ mod admin;
 mod consumers;
 mod data;
 mod groups;
+mod logins;
 mod transactions;
 
 /// What exists on the node that samples are sent to.
@@ -121,6 +122,7 @@ pub fn all(world: &World) -> Vec<Sample> {
     data::add(&mut samples, world);
     groups::add(&mut samples, world);
     consumers::add(&mut samples);
+    logins::add(&mut samples);
     transactions::add(&mut samples, world);
     admin::add(&mut samples, world);
     samples.add(|version, label| m::ApiVersionsRequest {
@@ -183,3 +185,4 @@ pub use consumers::join as join_consumers;
 pub use data::{fetch_sensible as fetch, list_one_offset as list_offsets, metadata_of as metadata};
 pub use groups::{all_offsets, commit_sensible as commit, fetch_committed as offset_fetch};
 pub use groups::{leave, sync};
+pub use logins::delete_user;

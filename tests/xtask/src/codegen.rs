@@ -15,6 +15,7 @@ mod emit;
 mod expression;
 pub(crate) mod fetch;
 mod layout;
+mod secrets;
 mod spec;
 mod table;
 mod types;

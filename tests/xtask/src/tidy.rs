@@ -21,12 +21,13 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("odeon-schema", &["model"]),
     ("odeon-protocol", &["schema", "model"]),
     ("odeon-records", &["model"]),
+    ("odeon-sasl", &[]),
     ("odeon-tls", &["model"]),
     ("odeon-kernel", &["model"]),
     ("odeon-mesh", &["kernel", "model"]),
     ("odeon-log", &["kernel", "records", "schema", "model"]),
     ("odeon-metadata", &["schema", "model"]),
-    ("odeon-security", &["metadata", "schema", "model"]),
+    ("odeon-security", &["metadata", "sasl", "schema", "model"]),
     ("odeon-quorum", &["kernel", "mesh", "model"]),
     (
         "odeon-actors",
@@ -36,7 +37,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "odeon-client",
-        &["protocol", "records", "kernel", "schema", "model"],
+        &["protocol", "records", "sasl", "kernel", "schema", "model"],
     ),
     ("odeon-connect-data", &[]),
     (
@@ -46,7 +47,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "odeon-gateway",
         &[
-            "actors", "metadata", "log", "protocol", "records", "kernel", "schema", "model",
+            "actors", "security", "metadata", "log", "protocol", "records", "kernel", "schema",
+            "model",
         ],
     ),
     (
@@ -57,7 +59,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "odeon",
         &[
             "console", "gateway", "connect", "client", "actors", "quorum", "metadata", "log",
-            "mesh", "kernel", "records", "protocol", "schema", "model",
+            "mesh", "kernel", "records", "protocol", "schema", "model", "security", "sasl",
         ],
     ),
     ("odeon-unruly", &["odeon", "connect"]),
@@ -76,6 +78,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "mesh",
             "kernel",
             "records",
+            "sasl",
             "protocol",
             "schema",
             "model",

@@ -28,11 +28,20 @@ impl Disk for RealDisk {
             OpenMode::Create => options.read(true).write(true).create(true).truncate(false),
             OpenMode::CreateNew => options.read(true).write(true).create_new(true),
         };
+        if matches!(mode, OpenMode::Create | OpenMode::CreateNew)
+            && super::private::is_in_private_dir(path)
+        {
+            std::os::unix::fs::OpenOptionsExt::mode(&mut options, super::private::FILE_MODE);
+        }
         Ok(Arc::new(RealFile::new(options.open(path)?)))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         fs::create_dir_all(path)
+    }
+
+    fn make_private(&self, dir: &Path) -> io::Result<()> {
+        super::private::make_private(dir)
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {

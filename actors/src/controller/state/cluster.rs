@@ -37,7 +37,7 @@ impl Decisions {
     }
 
     /// What a controller writes first: an entry of its own term, before which it answers nothing.
-    /// It ends a bracket that its predecessor left open, and gives a new cluster its features.
+    /// It ends a bracket that its predecessor left open, and gives a new cluster its features and first users.
     pub(in crate::controller) fn activate(
         settings: &ControllerSettings,
         image: &MetadataImage,
@@ -54,6 +54,9 @@ impl Decisions {
         }
         if image.metadata_version() == 0 {
             settings.found(&mut draft);
+            for user in &settings.first_users {
+                draft.push(user.clone());
+            }
         }
         draft.records
     }

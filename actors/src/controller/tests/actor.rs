@@ -82,6 +82,7 @@ impl Node {
             config: Arc::new(config),
             clock: clock.clone(),
             rng: Arc::new(Rng::from_seed(5)),
+            first_users: Vec::new(),
         };
         let child = ChildSpec::actor("ClusterController", Restart::Permanent, &slot, move || {
             (ClusterController, arguments.clone())

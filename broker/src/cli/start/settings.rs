@@ -80,8 +80,9 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
     wanted.extend(set.clone());
     set_over(&mut properties, wanted);
     read_piped_secret(&mut properties)?;
+    add_first_users(&mut properties, &args.add_scram)?;
     environment.report(&properties);
-    let (config, _) = BrokerConfig::from_properties(&properties).map_err(|error| {
+    let (config, _) = crate::resolve_config(&properties).map_err(|error| {
         let failure = Failure::usage(error.to_string());
         match (environment.variable(&error.key), &args.config) {
             _ if set.contains_key(&error.key) => failure,
@@ -134,6 +135,23 @@ fn read_piped_secret(properties: &mut ConfigMap) -> Result<(), Failure> {
             secret.trim_end_matches(['\r', '\n']).to_owned(),
         );
         properties.remove(file_key);
+    }
+    Ok(())
+}
+
+/// Appends the entries of `--add-scram` to those of `odeon.sasl.add.scram`.
+fn add_first_users(properties: &mut ConfigMap, arguments: &[String]) -> Result<(), Failure> {
+    for argument in arguments {
+        // A mistyped entry must not appear in an error as the name of a file.
+        let text = match argument.contains('=') && !Path::new(argument).exists() {
+            true => argument.clone(),
+            false => text_file::read(Path::new(argument))?,
+        };
+        let entries = properties
+            .entry(crate::node::FIRST_USERS.to_owned())
+            .or_default();
+        entries.push('\n');
+        entries.push_str(&text);
     }
     Ok(())
 }

@@ -28,7 +28,7 @@ pub struct Roles {
 
 /// The parsed configuration of a node. Each field gives its property and the default that applies when the
 /// property is not set. Topic defaults are not here: resolve a [`TopicConfig`](super::TopicConfig) instead.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct BrokerConfig {
     /// The node id, 0 or more (`node.id`). Required.
     pub node_id: NodeId,

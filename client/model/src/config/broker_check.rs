@@ -358,15 +358,19 @@ fn check_network(config: &BrokerConfig) -> Result<(), ConfigError> {
         layers: config.layers(),
     }
     .text(key);
-    require(
-        !uses_sasl || network.sasl_enabled_mechanisms.contains(&mechanism),
-        key,
-        || {
-            format!(
-                "{key} must be among sasl.enabled.mechanisms when the inter-broker listener uses SASL"
-            )
-        },
-    )
+    let listener = network.inter_broker_listener_name.to_lowercase();
+    let own = config
+        .properties
+        .get(&format!("listener.name.{listener}.sasl.enabled.mechanisms"));
+    let is_enabled = match own {
+        Some(names) => names.split(',').any(|name| name.trim() == mechanism),
+        None => network.sasl_enabled_mechanisms.contains(&mechanism),
+    };
+    require(!uses_sasl || is_enabled, key, || {
+        format!(
+            "{key} must be among sasl.enabled.mechanisms when the inter-broker listener uses SASL"
+        )
+    })
 }
 
 fn number(layers: &BrokerLayers<'_>, name: &str) -> Option<i64> {

@@ -4,6 +4,7 @@ use super::definition::ConfigDef;
 
 mod cluster;
 mod groups;
+mod logins;
 mod logs;
 mod network;
 mod other;
@@ -12,9 +13,10 @@ mod tiered;
 mod transactions;
 
 /// All themes; each is sorted by name, together they are not.
-pub(super) static ALL: [&[ConfigDef]; 8] = [
+pub(super) static ALL: [&[ConfigDef]; 9] = [
     cluster::KEYS,
     groups::KEYS,
+    logins::KEYS,
     logs::KEYS,
     network::KEYS,
     other::KEYS,

@@ -34,7 +34,7 @@ impl ConfigSource {
 }
 
 /// What is set on a broker, the strongest layer first.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub struct BrokerLayers<'a> {
     /// Set for this broker at run time.
     pub dynamic_broker: &'a ConfigMap,

@@ -97,7 +97,16 @@ pub fn without_listener_prefix(name: &str) -> Option<&str> {
         return None;
     }
     let behind_mechanism = MECHANISM_KEYS.iter().find(|suffix| key.ends_with(*suffix));
-    Some(behind_mechanism.copied().unwrap_or(key))
+    let oauthbearer = || {
+        let rest = key.strip_prefix("oauthbearer.")?;
+        rest.contains("sasl.oauthbearer.").then_some(rest)
+    };
+    Some(
+        behind_mechanism
+            .copied()
+            .or_else(oauthbearer)
+            .unwrap_or(key),
+    )
 }
 
 /// Keys that may carry a mechanism's name before them, as in `plain.sasl.jaas.config`.

@@ -23,6 +23,11 @@ const PER_LISTENER: &str =
 const STATIC_ONLY: &str =
     "listener.security.protocol.map listeners num.recovery.threads.per.data.dir";
 
+/// Settings that decide who can log in or which files are read. A request can never set them.
+const NEVER_DYNAMIC: &str =
+    "config.providers* odeon.sasl.* principal.builder.class sasl.enabled.mechanisms
+    sasl.jaas.config sasl.mechanism.* sasl.oauthbearer.*";
+
 /// A setting that is set but not honoured. It never holds the value, which may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -70,6 +75,16 @@ pub fn review_broker(set: &ConfigMap, security: &SecurityInUse) -> Vec<IgnoredSe
 pub fn review_dynamic_broker(changed: &ConfigMap, security: &SecurityInUse) -> Vec<IgnoredSetting> {
     let mut found = review_broker(changed, security);
     for (key, text) in changed {
+        if matches_any(
+            NEVER_DYNAMIC,
+            super::without_listener_prefix(key).unwrap_or(key),
+        ) {
+            found.push(ignored(
+                key,
+                "Odeon reads it only from the node's own configuration, at startup",
+                true,
+            ));
+        }
         if matches_any(STATIC_ONLY, key) {
             let text = text.to_ascii_uppercase();
             let asks_for_security = text.contains("SSL") || text.contains("SASL");

@@ -42,6 +42,9 @@ const SECURITY_KEYS: &[(Relevance, &str)] = &[
 /// Returns when a broker setting matters for security; `None` if it is no security setting.
 pub(super) fn relevance(key: &str) -> Option<Relevance> {
     let key = without_listener_prefix(key).unwrap_or(key);
+    if matches_any(super::support::TOKEN_REQUESTS, key) {
+        return None;
+    }
     let mut rows = SECURITY_KEYS.iter();
     rows.find(|(_, patterns)| matches_any(patterns, key))
         .map(|(relevance, _)| *relevance)

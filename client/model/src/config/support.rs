@@ -61,6 +61,10 @@ const fn broker(support: Support, patterns: &'static str) -> Mark {
     row(Scope::Broker, support, patterns)
 }
 
+/// The settings with which a Kafka broker obtains its own OAuth token. Ignoring them lets no client in.
+pub(super) const TOKEN_REQUESTS: &str = "sasl.login.connect.* sasl.login.read.* sasl.login.refresh.* sasl.login.retry.*
+    sasl.oauthbearer.assertion.* sasl.oauthbearer.client.* sasl.oauthbearer.scope* sasl.oauthbearer.token.*";
+
 const JAVA: Support = Unsupported("Odeon cannot load Java classes");
 const TIERED: Support = Unsupported("tiered storage is not supported");
 const SHARE: Support = Unsupported("share groups are not supported");
@@ -76,8 +80,13 @@ const MARKS: &[Mark] = &[
     broker(Unsupported("TLS is not supported"), "ssl.*"),
 
     // SASL.
-    broker(Unsupported("SASL is not supported"),
-        "connection.failed.authentication.delay.ms connections.max.reauth.ms delegation.token.* sasl.*"),
+    broker(Unsupported("Kerberos (GSSAPI) is not supported"), "sasl.kerberos.*"),
+    broker(Unsupported("a token's issuer and audience are always checked"), "sasl.oauthbearer.allow.unverified.*"),
+    broker(NotApplicable("Odeon does not use a token's scope"), "sasl.oauthbearer.scope.claim.name"),
+    broker(NotApplicable("a node never requests a token from an identity provider"), TOKEN_REQUESTS),
+    broker(Honoured,
+        "config.providers connection.failed.authentication.delay.ms connections.max.reauth.ms delegation.token.*
+         principal.builder.class sasl.*"),
 
     // Authorization.
     broker(JAVA, "authorizer.class.name"),
@@ -92,8 +101,7 @@ const MARKS: &[Mark] = &[
     // Features that Odeon lacks.
     broker(JAVA,
         "alter.config.policy.class.name client.quota.callback.class create.topic.policy.class.name
-         principal.builder.class security.providers"),
-    broker(Unsupported("references such as ${env:NAME} are not supported"), "config.providers"),
+         security.providers"),
     broker(Unsupported("Odeon serves its metrics over HTTP and has no reporters or JMX"),
         "kafka.metrics.* metric.reporters metrics.*"),
     broker(TIERED, "follower.fetch.last.tiered.offset.enable log.local.retention.* log.remote.* remote.*"),

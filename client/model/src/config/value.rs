@@ -9,7 +9,7 @@ use super::error::ConfigError;
 pub const MAX_VALUE_BYTES: usize = 32_767;
 
 /// The value of a config.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub enum Value {
     /// `true` or `false`.
     Boolean(bool),

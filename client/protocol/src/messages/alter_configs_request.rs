@@ -65,7 +65,7 @@ impl Wire for AlterConfigsResource {
 }
 
 /// A `AlterableConfig` in a [`AlterConfigsRequest`], versions 0-2.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct AlterableConfig {
     /// Field `Name`, versions 0+: `string`.
     pub name: String,
@@ -73,6 +73,15 @@ pub struct AlterableConfig {
     pub value: Option<String>,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: Vec<RawTaggedField>,
+}
+
+impl std::fmt::Debug for AlterableConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("AlterableConfig")
+            .field("name", &self.name)
+            .field("value", &format_args!("[hidden]"))
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for AlterableConfig {

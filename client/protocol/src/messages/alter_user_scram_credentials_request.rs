@@ -63,7 +63,7 @@ impl Wire for ScramCredentialDeletion {
 }
 
 /// A `ScramCredentialUpsertion` in a [`AlterUserScramCredentialsRequest`], versions 0.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct ScramCredentialUpsertion {
     /// Field `Name`, versions 0+: `string`.
     pub name: String,
@@ -77,6 +77,18 @@ pub struct ScramCredentialUpsertion {
     pub salted_password: Bytes,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: Vec<RawTaggedField>,
+}
+
+impl std::fmt::Debug for ScramCredentialUpsertion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ScramCredentialUpsertion")
+            .field("name", &self.name)
+            .field("mechanism", &self.mechanism)
+            .field("iterations", &self.iterations)
+            .field("salt", &format_args!("[hidden]"))
+            .field("salted_password", &format_args!("[hidden]"))
+            .finish_non_exhaustive()
+    }
 }
 
 impl Wire for ScramCredentialUpsertion {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use odeon_schema::{DecodeError, Decoder, EncodeError, Encoder, Message, RawTaggedField, Wire};
 
 /// Kafka's `EnvelopeRequest`, versions 0.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct EnvelopeRequest {
     /// Field `RequestData`, versions 0+: `bytes`.
     pub request_data: Bytes,
@@ -17,6 +17,16 @@ pub struct EnvelopeRequest {
     pub client_host_address: Bytes,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: Vec<RawTaggedField>,
+}
+
+impl std::fmt::Debug for EnvelopeRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("EnvelopeRequest")
+            .field("request_data", &format_args!("[hidden]"))
+            .field("request_principal", &self.request_principal)
+            .field("client_host_address", &self.client_host_address)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for EnvelopeRequest {

@@ -65,7 +65,7 @@ impl Wire for AlterConfigsResource {
 }
 
 /// A `AlterableConfig` in a [`IncrementalAlterConfigsRequest`], versions 0-1.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct AlterableConfig {
     /// Field `Name`, versions 0+: `string`.
     pub name: String,
@@ -75,6 +75,16 @@ pub struct AlterableConfig {
     pub value: Option<String>,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: Vec<RawTaggedField>,
+}
+
+impl std::fmt::Debug for AlterableConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("AlterableConfig")
+            .field("name", &self.name)
+            .field("config_operation", &self.config_operation)
+            .field("value", &format_args!("[hidden]"))
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for AlterableConfig {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use odeon_schema::{DecodeError, Decoder, EncodeError, Encoder, Message, RawTaggedField, Wire};
 
 /// Kafka's `RenewDelegationTokenRequest`, versions 1-2.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct RenewDelegationTokenRequest {
     /// Field `Hmac`, versions 0+: `bytes`.
     pub hmac: Bytes,
@@ -15,6 +15,15 @@ pub struct RenewDelegationTokenRequest {
     pub renew_period_ms: i64,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: Vec<RawTaggedField>,
+}
+
+impl std::fmt::Debug for RenewDelegationTokenRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RenewDelegationTokenRequest")
+            .field("hmac", &format_args!("[hidden]"))
+            .field("renew_period_ms", &self.renew_period_ms)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Wire for RenewDelegationTokenRequest {

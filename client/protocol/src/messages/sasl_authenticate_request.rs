@@ -7,12 +7,20 @@ use bytes::Bytes;
 use odeon_schema::{DecodeError, Decoder, EncodeError, Encoder, Message, RawTaggedField, Wire};
 
 /// Kafka's `SaslAuthenticateRequest`, versions 0-2.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct SaslAuthenticateRequest {
     /// Field `AuthBytes`, versions 0+: `bytes`.
     pub auth_bytes: Bytes,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: Vec<RawTaggedField>,
+}
+
+impl std::fmt::Debug for SaslAuthenticateRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SaslAuthenticateRequest")
+            .field("auth_bytes", &format_args!("[hidden]"))
+            .finish_non_exhaustive()
+    }
 }
 
 impl Wire for SaslAuthenticateRequest {

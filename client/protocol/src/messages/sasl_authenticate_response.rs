@@ -7,7 +7,7 @@ use bytes::Bytes;
 use odeon_schema::{DecodeError, Decoder, EncodeError, Encoder, Message, RawTaggedField, Wire};
 
 /// Kafka's `SaslAuthenticateResponse`, versions 0-2.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct SaslAuthenticateResponse {
     /// Field `ErrorCode`, versions 0+: `int16`.
     pub error_code: i16,
@@ -19,6 +19,17 @@ pub struct SaslAuthenticateResponse {
     pub session_lifetime_ms: i64,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: Vec<RawTaggedField>,
+}
+
+impl std::fmt::Debug for SaslAuthenticateResponse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SaslAuthenticateResponse")
+            .field("error_code", &self.error_code)
+            .field("error_message", &self.error_message)
+            .field("auth_bytes", &format_args!("[hidden]"))
+            .field("session_lifetime_ms", &self.session_lifetime_ms)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for SaslAuthenticateResponse {

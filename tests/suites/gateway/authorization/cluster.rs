@@ -1,7 +1,9 @@
 //! The rows of what is about the cluster as a whole.
 
 use odeon_gateway::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs};
-use odeon_model::ErrorCode::ClusterAuthorizationFailed;
+use odeon_model::ErrorCode::{
+    ClusterAuthorizationFailed, DelegationTokenRequestNotAllowed, IllegalSaslState,
+};
 use odeon_protocol::messages as m;
 use odeon_protocol::messages::{alter_client_quotas_request, elect_leaders_request};
 
@@ -61,7 +63,49 @@ pub(super) async fn rows(t: &mut Table) {
     };
     let codes = |a: &m::RemoveRaftVoterResponse| vec![a.error_code];
     t.row((0, READS), make, codes, failed, &alter).await;
+    let make = |_: Names| m::DescribeUserScramCredentialsRequest::default();
+    let codes = |a: &m::DescribeUserScramCredentialsResponse| vec![a.error_code];
+    t.row((0, READS), make, codes, failed, &describe).await;
+    let make = |n: Names| crate::gateway::samples::delete_user(n.group);
+    let codes = |a: &m::AlterUserScramCredentialsResponse| vec![a.results[0].error_code];
+    t.row((0, READS), make, codes, failed, &alter).await;
+    logins(t).await;
     configured(t).await;
+}
+
+/// What an anonymous client may not do, whatever the authorizer would say.
+async fn logins(t: &mut Table) {
+    let make = |_: Names| m::SaslHandshakeRequest::default();
+    t.row(
+        (1, READS),
+        make,
+        |a| vec![a.error_code],
+        IllegalSaslState,
+        &[],
+    )
+    .await;
+    let make = |_: Names| m::SaslAuthenticateRequest::default();
+    t.row(
+        (2, READS),
+        make,
+        |a| vec![a.error_code],
+        IllegalSaslState,
+        &[],
+    )
+    .await;
+    let failed = DelegationTokenRequestNotAllowed;
+    let make = |_: Names| m::CreateDelegationTokenRequest::default();
+    t.row((3, READS), make, |a| vec![a.error_code], failed, &[])
+        .await;
+    let make = |_: Names| m::RenewDelegationTokenRequest::default();
+    t.row((2, READS), make, |a| vec![a.error_code], failed, &[])
+        .await;
+    let make = |_: Names| m::ExpireDelegationTokenRequest::default();
+    t.row((2, READS), make, |a| vec![a.error_code], failed, &[])
+        .await;
+    let make = |_: Names| m::DescribeDelegationTokenRequest::default();
+    t.row((3, READS), make, |a| vec![a.error_code], failed, &[])
+        .await;
 }
 
 /// What takes the rights to the cluster's settings.

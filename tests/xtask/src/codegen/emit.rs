@@ -79,10 +79,13 @@ fn emit_struct(out: &mut String, message: &Message, part: &Struct, top: bool) {
         .fields
         .iter()
         .all(|field| default_expression(field).is_none());
+    let names = || part.fields.iter().map(|field| field.name.as_str());
+    let has_secret = names().any(|field| super::secrets::is_secret(&part.name, field));
+    let debug = if has_secret { "" } else { " Debug," };
     let derive = if plain_default { ", Default" } else { "" };
     let _ = writeln!(
         out,
-        "#[derive(Clone, Debug, PartialEq{derive})]\npub struct {} {{",
+        "#[derive(Clone,{debug} PartialEq{derive})]\npub struct {} {{",
         part.name
     );
     for field in &part.fields {
@@ -99,6 +102,9 @@ fn emit_struct(out: &mut String, message: &Message, part: &Struct, top: bool) {
         out.push_str("pub unknown_tagged_fields: Vec<RawTaggedField>,\n");
     }
     out.push_str("}\n\n");
+    if has_secret {
+        super::secrets::emit_debug(out, &part.name, names());
+    }
     if !plain_default {
         emit_default(out, part, flexible);
     }

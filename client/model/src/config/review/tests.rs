@@ -69,7 +69,6 @@ fn an_unsupported_feature_is_rejected_however_it_is_spelled() {
         "authorizer.class.nam=x",
         "AUTHORIZER_CLASS_NAME=x",
         "listener.security.protocol.maps=PLAINTEXT:SSL",
-        "config.providers=env",
     ] {
         assert!(is_rejected(PLAIN, line), "{line}");
     }

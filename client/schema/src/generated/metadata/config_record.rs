@@ -5,7 +5,7 @@
 use crate::{DecodeError, Decoder, EncodeError, Encoder, Message, RawTaggedField, Wire};
 
 /// Kafka's `ConfigRecord`, versions 0.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct ConfigRecord {
     /// Field `ResourceType`, versions 0+: `int8`.
     pub resource_type: i8,
@@ -17,6 +17,17 @@ pub struct ConfigRecord {
     pub value: Option<String>,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: Vec<RawTaggedField>,
+}
+
+impl std::fmt::Debug for ConfigRecord {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ConfigRecord")
+            .field("resource_type", &self.resource_type)
+            .field("resource_name", &self.resource_name)
+            .field("name", &self.name)
+            .field("value", &format_args!("[hidden]"))
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for ConfigRecord {

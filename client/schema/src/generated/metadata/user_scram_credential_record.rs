@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::{DecodeError, Decoder, EncodeError, Encoder, Message, RawTaggedField, Wire};
 
 /// Kafka's `UserScramCredentialRecord`, versions 0.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct UserScramCredentialRecord {
     /// Field `Name`, versions 0+: `string`.
     pub name: String,
@@ -23,6 +23,19 @@ pub struct UserScramCredentialRecord {
     pub iterations: i32,
     /// Tagged fields that the schema does not know.
     pub unknown_tagged_fields: Vec<RawTaggedField>,
+}
+
+impl std::fmt::Debug for UserScramCredentialRecord {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("UserScramCredentialRecord")
+            .field("name", &self.name)
+            .field("mechanism", &self.mechanism)
+            .field("salt", &format_args!("[hidden]"))
+            .field("stored_key", &format_args!("[hidden]"))
+            .field("server_key", &format_args!("[hidden]"))
+            .field("iterations", &self.iterations)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Wire for UserScramCredentialRecord {

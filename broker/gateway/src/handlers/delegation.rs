@@ -1,0 +1,49 @@
+//! What the four APIs of delegation tokens share.
+
+use odeon_actors::controller::TokenCommand;
+use odeon_model::ErrorCode;
+use odeon_security::sasl::delegation::DelegationSettings;
+
+use crate::context::RequestContext;
+
+/// Returns the token settings if this connection may make token requests: its client must be authenticated, and not by
+/// a delegation token, which could otherwise extend its own life.
+pub(super) fn settings(context: &RequestContext) -> Result<&DelegationSettings, ErrorCode> {
+    let peer = &context.peer;
+    if peer.is_delegated || peer.principal == "User:ANONYMOUS" {
+        return Err(ErrorCode::DelegationTokenRequestNotAllowed);
+    }
+    let settings = context.gateway.logins.delegation();
+    settings.ok_or(ErrorCode::DelegationTokenAuthDisabled)
+}
+
+/// Sets when the token with this HMAC expires, or with `None` removes it. Returns the token's new expiry time.
+pub(super) async fn set_expiry(
+    context: &RequestContext,
+    hmac: bytes::Bytes,
+    expiry_ms: impl FnOnce(&DelegationSettings, i64) -> Option<i64>,
+) -> Result<i64, ErrorCode> {
+    let (settings, node, now_ms) = (settings(context)?.clone(), context.node(), context.now_ms());
+    let (expiry_ms, image) = (expiry_ms(&settings, now_ms), node.image.get());
+    let find = move || Some(settings.find(&image, &hmac)?.token_id.clone());
+    let command = TokenCommand::SetExpiry {
+        id: node
+            .blocking
+            .run(find)
+            .await
+            .ok_or(ErrorCode::DelegationTokenNotFound)?,
+        principal: context.peer.principal.clone(),
+        now_ms,
+        expiry_ms,
+    };
+    node.controller
+        .change_token(command)
+        .await
+        .map_err(|refusal| refusal.code)
+}
+
+/// Splits `TYPE:NAME`.
+pub(super) fn split_principal(principal: &str) -> (String, String) {
+    let (kind, name) = principal.split_once(':').unwrap_or(("User", principal));
+    (kind.to_owned(), name.to_owned())
+}

@@ -1,0 +1,64 @@
+//! Resolves `${file:PATH:KEY}`, `${directory:PATH:FILE}` and `${env:NAME}` in the operator's own configuration.
+//!
+//! Nothing that arrives in a request passes through here.
+
+use std::fmt::Display;
+
+use odeon_model::config::{BrokerConfig, ConfigError, ConfigMap};
+
+const PROVIDERS: &str = "config.providers";
+
+/// Properties whose references are replaced, without the keys that define the providers.
+pub(crate) struct Resolved {
+    pub(crate) properties: ConfigMap,
+    /// The substituted values, longest first.
+    secrets: Vec<String>,
+}
+
+impl Resolved {
+    /// Returns the text of an error without the substituted values, which may come from any file.
+    pub(crate) fn mask(&self, error: &dyn Display) -> String {
+        let secrets = self.secrets.iter();
+        secrets.fold(error.to_string(), |text, secret| {
+            text.replace(secret, "[hidden]")
+        })
+    }
+}
+
+/// Resolves the references to the providers that `config.providers` lists. Reads files.
+pub(crate) fn resolve(properties: &ConfigMap) -> Result<Resolved, ConfigError> {
+    let (mut properties, mut secrets) = (properties.clone(), Vec::new());
+    if properties
+        .get(PROVIDERS)
+        .is_some_and(|list| !list.trim().is_empty())
+    {
+        (properties, secrets) = odeon_connect::resolve_own_references(&properties)
+            .map_err(|error| ConfigError::new(PROVIDERS, error.to_string()))?;
+        properties.retain(|key, _| !key.starts_with(PROVIDERS));
+    }
+    Ok(Resolved {
+        properties,
+        secrets,
+    })
+}
+
+/// Like [`BrokerConfig::from_properties`], but first resolves `${file:PATH:KEY}`, `${directory:PATH:FILE}` and
+/// `${env:NAME}` with the providers that `config.providers` lists. `odeon start` and [`crate::NodeBuilder`] do this.
+///
+/// # Errors
+/// A reference cannot be resolved, or the result is invalid. The error repeats no resolved value.
+pub fn resolve_config(properties: &ConfigMap) -> Result<(BrokerConfig, Vec<String>), ConfigError> {
+    let resolved = resolve(properties)?;
+    BrokerConfig::from_properties(&resolved.properties).map_err(|mut error| {
+        let is_resolved = properties.get(&error.key) != resolved.properties.get(&error.key);
+        // The message may have only a part of the value, which masking would miss.
+        error.message = match is_resolved {
+            true => format!(
+                "Invalid value for configuration {}, which a config provider supplied",
+                error.key
+            ),
+            false => resolved.mask(&error),
+        };
+        error
+    })
+}
