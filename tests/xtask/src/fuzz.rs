@@ -129,6 +129,9 @@ fn fuzz(target: String, seconds: u64) -> Result<Row> {
     if target == "record_batch" {
         command.arg(sh::root().join("client/records/fixtures"));
     }
+    if target == "key_stores" {
+        command.arg(sh::root().join("client/tls/fixtures"));
+    }
     command
         .stdout(Stdio::null())
         .stderr(fs::File::create(&log)?);
