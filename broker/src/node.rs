@@ -32,18 +32,18 @@ use odeon_gateway::login::PasswordCheck;
 use odeon_gateway::{AllowAll, Authorizer, GatewayState, Listening};
 use odeon_kernel::supervisor::{RootExit, RootSupervisor, SupervisorHandle};
 use odeon_kernel::{Blocking, MemoryDisk, Rng, Seams, SharedDisk, TaskGuard, Watch, watch};
-use odeon_log::LogError;
 use odeon_model::Uuid;
-use odeon_model::config::{BrokerConfig, ConfigError};
-use odeon_quorum::StartError;
+use odeon_model::config::BrokerConfig;
 
 mod address;
 mod adopt;
 mod builder;
 mod connect;
 mod directories;
+mod error;
 mod find;
 mod health;
+mod links;
 mod local;
 mod locate;
 mod mesh;
@@ -56,12 +56,14 @@ mod sasl;
 mod start;
 mod stop;
 mod supported;
+mod tls;
 mod tree;
 
 pub use adopt::{AdoptError, AdoptedTopic, TopicAdoption};
 pub(crate) use adopt::{SourceCluster, TopicSettings};
 pub use builder::NodeBuilder;
 pub(crate) use connect::ConnectOptions;
+pub use error::NodeError;
 pub use mesh::MeshSource;
 use runtime::SystemRuntime;
 pub(crate) use sasl::FIRST_USERS;
@@ -118,47 +120,6 @@ impl NodeOptions {
             mesh: MeshSource::Alone,
         }
     }
-}
-
-/// Why a node failed to start, or stopped.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum NodeError {
-    /// A listener cannot bind its address.
-    #[error("cannot listen on {address} ({listener}): {source}")]
-    Listen {
-        /// Host and port.
-        address: String,
-        /// The listener's name.
-        listener: String,
-        /// The operating system's error.
-        source: std::io::Error,
-    },
-    /// The configuration is invalid.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// The configuration requires a feature that this node does not support.
-    #[error("{0}")]
-    Unsupported(String),
-    /// The node found signs of an existing cluster that it cannot join, such as partitions without a metadata log,
-    /// or a directory of Apache Kafka. It has changed no file. The text says what to do.
-    #[error("{0}")]
-    ExistingCluster(String),
-    /// A log directory cannot be used.
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// The metadata quorum cannot start.
-    #[error("the metadata quorum cannot start: {0}")]
-    Quorum(#[from] StartError),
-    /// The runtime for the node's system actors cannot start.
-    #[error("failed to start the system runtime: {0}")]
-    Runtime(std::io::Error),
-    /// The node's actors failed to start, or stopped unexpectedly.
-    #[error("the node failed: {0}")]
-    Failed(String),
-    /// The node did not become ready in time.
-    #[error("the node was not ready within {} s", .0.as_secs())]
-    NotReady(Duration),
 }
 
 /// A running node. Use [`Node::stop`] for a clean shutdown; dropping the node is an unclean shutdown.
@@ -276,6 +237,7 @@ impl Node {
         let startup = health::Startup::new(&clock);
         let starting_console = console.as_ref().map(|console| startup.serve(console));
         let stored = start::inspect(&config, &disk, blocking).await?;
+        let tls = tls::load(&config, &clock, blocking).await?;
         let system = SystemRuntime::start(system)?;
         // The process's life in the cluster and in the mesh are one.
         let incarnation_id = Uuid::from_random(rng.bytes16());
@@ -285,6 +247,7 @@ impl Node {
             clock: &clock,
             disk: &disk,
             system: &system.handle,
+            tls: &tls,
             bound: &mut bound,
         };
         let joined = mesh::join(options.mesh.clone(), entry).await?;
@@ -348,6 +311,7 @@ impl Node {
             routing,
             bound,
             console,
+            tls,
             request_log: options.request_log,
             sasl,
             authorizer: options.authorizer,
@@ -374,7 +338,11 @@ impl Node {
             rng,
             system,
         };
-        if let Err(error) = node.until_ready(&clock).await {
+        let ready = async {
+            node.until_ready(&clock).await?;
+            tls::apply_stored(&node.gateway).await
+        };
+        if let Err(error) = ready.await {
             // In order: what was closed cleanly before is so again.
             Box::pin(node.abandon()).await;
             return Err(error);

@@ -8,8 +8,11 @@ use std::sync::Arc;
 
 pub(crate) use odeon_sasl::scram::ScramHash;
 
+mod stores;
+
 /// TLS configuration (`security.protocol=SSL`, or `SASL_SSL` together with [`Sasl`]). A broker's certificate
-/// must be valid for the host name that the client connects to.
+/// must be valid for the host name that the client connects to. For PKCS#12 and JKS stores, see
+/// [`trust_store`](Self::trust_store), [`key_store`](Self::key_store) and [`from_properties`](Self::from_properties).
 ///
 /// ```no_run
 /// # fn example() -> std::io::Result<()> {

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! cluster.rs     the mesh: calls, services, who is told of links
+//! channel.rs     a connection, plain or encrypted, and the keys that count on it
 //! handshake.rs   who is at the other end of a connection
 //! peer.rs        a LinkSupervisor per node: dials, settles, notices ends;  peer/state.rs decides
 //! link.rs        one connection;  stream.rs  its bytes
@@ -12,7 +13,8 @@
 //!
 //! The node server carries bytes between actors and knows neither back-off nor bounds nor silence:
 //! connections are made and settled here and handed to it one per node; budgets, deadlines and
-//! sizes are kept before a message reaches it. Its own listener sits unused on a loopback port.
+//! sizes are kept before a message reaches it. Its own listener on a loopback port closes every
+//! connection.
 //!
 //! Everything runs on the runtime that [`ClusterMesh::start`] is awaited on. Because the actor
 //! library's registries are process-wide, a process has one mesh in its whole life.
@@ -39,6 +41,7 @@ use crate::{CallFuture, Handler, Incarnation, LinkEvent, LinkEvents, Mesh, MeshE
 
 mod accept;
 mod call;
+pub(crate) mod channel;
 mod gate;
 mod handshake;
 mod identity;
@@ -50,6 +53,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+use channel::Opening;
 pub use handshake::PREAMBLE;
 pub use identity::{IdentifyError, Identity};
 use link::Link;
@@ -83,8 +87,12 @@ pub(crate) struct Inner {
     /// All links that may carry messages.
     numbers: Mutex<HashMap<u64, Arc<Link>>>,
     peers: Mutex<BTreeMap<NodeId, Peer>>,
+    /// The addresses that are inter-broker listeners. Any other is taken for a controller listener.
+    brokers: Mutex<BTreeMap<NodeId, String>>,
     listeners: Mutex<Vec<mpsc::UnboundedSender<LinkEvent>>>,
     handshakes: Arc<Semaphore>,
+    /// When a failed handshake was last logged, by its subject.
+    warned: Mutex<BTreeMap<String, Duration>>,
     /// The nodes that a test has cut off.
     cut: watch::Sender<Vec<NodeId>>,
     server: Slot<ractor_cluster::NodeServerMessage>,
@@ -120,6 +128,8 @@ impl ClusterMesh {
             links: Mutex::default(),
             numbers: Mutex::default(),
             peers: Mutex::default(),
+            brokers: Mutex::default(),
+            warned: Mutex::default(),
             listeners: Mutex::default(),
             handshakes: Arc::new(Semaphore::new(options.max_handshakes)),
             cut: watch::Sender::new(Vec::new()),
@@ -162,10 +172,20 @@ impl ClusterMesh {
         cluster_id.clone_into(&mut lock(&self.inner.cluster));
     }
 
-    /// Takes over a connection that began with the [`PREAMBLE`], which has been read. Returns at
-    /// once.
-    pub fn accept(&self, stream: TcpStream) {
-        accept::accept(&self.inner, stream);
+    /// Takes over a connection from another node. `open` turns it into a channel from which the [`PREAMBLE`] has
+    /// been read. Returns at once.
+    pub fn accept(
+        &self,
+        stream: TcpStream,
+        open: impl FnOnce(TcpStream) -> Opening + Send + 'static,
+    ) {
+        accept::accept(&self.inner, stream, Box::new(open));
+    }
+
+    /// Like [`Mesh::learn`], for the address of an inter-broker listener.
+    pub fn learn_broker(&self, node: NodeId, address: &str) {
+        lock(&self.inner.brokers).insert(node, address.to_owned());
+        self.learn(node, address);
     }
 
     /// Accepts connections from `listener` that begin with the preamble, for ever. For a node

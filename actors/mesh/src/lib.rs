@@ -35,6 +35,7 @@ pub mod contract;
 mod local;
 mod services;
 
+pub use cluster::channel::{Channel, Destination, Duplex, Keys, LinkSecurity, Opening, Wire};
 pub use cluster::{
     ClusterError, ClusterMesh, ClusterOptions, IdentifyError, Identity, LinkStatus, PREAMBLE,
     Secret,

@@ -358,7 +358,10 @@ impl<W: Outlet> Connection<W> {
     }
 
     fn note_end(&self, error: &FrameError) {
-        if let FrameError::Size { .. } = error {
+        if let FrameError::Size { announced, .. } = error {
+            self.gateway
+                .tls
+                .report_tls_on_plaintext(&self.peer, *announced);
             self.count_error();
         }
         if !matches!(error, FrameError::Closed) {

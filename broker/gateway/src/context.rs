@@ -17,6 +17,7 @@ use crate::quotas::ClientQuotas;
 use crate::response_writer::Parts;
 use crate::session::FetchSessions;
 use crate::telemetry::Telemetry;
+use crate::tls::TlsListeners;
 
 /// What all connections of a node share.
 #[derive(Debug)]
@@ -25,6 +26,8 @@ pub struct GatewayState {
     pub node: NodeHandle,
     /// Who may do what.
     pub authorizer: Arc<dyn Authorizer>,
+    /// The key stores and trust stores of the listeners.
+    pub tls: Arc<TlsListeners>,
     /// Who must wait how long.
     pub quotas: ClientQuotas,
     /// Request counters.

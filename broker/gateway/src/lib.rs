@@ -8,6 +8,7 @@
 //! |---|---|
 //! | [`listener`] | accepts, limits, starts connections |
 //! | [`port_demux`] | hands non-Kafka connections on a shared port to the mesh |
+//! | [`tls`] | handshakes, and the reloading of key stores |
 //! | [`connection`] | one client: read, order, answer |
 //! | [`login`] | SASL, and the bounds on connections before their login |
 //! | [`local`] | clients in this process: values instead of frames |
@@ -44,6 +45,7 @@ pub mod response;
 pub mod response_writer;
 pub mod session;
 pub mod telemetry;
+pub mod tls;
 
 pub use authorizer::{AllowAll, Authorizer, Operation, Resource, ResourceKind};
 pub use context::{GatewayState, RequestContext};

@@ -22,10 +22,13 @@ use odeon_kernel::{SharedClock, TaskGuard, Watch, spawn};
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 
-use crate::connection::{ConnectionLimits, serve_secured, serve_split};
+use crate::connection::ConnectionLimits;
 use crate::context::{GatewayState, Peer};
 use crate::login::ListenerSasl;
 use crate::port_demux::{Door, Takeover};
+use crate::tls::ListenerTls;
+
+mod socket;
 
 /// How a listener behaves.
 #[derive(Debug, Clone)]
@@ -38,6 +41,8 @@ pub struct ListenerConfig {
     pub connection: ConnectionLimits,
     /// How clients log in, if the listener uses SASL.
     pub sasl: Option<Arc<ListenerSasl>>,
+    /// Its stores, if it uses TLS.
+    pub tls: Option<Arc<ListenerTls>>,
 }
 
 /// How many connections there may be. The settings change while the listener runs, and hold for
@@ -224,6 +229,8 @@ impl Actor for Listener {
             if waits && status.wait_for(|status| status.unfenced).await.is_err() {
                 return;
             }
+            // The first client already gets the stores that were set at run time.
+            let _ = gateway.tls.refresh(&gateway.node).await;
             loop {
                 match visitors.next().await {
                     Ok((stream, address)) => {
@@ -284,8 +291,7 @@ impl Actor for Listener {
                 listener: config.name.clone(),
                 security_protocol: config.security_protocol.clone(),
             },
-            limits: config.connection.clone(),
-            sasl: config.sasl.clone(),
+            config: config.clone(),
             ip,
             gateway: state.arguments.gateway.clone(),
         };
@@ -356,8 +362,7 @@ struct Connection;
 struct ConnectionArguments {
     stream: TcpStream,
     peer: Peer,
-    limits: ConnectionLimits,
-    sasl: Option<Arc<ListenerSasl>>,
+    config: ListenerConfig,
     ip: IpAddr,
     gateway: Arc<GatewayState>,
 }
@@ -381,21 +386,13 @@ impl Actor for Connection {
         let ConnectionArguments {
             stream,
             peer,
-            limits,
-            sasl,
+            config,
             ip,
             gateway,
         } = arguments;
         stream.set_nodelay(true)?;
-        let (read, write) = stream.into_split();
         Ok(TaskGuard::spawn(async move {
-            let outcome = if sasl.is_some() {
-                let pending = gateway.logins.admit(ip);
-                let serving = serve_secured(read, write, gateway, peer, limits, sasl, pending);
-                catch_panic(Box::pin(serving)).await
-            } else {
-                catch_panic(serve_split(read, write, gateway, peer, limits)).await
-            };
+            let outcome = catch_panic(socket::serve(stream, ip, gateway, peer, config)).await;
             let _ = myself.cast(Served(outcome));
         }))
     }

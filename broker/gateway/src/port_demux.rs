@@ -12,9 +12,12 @@ use std::time::Duration;
 
 use odeon_kernel::clock::timeout;
 use odeon_kernel::{SharedClock, TaskGuard, spawn};
+use odeon_tls::{first_record_bytes, offers_protocol};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore, mpsc};
+
+use crate::tls::LINK_PROTOCOL;
 
 /// Connections that have not said what they are; more wait in the socket's queue.
 const UNSORTED_MAX: usize = 256;
@@ -22,15 +25,19 @@ const UNSORTED_MAX: usize = 256;
 const CLIENTS_MAX: usize = 4096;
 /// Whoever says nothing for so long is taken for a client.
 const SILENCE: Duration = Duration::from_secs(1);
+/// The first byte of a TLS handshake.
+const TLS_HANDSHAKE: u8 = 0x16;
+/// The `ClientHello` of a link is smaller than this.
+const HELLO_BYTES_MAX: usize = 4096;
 
-/// Takes over the connections that begin with its preamble.
+/// Takes over the connections that begin with its preamble, or with a TLS handshake for a link between nodes.
 pub trait Takeover: Send + Sync + Debug + 'static {
     /// How its connections begin. The first byte must not begin a Kafka frame: its highest bit is
     /// set.
     fn preamble(&self) -> [u8; 8];
 
-    /// Takes over a connection; the preamble has been read. Returns at once.
-    fn take(&self, stream: TcpStream);
+    /// Takes over a connection. If it `is_tls`, nothing has been read; otherwise the preamble has. Returns at once.
+    fn take(&self, stream: TcpStream, is_tls: bool);
 }
 
 /// The clients that are left. Clones are the same.
@@ -107,6 +114,13 @@ async fn sort(
     let mut first = [0; 1];
     match timeout(&*clock, SILENCE, stream.peek(&mut first)).await {
         Ok(Ok(1)) if first[..] == preamble[..1] => {}
+        Ok(Ok(1)) if first == [TLS_HANDSHAKE] => {
+            if timeout(&*clock, SILENCE, is_tls_link(&stream, &clock)).await != Ok(Some(true)) {
+                return Some(stream);
+            }
+            takeover.take(stream, true);
+            return None;
+        }
         Ok(Ok(0) | Err(_)) => return None,
         _ => return Some(stream),
     }
@@ -114,7 +128,25 @@ async fn sort(
     let mut begin = [0; 8];
     let read = timeout(&*clock, SILENCE, stream.read_exact(&mut begin)).await;
     if matches!(read, Ok(Ok(_))) && begin == preamble {
-        takeover.take(stream);
+        takeover.take(stream, false);
     }
     None
+}
+
+/// Returns whether the `ClientHello` that is arriving offers the protocol of links. Consumes nothing.
+async fn is_tls_link(stream: &TcpStream, clock: &SharedClock) -> Option<bool> {
+    let mut buffer = vec![0; HELLO_BYTES_MAX];
+    let mut backoff = Duration::from_millis(1);
+    loop {
+        let arrived = stream.peek(&mut buffer).await.ok()?;
+        if arrived >= 5 {
+            let record = buffer.get(..first_record_bytes(&buffer)?)?;
+            if arrived >= record.len() {
+                return Some(offers_protocol(record, LINK_PROTOCOL));
+            }
+        }
+        // A socket with unread bytes is always readable, so there is no event for the rest.
+        clock.sleep(backoff).await;
+        backoff *= 2;
+    }
 }

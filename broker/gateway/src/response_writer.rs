@@ -139,5 +139,7 @@ async fn write_segments<W: AsyncWrite + Unpin>(
             start += 1;
         }
     }
-    write.flush().await
+    // TLS holds back what the socket did not take.
+    let flushed = timeout(&**clock, idle, write.flush()).await;
+    flushed.map_err(|_| io::ErrorKind::TimedOut)?
 }

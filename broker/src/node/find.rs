@@ -205,6 +205,10 @@ impl Search<'_> {
     /// Requests the voters as a Kafka client. Nodes of release 0.1.0 report their addresses only this way, and a
     /// listener for clients accepts nothing else.
     async fn describe_quorum(&self) -> Result<Voters, ClientError> {
+        // Such nodes have no secured listeners, and a plaintext response would bypass this node's settings.
+        if super::links::has_secured_controller_listener(self.config) {
+            return Ok(Voters::new());
+        }
         let mut client = ClientConfig::new(self.config.quorum.bootstrap_servers.clone());
         client.client_id = format!("node-{}", self.config.node_id);
         client.clock = self.clock.clone();

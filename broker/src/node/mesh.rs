@@ -1,21 +1,19 @@
 //! A node's end of the mesh.
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use odeon_gateway::Takeover;
+use odeon_gateway::tls::TlsListeners;
+use odeon_kernel::rng::unpredictable;
 use odeon_kernel::supervisor::RootExit;
 use odeon_kernel::{SharedClock, SharedDisk, TaskGuard, Watch};
-use odeon_mesh::{
-    ClusterMesh, ClusterOptions, LocalNetwork, Mesh, PREAMBLE, Secret, incarnation_of,
-};
+use odeon_mesh::{ClusterMesh, ClusterOptions, LocalNetwork, Mesh, Secret, incarnation_of};
 use odeon_metadata::MetadataImage;
 use odeon_model::Uuid;
 use odeon_model::config::BrokerConfig;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use tokio::net::TcpStream;
 
 use super::NodeError;
+use super::links::{Links, SECRET, SECRET_FILE};
 use super::open::Bound;
 
 /// How a node reaches the other nodes of its cluster.
@@ -53,9 +51,6 @@ impl MeshSource {
     }
 }
 
-const SECRET: &str = "odeon.cluster.secret";
-const SECRET_FILE: &str = "odeon.cluster.secret.file";
-
 /// A node's place in the mesh. What it offers there holds all of it, so it leaves with the node, also with one
 /// that did not get as far as to start.
 #[derive(Debug)]
@@ -87,6 +82,7 @@ pub(super) struct Entry<'a> {
     pub(super) clock: &'a SharedClock,
     pub(super) disk: &'a SharedDisk,
     pub(super) system: &'a tokio::runtime::Handle,
+    pub(super) tls: &'a Arc<TlsListeners>,
     pub(super) bound: &'a mut [Bound],
 }
 
@@ -98,19 +94,15 @@ pub(super) async fn join(source: MeshSource, entry: Entry<'_>) -> Result<Joined,
         MeshSource::Alone => LocalNetwork::new(clock),
         MeshSource::Local(network) => network,
         MeshSource::Cluster => {
-            let secret = secret(entry.config, entry.disk)?;
-            let addresses: Vec<_> = entry
-                .bound
-                .iter()
-                .map(|one| one.listening.address())
-                .collect();
-            check_secret(secret.as_deref(), &addresses)?;
-            let secret = Secret::new(secret.unwrap_or_default().as_bytes());
-            let options = ClusterOptions::new(node, incarnation, secret);
+            let links = Arc::new(Links::new(&entry)?);
+            // Every channel brings its own keys, so nothing is ever proved with this secret.
+            let mut options =
+                ClusterOptions::new(node, incarnation, Secret::new(&unpredictable::<32>()));
+            options.security = Some(links.clone());
             let started = entry.system.spawn(ClusterMesh::start(clock, options)).await;
             let started = started.map_err(|error| NodeError::Failed(error.to_string()))?;
             let mesh = started.map_err(|error| NodeError::Failed(error.to_string()))?;
-            share(&mesh, entry)?;
+            links.share(&mesh, entry.bound)?;
             return Ok(Joined {
                 mesh: Arc::new(mesh.clone()),
                 cluster: Some(mesh),
@@ -121,75 +113,6 @@ pub(super) async fn join(source: MeshSource, entry: Entry<'_>) -> Result<Joined,
         mesh: Arc::new(network.node_as(node, incarnation)),
         cluster: None,
     })
-}
-
-/// The cluster's secret, from the settings or the file they name.
-fn secret(config: &BrokerConfig, disk: &SharedDisk) -> Result<Option<String>, NodeError> {
-    let refuse = |text: String| Err(NodeError::Unsupported(text));
-    let set = |key: &str| config.properties.get(key).cloned();
-    match (set(SECRET), set(SECRET_FILE)) {
-        (Some(_), Some(_)) => refuse(format!("only one of {SECRET} and {SECRET_FILE} may be set")),
-        (Some(text), None) => Ok(Some(text)),
-        (None, Some(file)) => match disk.read(file.as_ref()) {
-            Ok(bytes) => {
-                let text = String::from_utf8_lossy(&bytes);
-                Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()))
-            }
-            Err(error) => refuse(format!("{SECRET_FILE}: cannot read {file}: {error}")),
-        },
-        (None, None) => Ok(None),
-    }
-}
-
-/// Whoever knows the secret is a node of the cluster: without one, only this machine may connect.
-fn check_secret(secret: Option<&str>, addresses: &[SocketAddr]) -> Result<(), NodeError> {
-    let min = Secret::MIN_BYTES;
-    let refuse = |text: String| Err(NodeError::Unsupported(text));
-    match secret {
-        Some(secret) if secret.len() < min => refuse(format!(
-            "{SECRET} is {} bytes long; it must be at least {min} bytes",
-            secret.len()
-        )),
-        None if !addresses.iter().all(|address| is_loopback(address.ip())) => refuse(format!(
-            "cluster nodes that listen on a non-loopback address need a shared {SECRET} (or \
-                 {SECRET_FILE}) of at least {min} bytes; generate one with `openssl rand -hex 32`"
-        )),
-        _ => Ok(()),
-    }
-}
-
-fn is_loopback(address: IpAddr) -> bool {
-    address.to_canonical().is_loopback()
-}
-
-/// Lets other nodes in where they look for this one: at the controllers' listeners and the one
-/// between brokers.
-fn share(mesh: &ClusterMesh, entry: Entry<'_>) -> Result<(), NodeError> {
-    let network = &entry.config.network;
-    for bound in entry.bound {
-        let name = &bound.listener.name;
-        if network.controller_listener_names.contains(name)
-            || network.inter_broker_listener_name == *name
-        {
-            let takeover = Arc::new(MeshDoor(mesh.clone()));
-            let shared = bound.listening.share(takeover, entry.clock.clone());
-            shared.map_err(|error| NodeError::Failed(format!("listener {name}: {error}")))?;
-        }
-    }
-    Ok(())
-}
-
-#[derive(Debug)]
-struct MeshDoor(ClusterMesh);
-
-impl Takeover for MeshDoor {
-    fn preamble(&self) -> [u8; 8] {
-        PREAMBLE
-    }
-
-    fn take(&self, stream: TcpStream) {
-        self.0.accept(stream);
-    }
 }
 
 /// Ends the node when the mesh ends, and tells the mesh where brokers are reached.
@@ -258,32 +181,11 @@ async fn teach(arguments: MeshGuardArguments) {
                 && !voters.iter().any(|voter| voter.id == broker.id)
                 && !in_quorum.iter().any(|voter| voter.node_id == broker.id)
             {
-                mesh.learn(broker.id, &format!("{}:{}", endpoint.host, endpoint.port));
+                mesh.learn_broker(broker.id, &format!("{}:{}", endpoint.host, endpoint.port));
             }
         }
         if image.changed().await.is_err() {
             return;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_this_machine_may_connect_without_a_secret() {
-        let local = ["127.0.0.1:9093", "[::1]:9092", "[::ffff:127.0.0.1]:9092"];
-        let local = local.map(|address| address.parse().unwrap());
-        let outside = ["0.0.0.0:9092", "10.0.0.1:9092", "[::]:9092"];
-        assert!(check_secret(None, &local).is_ok());
-        assert!(check_secret(Some("sixteen bytes ok"), &local).is_ok());
-        for address in outside.map(|address| address.parse().unwrap()) {
-            let refused = check_secret(None, &[local[0], address]).unwrap_err();
-            assert!(refused.to_string().contains(SECRET), "{refused}");
-            assert!(check_secret(Some("sixteen bytes ok"), &[address]).is_ok());
-            let refused = check_secret(Some("fifteen bytes.."), &[address]).unwrap_err();
-            assert!(refused.to_string().contains("15 bytes"), "{refused}");
         }
     }
 }

@@ -34,25 +34,6 @@ pub(super) fn check_supported(config: &BrokerConfig, mesh: &MeshSource) -> Resul
             "controller.quorum.voters names other nodes, but this node is standalone".into(),
         );
     }
-    // This includes the controller listener that a broker only connects to.
-    for (name, protocol) in SecurityInUse::of(config.layers()).listeners() {
-        let network = &config.network;
-        let links_nodes = network
-            .controller_listener_names
-            .iter()
-            .any(|one| one == name)
-            || network.inter_broker_listener_name == name;
-        if protocol.uses_sasl() && links_nodes && matches!(mesh, MeshSource::Cluster) {
-            return refuse(format!(
-                "listener.security.protocol.map: listener {name} uses SASL, which links between nodes lack"
-            ));
-        }
-        if protocol.uses_tls() {
-            return refuse(format!(
-                "listener {name} uses {protocol}, but this version supports only PLAINTEXT"
-            ));
-        }
-    }
     check_inter_broker_protocol(config)?;
     check_keys(config)
 }

@@ -19,6 +19,7 @@ use odeon_gateway::metrics::{self, RequestMetrics};
 use odeon_gateway::quotas::ClientQuotas;
 use odeon_gateway::session::{FetchSessions, PARTITIONS_MAX};
 use odeon_gateway::telemetry::Telemetry;
+use odeon_gateway::tls::TlsListeners;
 use odeon_gateway::{Authorizer, GatewayState, Listener, ListenerConfig, Listening};
 use odeon_kernel::supervisor::{
     Backoff, ChildSpec, Counters, Restart, RootSupervisor, Strategy, Supervisor, SupervisorHandle,
@@ -66,6 +67,7 @@ pub(super) struct TreeArguments {
     pub(super) routing: Arc<RoutingTable>,
     pub(super) bound: Vec<Bound>,
     pub(super) console: Option<Listening>,
+    pub(super) tls: Arc<TlsListeners>,
     pub(super) request_log: bool,
     pub(super) sasl: super::sasl::Prepared,
     pub(super) authorizer: Arc<dyn Authorizer>,
@@ -216,6 +218,7 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
     GatewayState {
         node,
         authorizer: parts.authorizer.clone(),
+        tls: parts.tls.clone(),
         quotas: ClientQuotas::default(),
         metrics: RequestMetrics::default(),
         telemetry: Telemetry::new(telemetry_max_bytes.unwrap_or(0), parts.rng.clone()),
@@ -332,7 +335,7 @@ fn edge(
 ) -> ChildSpec {
     let listener = |bound: &Bound| {
         let arguments = ListenerArguments {
-            config: listener_config(&parts.config, bound, &gateway.logins),
+            config: listener_config(gateway, bound),
             listening: bound.listening.clone(),
             gateway: gateway.clone(),
             status: status.clone(),
@@ -347,6 +350,7 @@ fn edge(
                 gateway.metrics.prometheus()
                     + &gateway.logins.prometheus()
                     + &metrics::of_logs(&gateway.node.logs)
+                    + &gateway.tls.prometheus()
             })
         },
         clients: {
@@ -367,7 +371,7 @@ fn edge(
         socket: listening.socket(),
         sources,
     });
-    let clock = parts.clock.clone();
+    let (clock, gateway) = (parts.clock.clone(), gateway.clone());
     let (refreshers, blocking) = (parts.sasl.refreshers.clone(), parts.blocking);
     Supervisor::child(handle, options.clone(), Restart::Permanent, move || {
         let backoff = || Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
@@ -392,18 +396,21 @@ fn edge(
             .map(|one| one.child_spec(&clock, blocking));
         listeners
             .chain(refreshers)
+            .chain(super::tls::reloader(&gateway))
             .chain(console)
             .chain(connect)
             .collect()
     })
 }
 
-fn listener_config(config: &BrokerConfig, bound: &Bound, logins: &Logins) -> ListenerConfig {
+fn listener_config(gateway: &GatewayState, bound: &Bound) -> ListenerConfig {
+    let config = &gateway.node.config;
     ListenerConfig {
         name: Arc::from(&*bound.listener.name),
         security_protocol: Arc::from(bound.listener.protocol.name()),
         connection: connection_limits(config),
-        sasl: logins.listener(&bound.listener.name),
+        sasl: gateway.logins.listener(&bound.listener.name),
+        tls: gateway.tls.listener(&bound.listener.name).cloned(),
     }
 }
 

@@ -9,7 +9,7 @@ use odeon_sasl::jaas::{self, LoginModule, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRA
 use odeon_sasl::scram::ScramHash;
 
 use super::ClientConfig;
-use crate::{ClientError, Sasl, parse_addresses};
+use crate::{ClientError, Sasl, TlsConfig, parse_addresses};
 
 type Properties = BTreeMap<String, String>;
 
@@ -102,12 +102,9 @@ impl ClientConfig {
                 _ => ignored.push(key.clone()),
             }
         }
-        if uses_tls {
-            return Err(invalid(
-                "security.protocol",
-                "TLS cannot be configured from properties",
-            ));
-        }
+        config.tls = uses_tls
+            .then(|| TlsConfig::from_properties(properties))
+            .transpose()?;
         config.sasl = uses_sasl.then(|| sasl(properties)).transpose()?;
         Ok((config, ignored))
     }

@@ -37,7 +37,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "odeon-client",
-        &["protocol", "records", "sasl", "kernel", "schema", "model"],
+        &[
+            "protocol", "records", "sasl", "tls", "kernel", "schema", "model",
+        ],
     ),
     ("odeon-connect-data", &[]),
     (
@@ -47,8 +49,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "odeon-gateway",
         &[
-            "actors", "security", "metadata", "log", "protocol", "records", "kernel", "schema",
-            "model",
+            "actors", "security", "metadata", "log", "protocol", "records", "tls", "kernel",
+            "schema", "model",
         ],
     ),
     (
@@ -59,7 +61,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "odeon",
         &[
             "console", "gateway", "connect", "client", "actors", "quorum", "metadata", "log",
-            "mesh", "kernel", "records", "protocol", "schema", "model", "security", "sasl",
+            "mesh", "tls", "kernel", "records", "protocol", "schema", "model", "security", "sasl",
         ],
     ),
     ("odeon-unruly", &["odeon", "connect"]),
@@ -77,6 +79,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "log",
             "mesh",
             "kernel",
+            "tls",
             "records",
             "sasl",
             "protocol",

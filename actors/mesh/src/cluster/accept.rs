@@ -1,6 +1,8 @@
 //! Connections that others make.
 
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use odeon_kernel::clock::timeout;
 use odeon_kernel::locks::lock;
@@ -9,17 +11,24 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Inner;
+use super::channel::{Channel, Keys, Opening, Wire};
 use super::handshake::{self, HandshakeError, Hello, PREAMBLE, Proved, Purpose};
 use super::peer::{Offer, PeerMessage};
 
-/// Takes over a connection whose preamble has been read.
-pub(super) fn accept(inner: &Arc<Inner>, stream: TcpStream) {
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+/// The most subjects that are logged within one interval.
+const WARNINGS_MAX: usize = 256;
+
+type Open = Box<dyn FnOnce(TcpStream) -> Opening + Send>;
+
+/// Takes over a connection, which `open` turns into a channel whose preamble has been read.
+pub(super) fn accept(inner: &Arc<Inner>, stream: TcpStream, open: Open) {
     if let Some(place) = place(inner) {
         let here = Arc::clone(inner);
         inner.runtime.spawn(async move {
             // A stream that was accepted on another runtime is driven by that one's thread.
             if let Ok(stream) = stream.into_std().and_then(TcpStream::from_std) {
-                run(&here, stream, place, false).await;
+                run(&here, stream, place, open).await;
             }
         });
     }
@@ -30,12 +39,12 @@ pub(super) async fn serve(inner: &Arc<Inner>, listener: TcpListener) {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                if let Some(place) = place(inner) {
-                    let here = Arc::clone(inner);
-                    inner
-                        .runtime
-                        .spawn(async move { run(&here, stream, place, true).await });
-                }
+                let keys = Keys::of(inner.options.secret.clone());
+                accept(
+                    inner,
+                    stream,
+                    Box::new(|stream| Box::pin(read_preamble(stream, keys))),
+                );
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a connection from a cluster node");
@@ -45,46 +54,60 @@ pub(super) async fn serve(inner: &Arc<Inner>, listener: TcpListener) {
     }
 }
 
+async fn read_preamble(mut stream: TcpStream, keys: Keys) -> io::Result<Channel> {
+    let mut first = [0; PREAMBLE.len()];
+    stream.read_exact(&mut first).await?;
+    if first != PREAMBLE {
+        return Err(io::Error::other(HandshakeError::Preamble));
+    }
+    let wire = Wire::Plain(stream);
+    Ok(Channel { wire, keys })
+}
+
 /// A place among the handshakes under way.
 fn place(inner: &Inner) -> Option<OwnedSemaphorePermit> {
     let place = Arc::clone(&inner.handshakes).try_acquire_owned().ok();
-    if place.is_none() {
+    if place.is_none() && inner.may_warn("handshakes") {
         tracing::warn!("dropped a connection from a cluster node: too many handshakes in progress");
     }
     place
 }
 
-async fn run(inner: &Arc<Inner>, stream: TcpStream, _place: OwnedSemaphorePermit, preamble: bool) {
+async fn run(inner: &Arc<Inner>, stream: TcpStream, _place: OwnedSemaphorePermit, open: Open) {
     let from = stream.peer_addr();
     let limit = inner.options.handshake_limit;
-    let result = timeout(&*inner.clock, limit, handshake(inner, stream, preamble)).await;
+    let result = timeout(&*inner.clock, limit, handshake(inner, stream, open)).await;
     let error = match result {
         Ok(Ok(())) => return,
         Ok(Err(error)) => error.to_string(),
         Err(elapsed) => elapsed.to_string(),
     };
-    tracing::info!(
-        ?from,
-        error,
-        "incoming connection did not complete the cluster handshake"
-    );
+    let host = from.as_ref().map(|from| from.ip().to_string());
+    if inner.may_warn(&format!("{}: {error}", host.unwrap_or_default())) {
+        tracing::info!(
+            ?from,
+            error,
+            "incoming connection did not complete the cluster handshake"
+        );
+    }
 }
 
 async fn handshake(
     inner: &Arc<Inner>,
-    mut stream: TcpStream,
-    preamble: bool,
+    stream: TcpStream,
+    open: Open,
 ) -> Result<(), HandshakeError> {
-    if preamble {
-        let mut first = [0; PREAMBLE.len()];
-        stream.read_exact(&mut first).await?;
-        if first != PREAMBLE {
-            return Err(HandshakeError::Preamble);
-        }
-    }
     stream.set_nodelay(true)?;
+    let (mut stream, keys) = match open(stream).await {
+        Ok(Channel { wire, keys }) => (wire, keys),
+        Err(error) => {
+            // Whoever opens a channel reports why it is rejected.
+            tracing::debug!(%error, "failed to open a connection from a cluster node");
+            return Ok(());
+        }
+    };
     let hello = inner.hello(Purpose::Link);
-    let proved = handshake::accept(&mut stream, &inner.options.secret, &hello).await?;
+    let proved = handshake::accept(&mut stream, &keys, &hello).await?;
     if inner.is_cut_off(proved.peer.node) {
         // A test's cut: whatever it says is lost.
         return std::future::pending().await;
@@ -92,11 +115,13 @@ async fn handshake(
     // A node probes its own address to find itself among its bootstrap servers.
     let is_own_probe = proved.peer.purpose == Purpose::Probe && inner.is_self(&proved.peer);
     if !is_own_probe && let Err(reason) = inner.admissible(&proved.peer) {
-        tracing::warn!(
-            node = proved.peer.node,
-            reason,
-            "rejected a connection from a node"
-        );
+        if inner.may_warn(&format!("node {}", proved.peer.node)) {
+            tracing::warn!(
+                node = proved.peer.node,
+                reason,
+                "rejected a connection from a node"
+            );
+        }
         return proved.decide(&mut stream, Err(reason)).await;
     }
     if proved.peer.purpose == Purpose::Probe {
@@ -109,7 +134,7 @@ async fn handshake(
 }
 
 /// Leaves it to the link's supervisor.
-fn offer(inner: &Arc<Inner>, stream: TcpStream, proved: Proved) {
+fn offer(inner: &Arc<Inner>, stream: Wire, proved: Proved) {
     let peer = inner.peer(proved.peer.node).actor;
     let offer = Offer { stream, proved };
     let (clock, limit) = (inner.clock.clone(), inner.options.handshake_limit);
@@ -123,6 +148,17 @@ fn offer(inner: &Arc<Inner>, stream: TcpStream, proved: Proved) {
 }
 
 impl Inner {
+    /// Returns whether to log a failed handshake with `subject`. A node that is rejected dials again every second.
+    pub(super) fn may_warn(&self, subject: &str) -> bool {
+        let (mut warned, now) = (lock(&self.warned), self.clock.monotonic());
+        warned.retain(|_, at| now < *at + WARNING_INTERVAL);
+        let is_new = warned.len() < WARNINGS_MAX && !warned.contains_key(subject);
+        if is_new {
+            warned.insert(subject.to_owned(), now);
+        }
+        is_new
+    }
+
     pub(super) fn hello(&self, purpose: Purpose) -> Hello {
         let cluster = lock(&self.cluster).clone();
         Hello::new(

@@ -13,8 +13,9 @@
 //! ```
 //!
 //! A message is a length (2 bytes, big-endian, at most [`MAX_BYTES`]) and MessagePack with named
-//! fields. A proof is HMAC-SHA-256 under the cluster's secret of the prover's role and both hellos;
-//! each hello carries a fresh nonce. What follows on the connection is not encrypted.
+//! fields. A proof is HMAC-SHA-256 of the prover's role, both hellos and, inside TLS, the channel
+//! binding; each hello carries a fresh nonce. The dialler sends a proof for each of its [`Keys`], and
+//! the acceptor responds with the first of its own that matches one.
 
 use std::io;
 
@@ -23,10 +24,12 @@ use odeon_kernel::rng::unpredictable;
 use odeon_model::NodeId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteArray;
 use sha2::Sha256;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::Secret;
+use super::channel::Keys;
 use crate::{Incarnation, decode, encode};
 
 #[cfg(test)]
@@ -82,6 +85,12 @@ impl Hello {
 struct Proof {
     #[serde(with = "serde_bytes")]
     proof: [u8; 32],
+    /// The proofs under the dialler's further keys. Release 0.1.0 ignores them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    others: Vec<ByteArray<32>>,
+    /// The user whose password is one of those keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
 }
 
 /// The acceptor's last word.
@@ -103,7 +112,7 @@ pub(super) enum HandshakeError {
     Preamble,
     #[error("malformed handshake message: {0}")]
     Garbage(String),
-    #[error("the peer failed to prove that it knows the cluster secret")]
+    #[error("the peer failed to prove that it knows the cluster secret or a super user's password")]
     WrongSecret,
     #[error("rejected by an unauthenticated peer: {0}")]
     RefusedByStranger(String),
@@ -116,6 +125,8 @@ pub(super) struct Answered {
     pub(super) peer: Hello,
     /// The connection's number, the same at both ends.
     pub(super) link: u64,
+    /// The key that both ends have.
+    pub(super) secret: Secret,
     /// Why it is no link.
     pub(super) refused: Option<String>,
 }
@@ -125,32 +136,48 @@ pub(super) struct Answered {
 pub(super) struct Proved {
     pub(super) peer: Hello,
     pub(super) link: u64,
+    /// The key that both ends have.
+    pub(super) secret: Secret,
     proof: [u8; 32],
 }
 
 /// The dialler's part. Not cancel safe: the stream is of no use afterwards.
 pub(super) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
-    secret: &Secret,
+    keys: &Keys,
     hello: &Hello,
 ) -> Result<Answered, HandshakeError> {
     stream.write_all(&PREAMBLE).await?;
     send(stream, hello).await?;
     let peer: Hello = receive(stream).await?;
-    let proofs = Proofs::new(secret, hello, &peer);
-    let proof = proofs.dialler();
-    send(stream, &Proof { proof }).await?;
+    let (user, password) = keys.login.clone().unzip();
+    let candidates = Proofs::for_each(keys, password.as_ref(), hello, &peer);
+    let (first, others) = candidates
+        .split_first()
+        .ok_or(HandshakeError::WrongSecret)?;
+    let (proof, others) = (
+        first.dialler(),
+        others.iter().map(|one| one.dialler().into()).collect(),
+    );
+    send(
+        stream,
+        &Proof {
+            proof,
+            others,
+            user,
+        },
+    )
+    .await?;
     let Verdict { proof, refused } = receive(stream).await?;
     let Some(proof) = proof else {
         let reason = refused.unwrap_or_else(|| "no reason given".to_owned());
         return Err(HandshakeError::RefusedByStranger(shortened(reason)));
     };
-    if !proofs.is_acceptor(&proof) {
-        return Err(HandshakeError::WrongSecret);
-    }
+    let shared = candidates.into_iter().find(|one| one.is_acceptor(&proof));
     Ok(Answered {
         peer,
         link: number(&proof),
+        secret: shared.ok_or(HandshakeError::WrongSecret)?.secret,
         refused: refused.map(shortened),
     })
 }
@@ -158,23 +185,34 @@ pub(super) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
 /// The acceptor's part up to the verdict, behind the preamble. Not cancel safe.
 pub(super) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
-    secret: &Secret,
+    keys: &Keys,
     hello: &Hello,
 ) -> Result<Proved, HandshakeError> {
     let peer: Hello = receive(stream).await?;
     send(stream, hello).await?;
-    let proofs = Proofs::new(secret, &peer, hello);
-    let Proof { proof } = receive(stream).await?;
-    if !proofs.is_dialler(&proof) {
-        let refused = Some("the cluster secret does not match".to_owned());
+    let Proof {
+        proof,
+        mut others,
+        user,
+    } = receive(stream).await?;
+    others.push(proof.into());
+    let password = user.as_ref().and_then(|user| keys.users.get(user));
+    let mut candidates = Proofs::for_each(keys, password, &peer, hello).into_iter();
+    let Some(proofs) = candidates.find(|one| others.iter().any(|proof| one.is_dialler(proof)))
+    else {
+        let refused = Some(match user {
+            Some(_) => "the user is not in super.users, or the password does not match".to_owned(),
+            None => "the cluster secret does not match".to_owned(),
+        });
         let proof = None;
         send(stream, &Verdict { proof, refused }).await?;
         return Err(HandshakeError::WrongSecret);
-    }
+    };
     let proof = proofs.acceptor();
     Ok(Proved {
         peer,
         link: number(&proof),
+        secret: proofs.secret,
         proof,
     })
 }
@@ -206,12 +244,25 @@ fn shortened(text: String) -> String {
 }
 
 struct Proofs {
+    secret: Secret,
     dialler: Hmac<Sha256>,
     acceptor: Hmac<Sha256>,
 }
 
 impl Proofs {
-    fn new(secret: &Secret, dialler: &Hello, acceptor: &Hello) -> Self {
+    fn for_each(
+        keys: &Keys,
+        password: Option<&Secret>,
+        dialler: &Hello,
+        acceptor: &Hello,
+    ) -> Vec<Self> {
+        let secrets = keys.secrets.iter().chain(password);
+        secrets
+            .map(|secret| Self::new(secret, keys.binding, dialler, acceptor))
+            .collect()
+    }
+
+    fn new(secret: &Secret, binding: Option<[u8; 32]>, dialler: &Hello, acceptor: &Hello) -> Self {
         let both = [encoded(dialler), encoded(acceptor)];
         let over = |role: &[u8]| {
             let mut mac = secret.mac();
@@ -220,9 +271,13 @@ impl Proofs {
                 mac.update(&(hello.len() as u64).to_be_bytes());
                 mac.update(hello);
             }
+            if let Some(binding) = &binding {
+                mac.update(binding);
+            }
             mac
         };
         Self {
+            secret: secret.clone(),
             dialler: over(b"odeon mesh 1 dialler"),
             acceptor: over(b"odeon mesh 1 acceptor"),
         }

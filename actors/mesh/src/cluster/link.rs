@@ -12,8 +12,8 @@ use odeon_model::NodeId;
 use ractor::{ActorRef, ActorStatus};
 use tokio::sync::Semaphore;
 
-use super::ClusterOptions;
 use super::gate::{self, GateMessage};
+use super::{ClusterOptions, Secret};
 use crate::Incarnation;
 
 /// Messages from this size on are charged to the link's budget; smaller ones overtake those that
@@ -36,6 +36,8 @@ pub(super) struct Link {
     pub(super) number: u64,
     pub(super) peer: NodeId,
     pub(super) life: Incarnation,
+    /// The key that both ends proved.
+    pub(super) secret: Secret,
     passage: watch::Sender<Passage>,
     /// Whether the peer has answered at the address that this node knows.
     pub(super) seen: AtomicBool,
@@ -57,12 +59,14 @@ impl Link {
         number: u64,
         peer: NodeId,
         life: Incarnation,
+        secret: Secret,
         options: &ClusterOptions,
     ) -> Self {
         Self {
             number,
             peer,
             life,
+            secret,
             passage: watch::Sender::new(Passage::Open),
             seen: AtomicBool::new(false),
             calls: Arc::new(Semaphore::new(options.max_calls_per_link)),

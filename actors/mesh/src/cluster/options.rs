@@ -8,6 +8,7 @@ use hmac::{Hmac, Mac};
 use odeon_model::NodeId;
 use sha2::Sha256;
 
+use super::channel::LinkSecurity;
 use crate::{Incarnation, MAX_MESSAGE_BYTES};
 
 /// What the nodes of a cluster know and nobody else. Never shown.
@@ -49,8 +50,10 @@ pub struct ClusterOptions {
     pub node: NodeId,
     /// This life of it.
     pub incarnation: Incarnation,
-    /// What proves that a node belongs to the cluster.
+    /// What proves that a node belongs to the cluster, where no [`Channel`](crate::Channel) names other keys.
     pub secret: Secret,
+    /// Secures the connections that this node makes. Default: `None`, for plaintext with `secret`.
+    pub security: Option<Arc<dyn LinkSecurity>>,
     /// The largest request or reply.
     pub max_message_bytes: usize,
     /// Bulk bytes that a link's sender may have queued.
@@ -76,6 +79,7 @@ impl ClusterOptions {
             node,
             incarnation,
             secret,
+            security: None,
             max_message_bytes: MAX_MESSAGE_BYTES,
             link_budget_bytes: 1 << 20,
             max_calls_per_link: 4096,

@@ -17,13 +17,13 @@ use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
 use odeon_model::NodeId;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use ractor_cluster::NodeServerMessage;
-use tokio::net::TcpStream;
 
+use super::channel::Wire;
 use super::gate::GateMessage;
 use super::handshake::{Proved, Purpose};
 use super::link::Link;
 use super::stream::LinkStream;
-use super::{Inner, Peer, server};
+use super::{Inner, Peer, Secret, server};
 use crate::{Incarnation, LinkEvent};
 
 mod dial;
@@ -36,7 +36,7 @@ use state::{Action, Dialled, Event, PeerState};
 /// A connection that the node has made, proved but not decided on.
 #[derive(Debug)]
 pub(super) struct Offer {
-    pub(super) stream: TcpStream,
+    pub(super) stream: Wire,
     pub(super) proved: Proved,
 }
 
@@ -82,7 +82,7 @@ struct LinkSupervisor;
 
 /// A connection whose fate is open.
 enum Held {
-    Dialled(TcpStream),
+    Dialled(Wire),
     Offered(Box<Offer>),
     /// With the node server.
     HandedOver,
@@ -93,7 +93,7 @@ struct Shell {
     node: NodeId,
     myself: ActorRef<PeerMessage>,
     state: PeerState,
-    held: HashMap<u64, (Held, Incarnation)>,
+    held: HashMap<u64, (Held, Incarnation, Secret)>,
     links: HashMap<u64, Arc<Link>>,
     dial: Option<TaskGuard<()>>,
     _beat: TaskGuard<()>,
@@ -170,7 +170,9 @@ impl Shell {
             }
             PeerMessage::Offered(offer) => {
                 let (number, life) = (offer.proved.link, offer.proved.peer.incarnation);
-                self.held.insert(number, (Held::Offered(offer), life));
+                let secret = offer.proved.secret.clone();
+                self.held
+                    .insert(number, (Held::Offered(offer), life, secret));
                 Event::Offered(number, life)
             }
             PeerMessage::Broken(number) => Event::Broken(number),
@@ -199,8 +201,9 @@ impl Shell {
             Outcome::Refused => Dialled::Refused,
             Outcome::Failed => Dialled::Failed,
             Outcome::Declined(life) => Dialled::Declined(life),
-            Outcome::Linked(life, number, stream) => {
-                self.held.insert(number, (Held::Dialled(stream), life));
+            Outcome::Linked(life, number, stream, secret) => {
+                self.held
+                    .insert(number, (Held::Dialled(stream), life, secret));
                 Dialled::Linked(life, number)
             }
         }
@@ -221,7 +224,7 @@ impl Shell {
             Action::Admit(number) => self.admit(number),
             Action::Close(number) => self.close(number),
             Action::Refuse(number) => {
-                if let Some((Held::Offered(offer), _)) = self.held.remove(&number) {
+                if let Some((Held::Offered(offer), ..)) = self.held.remove(&number) {
                     let reason =
                         "a connection in the other direction is being established".to_owned();
                     decide(&self.inner, *offer, Err(reason), |_| ());
@@ -260,11 +263,17 @@ impl Shell {
     }
 
     fn admit(&mut self, number: u64) {
-        let Some((held, life)) = self.held.get_mut(&number) else {
+        let Some((held, life, secret)) = self.held.get_mut(&number) else {
             return;
         };
         let (held, life) = (std::mem::replace(held, Held::HandedOver), *life);
-        let link = Arc::new(Link::new(number, self.node, life, &self.inner.options));
+        let link = Arc::new(Link::new(
+            number,
+            self.node,
+            life,
+            secret.clone(),
+            &self.inner.options,
+        ));
         link.stall(self.inner.is_cut_off(self.node));
         self.links.insert(number, Arc::clone(&link));
         lock(&self.inner.numbers).insert(number, Arc::clone(&link));
@@ -283,7 +292,7 @@ impl Shell {
     }
 
     /// Gives a stream to the node server; `None` is a stream that broke first.
-    fn hand_over(&self, link: Arc<Link>) -> impl FnOnce(Option<(TcpStream, bool)>) + Send + use<> {
+    fn hand_over(&self, link: Arc<Link>) -> impl FnOnce(Option<(Wire, bool)>) + Send + use<> {
         let (inner, myself) = (Arc::clone(&self.inner), self.myself.clone());
         move |stream| {
             let number = link.number;
@@ -291,13 +300,13 @@ impl Shell {
                 let myself = myself.clone();
                 move || drop(myself.cast(PeerMessage::Broken(number)))
             };
-            let Some((tcp, is_server)) = stream else {
+            let Some((wire, is_server)) = stream else {
                 broken();
                 drop(myself.cast(PeerMessage::Gone(number)));
                 return;
             };
             let stream = Box::new(LinkStream {
-                tcp,
+                wire,
                 label: server::label(link.peer, link.life, number),
                 link,
                 clock: inner.clock.clone(),
@@ -338,7 +347,7 @@ fn decide(
     inner: &Arc<Inner>,
     offer: Offer,
     verdict: Result<(), String>,
-    then: impl FnOnce(Option<TcpStream>) + Send + 'static,
+    then: impl FnOnce(Option<Wire>) + Send + 'static,
 ) {
     let (clock, limit) = (inner.clock.clone(), inner.options.handshake_limit);
     odeon_kernel::spawn(async move {

@@ -4,16 +4,17 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Weak};
 
 use odeon_kernel::locks::lock;
+use odeon_kernel::rng::unpredictable;
 use odeon_kernel::supervisor::{ChildSpec, Restart};
 use odeon_model::NodeId;
-use ractor::Actor;
+use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use ractor_cluster::node::{
     NodeConnectionMode, NodeEventSubscription, NodeServerSessionInformation,
 };
 use ractor_cluster::{NodeServer, NodeServerMessage};
 
 use super::peer::PeerMessage;
-use super::{ClusterError, ClusterOptions, Inner};
+use super::{ClusterError, ClusterOptions, Inner, Secret};
 use crate::Incarnation;
 
 /// What a frame holds besides the message.
@@ -22,20 +23,76 @@ const FRAME_OVERHEAD_BYTES: u64 = 64 << 10;
 pub(super) fn spec(inner: &Arc<Inner>) -> ChildSpec {
     let inner = Arc::clone(inner);
     ChildSpec::new("NodeServer", Restart::Permanent, move |parent| {
-        let (server, slot) = (node_server(&inner.options), inner.server.clone());
+        let (server, slot) = (Sessions(Arc::clone(&inner)), inner.server.clone());
         async move {
-            let (server, task) = NodeServer::spawn_linked(None, server, (), parent).await?;
+            let (server, task) = Sessions::spawn_linked(None, server, (), parent).await?;
             slot.publish(server.clone());
             Ok((server, task))
         }
     })
 }
 
-fn node_server(options: &ClusterOptions) -> NodeServer {
+/// The node server, with two changes. Each session gets the cookie of the key that its link proved, so that two
+/// secrets can be valid at once. And connections to the server's own listener are closed before anything is read.
+struct Sessions(Arc<Inner>);
+
+impl Sessions {
+    /// A `NodeServer` holds only settings, so it can differ from message to message.
+    fn server(&self, label: Option<String>) -> NodeServer {
+        let link = label.and_then(|label| self.0.link_by_number(parse(&label)?.1));
+        let secret = link.map_or_else(
+            || Secret::new(&unpredictable::<32>()),
+            |link| link.secret.clone(),
+        );
+        node_server(&self.0.options, &secret)
+    }
+}
+
+#[async_trait::async_trait]
+impl Actor for Sessions {
+    type Msg = NodeServerMessage;
+    type State = <NodeServer as Actor>::State;
+    type Arguments = ();
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Self::Msg>,
+        (): (),
+    ) -> Result<Self::State, ActorProcessingErr> {
+        self.server(None).pre_start(myself, ()).await
+    }
+
+    async fn handle(
+        &self,
+        myself: ActorRef<Self::Msg>,
+        message: Self::Msg,
+        state: &mut Self::State,
+    ) -> Result<(), ActorProcessingErr> {
+        let label = match &message {
+            NodeServerMessage::ConnectionOpened { .. } => return Ok(()),
+            NodeServerMessage::ConnectionOpenedExternal { stream, .. } => stream.peer_label(),
+            _ => None,
+        };
+        self.server(label).handle(myself, message, state).await
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        myself: ActorRef<Self::Msg>,
+        event: SupervisionEvent,
+        state: &mut Self::State,
+    ) -> Result<(), ActorProcessingErr> {
+        self.server(None)
+            .handle_supervisor_evt(myself, event, state)
+            .await
+    }
+}
+
+fn node_server(options: &ClusterOptions, secret: &Secret) -> NodeServer {
     let name = format!("{}.{}", options.node, options.incarnation);
     let mode = Some(NodeConnectionMode::Isolated);
     // Host names tell nodes apart: two of the same name would not talk.
-    NodeServer::new(0, options.secret.cookie(), name.clone(), name, None, mode)
+    NodeServer::new(0, secret.cookie(), name.clone(), name, None, mode)
         .with_listen_addr(IpAddr::V4(Ipv4Addr::LOCALHOST))
         .with_max_inbound_frame_size(options.max_message_bytes as u64 + FRAME_OVERHEAD_BYTES)
 }
@@ -71,8 +128,6 @@ impl Events {
             return;
         };
         let Some((node, number)) = parse(&session.peer_addr) else {
-            // It came through the node server's own listener.
-            session.actor.stop(Some("not a link".to_owned()));
             return;
         };
         if let Some(peer) = lock(&inner.peers).get(&node) {
@@ -82,11 +137,7 @@ impl Events {
 }
 
 impl NodeEventSubscription for Events {
-    fn node_session_opened(&self, session: NodeServerSessionInformation) {
-        if parse(&session.peer_addr).is_none() {
-            session.actor.stop(Some("not a link".to_owned()));
-        }
-    }
+    fn node_session_opened(&self, _: NodeServerSessionInformation) {}
 
     fn node_session_authenticated(&self, _: NodeServerSessionInformation) {}
 

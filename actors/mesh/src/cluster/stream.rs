@@ -10,9 +10,8 @@ use std::time::Duration;
 use odeon_kernel::{SharedClock, watch};
 use ractor_cluster::{BoxRead, BoxWrite, ClusterBidiStream};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
+use super::channel::Wire;
 use super::link::{BULK_BYTES, Link, Passage};
 
 #[cfg(test)]
@@ -27,7 +26,7 @@ pub(super) type OnEnd = Box<dyn FnOnce() + Send>;
 
 /// A connection that has become a link.
 pub(super) struct LinkStream {
-    pub(super) tcp: TcpStream,
+    pub(super) wire: Wire,
     pub(super) link: Arc<Link>,
     pub(super) label: String,
     pub(super) clock: SharedClock,
@@ -38,7 +37,7 @@ pub(super) struct LinkStream {
 
 impl ClusterBidiStream for LinkStream {
     fn split(self: Box<Self>) -> (BoxRead, BoxWrite) {
-        let (read, write) = self.tcp.into_split();
+        let (read, write) = self.wire.split();
         let reader = Reader {
             inner: BufReader::with_capacity(READ_BUFFER_BYTES, read),
             door: Door::new(&self.link),
@@ -103,7 +102,7 @@ fn change(mut passage: watch::Receiver<Passage>) -> Boxed {
 }
 
 struct Reader {
-    inner: BufReader<OwnedReadHalf>,
+    inner: BufReader<BoxRead>,
     door: Door,
     link: Arc<Link>,
     clock: SharedClock,
@@ -174,7 +173,7 @@ impl Drop for Reader {
 }
 
 struct Writer {
-    inner: OwnedWriteHalf,
+    inner: BoxWrite,
     door: Door,
     link: Arc<Link>,
     frames: Frames,
@@ -196,6 +195,8 @@ impl AsyncWrite for Writer {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // TLS waits here for the socket, and a closed link must end that wait.
+        ready!(self.door.poll(context))?;
         Pin::new(&mut self.inner).poll_flush(context)
     }
 

@@ -6,6 +6,7 @@ use odeon_model::ErrorCode;
 
 use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
+use crate::tls;
 
 /// One resource of a request.
 #[derive(Debug)]
@@ -40,8 +41,15 @@ pub async fn alter(
 ) -> Vec<Answer> {
     let mut answers = Vec::with_capacity(asked.len());
     let (mut resources, mut places) = (Vec::new(), Vec::new());
+    let mut changes_tls = false;
     for asked in asked {
-        let resource = resource(context, asked.resource_type, &asked.resource_name);
+        let mut resource = resource(context, asked.resource_type, &asked.resource_name);
+        if let (Ok(allowed), Ok(operations)) = (&resource, &asked.operations) {
+            match tls::check_alteration(&context.gateway, allowed, operations, replace_all).await {
+                Ok(is_concerned) => changes_tls |= is_concerned,
+                Err(rejection) => resource = Err(rejection),
+            }
+        }
         let (code, message) = match (resource, asked.operations) {
             (Ok(resource), Ok(operations)) => {
                 places.push(answers.len());
@@ -69,6 +77,10 @@ pub async fn alter(
         validate_only,
     };
     let results = context.node().controller.alter_configs(wanted).await;
+    if changes_tls {
+        // The listener logs a failure.
+        let _ = context.gateway.tls.refresh(context.node()).await;
+    }
     let results: Vec<(ErrorCode, Option<String>)> = match results {
         Ok(results) => results
             .into_iter()

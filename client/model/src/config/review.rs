@@ -201,6 +201,9 @@ fn unsupported_value(key: &str, text: &str) -> Option<&'static str> {
             .then_some(
                 "only RackAwareReplicaSelector is built in, so consumers read from the leader",
             ),
+        "ssl.engine.factory.class" => {
+            (!all_among(&["DefaultSslEngineFactory"])).then_some("Odeon cannot load Java classes")
+        }
         "group.consumer.assignors" => {
             (!all_among(&["uniform", "range", "UniformAssignor", "RangeAssignor"]))
                 .then_some("assignors other than uniform and range are not offered")

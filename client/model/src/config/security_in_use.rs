@@ -60,7 +60,7 @@ pub(super) fn listener_of(key: &str) -> Option<&str> {
 pub struct SecurityInUse {
     listeners: BTreeMap<String, SecurityProtocol>,
     /// Names in `listener.security.protocol.map`, which may be those of other nodes' listeners.
-    mapped: Vec<String>,
+    mapped: BTreeMap<String, SecurityProtocol>,
     mechanisms: Vec<String>,
     has_authorizer: bool,
 }
@@ -89,7 +89,7 @@ impl SecurityInUse {
         }
         Self {
             listeners: listeners.collect(),
-            mapped: map.keys().cloned().collect(),
+            mapped: map,
             mechanisms,
             has_authorizer: !view.text("authorizer.class.name").is_empty(),
         }
@@ -106,9 +106,14 @@ impl SecurityInUse {
         listeners.map(|(name, protocol)| (name.as_str(), *protocol))
     }
 
+    /// Returns the protocol that `listener.security.protocol.map` gives a listener, which may be another node's.
+    pub fn protocol_of(&self, name: &str) -> Option<SecurityProtocol> {
+        self.mapped.get(name).copied()
+    }
+
     pub(super) fn knows_listener(&self, name: &str) -> bool {
         let name = normalize(name);
-        self.listeners.contains_key(&name) || self.mapped.contains(&name)
+        self.listeners.contains_key(&name) || self.mapped.contains_key(&name)
     }
 
     /// Whether the feature is in use on the given listener, or without one on any.

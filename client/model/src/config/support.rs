@@ -77,7 +77,7 @@ const MARKS: &[Mark] = &[
     broker(Honoured, "odeon.*"),
 
     // TLS.
-    broker(Unsupported("TLS is not supported"), "ssl.*"),
+    broker(Honoured, "ssl.*"),
 
     // SASL.
     broker(Unsupported("Kerberos (GSSAPI) is not supported"), "sasl.kerberos.*"),

@@ -6,8 +6,8 @@ fn hello(node: NodeId) -> Hello {
     Hello::new(node, 7, "cluster".into(), Purpose::Link)
 }
 
-fn secret(text: &str) -> Secret {
-    Secret::new(text.as_bytes())
+fn secret(text: &str) -> Keys {
+    Keys::of(Secret::new(text.as_bytes()))
 }
 
 #[test]
@@ -60,7 +60,7 @@ async fn an_acceptor_that_echoes_the_diallers_proof_is_not_believed() {
         let mut hello: Hello = receive(&mut far).await.unwrap();
         hello.node = 2;
         send(&mut far, &hello).await.unwrap();
-        let Proof { proof } = receive(&mut far).await.unwrap();
+        let Proof { proof, .. } = receive(&mut far).await.unwrap();
         let (proof, refused) = (Some(proof), None);
         send(&mut far, &Verdict { proof, refused }).await.unwrap();
     };
@@ -81,6 +81,66 @@ async fn a_message_that_announces_too_much_is_refused_before_it_is_read() {
 
 #[test]
 fn a_secret_is_never_shown() {
-    let shown = format!("{:?}", secret("hunter2"));
+    let shown = format!("{:?}", Secret::new(b"hunter2"));
     assert_eq!(shown, "Secret");
+}
+
+/// Returns whether the handshake succeeds, after checking that both ends agree on that and on the key.
+async fn succeeds(dialler: &Keys, acceptor: &Keys) -> bool {
+    let (mut near, mut far) = duplex(4096);
+    let (one, two) = (hello(1), hello(2));
+    let accepting = async {
+        far.read_exact(&mut [0; 8]).await.unwrap();
+        let proved = accept(&mut far, acceptor, &two).await.ok()?;
+        proved.decide(&mut far, Ok(())).await.unwrap();
+        Some(proved.secret.cookie())
+    };
+    let (answered, accepted) = tokio::join!(dial(&mut near, dialler, &one), accepting);
+    assert_eq!(
+        answered.ok().map(|answered| answered.secret.cookie()),
+        accepted
+    );
+    accepted.is_some()
+}
+
+#[tokio::test]
+async fn a_node_with_two_secrets_links_with_nodes_that_have_either() {
+    let mut both = secret("old");
+    both.secrets.push(Secret::new(b"new"));
+    for other in [secret("old"), secret("new"), both.clone()] {
+        assert!(succeeds(&both, &other).await && succeeds(&other, &both).await);
+    }
+    assert!(!succeeds(&secret(""), &both).await && !succeeds(&both, &secret("other")).await);
+}
+
+#[tokio::test]
+async fn a_proof_relayed_from_another_tls_connection_is_rejected() {
+    let bound = |binding| Keys {
+        binding,
+        ..secret("the secret")
+    };
+    assert!(succeeds(&bound(Some([1; 32])), &bound(Some([1; 32]))).await);
+    assert!(!succeeds(&bound(Some([1; 32])), &bound(Some([2; 32]))).await);
+    assert!(!succeeds(&bound(None), &bound(Some([1; 32]))).await);
+}
+
+#[tokio::test]
+async fn a_login_needs_the_password_of_a_listed_user() {
+    let login = |user: &str, password: &[u8]| Keys {
+        login: Some((user.to_owned(), Secret::new(password))),
+        ..Keys::default()
+    };
+    let acceptor = Keys {
+        users: std::sync::Arc::new([("node".to_owned(), Secret::new(b"right"))].into()),
+        ..Keys::default()
+    };
+    assert!(succeeds(&login("node", b"right"), &acceptor).await);
+    for wrong in [
+        login("node", b"wrong"),
+        login("alice", b"right"),
+        login("alice", b""),
+        secret(""),
+    ] {
+        assert!(!succeeds(&wrong, &acceptor).await);
+    }
 }

@@ -4,13 +4,15 @@ use std::io;
 use std::sync::Arc;
 
 use odeon_kernel::clock::timeout;
+use odeon_kernel::locks::lock;
 use odeon_model::NodeId;
 use tokio::net::TcpStream;
 
 use super::is_refusal;
 use crate::Incarnation;
+use crate::cluster::channel::{Channel, Destination, Keys, Wire};
 use crate::cluster::handshake::{self, Answered, HandshakeError, Purpose};
-use crate::cluster::{IdentifyError, Identity, Inner};
+use crate::cluster::{IdentifyError, Identity, Inner, Secret};
 
 /// How it ended.
 #[derive(Debug)]
@@ -22,7 +24,7 @@ pub(in crate::cluster) enum Outcome {
     /// This life answered, but the connection becomes no link.
     Declined(Incarnation),
     /// This life took the connection as the link.
-    Linked(Incarnation, u64, TcpStream),
+    Linked(Incarnation, u64, Wire, Secret),
 }
 
 pub(super) async fn dial(
@@ -38,7 +40,7 @@ pub(super) async fn dial(
         clock.sleep(limit).await;
         return Outcome::Failed;
     }
-    let mut stream = match timeout(clock, limit, connect(address)).await {
+    let stream = match timeout(clock, limit, connect(address)).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) if is_refusal(&error) => return Outcome::Refused,
         Ok(Err(error)) => {
@@ -48,44 +50,49 @@ pub(super) async fn dial(
         Err(_) => return Outcome::Failed,
     };
     connected();
-    let hello = inner.hello(purpose);
-    let shaken = handshake::dial(&mut stream, &inner.options.secret, &hello);
-    let Answered {
-        peer,
-        link,
-        refused,
-    } = match timeout(clock, limit, shaken).await {
+    let shaken = shake(inner, stream, address, purpose);
+    let (answered, stream) = match timeout(clock, limit, shaken).await {
         Ok(Ok(answered)) => answered,
         Ok(Err(error)) => {
-            log(node, address, &error);
+            log(inner, node, address, &error);
             return Outcome::Failed;
         }
         Err(_) => return Outcome::Failed,
     };
+    let Answered {
+        peer,
+        link,
+        secret,
+        refused,
+    } = answered;
     if inner.is_cut_off(node) {
         return Outcome::Failed;
     }
     if peer.node != node {
         let there = peer.node;
-        tracing::warn!(
-            node,
-            there,
-            address,
-            "found a different node id at a cluster node's address"
-        );
+        if inner.may_warn(address) {
+            tracing::warn!(
+                node,
+                there,
+                address,
+                "found a different node id at a cluster node's address"
+            );
+        }
         return Outcome::Failed;
     }
     if let Err(reason) = inner.admissible(&peer) {
-        tracing::warn!(
-            node,
-            address,
-            reason,
-            "rejected a node after connecting to it"
-        );
+        if inner.may_warn(address) {
+            tracing::warn!(
+                node,
+                address,
+                reason,
+                "rejected a node after connecting to it"
+            );
+        }
         return Outcome::Failed;
     }
     match refused {
-        None => Outcome::Linked(peer.incarnation, link, stream),
+        None => Outcome::Linked(peer.incarnation, link, stream, secret),
         Some(reason) => {
             tracing::debug!(
                 node,
@@ -105,11 +112,12 @@ pub(in crate::cluster) async fn identify(
 ) -> Result<Identity, IdentifyError> {
     let probe = async {
         let connected = connect(address).await;
-        let mut stream =
-            connected.map_err(|error| IdentifyError::Unreachable(error.to_string()))?;
-        let hello = inner.hello(Purpose::Probe);
-        match handshake::dial(&mut stream, &inner.options.secret, &hello).await {
-            Ok(answered) => Ok(answered.peer),
+        let stream = connected.map_err(|error| IdentifyError::Unreachable(error.to_string()))?;
+        match shake(inner, stream, address, Purpose::Probe).await {
+            Ok((answered, _)) => Ok(answered.peer),
+            Err(HandshakeError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                Err(IdentifyError::Incompatible(error.to_string()))
+            }
             Err(HandshakeError::Io(_) | HandshakeError::Garbage(_)) => Err(IdentifyError::NoMesh),
             Err(error) => Err(IdentifyError::Incompatible(error.to_string())),
         }
@@ -126,13 +134,38 @@ pub(in crate::cluster) async fn identify(
     Ok(Identity { node, is_self })
 }
 
-fn log(node: NodeId, address: &str, error: &HandshakeError) {
+/// Secures a new connection to `address`, and runs the handshake on it.
+async fn shake(
+    inner: &Inner,
+    stream: TcpStream,
+    address: &str,
+    purpose: Purpose,
+) -> Result<(Answered, Wire), HandshakeError> {
+    let destination = match lock(&inner.brokers).values().any(|one| one == address) {
+        true => Destination::Broker,
+        false => Destination::Controller,
+    };
+    let Channel { mut wire, keys } = match inner.options.security.clone() {
+        Some(security) => security.dial(stream, address, destination).await?,
+        None => Channel {
+            wire: Wire::Plain(stream),
+            keys: Keys::of(inner.options.secret.clone()),
+        },
+    };
+    let answered = handshake::dial(&mut wire, &keys, &inner.hello(purpose)).await?;
+    Ok((answered, wire))
+}
+
+fn log(inner: &Inner, node: NodeId, address: &str, error: &HandshakeError) {
     match error {
         // It is ending, or something in between is.
         HandshakeError::Io(error) => {
             tracing::debug!(node, address, %error, "handshake with a cluster node failed")
         }
-        error => tracing::warn!(node, address, %error, "handshake with a cluster node failed"),
+        _ if inner.may_warn(address) => {
+            tracing::warn!(node, address, %error, "handshake with a cluster node failed")
+        }
+        _ => {}
     }
 }
 

@@ -36,7 +36,12 @@ async fn shake(
     hello: &Hello,
 ) -> (TcpStream, Result<handshake::Answered, HandshakeError>) {
     let mut stream = TcpStream::connect(&with.address).await.unwrap();
-    let answered = handshake::dial(&mut stream, &Secret::new(secret.as_bytes()), hello).await;
+    let answered = handshake::dial(
+        &mut stream,
+        &crate::Keys::of(Secret::new(secret.as_bytes())),
+        hello,
+    )
+    .await;
     (stream, answered)
 }
 

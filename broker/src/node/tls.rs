@@ -1,0 +1,56 @@
+//! Loads the listeners' TLS stores when a node starts, and supervises their reloading.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_gateway::GatewayState;
+use odeon_gateway::tls::{TlsListeners, TlsReloader};
+use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
+use odeon_kernel::{Blocking, SharedClock, Slot};
+use odeon_model::config::{BrokerConfig, SecurityInUse};
+
+use super::NodeError;
+
+/// Loads the stores that the node's own properties name.
+pub(super) async fn load(
+    config: &BrokerConfig,
+    clock: &SharedClock,
+    blocking: Blocking,
+) -> Result<Arc<TlsListeners>, NodeError> {
+    let uses_tls = SecurityInUse::of(config.layers())
+        .listeners()
+        .any(|(_, protocol)| protocol.uses_tls());
+    let (config, clock) = (config.clone(), clock.clone());
+    let load = move || TlsListeners::load(&config, &clock);
+    let loaded = if uses_tls {
+        blocking.run(load).await
+    } else {
+        load()
+    };
+    loaded.map(Arc::new).map_err(NodeError::Unsupported)
+}
+
+/// Applies the TLS settings that were changed at run time, which a node knows only once it has the metadata.
+pub(super) async fn apply_stored(gateway: &GatewayState) -> Result<(), NodeError> {
+    let applied = gateway.tls.refresh(&gateway.node).await;
+    applied.map_err(|error| {
+        NodeError::Unsupported(format!(
+            "{error} (with the settings that were changed at run time)"
+        ))
+    })
+}
+
+/// Returns the actor that reloads the stores, if a listener uses TLS.
+pub(super) fn reloader(gateway: &Arc<GatewayState>) -> Option<ChildSpec> {
+    if gateway.tls.is_empty() {
+        return None;
+    }
+    let (slot, gateway) = (Slot::new(gateway.node.clock.clone()), gateway.clone());
+    let spec = ChildSpec::actor("TlsReloader", Restart::Permanent, &slot, move || {
+        (TlsReloader, gateway.clone())
+    });
+    Some(spec.backoff(Backoff::new(
+        Duration::from_millis(100),
+        Duration::from_secs(5),
+    )))
+}

@@ -1,0 +1,243 @@
+//! Links between nodes: what crosses the wire, and who counts as a node.
+
+use std::sync::{Arc, Mutex};
+
+use odeon_client::{Client, NewTopic};
+use odeon_kernel::TaskGuard;
+use odeon_tests::RawConnection;
+use odeon_tests::process::free_port_pairs;
+use odeon_tls::Usage;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::pki::{Pki, round_trip, until};
+use super::process::{Process, start_all};
+
+const BOTH: &str = "broker,controller";
+const SECRET: &str = "odeon.cluster.secret=a marked secret of the cluster";
+const RECORD: &str = "a marked record that is replicated";
+
+/// Forwards connections to a port, and keeps the bytes of each direction.
+struct Recorder {
+    port: u16,
+    streams: Arc<Mutex<Vec<Vec<u8>>>>,
+    _task: TaskGuard<()>,
+}
+
+impl Recorder {
+    async fn start(target: u16) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (port, streams) = (
+            listener.local_addr().unwrap().port(),
+            Arc::<Mutex<_>>::default(),
+        );
+        let recorded = streams.clone();
+        let _task = TaskGuard::spawn(async move {
+            while let Ok((near, _)) = listener.accept().await {
+                if let Ok(far) = TcpStream::connect(("127.0.0.1", target)).await {
+                    near.set_nodelay(true).and(far.set_nodelay(true)).unwrap();
+                    let ((near_read, near_write), (far_read, far_write)) =
+                        (near.into_split(), far.into_split());
+                    odeon_kernel::spawn(forward(near_read, far_write, recorded.clone()));
+                    odeon_kernel::spawn(forward(far_read, near_write, recorded.clone()));
+                }
+            }
+        });
+        Self {
+            port,
+            streams,
+            _task,
+        }
+    }
+}
+
+async fn forward(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    streams: Arc<Mutex<Vec<Vec<u8>>>>,
+) {
+    let index = {
+        let mut streams = streams.lock().unwrap();
+        streams.push(Vec::new());
+        streams.len() - 1
+    };
+    let mut buffer = vec![0; 64 << 10];
+    while let Ok(read @ 1..) = from.read(&mut buffer).await {
+        streams.lock().unwrap()[index].extend(&buffer[..read]);
+        if to.write_all(&buffer[..read]).await.is_err() {
+            return;
+        }
+    }
+}
+
+struct Place {
+    roles: &'static str,
+    /// The listeners `CLIENT`, `INTERNAL` and `CONTROLLER`.
+    ports: [u16; 3],
+    /// Other nodes reach `INTERNAL` and `CONTROLLER` through these.
+    recorders: [Recorder; 2],
+}
+
+/// The plan of a cluster. Its clients use plaintext, so that only the links differ between tests.
+struct Plan {
+    pki: Pki,
+    places: Vec<Place>,
+}
+
+impl Plan {
+    async fn new(roles: &[&'static str]) -> Self {
+        let mut places = Vec::new();
+        for roles in roles {
+            let [first, second] = free_port_pairs();
+            places.push(Place {
+                roles,
+                ports: [first, first + 1, second],
+                recorders: [
+                    Recorder::start(first + 1).await,
+                    Recorder::start(second).await,
+                ],
+            });
+        }
+        Self {
+            pki: Pki::new(),
+            places,
+        }
+    }
+
+    /// The properties of node `id`, whose certificate has `CN=node-<id>`. `protocols` are those of `INTERNAL` and
+    /// `CONTROLLER`.
+    fn properties(&self, id: usize, protocols: [&str; 2], more: &str) -> String {
+        let Place {
+            roles,
+            ports,
+            recorders,
+        } = &self.places[id - 1];
+        let voters = (1..)
+            .zip(&self.places)
+            .filter(|(_, place)| place.roles.contains("controller"));
+        let voters: Vec<_> = voters
+            .map(|(id, place)| format!("{id}@127.0.0.1:{}", place.recorders[1].port))
+            .collect();
+        let broker = |internal| {
+            format!(
+                "CLIENT://127.0.0.1:{},INTERNAL://127.0.0.1:{internal}",
+                ports[0]
+            )
+        };
+        let controller = format!("CONTROLLER://127.0.0.1:{}", ports[2]);
+        let advertised = format!(
+            "advertised.listeners={}\ninter.broker.listener.name=INTERNAL",
+            broker(recorders[0].port)
+        );
+        let listeners = match *roles {
+            "controller" => controller,
+            "broker" => format!("{}\n{advertised}", broker(ports[1])),
+            _ => format!("{},{controller}\n{advertised}", broker(ports[1])),
+        };
+        let name = format!("node-{id}");
+        format!(
+            "node.id={id}\nprocess.roles={roles}\nlisteners={listeners}\n\
+             controller.listener.names=CONTROLLER\ncontroller.quorum.voters={}\n\
+             listener.security.protocol.map=CLIENT:PLAINTEXT,INTERNAL:{},CONTROLLER:{}\n\
+             ssl.keystore.location={}\nssl.truststore.location={}\n{more}\n",
+            voters.join(","),
+            protocols[0],
+            protocols[1],
+            self.pki
+                .write(&name, &self.pki.key_store(&name, Usage::Node)),
+            self.pki.path("ca.pem"),
+        )
+    }
+
+    async fn start(&self, protocols: [&str; 2], more: &str) -> Vec<Process> {
+        start_all((1..=self.places.len()).map(|id| self.properties(id, protocols, more))).await
+    }
+
+    /// Replicates the marked record to every broker.
+    async fn replicate(&self) {
+        let brokers: Vec<&Place> = self
+            .places
+            .iter()
+            .filter(|place| place.roles != "controller")
+            .collect();
+        let client = Client::connect(&format!("127.0.0.1:{}", brokers[0].ports[0]))
+            .await
+            .unwrap();
+        let topic = NewTopic {
+            replication_factor: Some(brokers.len() as i16),
+            configs: vec![("min.insync.replicas".to_owned(), brokers.len().to_string())],
+            ..NewTopic::named("marked")
+        };
+        client.admin().create_topics(&[topic], false).await.unwrap();
+        round_trip(&client, "marked", &[RECORD.repeat(10_000).into_bytes()]).await;
+    }
+
+    /// Returns whether `text` crossed a link, after checking that the recorders saw enough bytes for the record.
+    fn saw(&self, text: &str) -> bool {
+        let recorders = self.places.iter().flat_map(|place| &place.recorders);
+        let streams: Vec<Vec<u8>> = recorders
+            .flat_map(|one| one.streams.lock().unwrap().clone())
+            .collect();
+        assert!(
+            streams
+                .iter()
+                .any(|bytes| bytes.len() > RECORD.len() * 10_000)
+        );
+        streams
+            .iter()
+            .any(|bytes| String::from_utf8_lossy(bytes).contains(text))
+    }
+
+    async fn rejects_a_plaintext_link(&self, id: usize, node: &Process) {
+        let mut link =
+            RawConnection::open(([127, 0, 0, 1], self.places[id - 1].ports[2]).into()).await;
+        link.send_bytes(&odeon_mesh::PREAMBLE).await;
+        assert!(link.is_closed_by_node().await);
+        assert!(
+            node.log().contains("the peer does not use TLS"),
+            "{}",
+            node.log()
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_recorder_sees_a_record_on_a_plaintext_link() {
+    let plan = Plan::new(&[BOTH, BOTH]).await;
+    let _nodes = plan.start(["PLAINTEXT"; 2], SECRET).await;
+    plan.replicate().await;
+    assert!(plan.saw(RECORD) && !plan.saw("marked secret"));
+}
+
+#[tokio::test]
+async fn records_are_encrypted_although_the_controller_listener_is_plaintext() {
+    let plan = Plan::new(&[BOTH, BOTH, "controller"]).await;
+    let nodes = plan.start(["SSL", "PLAINTEXT"], SECRET).await;
+    plan.replicate().await;
+    assert!(!plan.saw(RECORD));
+    plan.rejects_a_plaintext_link(1, &nodes[0]).await;
+}
+
+#[tokio::test]
+async fn tls_and_a_new_secret_are_introduced_node_by_node() {
+    let plan = Plan::new(&["controller"; 2]).await;
+    let old = "the secret before the change";
+    let mut nodes = plan
+        .start(["PLAINTEXT"; 2], &format!("odeon.cluster.secret={old}"))
+        .await;
+    let transition = format!(
+        "{SECRET}\nodeon.cluster.secret.previous={old}\nodeon.cluster.allow.plaintext=true"
+    );
+    for settings in [&transition, SECRET] {
+        for (id, node) in (1..).zip(&mut nodes) {
+            node.restart(&plan.properties(id, ["PLAINTEXT", "SSL"], settings))
+                .await;
+            until("the link is up", async || {
+                node.log().contains("connected to a cluster node")
+            })
+            .await;
+        }
+    }
+    plan.rejects_a_plaintext_link(1, &nodes[0]).await;
+}

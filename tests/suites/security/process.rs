@@ -1,0 +1,92 @@
+//! A node in a process of its own, started from a whole properties file.
+
+#![allow(clippy::disallowed_methods, reason = "processes have real files")]
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::Stdio;
+
+use odeon_tests::process::{READY_LIMIT, binary};
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::{Child, Command};
+
+/// Dropping it kills the process.
+pub struct Process {
+    child: Child,
+    home: TempDir,
+}
+
+impl Process {
+    /// Starts a node with these properties in a new directory, without waiting for it.
+    pub fn launch(properties: &str) -> Self {
+        let home = TempDir::new().unwrap();
+        let child = spawn(home.path(), properties);
+        Self { child, home }
+    }
+
+    /// Stops the node cleanly, and starts it with other properties on the same data.
+    pub async fn restart(&mut self, properties: &str) {
+        let id = self.child.id().unwrap().to_string();
+        assert!(
+            Command::new("kill")
+                .arg(id)
+                .status()
+                .await
+                .unwrap()
+                .success()
+        );
+        self.child.wait().await.unwrap();
+        self.child = spawn(self.home.path(), properties);
+        self.ready().await;
+    }
+
+    pub async fn ready(&mut self) {
+        let mut lines = BufReader::new(self.child.stdout.take().unwrap()).lines();
+        let line = tokio::time::timeout(READY_LIMIT, lines.next_line()).await;
+        assert!(
+            matches!(line, Ok(Ok(Some(_)))),
+            "the node is not ready:\n{}",
+            self.log()
+        );
+    }
+
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.home.path().join("node.log")).unwrap()
+    }
+}
+
+/// Starts the nodes and waits until all are ready.
+pub async fn start_all(properties: impl IntoIterator<Item = String>) -> Vec<Process> {
+    let mut nodes: Vec<Process> = properties
+        .into_iter()
+        .map(|text| Process::launch(&text))
+        .collect();
+    for node in &mut nodes {
+        node.ready().await;
+    }
+    nodes
+}
+
+fn spawn(home: &Path, properties: &str) -> Child {
+    fs::write(home.join("server.properties"), properties).unwrap();
+    Command::new(binary())
+        .args([
+            "start",
+            "--json",
+            "--config",
+            "server.properties",
+            "--data",
+            "data",
+            "--console",
+            "off",
+        ])
+        .current_dir(home)
+        .env("RUST_LOG", "warn,odeon=debug,openraft=error")
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(File::create(home.join("node.log")).unwrap())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap()
+}
