@@ -35,27 +35,34 @@ impl Client {
         self.ask_for(wanted, auto_create).await
     }
 
-    /// As [`Client::refresh`], for topics of which nothing but the ids is known.
+    /// As [`Client::refresh_elsewhere`], for topics of which nothing but the ids is known.
     pub(crate) async fn refresh_by_id(&self, ids: &[TopicId]) -> Result<(), ClientError> {
         let topics = ids.iter().map(|id| MetadataRequestTopic {
             topic_id: *id,
             name: None,
             ..Default::default()
         });
-        self.ask_for(Some(topics.collect()), false).await?;
+        self.ask_elsewhere(topics.collect()).await?;
         Ok(())
     }
 
     /// As [`Client::refresh`], from another broker each time, if some are known: the one that is asked mostly may be
     /// silent, or cut off from the others and say what was.
     pub(crate) async fn refresh_elsewhere(&self, topics: &[&str]) -> Result<Learned, ClientError> {
-        let request = request(Some(named(topics)), false);
+        self.ask_elsewhere(named(topics)).await
+    }
+
+    async fn ask_elsewhere(
+        &self,
+        topics: Vec<MetadataRequestTopic>,
+    ) -> Result<Learned, ClientError> {
+        let request = &request(Some(topics), false);
         let ask = |connection: Connection| async move {
-            self.learn(connection.call(&request).await?, &request)
+            self.learn(connection.call(request).await?, request)
         };
         match self.ask_random_broker(ask).await {
             Some(learned) => Ok(learned),
-            None => self.refresh(Some(topics), false).await,
+            None => self.ask_for(request.topics.clone(), false).await,
         }
     }
 

@@ -88,7 +88,8 @@ impl Sender {
         self.identification = match result {
             Ok(identity) => Identification::Have(identity),
             Err(error) => {
-                tracing::debug!(%error, "producer failed to get a producer id");
+                let client_id = &self.client.config().client_id;
+                tracing::debug!(%error, client_id, "producer failed to get a producer id");
                 self.shared.lock().last_error = Some(error.to_string());
                 // A broker that cannot be reached, or a token that cannot be had, may be there soon.
                 if !error.is_retriable() && error.code().is_some() {

@@ -167,6 +167,22 @@ fn a_deposed_leader_does_not_move_a_committed_offset_back() {
 }
 
 #[test]
+fn an_assigned_topic_is_read_although_the_usual_broker_does_not_know_it() {
+    scripted(|brokers| async move {
+        brokers.on(|broker, _: &MetadataRequest| match broker {
+            1 => MetadataResponse {
+                topics: Vec::new(),
+                ..metadata(2, 1)
+            },
+            _ => metadata(2, 1),
+        });
+        serve_logs(&brokers);
+        let mut consumer = member(&brokers, 1).await;
+        assert_eq!(poll_for(&brokers, &mut consumer, 20).await, [20]);
+    });
+}
+
+#[test]
 fn a_committed_epoch_stops_fetching_while_only_the_deposed_leader_responds() {
     scripted(|brokers| async move {
         serve_logs(&brokers);

@@ -105,7 +105,7 @@ pub(super) async fn watch_topics(client: Client, shared: Shared, word: watch::Se
             None => usual,
         };
         client.clock().sleep(pause).await;
-        let Ok((cluster, _)) = client.refresh(Some(&names), false).await else {
+        let Ok((cluster, _)) = client.refresh_elsewhere(&names).await else {
             continue;
         };
         let now = counted(&cluster, &names);
