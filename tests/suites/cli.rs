@@ -382,14 +382,20 @@ fn what_produce_has_read_is_written_once_and_in_order_though_the_node_dies() {
         .unwrap();
     let mut stdin = producer.stdin.take().unwrap();
     let count = 60_000;
+    let (reading, is_reading) = std::sync::mpsc::channel();
     let feeder = std::thread::spawn(move || {
         for number in 0..count {
             writeln!(stdin, "{}:{number}", number % 7).unwrap();
+            // More than the pipe holds, so the command has connected and reads its input.
+            if number == 10_000 {
+                reading.send(()).unwrap();
+            }
             if number % 1_000 == 0 {
                 std::thread::sleep(Duration::from_millis(20));
             }
         }
     });
+    is_reading.recv().unwrap();
     for _ in 0..3 {
         std::thread::sleep(Duration::from_millis(200));
         shell.node.kill();
