@@ -12,6 +12,7 @@
 
 mod adopt;
 mod cli;
+mod cli_input;
 mod client;
 mod cluster;
 mod connect;

@@ -17,6 +17,10 @@ use super::output::{self, Output};
 use super::signal::Interrupts;
 use super::{ClusterArgs, Failure};
 
+mod outage;
+
+use outage::OutageCheck;
+
 /// How long a poll waits: an end that was reached is noticed this soon.
 const POLL: Duration = Duration::from_millis(250);
 
@@ -106,6 +110,7 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
 
 struct Reader {
     consumer: Consumer,
+    outage: OutageCheck,
     /// Where each partition is to end; found at the start, or when a group's assignment is known.
     ends: Option<BTreeMap<TopicPartition, i64>>,
     /// The first record of what was polled, until all of it has been printed.
@@ -149,6 +154,7 @@ impl Reader {
         }
         Ok(Self {
             consumer,
+            outage: OutageCheck::new(client.admin(), args.until_end || args.max.is_some()),
             ends,
             unprinted: None,
             left: args.max.unwrap_or(u64::MAX),
@@ -168,6 +174,9 @@ impl Reader {
         let mut text = Vec::new();
         while self.left > 0 && !self.out.is_closed() && !self.is_at_end() {
             let records = self.consumer.poll(POLL).await?;
+            self.outage
+                .polled(&self.consumer, records.is_empty())
+                .await?;
             let first = records.first();
             self.unprinted = first.map(|first| (first.partition.clone(), first.offset));
             if records.is_empty() {

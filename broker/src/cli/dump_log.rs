@@ -15,6 +15,8 @@ use odeon_records::{BatchHeader, ControlRecord, Limits, RecordView, TimestampTyp
 use super::Failure;
 use super::output::Output;
 
+mod piped;
+
 const DUMP_HELP: &str = "\
 Examples:
   odeon dump-log odeon-data/orders-0
@@ -29,7 +31,7 @@ means that a fault was found.";
 #[derive(Debug, Args)]
 #[command(after_help = DUMP_HELP)]
 pub(super) struct DumpLogArgs {
-    /// Log files or partition directories.
+    /// Log files or partition directories. A pipe without a file extension, or `-`, is read as a segment.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Also decode, verify and print the records of each batch.
@@ -57,11 +59,12 @@ pub(super) fn run(args: &DumpLogArgs) -> Result<(), Failure> {
         failed: None,
     };
     for path in &args.files {
+        let (disk, path) = piped::load(path)?.unwrap_or_else(|| (disk.clone(), path.clone()));
         // Both sides of one reading print.
         let shared = std::cell::RefCell::new(&mut printer);
         let read = dump(
             &disk,
-            path,
+            &path,
             &mut |file| shared.borrow_mut().begin(file),
             &mut |dumped| shared.borrow_mut().show(&dumped),
         );

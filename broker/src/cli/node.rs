@@ -112,15 +112,36 @@ async fn decommission(args: MoveArgs) -> Result<(), Failure> {
     let wanted = without(&topics(&admin).await?, args.node, &live).map_err(Failure::new)?;
     let count = wanted.len();
     let bar = output::partitions(count);
+    let (clock, timeout) = (
+        SystemClock::new(),
+        Duration::from_secs(args.cluster.timeout),
+    );
     for (index, some) in wanted.chunks(AT_ONCE).enumerate() {
         admin_places(&admin, some).await?;
+        let mut movable_at = clock.monotonic();
         loop {
-            let left = held(&topics(&admin).await?, args.node, some);
+            let topics = topics(&admin).await?;
+            let left = held(&topics, args.node, some);
             bar.set_position((index * AT_ONCE + some.len() - left) as u64);
             if left == 0 {
                 break;
             }
-            SystemClock::new().sleep(LOOK).await;
+            // Copying a large partition may take any time, so only a move that cannot proceed times out.
+            let brokers = admin.brokers().await?.into_iter();
+            let live: Vec<_> = brokers
+                .filter(|one| !one.fenced)
+                .map(|one| one.broker.id)
+                .collect();
+            match obstacle(&topics, args.node, some, &live) {
+                None => movable_at = clock.monotonic(),
+                Some(reason) if clock.monotonic() - movable_at >= timeout => {
+                    return Err(Failure::new(format!("the reassignment cannot proceed: {reason}")).hint(
+                        "It stays pending in the cluster. Run this command again when the nodes are back.",
+                    ));
+                }
+                Some(_) => {}
+            }
+            clock.sleep(LOOK).await;
         }
     }
     bar.finish_and_clear();
@@ -193,6 +214,25 @@ fn held(topics: &Topics, node: NodeId, moved: &[Placement]) -> usize {
         partition.is_some_and(|partition| partition.replicas.contains(&node))
     };
     moved.iter().filter(holds).count()
+}
+
+/// Why one of these partitions cannot move off the node at present.
+fn obstacle(topics: &Topics, node: NodeId, moved: &[Placement], live: &[NodeId]) -> Option<String> {
+    moved.iter().find_map(|one| {
+        let topic = topics.iter().find(|topic| *topic.name == *one.topic)?;
+        let partition = topic
+            .partition(one.partition)
+            .filter(|now| now.replicas.contains(&node))?;
+        let name = format!("{}-{}", one.topic, one.partition);
+        if partition.leader.is_none() {
+            return Some(format!("{name} has no leader"));
+        }
+        let down = one
+            .replicas
+            .iter()
+            .find(|replica| !live.contains(replica))?;
+        Some(format!("node {down}, which is to hold {name}, is down"))
+    })
 }
 
 /// The partitions that have the node as their first choice and others besides, with it as the last.

@@ -134,7 +134,18 @@ pub(super) async fn run(command: TopicCommand) -> Result<(), Failure> {
     }
 }
 
+/// Warns of configs that Odeon stores but does not act on. The cluster may be Kafka's, so they are sent anyway.
+fn warn_of_ignored(configs: &[(String, String)]) {
+    use odeon_model::config::{find_topic, review_setting};
+    for (key, value) in configs {
+        if let Some(ignored) = find_topic(key).and_then(|def| review_setting(def, value)) {
+            output::note(&format!("warning: Odeon brokers do not honour {ignored}"));
+        }
+    }
+}
+
 async fn create(args: CreateArgs) -> Result<(), Failure> {
+    warn_of_ignored(&args.configs);
     let admin = args.cluster.connect().await?.admin();
     let topics = args.names.iter().map(|name| NewTopic {
         partitions: args.partitions,
@@ -324,6 +335,7 @@ fn print(topic: &Topic, configs: &[ConfigEntry]) -> Result<(), Failure> {
 }
 
 async fn alter(args: AlterArgs) -> Result<(), Failure> {
+    warn_of_ignored(&args.set);
     let sets = args.set.into_iter();
     let mut changes: Vec<_> = sets
         .map(|(key, value)| ConfigChange::Set(key, value))

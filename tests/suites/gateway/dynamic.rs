@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use odeon_model::{ErrorCode, TopicPartition};
+use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use odeon_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use odeon_protocol::messages::{IncrementalAlterConfigsRequest, MetadataRequest};
+use odeon_protocol::messages::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, MetadataRequest,
+};
 use odeon_tests::records::batch;
 use odeon_tests::{RawConnection, TestNode};
 
@@ -106,6 +109,52 @@ async fn what_kafka_reads_only_at_the_start_is_refused_while_it_runs() {
     ] {
         let code = set(&mut connection, name, value).await;
         assert_eq!(code, ErrorCode::None, "{name}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_config_that_is_unsafe_to_ignore_is_rejected_at_run_time() {
+    let node = TestNode::start().await;
+    let mut connection = node.connect().await;
+    for (name, value, expected) in [
+        ("config.providers", "env", ErrorCode::InvalidRequest),
+        ("Authorizer.class.name", "x", ErrorCode::InvalidRequest),
+        ("num.io.threads", "9", ErrorCode::None),
+    ] {
+        assert_eq!(set(&mut connection, name, value).await, expected, "{name}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_values_in_force_are_described() {
+    let node = odeon::Node::builder()
+        .set("controller.quorum.election.timeout.ms", "20")
+        .set("socket.send.buffer.bytes", "65536");
+    let nodes = node.start_cluster(2).await.unwrap();
+    let mut connection = RawConnection::open(nodes[0].bootstrap().parse().unwrap()).await;
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: 4,
+            resource_name: "1".to_owned(),
+            configuration_keys: None,
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let configs = connection.call(4, &request).await.results.remove(0).configs;
+    for (name, expected) in [
+        ("broker.session.timeout.ms", "1500"),
+        ("broker.heartbeat.interval.ms", "150"),
+        ("controller.quorum.election.timeout.ms", "150"),
+        ("socket.send.buffer.bytes", "65536"),
+        ("socket.receive.buffer.bytes", "-1"),
+        ("queued.max.request.bytes", "536870912"),
+    ] {
+        let config = configs.iter().find(|config| config.name == name).unwrap();
+        assert_eq!(config.value.as_deref(), Some(expected), "{name}");
+    }
+    for node in nodes {
+        node.abandon().await;
     }
 }
 

@@ -50,3 +50,17 @@ fn a_decommissioned_node_is_replaced_by_the_one_that_holds_the_fewest() {
     let refused = without(&topics, 1, &[2]).unwrap_err();
     assert!(refused.contains("t-0 has 2 replicas"), "{refused}");
 }
+
+#[test]
+fn a_move_is_blocked_without_a_leader_or_its_target() {
+    let led = [topic("t", &[(&[1], &[1])])];
+    let moved = without(&led, 1, &[2]).unwrap();
+    assert_eq!(obstacle(&led, 1, &moved, &[1, 2]), None);
+    let reason = obstacle(&led, 1, &moved, &[1]).unwrap();
+    assert_eq!(reason, "node 2, which is to hold t-0, is down");
+    let offline = [topic("t", &[(&[1], &[])])];
+    assert_eq!(
+        obstacle(&offline, 1, &moved, &[2]).unwrap(),
+        "t-0 has no leader"
+    );
+}
