@@ -80,7 +80,8 @@ impl Coordinators {
 
     /// Takes over changed settings of an internal topic.
     pub(crate) fn configure(&self, topic: &str, config: &TopicConfig) {
-        let bytes = config.max_message_bytes;
+        // The log also rejects a batch that is larger than a segment.
+        let bytes = config.max_message_bytes.min(config.segment_bytes);
         match topic {
             OFFSETS_TOPIC => self.groups.running().set_max_batch_bytes(bytes),
             TRANSACTIONS_TOPIC => self.transactions.running().set_max_batch_bytes(bytes),

@@ -11,6 +11,7 @@
 //! | [`mover`] | Mover | moves of replicas between log directories |
 //! | [`storage`] | Storage | the upkeep of the log directories |
 //! | [`cleaner`] | Cleaner | compaction |
+//! | [`internal_topics`] | - | the rules for the coordinators' topics |
 //! | [`client_metrics`] | - | which clients push which metrics |
 //! | [`quorum_guard`] | QuorumGuard | the Raft engine's place in the tree |
 //!
@@ -22,6 +23,7 @@ pub mod client_metrics;
 pub mod controller;
 pub mod coordinators;
 pub mod group;
+pub mod internal_topics;
 pub mod mover;
 pub mod node;
 pub mod partition;

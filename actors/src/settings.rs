@@ -45,8 +45,14 @@ pub fn topic_config(
         dynamic_default: &dynamic_default,
         statics,
     };
-    let overrides = config_map(image.config(&ConfigResource::topic(topic)));
-    TopicConfig::resolve(&overrides, layers)
+    TopicConfig::resolve(&topic_overrides(image, layers, topic), layers)
+}
+
+/// The settings of a topic that take precedence over the broker's defaults.
+pub fn topic_overrides(image: &MetadataImage, broker: BrokerLayers<'_>, topic: &str) -> ConfigMap {
+    let mut overrides = config_map(image.config(&ConfigResource::topic(topic)));
+    crate::internal_topics::override_defaults(topic, &mut overrides, broker);
+    overrides
 }
 
 /// A group's settings as they hold on `node`: its own, then the broker's, then Kafka's defaults.

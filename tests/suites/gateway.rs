@@ -8,6 +8,7 @@
 //! | [`connections`] | framing, order, limits, closing |
 //! | [`controller_listener`] | what a controller listener serves |
 //! | [`hostile`] | ten thousand frames that want to do harm |
+//! | [`internal_topics`] | what may be done to the coordinators' topics |
 //! | [`epochs`] | clients that know an old leader epoch or an old topic |
 //! | [`topics`], [`groups`] | the answers of Apache Kafka 4.4 to odd requests, line by line |
 //! | [`features`] | feature levels |
@@ -27,6 +28,7 @@ mod features;
 mod fetch;
 mod groups;
 mod hostile;
+mod internal_topics;
 mod produce;
 mod quotas;
 mod samples;

@@ -36,6 +36,8 @@ pub struct GatewayState {
     pub telemetry: Telemetry,
     /// SASL listeners, and connections that have not logged in yet.
     pub logins: Logins,
+    /// Limits warnings that clients can trigger.
+    pub warnings: crate::warnings::Warnings,
     /// Incremental fetch sessions.
     pub fetch_sessions: FetchSessions,
     /// The node-wide budget of request bytes in flight.

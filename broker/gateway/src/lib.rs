@@ -21,6 +21,7 @@
 //! | [`quotas`] | who must wait how long |
 //! | [`metrics`] | what is counted of requests, connections and writes |
 //! | [`telemetry`] | clients' own metrics (KIP-714) |
+//! | [`warnings`] | limits warnings that clients can trigger |
 //! | [`response`] | what quotas and counters need of a response |
 //! | [`handlers`] | one file a Kafka API |
 //! | [`session`] | incremental fetch sessions (KIP-227) |
@@ -46,6 +47,7 @@ pub mod response_writer;
 pub mod session;
 pub mod telemetry;
 pub mod tls;
+pub mod warnings;
 
 pub use authorizer::{AllowAll, Authorizer, Operation, Resource, ResourceKind};
 pub use context::{GatewayState, RequestContext};

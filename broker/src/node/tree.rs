@@ -224,6 +224,7 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
         telemetry: Telemetry::new(telemetry_max_bytes.unwrap_or(0), parts.rng.clone()),
         logins: Logins::new(parts.sasl.logins.clone(), parts.clock.clone()),
         pace: std::sync::Mutex::default(),
+        warnings: odeon_gateway::warnings::Warnings::default(),
         fetch_sessions: FetchSessions::new(
             slots,
             PARTITIONS_MAX,

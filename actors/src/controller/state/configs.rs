@@ -114,6 +114,9 @@ impl Decisions {
         check_size(&proposed)?;
         self.validate(image, resource, &existing, &proposed)?;
         self.review_configs(image, resource, &existing, &proposed)?;
+        if resource.kind == ConfigResourceType::Topic {
+            crate::internal_topics::check_configs(&resource.name, Some(&existing), &proposed)?;
+        }
         min_insync::check(image, resource, &proposed)?;
         if let Some(policy) = &self.settings.alter_config_policy {
             policy

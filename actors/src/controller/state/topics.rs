@@ -8,12 +8,13 @@ use odeon_model::{ErrorCode, NodeId, TopicId, Uuid};
 use odeon_schema::metadata::{ConfigRecord, RemoveTopicRecord, TopicRecord};
 
 use super::assignment::{check_assignment, manual, new_partitions};
-use super::names::{METADATA_TOPIC, can_collide, collide, topic_name_problem};
+use super::names::check_name;
 use super::placement::place;
 use super::{Decisions, Draft};
 use crate::controller::message::{
     NewPartitions, NewTopic, Refusal, TopicCreation, TopicOrigin, TopicRef, TopicResult,
 };
+use crate::internal_topics;
 
 /// The most partitions that one request may create.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
@@ -171,6 +172,7 @@ impl Decisions {
         super::configs::check_size(&overrides)?;
         let resource = odeon_metadata::ConfigResource::topic(topic.name.as_str());
         self.review_configs(image, &resource, &ConfigMap::new(), &overrides)?;
+        internal_topics::check_configs(&topic.name, None, &overrides)?;
         Ok(overrides)
     }
 
@@ -227,11 +229,17 @@ impl Decisions {
                     TopicRef::Id(id) => draft.image.topic_by_id(*id),
                 };
                 let found = found.map(|topic| (topic.name.to_string(), topic.id));
-                let error = match (&found, &topic) {
-                    _ if !self.settings.delete_topic_enable => ErrorCode::TopicDeletionDisabled,
-                    (Some(_), _) => ErrorCode::None,
-                    (None, TopicRef::Name(_)) => ErrorCode::UnknownTopicOrPartition,
-                    (None, TopicRef::Id(_)) => ErrorCode::UnknownTopicId,
+                let checked = match (&found, &topic) {
+                    _ if !self.settings.delete_topic_enable => {
+                        Err(ErrorCode::TopicDeletionDisabled.into())
+                    }
+                    (Some((name, _)), _) => internal_topics::check_deletion(name),
+                    (None, TopicRef::Name(_)) => Err(ErrorCode::UnknownTopicOrPartition.into()),
+                    (None, TopicRef::Id(_)) => Err(ErrorCode::UnknownTopicId.into()),
+                };
+                let (error, message) = match checked {
+                    Ok(()) => (ErrorCode::None, None),
+                    Err(refusal) => (refusal.code, refusal.message),
                 };
                 if let Some((_, topic_id)) = &found
                     && error.is_none()
@@ -250,7 +258,7 @@ impl Decisions {
                     name,
                     topic_id,
                     error,
-                    message: None,
+                    message,
                 }
             })
             .collect()
@@ -319,6 +327,7 @@ impl Decisions {
                 wanted.name
             ));
         }
+        internal_topics::check_new_partitions(&wanted.name)?;
         let additional = usize::try_from(count - present).unwrap_or(0);
         *created = created.saturating_add(additional);
         if *created > MAX_PARTITIONS_PER_REQUEST {
@@ -400,30 +409,6 @@ fn duplicates<'a>(names: impl Iterator<Item = &'a str>) -> HashSet<String> {
         .filter(|name| !seen.insert(*name))
         .map(str::to_owned)
         .collect()
-}
-
-fn check_name(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
-    if name == METADATA_TOPIC {
-        let message = format!("The topic {METADATA_TOPIC} cannot be created.");
-        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
-    }
-    if let Some(problem) = topic_name_problem(name) {
-        return Err(Refusal::new(ErrorCode::InvalidTopicException, problem));
-    }
-    if image.topic(name).is_some() {
-        let message = format!("Topic '{name}' already exists.");
-        return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
-    }
-    if can_collide(name)
-        && let Some(other) = image.topics().find(|topic| collide(&topic.name, name))
-    {
-        let message = format!(
-            "Topic '{name}' differs only in '.' and '_' from the existing topic {}",
-            other.name
-        );
-        return Err(Refusal::new(ErrorCode::InvalidTopicException, message));
-    }
-    Ok(())
 }
 
 /// The resource of a topic that must exist. For the other decisions.

@@ -12,7 +12,7 @@
 //! | 12 | transactions version 2: partitions are added to the transaction with their first batch |
 //! | 13 | topics by id (KIP-516) |
 //!
-//! Deviations: none known. Versions 0 to 2 are advertised as Kafka advertises them, for a client
+//! Deviations: no client id may write to internal topics. Versions 0 to 2 are advertised as Kafka advertises them, for a client
 //! that checks for them, and refused.
 
 use std::ops::RangeInclusive;
@@ -39,9 +39,6 @@ use crate::session::TopicRef;
 
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 3..=13;
-
-/// The client id of Kafka's own admin tools, which may write to internal topics.
-const ADMIN_CLIENT: &str = "__admin_client";
 
 /// A Produce whose batches are with their leaders.
 #[derive(Debug)]
@@ -75,6 +72,15 @@ struct Refusal {
     records: Vec<(i32, String)>,
     /// Told only when records were refused, as Kafka does; -1 otherwise.
     log_start_offset: i64,
+}
+
+impl Refusal {
+    fn new(code: ErrorCode, message: &str) -> Self {
+        Self {
+            message: Some(message.to_owned()),
+            ..code.into()
+        }
+    }
 }
 
 impl From<ErrorCode> for Refusal {
@@ -199,8 +205,9 @@ fn append(
     acks: Acks,
     has_transactional_id: bool,
 ) -> Result<Pending, Refusal> {
-    if is_internal(&topic.name) && &*context.client_id != ADMIN_CLIENT {
-        return Err(ErrorCode::InvalidTopicException.into());
+    if is_internal(&topic.name) {
+        let message = "Only coordinators can write to an internal topic.";
+        return Err(Refusal::new(ErrorCode::InvalidTopicException, message));
     }
     let route = lookup::route(context, topic, partition.index)?;
     let records = partition.records.unwrap_or_default();

@@ -11,15 +11,18 @@
 //!
 //! The first request for a group creates `__consumer_offsets`, the first for a transaction
 //! `__transaction_state`, as in Kafka; it is answered once the partitions are led, where Kafka lets the
-//! client ask again.
+//! client ask again. If there is no coordinator, the error message has the cause.
 //!
 //! Deviations: share groups are not served yet; their keys get INVALID_REQUEST and a message that says
 //! so.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
+use odeon_actors::controller::Refusal;
 use odeon_actors::coordinators::coordinator_for;
-use odeon_actors::node::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use odeon_actors::internal_topics::{OFFSETS, TRANSACTIONS};
+use odeon_metadata::TopicImage;
 use odeon_model::ErrorCode;
 use odeon_protocol::messages::find_coordinator_response::Coordinator;
 use odeon_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -46,24 +49,27 @@ pub async fn handle(
         vec![request.key]
     };
     let mut coordinators = Vec::with_capacity(keys.len());
+    let mut topic = None;
     for key in keys {
-        coordinators.push(match find(context, request.key_type, &key).await {
-            Ok((node_id, host, port)) => Coordinator {
-                key,
-                node_id,
-                host,
-                port,
-                ..Default::default()
+        coordinators.push(
+            match find(context, request.key_type, &key, &mut topic).await {
+                Ok((node_id, host, port)) => Coordinator {
+                    key,
+                    node_id,
+                    host,
+                    port,
+                    ..Default::default()
+                },
+                Err(Refusal { code, message }) => Coordinator {
+                    key,
+                    node_id: -1,
+                    port: -1,
+                    error_code: code.code(),
+                    error_message: Some(message.unwrap_or_else(|| code.message().to_owned())),
+                    ..Default::default()
+                },
             },
-            Err(code) => Coordinator {
-                key,
-                node_id: -1,
-                port: -1,
-                error_code: code.code(),
-                error_message: Some(message(request.key_type, code).to_owned()),
-                ..Default::default()
-            },
-        });
+        );
     }
     if many {
         return FindCoordinatorResponse {
@@ -86,33 +92,47 @@ pub async fn handle(
     }
 }
 
-fn message(key_type: i8, code: ErrorCode) -> &'static str {
-    match key_type {
-        GROUP | TRANSACTION => code.message(),
-        _ => "this broker supports only group and transaction coordinators",
-    }
-}
+/// The coordinators' topic, or why it is missing. It is looked up once for all keys of a request.
+type Topic = Option<Result<Arc<TopicImage>, Refusal>>;
 
 async fn find(
     context: &RequestContext,
     key_type: i8,
     key: &str,
-) -> Result<(i32, String, i32), ErrorCode> {
-    let topic = match key_type {
+    topic: &mut Topic,
+) -> Result<(i32, String, i32), Refusal> {
+    let wanted = match key_type {
         GROUP if !context.allows_group(Operation::Describe, key) => {
-            return Err(ErrorCode::GroupAuthorizationFailed);
+            return Err(ErrorCode::GroupAuthorizationFailed.into());
         }
-        GROUP => OFFSETS_TOPIC,
+        GROUP => &OFFSETS,
         TRANSACTION => {
             transactions::allowed(context, Operation::Describe, key)?;
-            TRANSACTIONS_TOPIC
+            &TRANSACTIONS
         }
-        _ => return Err(ErrorCode::InvalidRequest),
+        _ => {
+            let message = "this broker supports only group and transaction coordinators";
+            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        }
     };
-    let topic = lookup::internal_topic(context, topic).await?;
-    let leader = lookup::leader(&topic, coordinator_for(key, topic.partition_count()));
-    let image = context.node().image.get();
-    let endpoint = lookup::endpoint(&image, leader.id, &context.peer.listener);
-    let (host, port, _) = endpoint.ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    Ok((leader.id, host, port))
+    let topic = match topic {
+        Some(known) => known.clone()?,
+        None => topic
+            .insert(lookup::internal_topic(context, wanted).await)
+            .clone()?,
+    };
+    let partition = coordinator_for(key, topic.partition_count());
+    let leader = lookup::leader(&topic, partition).id;
+    let (image, listener) = (context.node().image.get(), &context.peer.listener);
+    if let Some((host, port, _)) = lookup::endpoint(&image, leader, listener) {
+        return Ok((leader, host, port));
+    }
+    let message = match leader {
+        ..0 => format!(
+            "Partition {partition} of the internal topic {} has no leader.",
+            topic.name
+        ),
+        _ => format!("The coordinator, broker {leader}, has no listener named {listener}."),
+    };
+    Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message))
 }

@@ -7,7 +7,7 @@
 //! | 5 | flexible; partitions, replicas and configs in the answer (KIP-525) |
 //! | 7 | topic id (KIP-516) |
 //!
-//! Deviations: none known.
+//! Deviations: the topics of the coordinators can be created only with configs that suit them.
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;

@@ -7,7 +7,7 @@
 //! | 5 | error message (KIP-599) |
 //! | 6 | by topic id (KIP-516) |
 //!
-//! Deviations: none known.
+//! Deviations: the topics of the coordinators cannot be deleted.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;

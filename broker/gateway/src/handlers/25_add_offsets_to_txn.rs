@@ -12,7 +12,7 @@
 use std::ops::RangeInclusive;
 
 use odeon_actors::coordinators::coordinator_for;
-use odeon_actors::node::OFFSETS_TOPIC;
+use odeon_actors::internal_topics::OFFSETS;
 use odeon_actors::producer_ids::Producer;
 use odeon_actors::transaction::message::{AddRequest, TransactionVersion};
 use odeon_model::ErrorCode;
@@ -44,7 +44,8 @@ async fn add(context: &RequestContext, request: AddOffsetsToTxnRequest) -> Resul
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
     // Producers ask for the group's coordinator only after this.
-    let topic = lookup::internal_topic(context, OFFSETS_TOPIC).await?;
+    let topic = lookup::internal_topic(context, &OFFSETS).await;
+    let topic = topic.map_err(|refusal| refusal.code)?;
     let partition = coordinator_for(&request.group_id, topic.partition_count());
     let request = AddRequest {
         transactional_id: id,

@@ -10,7 +10,7 @@
 
 use std::ops::RangeInclusive;
 
-use odeon_actors::settings::{config_map, dynamic_layers, with_values_in_force};
+use odeon_actors::settings::{config_map, dynamic_layers, topic_overrides, with_values_in_force};
 use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 use odeon_model::ErrorCode;
 use odeon_model::config::{
@@ -121,7 +121,7 @@ fn describe(
             if image.topic(name).is_none() {
                 return refuse(ErrorCode::UnknownTopicOrPartition);
             }
-            let own = config_map(image.config(&ConfigResource::topic(name)));
+            let own = topic_overrides(image, layers, name);
             Ok(describe_topic(&own, layers))
         }
         Some(ConfigResourceType::Broker) => {

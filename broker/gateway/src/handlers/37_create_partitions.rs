@@ -6,7 +6,7 @@
 //! | 2 | flexible |
 //! | 3 | mutation quotas (KIP-599) |
 //!
-//! Deviations: none known.
+//! Deviations: the topics of the coordinators cannot get more partitions.
 
 use std::ops::RangeInclusive;
 

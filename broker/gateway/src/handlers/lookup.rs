@@ -4,7 +4,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use odeon_actors::controller::NewTopic;
+use odeon_actors::controller::{NewTopic, Refusal};
+use odeon_actors::internal_topics::CoordinatorTopic;
 use odeon_actors::partition::Route;
 use odeon_metadata::{MetadataImage, PartitionImage, TopicImage, directory};
 use odeon_model::{ErrorCode, LeaderEpoch, NodeId, PartitionId, Uuid};
@@ -13,28 +14,62 @@ use crate::authorizer::Operation;
 use crate::context::RequestContext;
 use crate::session::TopicRef;
 
-/// An internal topic; where it is not there yet it is created, and answered for once it is led.
+/// Returns a coordinator's topic. A missing one is created, and returned once its partitions have leaders.
 ///
 /// # Errors
-/// `COORDINATOR_NOT_AVAILABLE` when it cannot be created.
+/// `COORDINATOR_NOT_AVAILABLE`, with the cause as its message, when the topic cannot be created.
 pub async fn internal_topic(
     context: &RequestContext,
-    name: &str,
-) -> Result<Arc<TopicImage>, ErrorCode> {
-    let node = context.node();
-    if node.image.get().topic(name).is_none() {
-        let wanted = NewTopic::automatic(name, node.internal_topic(name));
-        let created = node.controller.create_topics(vec![wanted], false).await;
-        let created = created.map_err(|refusal| {
-            tracing::warn!(topic = name, %refusal, "failed to create an internal topic");
-            ErrorCode::CoordinatorNotAvailable
-        })?;
-        let ids: Vec<_> = created.iter().map(|topic| topic.topic_id).collect();
-        node.until_led(&ids).await;
+    topic: &CoordinatorTopic,
+) -> Result<Arc<TopicImage>, Refusal> {
+    let (node, name) = (context.node(), topic.name);
+    if let Some(found) = node.image.get().topic(name) {
+        return Ok(found.clone());
     }
-    let image = node.image.get();
-    let topic = image.topic(name).cloned();
-    topic.ok_or(ErrorCode::CoordinatorNotAvailable)
+    let wanted = NewTopic::automatic(name, node.internal_topic(name));
+    let replicas = wanted.replication_factor;
+    let created = node.controller.create_topics(vec![wanted], false).await;
+    let ids: Vec<_> = created
+        .iter()
+        .flatten()
+        .map(|topic| topic.topic_id)
+        .collect();
+    node.until_led(&ids).await;
+    if let Some(found) = node.image.get().topic(name) {
+        return Ok(found.clone());
+    }
+    let (code, message) = match created.map(|mut created| created.pop()) {
+        Ok(created) => created.map_or((ErrorCode::None, None), |one| (one.error, one.message)),
+        Err(refusal) => (refusal.code, refusal.message),
+    };
+    let cause = message.as_deref().unwrap_or(code.message());
+    let unavailable =
+        |message: String| Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
+    let cause = match code {
+        // The topic exists, and this node will soon have it in its metadata.
+        ErrorCode::None | ErrorCode::TopicAlreadyExists => {
+            return unavailable(format!("The internal topic {name} is being created."));
+        }
+        ErrorCode::InvalidReplicationFactor => {
+            let key = topic.replication_factor_key;
+            format!("{cause} Start more brokers, or lower {key}, which is {replicas}.")
+        }
+        _ => cause.to_owned(),
+    };
+    if context
+        .gateway
+        .warnings
+        .is_due(name, node.clock.monotonic())
+    {
+        tracing::warn!(
+            topic = name,
+            cause,
+            "cannot create an internal topic; clients that need its coordinators wait"
+        );
+    }
+    unavailable(format!(
+        "The internal topic {name} cannot be created. {cause}"
+    ))
 }
 
 /// Whether a replica is out of reach: its broker, or the log directory that it is in.
