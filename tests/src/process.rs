@@ -48,6 +48,8 @@ pub struct NodeProcess {
     ports: [u16; 2],
     settings: Vec<(String, String)>,
     program: PathBuf,
+    /// The limit on the data segment of its process (`RLIMIT_DATA`).
+    memory_limit_bytes: Option<u64>,
     child: Option<Child>,
     /// Its log directory's file system, if it has one of its own.
     mount: Option<Mount>,
@@ -157,9 +159,22 @@ impl NodeProcess {
     /// # Panics
     /// It does not start.
     pub fn start(settings: &[(&str, &str)]) -> Self {
+        Self::start_alone(None, settings)
+    }
+
+    /// As [`NodeProcess::start`], with a process that aborts if it allocates more than `bytes`.
+    ///
+    /// # Panics
+    /// It does not start.
+    pub fn start_with_memory_limit(bytes: u64, settings: &[(&str, &str)]) -> Self {
+        Self::start_alone(Some(bytes), settings)
+    }
+
+    fn start_alone(memory_limit_bytes: Option<u64>, settings: &[(&str, &str)]) -> Self {
         let ports = free_ports();
         let voters = format!("1@127.0.0.1:{}", ports[1]);
         let mut node = Self::prepare(1, Place::LOOPBACK, ports, voters, settings);
+        node.memory_limit_bytes = memory_limit_bytes;
         node.start_again();
         node
     }
@@ -200,6 +215,7 @@ impl NodeProcess {
             ports,
             settings: settings.iter().map(owned).collect(),
             program: binary().to_owned(),
+            memory_limit_bytes: None,
             child: None,
             mount: None,
         }
@@ -359,9 +375,17 @@ impl NodeProcess {
             .create(true)
             .append(true)
             .open(home.join("node.log"));
-        let mut command = match &self.place.namespace {
-            None => Command::new(&self.program),
-            Some(namespace) => {
+        let mut command = match (&self.place.namespace, self.memory_limit_bytes) {
+            (None, None) => Command::new(&self.program),
+            (None, Some(bytes)) => {
+                // The limit must be there from the start, or the allocator reserves all of it at once.
+                let mut prlimit = Command::new("prlimit");
+                prlimit
+                    .args([&format!("--data={bytes}"), "--core=0"])
+                    .arg(&self.program);
+                prlimit
+            }
+            (Some(namespace), _) => {
                 // It becomes the node's process itself.
                 let mut ip = Command::new("ip");
                 ip.args(["netns", "exec", namespace]).arg(&self.program);

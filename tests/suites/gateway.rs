@@ -9,6 +9,7 @@
 //! | [`controller_listener`] | what a controller listener serves |
 //! | [`hostile`] | ten thousand frames that want to do harm |
 //! | [`internal_topics`] | what may be done to the coordinators' topics |
+//! | [`amplification`] | no request costs much more than its size |
 //! | [`epochs`] | clients that know an old leader epoch or an old topic |
 //! | [`topics`], [`groups`] | the answers of Apache Kafka 4.4 to odd requests, line by line |
 //! | [`features`] | feature levels |
@@ -16,6 +17,7 @@
 //! | [`compaction`] | topics of few keys stay small |
 //! | [`fetch`], [`produce`], [`transactions`] | what consumers and producers rely on |
 
+mod amplification;
 mod authorization;
 mod commits;
 mod compaction;

@@ -71,6 +71,11 @@ impl ControllerHandle {
         mut topics: Vec<NewTopic>,
         validate_only: bool,
     ) -> Result<Vec<TopicCreation>, Refusal> {
+        // The controller would not see this if the command reached it in several parts.
+        if topics.len() > super::MAX_PARTITIONS_PER_REQUEST {
+            let message = "Too many topics in one request: at most 10000 can be created at once.";
+            return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+        }
         for topic in &mut topics {
             topic.topic_id = Some(Uuid::from_random(self.courier.link.rng.bytes16()));
         }

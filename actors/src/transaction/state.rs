@@ -242,11 +242,11 @@ impl Transactions {
 
     /// ListTransactions.
     pub fn list(&self, now: Now, filter: &ListFilter) -> Vec<ListedTransaction> {
+        let producer_ids: std::collections::BTreeSet<_> = filter.producer_ids.iter().collect();
         let passes = |one: &Transaction| {
             let age_ms = now.wall_ms.saturating_sub(one.start_ms);
             (filter.states.is_empty() || filter.states.contains(&one.state))
-                && (filter.producer_ids.is_empty()
-                    || filter.producer_ids.contains(&one.producer.id))
+                && (producer_ids.is_empty() || producer_ids.contains(&one.producer.id))
                 && filter.duration_ms.is_none_or(|wanted| age_ms > wanted)
         };
         let passing = self.ids.iter().filter(|(_, one)| passes(one));

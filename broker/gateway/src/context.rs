@@ -38,6 +38,8 @@ pub struct GatewayState {
     pub logins: Logins,
     /// Limits warnings that clients can trigger.
     pub warnings: crate::warnings::Warnings,
+    /// Limits how many large requests are handled concurrently.
+    pub large_requests: crate::request_limits::LargeRequests,
     /// Incremental fetch sessions.
     pub fetch_sessions: FetchSessions,
     /// The node-wide budget of request bytes in flight.

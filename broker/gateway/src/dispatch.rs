@@ -205,9 +205,10 @@ where
             ..
         } = request;
         let queue = since_arrival(&context);
-        let decoded = match body.read::<Q>(context.api_version) {
+        let large = &context.gateway.large_requests;
+        let (decoded, _large) = match large.decode::<Q>(api, context.api_version, body).await {
             Ok(decoded) => decoded,
-            Err(error) => return broken(api, &context, &error),
+            Err(error) => return undecodable(api, &context, &error),
         };
         // Who may wait for as long as it likes keeps little of its request, and holds up nobody with it.
         let may_wait = matches!(api, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
@@ -216,6 +217,15 @@ where
         drop(permit);
         finish(&context, api, queue, Some(answer), to)
     })
+}
+
+fn undecodable(
+    api: ApiKey,
+    context: &RequestContext,
+    error: &odeon_schema::DecodeError,
+) -> Outcome {
+    crate::request_limits::warn_if_exceeded(context, api, error);
+    broken(api, context, error)
 }
 
 fn broken(api: ApiKey, context: &RequestContext, error: &dyn std::fmt::Display) -> Outcome {
@@ -333,10 +343,10 @@ fn produce(request: Request) -> Started {
         ..
     } = request;
     let queue = since_arrival(&context);
-    let decoded = match body.read::<m::ProduceRequest>(context.api_version) {
+    let decoded = match body.read::<m::ProduceRequest>(api, context.api_version) {
         Ok(decoded) => decoded,
         Err(error) => {
-            let outcome = broken(api, &context, &error);
+            let outcome = undecodable(api, &context, &error);
             return Started {
                 outcome: Box::pin(async move { outcome }),
                 cancellable: false,
@@ -346,7 +356,7 @@ fn produce(request: Request) -> Started {
     };
     let acks = decoded.acks;
     let pending = handlers::produce::begin(&context, decoded, &mut permit);
-    let overlaps = pending.is_appended();
+    let overlaps = pending.is_appended() && !pending.is_inflated;
     let outcome = Box::pin(async move {
         let answer = pending.answer(&context).await;
         drop(permit);

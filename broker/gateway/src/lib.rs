@@ -16,6 +16,7 @@
 //! | [`frame`] | length-prefixed frames under a byte budget |
 //! | [`apis`] | the table of APIs, and which listener serves which |
 //! | [`dispatch`] | from an API key and version to a handler |
+//! | [`request_limits`] | bounds the memory and time that a request can cost |
 //! | [`context`] | what a handler knows about its request |
 //! | [`authorizer`] | who may do what |
 //! | [`quotas`] | who must wait how long |
@@ -42,6 +43,7 @@ pub mod login;
 pub mod metrics;
 pub mod port_demux;
 pub mod quotas;
+pub mod request_limits;
 pub mod response;
 pub mod response_writer;
 pub mod session;

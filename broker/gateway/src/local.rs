@@ -101,9 +101,12 @@ impl Body {
     ///
     /// # Panics
     /// A value is not of its API's type.
-    pub(crate) fn read<Q: Message>(self, version: i16) -> Result<Q, DecodeError> {
+    pub(crate) fn read<Q: Message>(self, api: ApiKey, version: i16) -> Result<Q, DecodeError> {
         match self {
-            Self::Encoded(mut body) => Q::decode(&mut body, version),
+            Self::Encoded(mut body) => {
+                body.limit(crate::request_limits::max_request(api));
+                Q::decode(&mut body, version)
+            }
             Self::Value(body) => Ok(*body.downcast::<Q>().expect("the request of its API")),
         }
     }

@@ -1,5 +1,6 @@
 //! The primitives that generated code is written in.
 
+pub(crate) mod allowance;
 pub(crate) mod decoder;
 pub(crate) mod encoder;
 pub(crate) mod error;

@@ -12,6 +12,7 @@
 mod codec;
 mod generated;
 
+pub use codec::allowance::Allowance;
 pub use codec::decoder::{Decoder, MAX_ELEMENTS, MAX_STRING_BYTES, MAX_TAGGED_FIELDS};
 pub use codec::encoder::{Encoder, SHARE_FROM_BYTES};
 pub use codec::error::{DecodeError, EncodeError};

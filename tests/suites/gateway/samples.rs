@@ -5,7 +5,7 @@ use bytes::Bytes;
 use odeon_gateway::dispatch::versions_of;
 use odeon_model::Uuid;
 use odeon_protocol::messages as m;
-use odeon_protocol::{ApiKey, Request, decode_response};
+use odeon_protocol::{ApiKey, DecodeError, Request, decode_request_header, decode_response};
 use odeon_tests::records::batch;
 use odeon_tests::{TestNode, frame_of};
 
@@ -65,6 +65,8 @@ pub struct Sample {
     pub frame: Vec<u8>,
     /// Reads its answer to the end.
     pub decode: fn(Bytes, i16) -> Result<String, String>,
+    /// Reads a request of its API to the end, from a frame without its length.
+    pub parse: fn(Bytes) -> Result<(), DecodeError>,
 }
 
 impl std::fmt::Display for Sample {
@@ -82,6 +84,12 @@ pub struct Samples {
 fn decode<R: Request>(frame: Bytes, version: i16) -> Result<String, String> {
     let (_, response) = decode_response::<R>(frame, version).map_err(|error| error.to_string())?;
     Ok(format!("{response:?}"))
+}
+
+fn parse<R: Request>(frame: Bytes) -> Result<(), DecodeError> {
+    let mut request = decode_request_header(frame)?;
+    R::decode(&mut request.body, request.header.request_api_version)?;
+    request.body.finish()
 }
 
 /// The three kinds of requests most APIs have.
@@ -112,6 +120,7 @@ impl Samples {
             label,
             frame,
             decode: decode::<R>,
+            parse: parse::<R>,
         });
     }
 }

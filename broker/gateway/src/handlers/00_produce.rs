@@ -12,8 +12,8 @@
 //! | 12 | transactions version 2: partitions are added to the transaction with their first batch |
 //! | 13 | topics by id (KIP-516) |
 //!
-//! Deviations: no client id may write to internal topics. Versions 0 to 2 are advertised as Kafka advertises them, for a client
-//! that checks for them, and refused.
+//! Deviations: no client id may write to internal topics. Versions 0 to 2 are advertised as Kafka advertises
+//! them, for a client that checks for them, and refused.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -31,6 +31,7 @@ use odeon_protocol::messages::{ProduceRequest, ProduceResponse, produce_request}
 use odeon_records::{ValidationError, validate};
 
 use super::lookup;
+use super::produce_limits::ProduceCost;
 use super::unverified::{self, Receiver, Unverified};
 use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
@@ -48,6 +49,8 @@ pub struct PendingProduce {
     /// The client's time-out is for these only.
     waits_for_replicas: bool,
     transactional_id: String,
+    /// Recompression made the batches much larger, so the connection's next request must wait for them.
+    pub(crate) is_inflated: bool,
 }
 
 #[derive(Debug)]
@@ -147,6 +150,7 @@ pub fn begin(
     let transactional = request.transactional_id.as_deref();
     let allowed = transactional
         .is_none_or(|id| context.allows(Operation::Write, Resource::transactional_id(id)));
+    let mut cost = ProduceCost::default();
     let topics = request
         .topic_data
         .into_iter()
@@ -168,7 +172,14 @@ pub fn begin(
                         }
                         let topic = found.as_ref().map_err(|code| *code)?;
                         let acks = acks.ok_or(ErrorCode::InvalidRequiredAcks)?;
-                        append(context, topic, partition, acks, transactional.is_some())
+                        append(
+                            context,
+                            topic,
+                            partition,
+                            acks,
+                            transactional.is_some(),
+                            &mut cost,
+                        )
                     })();
                     (index, pending.unwrap_or_else(Pending::Refused))
                 })
@@ -184,6 +195,7 @@ pub fn begin(
     PendingProduce {
         topics,
         timeout,
+        is_inflated: cost.is_inflated(context.request_bytes),
         waits_for_replicas: acks == Some(Acks::All),
         transactional_id: request.transactional_id.unwrap_or_default(),
     }
@@ -204,21 +216,30 @@ fn append(
     partition: produce_request::PartitionProduceData,
     acks: Acks,
     has_transactional_id: bool,
+    cost: &mut ProduceCost,
 ) -> Result<Pending, Refusal> {
     if is_internal(&topic.name) {
         let message = "Only coordinators can write to an internal topic.";
         return Err(Refusal::new(ErrorCode::InvalidTopicException, message));
     }
     let route = lookup::route(context, topic, partition.index)?;
+    if cost.is_exhausted() {
+        let message =
+            "The request's batches are too large after recompression; send fewer at a time.";
+        return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
+    }
     let records = partition.records.unwrap_or_default();
+    let sent_bytes = records.len();
     let rules = route.view.rules(context.now_ms(), context.api_version);
     let batch = validate(records, &rules).map_err(|error| {
         let mut refusal = Refusal::from(error);
         if !refusal.records.is_empty() {
+            cost.add_record_errors(&mut refusal.records);
             refusal.log_start_offset = route.view.log_start_offset();
         }
         refusal
     })?;
+    cost.add_batch(sent_bytes, batch.size_bytes());
     if !batch.header().is_transactional() {
         let waiting = route.leader.append(batch, acks, Origin::Client);
         return Ok(Pending::Waiting(waiting));
@@ -400,36 +421,5 @@ pub fn failed(response: &ProduceResponse) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use odeon_kernel::ByteBudget;
-
-    use super::*;
-
-    #[test]
-    fn records_make_room_once_they_are_written_and_the_rest_of_it_once_they_are_answered() {
-        let budget = ByteBudget::new(100_000);
-        let mut permit = budget.try_acquire(80_000).expect("all of it is free");
-        let partition = |index| produce_request::PartitionProduceData {
-            index,
-            records: Some(vec![0; 40_000].into()),
-            ..Default::default()
-        };
-        let topic = produce_request::TopicProduceData {
-            partition_data: vec![partition(0), partition(1)],
-            ..Default::default()
-        };
-        let mut request = ProduceRequest {
-            topic_data: vec![topic],
-            ..Default::default()
-        };
-        charge(&mut request, &mut permit);
-        let mut partitions = request.topic_data.remove(0).partition_data;
-        let second = partitions.pop().and_then(|partition| partition.records);
-        drop(partitions);
-        assert_eq!(budget.available_bytes(), 20_000);
-        drop(second.map(|records| records.slice(..1)));
-        assert_eq!(budget.available_bytes(), 97_500);
-        drop(permit);
-        assert_eq!(budget.available_bytes(), 100_000);
-    }
-}
+#[path = "produce_tests.rs"]
+mod tests;

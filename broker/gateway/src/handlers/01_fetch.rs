@@ -39,6 +39,7 @@ use odeon_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::lookup;
 use super::read::{Admitted, Limits, Read, admit, carried, end, holds, limits, read_records, told};
+use super::repeats::drop_fetch_repeats;
 use super::replica_selector::{nearer, selects_by_rack};
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
@@ -52,6 +53,7 @@ const COMPARED_BYTES: usize = 16 << 10;
 
 /// Answers a fetch, waiting until there is enough, something went wrong, or the time is over.
 pub async fn handle(context: &RequestContext, mut request: FetchRequest) -> FetchResponse {
+    drop_fetch_repeats(&mut request);
     let limits = limits(context, &request);
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let existing = || context.node().image.get().partition_count();

@@ -163,7 +163,8 @@ async fn some(
     let mut missing = Vec::new();
     let mut seen = std::collections::HashSet::new();
     for (name, id) in asked {
-        if !seen.insert((name.clone(), id)) {
+        // The id is ignored where there is a name.
+        if !seen.insert(name.clone().ok_or(id)) {
             continue;
         }
         match (name, id) {

@@ -13,6 +13,7 @@
 //!
 //! Deviations: NOT_COORDINATOR where Kafka may say COORDINATOR_NOT_AVAILABLE, which some clients take for the end.
 
+use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
 
 use odeon_actors::group::message::{FetchRequest, FetchedPartition, FetchedTopic, TopicPartitions};
@@ -24,6 +25,7 @@ use odeon_protocol::messages::offset_fetch_response::{
 use odeon_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 use super::groups;
+use super::repeats::SeenPartitions;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
@@ -34,7 +36,11 @@ pub const VERSIONS: RangeInclusive<i16> = 1..=10;
 type Asked = Option<Vec<(String, Uuid, Vec<i32>)>>;
 
 /// Tells what groups have committed.
-pub async fn handle(context: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub async fn handle(
+    context: &RequestContext,
+    mut request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
+    drop_repeats(&mut request);
     if context.api_version >= 8 {
         let mut answers = Vec::with_capacity(request.groups.len());
         for group in request.groups {
@@ -224,4 +230,29 @@ fn many(group_id: String, found: Result<Vec<FetchedTopic>, ErrorCode>) -> Offset
         topics: topics.collect(),
         ..Default::default()
     }
+}
+
+/// Keeps the first mention of each group's partition, and the first request for all offsets of a group.
+fn drop_repeats(request: &mut OffsetFetchRequest) {
+    if let Some(topics) = &mut request.topics {
+        let mut seen = SeenPartitions::default();
+        topics
+            .retain_mut(|topic| seen.retain_new_indexes(&topic.name, &mut topic.partition_indexes));
+    }
+    let (mut whole, mut partial) = (HashSet::new(), HashMap::<String, SeenPartitions>::new());
+    request.groups.retain_mut(|group| {
+        let Some(topics) = &mut group.topics else {
+            return whole.insert(group.group_id.clone());
+        };
+        let is_new = !partial.contains_key(&group.group_id);
+        let seen = partial.entry(group.group_id.clone()).or_default();
+        topics.retain_mut(|topic| {
+            seen.retain_new(
+                (&topic.name, topic.topic_id),
+                &mut topic.partition_indexes,
+                |index| *index,
+            )
+        });
+        is_new || !topics.is_empty()
+    });
 }

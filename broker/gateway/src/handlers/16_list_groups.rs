@@ -13,17 +13,34 @@ use std::ops::RangeInclusive;
 
 use futures_util::future::join_all;
 use odeon_actors::group::message::ListFilter;
+use odeon_model::ErrorCode;
 use odeon_protocol::messages::list_groups_response::ListedGroup;
 use odeon_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
+use super::repeats::retain_first;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=5;
 
+/// Every coordinator compares each of its groups with a filter. The names of all states need far less than this.
+const MAX_FILTER_BYTES: usize = 1_024;
+
 /// Lists the groups of the coordinators that run here.
-pub async fn handle(context: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
+pub async fn handle(
+    context: &RequestContext,
+    mut request: ListGroupsRequest,
+) -> ListGroupsResponse {
+    for filter in [&mut request.states_filter, &mut request.types_filter] {
+        retain_first(filter, |name| name.to_ascii_lowercase());
+        if filter.iter().map(|name| name.len() + 1).sum::<usize>() > MAX_FILTER_BYTES {
+            return ListGroupsResponse {
+                error_code: ErrorCode::InvalidRequest.code(),
+                ..Default::default()
+            };
+        }
+    }
     let filter = ListFilter {
         states: request.states_filter,
         types: request.types_filter,

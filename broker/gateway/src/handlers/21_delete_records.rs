@@ -18,6 +18,7 @@ use odeon_protocol::messages::delete_records_response::{
 use odeon_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use super::lookup;
+use super::repeats::SeenPartitions;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
@@ -27,11 +28,17 @@ pub const VERSIONS: RangeInclusive<i16> = 0..=2;
 /// Moves log start offsets up, on all live replicas.
 pub async fn handle(
     context: &RequestContext,
-    request: DeleteRecordsRequest,
+    mut request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let clock = &context.node().clock;
     let wait = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = clock.monotonic() + wait;
+    let mut seen = SeenPartitions::default();
+    request.topics.retain_mut(|topic| {
+        seen.retain_new((&topic.name, Uuid::ZERO), &mut topic.partitions, |one| {
+            one.partition_index
+        })
+    });
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());

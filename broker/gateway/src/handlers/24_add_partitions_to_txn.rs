@@ -12,6 +12,7 @@
 //!
 //! Deviations: none known.
 
+use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -108,12 +109,13 @@ async fn add(context: &RequestContext, transaction: AddPartitionsToTxnTransactio
     };
     match context.node().transactions.add_here(request).await {
         Ok(missing) => {
-            let code = |one: &(Arc<str>, PartitionId)| {
-                let mut missing = missing.iter();
-                match missing.any(|other| (&other.topic, other.partition) == (&one.0, one.1)) {
-                    true => ErrorCode::TransactionAbortable,
-                    false => ErrorCode::None,
-                }
+            let missing: HashSet<_> = missing
+                .into_iter()
+                .map(|one| (one.topic, one.partition))
+                .collect();
+            let code = |one: &(Arc<str>, PartitionId)| match missing.contains(one) {
+                true => ErrorCode::TransactionAbortable,
+                false => ErrorCode::None,
             };
             let codes: Vec<ErrorCode> = partitions.iter().map(code).collect();
             partitions.into_iter().zip(codes).collect()

@@ -8,6 +8,7 @@
 //!
 //! Deviations: levels of loggers are not there, so that kind of resource is refused with INVALID_REQUEST.
 
+use std::collections::HashSet;
 use std::ops::RangeInclusive;
 
 use odeon_actors::settings::{config_map, dynamic_layers, topic_overrides, with_values_in_force};
@@ -23,6 +24,7 @@ use odeon_protocol::messages::describe_configs_response::{
 };
 use odeon_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
+use super::repeats::retain_first;
 use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 use crate::response::brief;
@@ -30,40 +32,81 @@ use crate::response::brief;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 1..=4;
 
+/// The memory for one response. Dropping repeats is not enough here: every group name has configs.
+const MAX_RESPONSE_BYTES: usize = 128 << 20;
+/// What each config is charged even if the request's keys leave it out, which bounds the time as well.
+const RESOLVED_BYTES: usize = 32;
+/// How many resources are described without a permit, and between two yields to other tasks.
+const FEW_RESOURCES: usize = 100;
+const TOO_LARGE: &str = "The response is too large; describe fewer resources in one request.";
+
 /// Describes the settings of topics, brokers, groups and client metrics subscriptions.
 pub async fn handle(
     context: &RequestContext,
-    request: DescribeConfigsRequest,
+    mut request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
+    retain_first(&mut request.resources, |one| {
+        (
+            one.resource_type,
+            one.resource_name.clone(),
+            one.configuration_keys.clone(),
+        )
+    });
+    let _permit = match request.resources.len() > FEW_RESOURCES {
+        true => context.gateway.large_requests.describe_configs().await,
+        false => None,
+    };
     let image = context.node().image.get();
     let (synonyms, docs) = (request.include_synonyms, request.include_documentation);
-    let results = request.resources.into_iter().map(|resource| {
-        let described = describe(context, &image, &resource);
+    let (mut results, mut used_bytes) = (Vec::with_capacity(request.resources.len()), 0);
+    for resource in request.resources {
+        let described = match used_bytes < MAX_RESPONSE_BYTES {
+            true => describe(context, &image, &resource),
+            false => Err((ErrorCode::InvalidRequest, TOO_LARGE.to_owned())),
+        };
         let (error, message, configs) = match described {
             Ok(configs) => (ErrorCode::None, None, configs),
             Err((code, message)) => (code, Some(brief(message)), Vec::new()),
         };
-        let wanted = |config: &DescribedConfig| {
-            let keys = resource.configuration_keys.as_ref();
-            keys.is_none_or(|keys| keys.is_empty() || keys.iter().any(|key| *key == *config.name))
-        };
-        DescribeConfigsResult {
+        used_bytes += configs.len() * RESOLVED_BYTES;
+        let keys: HashSet<_> = resource.configuration_keys.into_iter().flatten().collect();
+        let wanted = configs
+            .into_iter()
+            .filter(|config| keys.is_empty() || keys.contains(&*config.name));
+        let mut configs: Vec<_> = wanted.map(|config| entry(config, synonyms, docs)).collect();
+        configs.shrink_to_fit();
+        used_bytes += configs.iter().map(memory_bytes).sum::<usize>();
+        results.push(DescribeConfigsResult {
             error_code: error.code(),
             error_message: message,
             resource_type: resource.resource_type,
-            resource_name: resource.resource_name.clone(),
-            configs: configs
-                .into_iter()
-                .filter(wanted)
-                .map(|config| entry(config, synonyms, docs))
-                .collect(),
+            resource_name: resource.resource_name,
+            configs,
             ..Default::default()
+        });
+        if results.len() % FEW_RESOURCES == 0 {
+            tokio::task::yield_now().await;
         }
-    });
+    }
     DescribeConfigsResponse {
-        results: results.collect(),
+        results,
         ..Default::default()
     }
+}
+
+/// The memory that a config takes in a response that is not encoded yet.
+fn memory_bytes(config: &DescribeConfigsResourceResult) -> usize {
+    let text = |text: &Option<String>| text.as_ref().map_or(0, String::len);
+    let synonyms = config
+        .synonyms
+        .iter()
+        .map(|one| one.name.len() + text(&one.value));
+    size_of_val(config)
+        + config.name.len()
+        + text(&config.value)
+        + text(&config.documentation)
+        + config.synonyms.capacity() * size_of::<DescribeConfigsSynonym>()
+        + synonyms.sum::<usize>()
 }
 
 fn entry(config: DescribedConfig, synonyms: bool, docs: bool) -> DescribeConfigsResourceResult {

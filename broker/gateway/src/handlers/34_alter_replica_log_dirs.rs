@@ -8,6 +8,7 @@
 //! A partition without a replica here is made in that directory once it comes, and answered
 //! REPLICA_NOT_AVAILABLE. Deviations: none known.
 
+use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
@@ -33,6 +34,7 @@ pub async fn handle(
     let logs = context.node().logs.clone();
     let moved = context.node().blocking.run(move || {
         let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
+        let mut positions = HashMap::new();
         for dir in request.dirs {
             for topic in dir.topics {
                 let each = topic.partitions.into_iter().map(|partition_index| {
@@ -48,10 +50,8 @@ pub async fn handle(
                     }
                 });
                 let partitions: Vec<_> = each.collect();
-                let known = results
-                    .iter_mut()
-                    .find(|known| known.topic_name == topic.name);
-                match known {
+                let position = *positions.entry(topic.name.clone()).or_insert(results.len());
+                match results.get_mut(position) {
                     Some(known) => known.partitions.extend(partitions),
                     None => results.push(AlterReplicaLogDirTopicResult {
                         topic_name: topic.name,

@@ -10,7 +10,7 @@
 //!
 //! Deviations: none known.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -39,10 +39,10 @@ pub async fn handle(
             ..Default::default()
         };
     }
-    let wanted: Option<BTreeMap<String, Vec<i32>>> = request.topics.map(|topics| {
+    let wanted: Option<BTreeMap<String, BTreeSet<i32>>> = request.topics.map(|topics| {
         topics
             .into_iter()
-            .map(|topic| (topic.topic, topic.partitions))
+            .map(|topic| (topic.topic, topic.partitions.into_iter().collect()))
             .collect()
     });
     let node = context.node().clone();
@@ -93,7 +93,7 @@ fn absolute(path: &std::path::Path) -> String {
 /// The logs of a directory by topic. With each copy that is to take a log's place comes that log.
 fn topics<'a>(
     logs: impl Iterator<Item = (&'a Log, Option<&'a Log>)>,
-    wanted: Option<&BTreeMap<String, Vec<i32>>>,
+    wanted: Option<&BTreeMap<String, BTreeSet<i32>>>,
 ) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (log, current) in logs {

@@ -16,6 +16,7 @@ use odeon_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 
+use super::repeats::SeenPartitions;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
@@ -47,8 +48,10 @@ pub async fn handle(
             })
             .collect(),
     };
-    let topics = wanted.into_iter().filter_map(|(name, indexes)| {
+    let mut seen = SeenPartitions::default();
+    let topics = wanted.into_iter().filter_map(|(name, mut indexes)| {
         let topic = image.topic(&name)?;
+        seen.retain_new_indexes(&name, &mut indexes);
         let moving = indexes.into_iter().filter_map(|partition_index| {
             let partition = topic.partition(partition_index)?;
             partition

@@ -15,6 +15,7 @@ use odeon_protocol::messages::describe_producers_response::{
 use odeon_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
 use super::lookup;
+use super::repeats::SeenPartitions;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
@@ -24,8 +25,12 @@ pub const VERSIONS: RangeInclusive<i16> = 0..=0;
 /// Tells which idempotent producers a partition remembers.
 pub async fn handle(
     context: &RequestContext,
-    request: DescribeProducersRequest,
+    mut request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
+    let mut seen = SeenPartitions::default();
+    request
+        .topics
+        .retain_mut(|topic| seen.retain_new_indexes(&topic.name, &mut topic.partition_indexes));
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());

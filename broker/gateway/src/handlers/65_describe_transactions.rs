@@ -12,6 +12,7 @@ use odeon_model::ErrorCode;
 use odeon_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use odeon_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
+use super::repeats::retain_first;
 use super::transactions;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
@@ -22,8 +23,9 @@ pub const VERSIONS: RangeInclusive<i16> = 0..=0;
 /// Tells how transactional ids stand.
 pub async fn handle(
     context: &RequestContext,
-    request: DescribeTransactionsRequest,
+    mut request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
+    retain_first(&mut request.transactional_ids, String::clone);
     let mut transaction_states = Vec::with_capacity(request.transactional_ids.len());
     for id in request.transactional_ids {
         let described = describe(context, &id).await;

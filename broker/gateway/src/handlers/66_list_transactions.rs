@@ -34,7 +34,10 @@ pub async fn handle(
         .into_iter()
         .partition(|name| state(name).is_some());
     let filter = ListFilter {
-        states: known.iter().filter_map(state).collect(),
+        states: State::ALL
+            .into_iter()
+            .filter(|state| known.iter().any(|name| name == state.name()))
+            .collect(),
         producer_ids: request.producer_id_filters,
         duration_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
     };

@@ -6,6 +6,7 @@ use odeon_actors::group::message::{CommitTopic, TopicErrors};
 use odeon_metadata::MetadataImage;
 use odeon_model::{ErrorCode, Uuid};
 
+use super::repeats::retain_first;
 use crate::authorizer::{Operation, ResourceKind};
 use crate::context::RequestContext;
 
@@ -54,9 +55,10 @@ pub fn name_topic(
 /// What the coordinators of groups say when `ask` has them describe those.
 pub async fn describe<T>(
     context: &RequestContext,
-    group_ids: Vec<String>,
+    mut group_ids: Vec<String>,
     ask: impl AsyncFn(&GroupHandle, String) -> Result<T, ErrorCode>,
 ) -> Vec<(String, Result<T, ErrorCode>)> {
+    retain_first(&mut group_ids, String::clone);
     let mut described = Vec::with_capacity(group_ids.len());
     for group_id in group_ids {
         let found = match coordinator(context, Operation::Describe, &group_id) {

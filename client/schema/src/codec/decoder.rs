@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use odeon_model::Uuid;
 
+use super::allowance::{Allowance, Remaining};
 use crate::{DecodeError, RawTaggedField, Wire};
 
 /// The most elements one array may have.
@@ -21,6 +22,7 @@ pub struct Decoder {
     frame: Bytes,
     position: usize,
     flexible: bool,
+    allowance: Remaining,
 }
 
 macro_rules! decode_numbers {
@@ -44,7 +46,14 @@ impl Decoder {
             frame,
             position: 0,
             flexible: false,
+            allowance: Remaining::UNLIMITED,
         }
+    }
+
+    /// Limits what is read from here on. Beyond the limits, reading fails with [`DecodeError::ElementLimit`] or
+    /// [`DecodeError::TextLimit`].
+    pub fn limit(&mut self, allowance: Allowance) {
+        self.allowance = Remaining::new(allowance);
     }
 
     /// Chooses the flexible or the classic encoding for what follows.
@@ -254,7 +263,9 @@ impl Decoder {
             return Err(DecodeError::StringTooLong(length));
         }
         let range = self.advance(length)?;
-        Ok(String::from_utf8_lossy(&self.frame[range]).into_owned())
+        let text = String::from_utf8_lossy(&self.frame[range]).into_owned();
+        self.allowance.take_string(text.len())?;
+        Ok(text)
     }
 
     /// Reads a `bytes` field, as a slice of the frame.
@@ -301,8 +312,10 @@ impl Decoder {
         // and grows with what is really read.
         let affordable = self.remaining() / size_of::<T>().max(1);
         let mut elements = Vec::with_capacity(count.min(affordable.max(4)));
+        let enclosing_bytes = self.allowance.enclosing_bytes;
         for _ in 0..count {
             elements.push(T::read(self, version)?);
+            self.allowance.enclosing_bytes = enclosing_bytes;
         }
         Ok(Some(elements))
     }
@@ -315,6 +328,7 @@ impl Decoder {
         if count > MAX_ELEMENTS || count > remaining {
             return Err(DecodeError::TooManyElements { count, remaining });
         }
+        self.allowance.take_elements(count)?;
         Ok(Some(count))
     }
 
@@ -352,6 +366,9 @@ impl Decoder {
         let remaining = self.remaining();
         if count > MAX_TAGGED_FIELDS || count * 2 > remaining {
             return Err(DecodeError::TooManyTaggedFields { count, remaining });
+        }
+        if count > 0 {
+            self.allowance.take_elements(count)?;
         }
         Ok(count)
     }

@@ -29,6 +29,12 @@ pub enum DecodeError {
         /// How many bytes are left.
         remaining: usize,
     },
+    /// The message has more elements than its [`crate::Allowance`].
+    #[error("the message has too many array elements")]
+    ElementLimit,
+    /// The message has more text than its [`crate::Allowance`].
+    #[error("the message has too much text")]
+    TextLimit,
     /// A string is longer than [`crate::MAX_STRING_BYTES`].
     #[error("a string of {0} bytes is too long")]
     StringTooLong(usize),
