@@ -10,6 +10,7 @@
 //! | [`hostile`] | ten thousand frames that want to do harm |
 //! | [`internal_topics`] | what may be done to the coordinators' topics |
 //! | [`amplification`] | no request costs much more than its size |
+//! | [`large_batches`] | a large batch is read about once for each reader |
 //! | [`epochs`] | clients that know an old leader epoch or an old topic |
 //! | [`topics`], [`groups`] | the answers of Apache Kafka 4.4 to odd requests, line by line |
 //! | [`features`] | feature levels |
@@ -31,6 +32,7 @@ mod fetch;
 mod groups;
 mod hostile;
 mod internal_topics;
+mod large_batches;
 mod produce;
 mod quotas;
 mod samples;

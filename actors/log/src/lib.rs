@@ -48,6 +48,7 @@ pub use format::txn_index::AbortedTxn;
 pub use lease::Lease;
 pub use partition::compaction::{Cleaned, Cleaning, CleaningLimits, CleaningStep, Dirt};
 pub use partition::log::{Log, LogView};
+pub use partition::one_batch::BatchPiece;
 pub use partition::part::{LogPart, PART_BYTES_MAX};
 pub use partition::positions::LogPlace;
 pub use partition::reader::{LogRead, LogReader, SegmentInfo};

@@ -24,6 +24,8 @@ use crate::partition::shared::Shared;
 
 /// Reads once more if a truncation got in between, this many times.
 const RETRIES: usize = 8;
+/// From this size on, a read costs far more than the system call for a header.
+const PROBE_FROM_BYTES: usize = 64 << 10;
 
 /// What a read found.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -207,7 +209,10 @@ impl LogReader {
             path: path.clone(),
             detail,
         };
-        let Some(mut buffer) = fetch(max_bytes.max(HEADER_BYTES))? else {
+        // A large read is wasted if the first batch turns out not to fit, so its header is read first.
+        let probes = !min_one_batch && max_bytes.min(left) > PROBE_FROM_BYTES;
+        let first_bytes = if probes { 0 } else { max_bytes };
+        let Some(mut buffer) = fetch(first_bytes.max(HEADER_BYTES))? else {
             return Ok(None);
         };
         let first = BatchHeader::parse(buffer.as_ref())
@@ -232,13 +237,13 @@ impl LogReader {
             found.too_large_bytes = Some(size);
             return Ok(Some(found));
         }
-        if size > buffer.as_ref().len() {
+        if probes || size > buffer.as_ref().len() {
             if size > left {
                 return Err(corrupt(format!(
                     "at byte {position}: a batch extends past the end of the segment"
                 )));
             }
-            let Some(whole) = fetch(size)? else {
+            let Some(whole) = fetch(size.max(max_bytes))? else {
                 return Ok(None);
             };
             buffer = whole;
@@ -430,20 +435,4 @@ struct Wanted {
 enum Source {
     Memory,
     Disk,
-}
-
-/// A whole batch of a published part of the segment.
-pub(crate) fn read_batch(segment: &Segment, position: u64, header: &BatchHeader) -> Result<Bytes> {
-    let path = segment.log.path();
-    let mut bytes = vec![0; header.size_bytes()];
-    let read = segment
-        .log
-        .get()?
-        .read_at(&mut bytes, position)
-        .at("reading", &path)?;
-    if read < bytes.len() {
-        let detail = format!("at byte {position}: a batch extends past the end of the file");
-        return Err(LogError::Corrupt { path, detail });
-    }
-    Ok(Bytes::from(bytes))
 }

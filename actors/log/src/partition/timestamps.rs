@@ -5,7 +5,8 @@ use odeon_records::{BatchHeader, Limits, records};
 
 use crate::error::{LogError, Result};
 use crate::format::time_index::TimeEntry;
-use crate::partition::reader::{LogReader, read_batch};
+use crate::partition::one_batch::read_batch;
+use crate::partition::reader::LogReader;
 use crate::partition::segment::Segment;
 
 /// A record found by its timestamp.

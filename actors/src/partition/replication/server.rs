@@ -359,19 +359,21 @@ impl ReplicaServer {
     ) -> Result<Option<(Bytes, bool)>, LogError> {
         let (from, bound) = (follower.at.log_end, view.log_end_offset());
         let (reader, blocking) = (&view.reader, self.inner.blocking);
-        let read = reader.read_aside(blocking, (from, left), bound, first);
-        let records = read.await?.records;
-        if records.is_empty() {
+        let has = follower.at.has_bytes as usize;
+        if has == 0 {
+            let read = reader
+                .read_aside(blocking, (from, left), bound, false)
+                .await?;
+            if read.too_large_bytes.is_none() {
+                return Ok((!read.records.is_empty()).then_some((read.records, false)));
+            }
+        }
+        if !first {
             return Ok(None);
         }
-        let has = follower.at.has_bytes as usize;
-        if records.len() <= REPLY_BYTES && has == 0 {
-            return Ok(Some((records, false)));
-        }
-        let rest = records.slice(has.min(records.len())..);
-        let is_piece = rest.len() > REPLY_BYTES;
-        let piece = rest.slice(..rest.len().min(REPLY_BYTES));
-        Ok(Some((piece, is_piece)))
+        let reader = reader.clone();
+        let piece = blocking.run(move || reader.read_piece(from, has, REPLY_BYTES, bound));
+        Ok(piece.await?.map(|piece| (piece.bytes, piece.has_more)))
     }
 }
 
