@@ -105,6 +105,9 @@ impl Member {
 /// The longest name (client id, instance id) that is kept, in bytes. Kafka's clients allow 249.
 pub(crate) const NAME_MAX_BYTES: usize = 1_024;
 
+/// The most assignment strategies that a member may offer. Each is compared with those of the other members.
+const MAX_PROTOCOLS: usize = 100;
+
 /// Makes a request fit to be kept: each strategy once, its metadata cut loose from the request's
 /// frame, the client id no longer than a name may be. False if something that cannot be cut is
 /// too long.
@@ -113,6 +116,9 @@ pub(crate) fn tidy(request: &mut JoinRequest) -> bool {
     request
         .protocols
         .retain(|(name, _)| seen.insert(name.clone()));
+    if request.protocols.len() > MAX_PROTOCOLS {
+        return false;
+    }
     for (_, metadata) in &mut request.protocols {
         *metadata = Bytes::copy_from_slice(metadata);
     }

@@ -320,3 +320,22 @@ async fn a_response_lists_a_limited_number_of_invalid_records() {
     let listed: Vec<_> = results.iter().map(|one| one.record_errors.len()).collect();
     assert_eq!(listed, [&[1_000; 10][..], &[1, 1]].concat());
 }
+
+#[tokio::test]
+async fn a_member_may_offer_a_hundred_assignment_strategies() {
+    let (node, _) = start().await;
+    let mut connection = RawConnection::open(node.address()).await;
+    for (count, expected) in [
+        (100, ErrorCode::MemberIdRequired),
+        (101, ErrorCode::InvalidRequest),
+    ] {
+        let mut request = samples::join(5, "many");
+        let protocols = (0..count).map(|number| m::join_group_request::JoinGroupRequestProtocol {
+            name: format!("strategy-{number}"),
+            ..Default::default()
+        });
+        request.protocols = protocols.collect();
+        let response = connection.call(5, &request).await;
+        assert_eq!(ErrorCode::from_code(response.error_code), expected);
+    }
+}
