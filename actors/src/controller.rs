@@ -11,6 +11,7 @@
 //! - **A restart**, or a lost leadership, forgets the proposed image: callers get "perhaps", and it
 //!   begins again from what is committed, after an entry of its own has been.
 
+mod acls;
 mod actor;
 mod credentials;
 mod deaths;
@@ -22,11 +23,12 @@ mod message;
 mod state;
 mod vocabulary;
 
+pub use acls::MAX_ACLS_PER_REQUEST;
 pub use actor::{ClusterController, ControllerArguments, ControllerState};
 pub use credentials::{NewToken, ScramChange, ScramCredential, TokenCommand};
 pub use handle::ControllerHandle;
 pub use link::{ControllerLink, serve};
-pub use machine::ImageStateMachine;
+pub use machine::{ImageObserver, ImageStateMachine};
 pub use message::{
     AlterConfigs, AlterPartition, AlteredPartition, AssignDirectories, BrokerHeartbeat,
     BrokerRegistration, ConfigAlteration, ConfigOperation, ConfigResult, Election, ElectionResult,

@@ -10,6 +10,7 @@ use clap::{Args, Parser, Subcommand};
 use odeon_client::{Client, parse_addresses};
 use odeon_connect::Plugin;
 
+mod acl;
 mod cluster;
 mod command_config;
 mod completions;
@@ -81,6 +82,11 @@ enum Command {
     /// Add, list and remove users who log in with SCRAM.
     #[command(subcommand)]
     User(user::UserCommand),
+    /// Add, list, remove and explain ACLs.
+    #[command(subcommand)]
+    Acl(acl::AclCommand),
+    /// Print the principal as which the cluster knows this client.
+    Whoami(acl::WhoamiArgs),
     /// Create, inspect and control connectors.
     #[command(subcommand)]
     Connector(connector::ConnectorCommand),
@@ -186,6 +192,8 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
         Command::Consume(args) => Box::pin(consume::run(args)).await,
         Command::Group(command) => interruptible(group::run(command)).await,
         Command::User(command) => interruptible(user::run(command)).await,
+        Command::Acl(command) => interruptible(acl::run(command)).await,
+        Command::Whoami(args) => interruptible(acl::whoami(args)).await,
         Command::Cluster(command) => interruptible(cluster::run(command)).await,
         Command::Node(command) => interruptible(node::run(command)).await,
         Command::DumpLog(args) => dump_log::run(&args),

@@ -16,6 +16,8 @@ pub use defaults::{cluster_properties, default_properties, ephemeral_properties}
 pub use node::{
     AdoptError, AdoptedTopic, MeshSource, Node, NodeBuilder, NodeError, NodeOptions, TopicAdoption,
 };
-pub use odeon_gateway::authorizer::{Authorizer, Operation, Requester, Resource, ResourceKind};
+pub use odeon_gateway::authorizer::{
+    Authorizer, Operation, Permission, Requester, Resource, ResourceKind,
+};
 pub use odeon_model::config::{BrokerConfig, ConfigMap, HostPort};
 pub use providers::resolve_config;

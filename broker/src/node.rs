@@ -35,6 +35,7 @@ use odeon_kernel::{Blocking, MemoryDisk, Rng, Seams, SharedDisk, TaskGuard, Watc
 use odeon_model::Uuid;
 use odeon_model::config::BrokerConfig;
 
+mod acls;
 mod address;
 mod adopt;
 mod builder;
@@ -196,6 +197,9 @@ impl Node {
             Some((host, port)) => Some(open::bind_one("console", host, *port).await?),
             None => None,
         };
+        if let Some(console) = &console {
+            acls::check_console(&options.config, console.address())?;
+        }
         let connect = connect::prepare(&options, connect).await?;
         let mut seams = Seams::real();
         if let Some(capacity_bytes) = options.memory_bytes {
@@ -233,6 +237,7 @@ impl Node {
         } = seams;
         let started = clock.monotonic();
         supported::warn_of_ignored(&options.config);
+        let authorization = acls::Authorization::new(&options, &clock)?;
         let config = Arc::new(options.config);
         let startup = health::Startup::new(&clock);
         let starting_console = console.as_ref().map(|console| startup.serve(console));
@@ -281,6 +286,7 @@ impl Node {
             mesh: mesh.clone(),
             plan,
             startup,
+            observer: authorization.observer(config.node_id, incarnation_id),
         };
         let open::Opened {
             cluster_id,
@@ -314,7 +320,7 @@ impl Node {
             tls,
             request_log: options.request_log,
             sasl,
-            authorizer: options.authorizer,
+            authorization,
             system: system.handle.clone(),
         };
         let life = watch::Sender::new(());

@@ -17,6 +17,7 @@ use crate::error::check;
 use crate::response::{error_message, throttle_time};
 use crate::{Client, ClientError, Cluster, Topic};
 
+mod acls;
 mod configs;
 mod group_cleanup;
 mod groups;
@@ -26,6 +27,7 @@ mod quotas;
 mod records;
 mod users;
 
+pub use acls::{AclSettings, Identity};
 pub use configs::{ConfigChange, ConfigEntry};
 pub use groups::{DescribedGroup, GroupListing, GroupMember};
 pub use nodes::{Placement, QuorumReplica, QuorumState, RegisteredBroker};

@@ -49,8 +49,9 @@ mod security;
 pub use address::{DEFAULT_PORT, parse_address, parse_addresses};
 pub use admin::ScramCredential;
 pub use admin::{
-    Admin, ClientQuotas, ConfigChange, ConfigEntry, CreatedTopic, DescribedGroup, GroupListing,
-    GroupMember, NewTopic, Placement, QuorumReplica, QuorumState, RegisteredBroker, Results,
+    AclSettings, Admin, ClientQuotas, ConfigChange, ConfigEntry, CreatedTopic, DescribedGroup,
+    GroupListing, GroupMember, Identity, NewTopic, Placement, QuorumReplica, QuorumState,
+    RegisteredBroker, Results,
 };
 pub use client::{Client, ClientConfig};
 pub use committed::{CommittedOffset, GroupMetadata};
@@ -62,6 +63,10 @@ pub use consumer::{
 pub use delivery::{Batch, Delivered, DeliveryConfig, Recipient, Subscription};
 pub use error::ClientError;
 pub use metadata::{Broker, Cluster, Partition, Topic};
+pub use odeon_model::acl::{
+    Acl, AclFilter, AclOperation, AclPatternFilter, AclPatternType, AclPermission, AclResourceType,
+    InvalidAcl,
+};
 pub use odeon_model::config::HostPort;
 pub use odeon_model::{
     ErrorCode, LeaderEpoch, NodeId, Offset, PartitionId, TopicId, TopicPartition,

@@ -35,7 +35,7 @@ mod internal_topics;
 mod large_batches;
 mod produce;
 mod quotas;
-mod samples;
+pub mod samples;
 mod telemetry;
 mod topics;
 mod transactions;

@@ -12,3 +12,5 @@ mod sasl_settings;
 mod scram_users;
 mod secrets;
 mod tls;
+pub mod acls;
+mod kafka_verdicts;

@@ -13,6 +13,7 @@ use odeon_schema::metadata::{
 
 use crate::record::MetadataRecord;
 
+mod acl;
 mod apply;
 mod broker;
 mod config;
@@ -22,6 +23,7 @@ mod quota;
 mod records;
 mod topic;
 
+pub use acl::{AclDelta, acl_of_record, filter_selects, record_of_acl};
 pub use apply::Effect;
 pub use broker::{BrokerImage, ControllerImage, Endpoint, FeatureRange};
 pub use config::{ConfigResource, ConfigResourceType, Configs};

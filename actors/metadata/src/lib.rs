@@ -22,10 +22,10 @@ pub use features::{
     METADATA_VERSION_FEATURE, TRANSACTION_VERSION_FEATURE, levels_of, supported_features,
 };
 pub use image::{
-    BrokerImage, ClientQuota, ConfigResource, ConfigResourceType, Configs, ControllerImage, Effect,
-    Endpoint, FeatureRange, LeaderRecoveryState, MetadataDelta, MetadataImage, NO_LEADER,
-    PartitionImage, Position, QUOTA_KINDS, QuotaEntity, QuotaFilter, QuotaMatch, TopicDelta,
-    TopicImage, directory,
+    AclDelta, BrokerImage, ClientQuota, ConfigResource, ConfigResourceType, Configs,
+    ControllerImage, Effect, Endpoint, FeatureRange, LeaderRecoveryState, MetadataDelta,
+    MetadataImage, NO_LEADER, PartitionImage, Position, QUOTA_KINDS, QuotaEntity, QuotaFilter,
+    QuotaMatch, TopicDelta, TopicImage, acl_of_record, directory, filter_selects, record_of_acl,
 };
 pub use record::{MetadataRecord, RecordError};
 

@@ -73,6 +73,9 @@ pub(super) fn decide(
         Command::ChangeToken(command) => {
             Outcome::TokenExpiry(Decisions::change_token(draft, command)?)
         }
+        Command::Acls(change) => {
+            Outcome::Acls(Decisions::change_acls(draft, change, now.committed_index)?)
+        }
         Command::RegisterBroker(request) => {
             Outcome::Registered(decisions.register_broker(draft, *request, now)?)
         }

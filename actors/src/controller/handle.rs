@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use odeon_kernel::Slot;
+use odeon_model::acl::{Acl, AclFilter};
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, PartitionId, Uuid};
 
 use super::credentials::{ScramChange, TokenCommand};
+use super::acls::{AclChange, PackedAcl, PackedFilter, SizeLimit};
 use super::link::{ControllerLink, Courier};
 use super::message::{
     AlterConfigs, AlterPartition, AlteredPartition, AssignDirectories, BrokerHeartbeat,
@@ -132,6 +134,47 @@ impl ControllerHandle {
             validate_only,
         };
         expect!(self, command, Outcome::Quotas)
+    }
+
+    /// Creates ACLs, all or none. An ACL that exists is left as it is.
+    ///
+    /// # Errors
+    /// See [`ControllerHandle`]; and [`ErrorCode::InvalidRequest`] for an invalid ACL or too many.
+    pub async fn create_acls(&self, acls: Vec<Acl>) -> Result<(), Refusal> {
+        let mut limit = SizeLimit::default();
+        for acl in &acls {
+            limit.count([&acl.name, &acl.principal, &acl.host])?;
+        }
+        let change = AclChange::Create(acls.into_iter().map(PackedAcl::pack).collect());
+        self.courier.deliver(Command::Acls(change)).await.map(drop)
+    }
+
+    /// Deletes the ACLs that the filters select, all or none, and returns them for each filter.
+    ///
+    /// # Errors
+    /// See [`ControllerHandle`]; and [`ErrorCode::InvalidRequest`] for too many filters or ACLs.
+    pub async fn delete_acls(&self, filters: Vec<AclFilter>) -> Result<Vec<Vec<Acl>>, Refusal> {
+        let mut limit = SizeLimit::default();
+        for filter in &filters {
+            limit.count(
+                [&filter.name, &filter.principal, &filter.host]
+                    .into_iter()
+                    .flatten(),
+            )?;
+        }
+        let change = AclChange::Delete(filters.into_iter().map(PackedFilter::pack).collect());
+        let deleted = expect!(self, Command::Acls(change), Outcome::Acls)?.deleted;
+        let unpack = |acls: Vec<PackedAcl>| acls.into_iter().flat_map(PackedAcl::unpack).collect();
+        Ok(deleted.into_iter().map(unpack).collect())
+    }
+
+    /// The index of the last metadata entry that the active controller has committed.
+    ///
+    /// # Errors
+    /// See [`ControllerHandle`].
+    pub async fn committed_index(&self) -> Result<u64, Refusal> {
+        let no_change = Command::Acls(AclChange::Create(Vec::new()));
+        Ok(expect!(self, no_change, Outcome::Acls)?.committed_index)
     }
 
     /// Registers a broker and answers its epoch. The same incarnation may ask again.

@@ -161,7 +161,7 @@ impl Courier {
         if command.len() > MAX_ELEMENTS {
             return Attempt::TooLarge;
         }
-        let request = match encode(command, MAX_COMMAND_BYTES) {
+        let request = match encode(command, max_bytes(command)) {
             Ok(request) => request,
             Err(CodecError::TooLarge { .. }) => return Attempt::TooLarge,
             Err(error) => return Attempt::Refused(unreadable(&error)),
@@ -216,6 +216,14 @@ impl From<Result<Decided, Refusal>> for Attempt {
     }
 }
 
+/// The largest encoding of a command that is sent in one piece. Changes of ACLs are never split.
+fn max_bytes(command: &Command) -> usize {
+    match command {
+        Command::Acls(_) => MAX_MESSAGE_BYTES,
+        _ => MAX_COMMAND_BYTES,
+    }
+}
+
 /// Asks this node's controller.
 async fn decide_here(
     slot: &Slot<ControllerMsg>,
@@ -237,7 +245,7 @@ pub fn serve(mesh: &dyn Mesh, slot: Slot<ControllerMsg>) {
         let (slot, permits) = (slot.clone(), Arc::clone(&permits));
         async move {
             let command: Command =
-                decode(&request, MAX_COMMAND_BYTES).map_err(|error| error.to_string())?;
+                decode(&request, MAX_MESSAGE_BYTES).map_err(|error| error.to_string())?;
             let answer = answer(&slot, &permits, from, command).await;
             let encoded = encode(&answer, MAX_MESSAGE_BYTES);
             // A refusal would say that nothing was done.

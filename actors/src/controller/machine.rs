@@ -8,6 +8,10 @@ use odeon_kernel::{View, Watch};
 use odeon_metadata::{MetadataImage, Position, entry, snapshot};
 use odeon_quorum::{SnapshotJob, StateMachine};
 
+/// Called with the published image and the next one, before that is published. State that it derives from the image is
+/// therefore never older than the image.
+pub type ImageObserver = Box<dyn Fn(&MetadataImage, &MetadataImage) + Send + Sync>;
+
 /// Applies committed entries to the image and shows the result to the whole node.
 ///
 /// It panics on an entry or a snapshot that it cannot read, which stops the replica and with it
@@ -15,6 +19,7 @@ use odeon_quorum::{SnapshotJob, StateMachine};
 pub struct ImageStateMachine {
     image: MetadataImage,
     view: View<MetadataImage>,
+    observer: Option<ImageObserver>,
 }
 
 impl ImageStateMachine {
@@ -23,7 +28,28 @@ impl ImageStateMachine {
         let image = MetadataImage::new(cluster_id);
         let view = View::new(image.clone());
         let watch = view.watch();
-        (Self { image, view }, watch)
+        let observer = None;
+        (
+            Self {
+                image,
+                view,
+                observer,
+            },
+            watch,
+        )
+    }
+
+    /// The same machine with an observer.
+    #[must_use]
+    pub fn observed_by(self, observer: Option<ImageObserver>) -> Self {
+        Self { observer, ..self }
+    }
+
+    fn publish(&self) {
+        if let Some(observer) = &self.observer {
+            observer(&self.view.get(), &self.image);
+        }
+        self.view.publish(self.image.clone());
     }
 }
 
@@ -41,7 +67,7 @@ impl StateMachine for ImageStateMachine {
                 "ignored metadata records that refer to unknown resources"
             );
         }
-        self.view.publish(self.image.clone());
+        self.publish();
     }
 
     fn snapshot(&self) -> Bytes {
@@ -59,7 +85,7 @@ impl StateMachine for ImageStateMachine {
             Err(error) => panic!("the snapshot at {index}: {error}"),
         }
         self.image.set_position(Position { index, term });
-        self.view.publish(self.image.clone());
+        self.publish();
     }
 }
 

@@ -16,6 +16,7 @@
 //! | `balance` | when leaders go back to preferred replicas |
 //! | `quotas` | AlterClientQuotas |
 //! | `credentials` | SCRAM credentials and delegation tokens |
+//! | `acls` | CreateAcls, DeleteAcls |
 //! | `features` | UpdateFeatures |
 //! | `min_insync` | what eligible leader replicas ask of `min.insync.replicas` |
 //! | `cluster` | producer ids, the first boot |
@@ -36,6 +37,7 @@ use super::vocabulary::Now;
 use crate::settings::liveness;
 use crate::shell::ReplicatedState;
 
+mod acls;
 mod assignment;
 mod balance;
 mod brokers;

@@ -8,6 +8,7 @@ use ractor::RpcReplyPort;
 use serde::{Deserialize, Serialize};
 
 use super::credentials::{ScramChange, TokenCommand};
+use super::acls::{AclChange, AclOutcome};
 use super::message::{
     AlterConfigs, AlterPartition, AlteredPartition, AssignDirectories, BrokerHeartbeat,
     BrokerRegistration, ConfigResult, Election, ElectionResult, FeatureUpdate, HeartbeatReply,
@@ -79,6 +80,8 @@ pub(super) enum Command {
         alterations: Vec<QuotaAlteration>,
         validate_only: bool,
     },
+    /// Create or delete ACLs.
+    Acls(AclChange),
     /// Register a broker.
     RegisterBroker(Box<BrokerRegistration>),
     /// A broker lives.
@@ -140,6 +143,8 @@ pub(super) enum Outcome {
     Elections(Vec<ElectionResult>),
     /// What became of client quotas.
     Quotas(Vec<Result<(), Refusal>>),
+    /// The result of a change of ACLs.
+    Acls(AclOutcome),
     /// What became of reassignments.
     Reassignments(Vec<Result<(), Refusal>>),
     /// Producer ids.
@@ -181,6 +186,8 @@ impl Command {
             | Self::UpdateFeatures { validate_only, .. } => *validate_only,
             Self::AlterConfigs(request) => request.validate_only,
             Self::AlterScram(_) | Self::ChangeToken(_) => false,
+            // A repeated change could undo a later one by another client.
+            Self::Acls(change) => *change == AclChange::Create(Vec::new()),
             Self::DeleteTopics { .. }
             | Self::UnregisterBroker { .. }
             | Self::ElectLeaders { .. } => false,

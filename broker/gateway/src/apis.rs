@@ -78,6 +78,9 @@ apis! {
     EndTxn end_txn EndTxnRequest;
     WriteTxnMarkers write_txn_markers WriteTxnMarkersRequest;
     TxnOffsetCommit txn_offset_commit TxnOffsetCommitRequest;
+    DescribeAcls describe_acls DescribeAclsRequest;
+    CreateAcls create_acls CreateAclsRequest;
+    DeleteAcls delete_acls DeleteAclsRequest;
     DescribeConfigs describe_configs DescribeConfigsRequest;
     AlterConfigs alter_configs AlterConfigsRequest;
     AlterReplicaLogDirs alter_replica_log_dirs AlterReplicaLogDirsRequest;

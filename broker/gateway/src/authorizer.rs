@@ -80,6 +80,34 @@ pub struct Requester<'a> {
     pub host: &'a str,
 }
 
+/// A right that [`Operation`] and [`Resource`] cannot express, or that overrides them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Permission<'a> {
+    /// Deleting any topic, without a check of that topic (Kafka: Delete on the cluster).
+    DeleteAnyTopic,
+    /// Seeing another user's delegation token (Kafka: Describe on a DelegationToken).
+    DescribeToken {
+        /// The token's id.
+        token_id: &'a str,
+    },
+    /// Creating delegation tokens that another user owns (Kafka: CreateTokens on a User).
+    CreateTokensFor {
+        /// The owner, as `User:NAME`.
+        principal: &'a str,
+    },
+    /// Seeing all delegation tokens of another user (Kafka: DescribeTokens on a User).
+    DescribeTokensOf {
+        /// The owner, as `User:NAME`.
+        principal: &'a str,
+    },
+    /// Taking part in a two-phase commit (Kafka: TwoPhaseCommit on a TransactionalId).
+    TwoPhaseCommit {
+        /// The transactional id.
+        transactional_id: &'a str,
+    },
+}
+
 /// Decides whether a client may perform an operation. It is called for every request, so it must not block.
 pub trait Authorizer: Send + Sync + Debug + 'static {
     /// Returns whether `requester` may perform `operation` on `resource`.
@@ -89,6 +117,40 @@ pub trait Authorizer: Send + Sync + Debug + 'static {
         operation: Operation,
         resource: Resource<'_>,
     ) -> bool;
+
+    /// Like [`Authorizer::allows`], where a denial does not reject the request: for the entries of a listing, for
+    /// example. Override it to keep such denials out of your own log. Default: calls `allows`.
+    fn allows_unnamed(
+        &self,
+        requester: Requester<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.allows(requester, operation, resource)
+    }
+
+    /// Returns whether `requester` may perform `operation` on at least one resource of a kind, which need not exist.
+    /// An idempotent producer gets its id if it may write to some topic. Default: `None`, which makes the node try
+    /// each existing resource.
+    fn allows_any(
+        &self,
+        _requester: Requester<'_>,
+        _operation: Operation,
+        _kind: ResourceKind,
+    ) -> Option<bool> {
+        None
+    }
+
+    /// Returns whether `requester` has a [`Permission`]. Default: `false`.
+    fn permits(&self, _requester: Requester<'_>, _permission: Permission<'_>) -> bool {
+        false
+    }
+
+    /// Whether this is [`AllowAll`], which the built-in ACL authorizer may replace.
+    #[doc(hidden)]
+    fn is_allow_all(&self) -> bool {
+        false
+    }
 }
 
 /// Allows every operation. This is the default authorizer.
@@ -97,6 +159,14 @@ pub struct AllowAll;
 
 impl Authorizer for AllowAll {
     fn allows(&self, _: Requester<'_>, _: Operation, _: Resource<'_>) -> bool {
+        true
+    }
+
+    fn permits(&self, _: Requester<'_>, _: Permission<'_>) -> bool {
+        true
+    }
+
+    fn is_allow_all(&self) -> bool {
         true
     }
 }

@@ -8,8 +8,10 @@ use odeon_actors::node::NodeHandle;
 use odeon_kernel::budget::ByteBudget;
 use odeon_model::Uuid;
 
+use crate::acl_authorizer::AclAuthorizer;
 use crate::apis::ListenerRole;
-use crate::authorizer::{Authorizer, Operation, Requester, Resource, ResourceKind, operations_of};
+use crate::audit::AuditLog;
+use crate::authorizer::{Authorizer, Requester};
 use crate::connection_rate::Pace;
 use crate::login::Logins;
 use crate::metrics::RequestMetrics;
@@ -28,6 +30,10 @@ pub struct GatewayState {
     pub authorizer: Arc<dyn Authorizer>,
     /// The key stores and trust stores of the listeners.
     pub tls: Arc<TlsListeners>,
+    /// The same authorizer, if it is the built-in one.
+    pub acls: Option<Arc<AclAuthorizer>>,
+    /// The audit log.
+    pub audit: Arc<AuditLog>,
     /// Who must wait how long.
     pub quotas: ClientQuotas,
     /// Request counters.
@@ -135,36 +141,6 @@ impl RequestContext {
             address: &self.peer.host,
             port: self.peer.port,
         }
-    }
-
-    /// Whether the requester may do `operation` to `resource`.
-    pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.gateway
-            .authorizer
-            .allows(self.requester(), operation, resource)
-    }
-
-    /// Whether the requester may do `operation` to the topic `name`.
-    pub fn allows_topic(&self, operation: Operation, name: &str) -> bool {
-        self.allows(operation, Resource::topic(name))
-    }
-
-    /// Whether the requester may do `operation` to the group `name`.
-    pub fn allows_group(&self, operation: Operation, name: &str) -> bool {
-        self.allows(operation, Resource::group(name))
-    }
-
-    /// Whether the requester may do `operation` to the cluster.
-    pub fn allows_cluster(&self, operation: Operation) -> bool {
-        self.allows(operation, Resource::CLUSTER)
-    }
-
-    /// The bit field of all operations the requester may do to a resource (KIP-430).
-    pub fn authorized_operations(&self, kind: ResourceKind, name: &str) -> i32 {
-        operations_of(kind)
-            .iter()
-            .filter(|operation| self.allows(**operation, Resource { kind, name }))
-            .fold(0, |bits, operation| bits | (1 << (*operation as i32)))
     }
 
     /// Wall-clock time in milliseconds.

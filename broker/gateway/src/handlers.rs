@@ -26,16 +26,22 @@ pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;
 #[path = "handlers/38_create_delegation_token.rs"]
 pub mod create_delegation_token;
+#[path = "handlers/30_create_acls.rs"]
+pub mod create_acls;
 #[path = "handlers/37_create_partitions.rs"]
 pub mod create_partitions;
 #[path = "handlers/19_create_topics.rs"]
 pub mod create_topics;
+#[path = "handlers/31_delete_acls.rs"]
+pub mod delete_acls;
 #[path = "handlers/42_delete_groups.rs"]
 pub mod delete_groups;
 #[path = "handlers/21_delete_records.rs"]
 pub mod delete_records;
 #[path = "handlers/20_delete_topics.rs"]
 pub mod delete_topics;
+#[path = "handlers/29_describe_acls.rs"]
+pub mod describe_acls;
 #[path = "handlers/48_describe_client_quotas.rs"]
 pub mod describe_client_quotas;
 #[path = "handlers/60_describe_cluster.rs"]
@@ -123,10 +129,12 @@ pub mod update_features;
 #[path = "handlers/27_write_txn_markers.rs"]
 pub mod write_txn_markers;
 
+mod acls;
 pub mod configs;
 mod controllers;
 mod delegation;
 pub mod groups;
+mod identity;
 pub mod lookup;
 mod produce_limits;
 mod read;

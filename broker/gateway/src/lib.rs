@@ -19,6 +19,8 @@
 //! | [`request_limits`] | bounds the memory and time that a request can cost |
 //! | [`context`] | what a handler knows about its request |
 //! | [`authorizer`] | who may do what |
+//! | [`AclAuthorizer`] | the built-in authorizer |
+//! | [`audit`] | the audit log |
 //! | [`quotas`] | who must wait how long |
 //! | [`metrics`] | what is counted of requests, connections and writes |
 //! | [`telemetry`] | clients' own metrics (KIP-714) |
@@ -28,7 +30,10 @@
 //! | [`session`] | incremental fetch sessions (KIP-227) |
 //! | [`fetch_size`] | the size of a fetch response for a client's round-trip time |
 
+mod access;
+mod acl_authorizer;
 pub mod apis;
+pub mod audit;
 pub mod authorizer;
 pub mod connection;
 pub mod connection_rate;
@@ -51,7 +56,8 @@ pub mod telemetry;
 pub mod tls;
 pub mod warnings;
 
-pub use authorizer::{AllowAll, Authorizer, Operation, Resource, ResourceKind};
+pub use acl_authorizer::AclAuthorizer;
+pub use authorizer::{AllowAll, Authorizer, Operation, Permission, Resource, ResourceKind};
 pub use context::{GatewayState, RequestContext};
 pub use listener::{Listener, ListenerConfig, Listening};
 pub use local::{LocalRequest, serve_local};

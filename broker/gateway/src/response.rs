@@ -108,6 +108,9 @@ responses! {
     DescribeConfigsResponse: throttle;
     IncrementalAlterConfigsResponse: throttle;
     AlterConfigsResponse: throttle;
+    DescribeAclsResponse: throttle error;
+    CreateAclsResponse: throttle;
+    DeleteAclsResponse: throttle;
     DescribeClientQuotasResponse: throttle error;
     AlterClientQuotasResponse: throttle;
     ListConfigResourcesResponse: throttle error;

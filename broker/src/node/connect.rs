@@ -68,6 +68,9 @@ pub(super) async fn prepare(
     if !config.is_enabled() {
         return no_worker();
     }
+    if !super::acls::permits_connect(&node.config, &options.rest, !options.plugins.is_empty())? {
+        return Ok(None);
+    }
     let is_about_connecting = |key: &&String| {
         ["bootstrap.", "security.", "ssl.", "sasl."]
             .iter()

@@ -75,7 +75,8 @@ impl Node {
     /// Returns the configuration that [`Node::client`] uses, so that you can change it.
     ///
     /// The client's requests are handled on the runtime that calls this method. The authorizer, limits and
-    /// quotas apply as for a local client of the first listener. The client stops working when the node stops.
+    /// quotas apply as for a local client of the first listener. With the built-in ACLs, the client is a super user on
+    /// this node unless `odeon.acl.local.principal` is set. The client stops working when the node stops.
     pub fn client_config(&self) -> ClientConfig {
         client_config(&self.gateway, self.life.subscribe(), Handle::current())
     }
@@ -136,7 +137,11 @@ impl Transport for LocalPath {
             return None;
         }
         let config = &gateway.node.config;
-        let (peer, limits) = (peer(config, HOST), tree::connection_limits(config));
+        let peer = Peer {
+            principal: super::acls::local_principal(config).to_owned(),
+            ..peer(config, HOST)
+        };
+        let limits = tree::connection_limits(config);
         let (requests, queue) = mpsc::channel(QUEUE);
         let mut life = self.life.clone();
         let _on_its_runtime = self.runtime.enter();

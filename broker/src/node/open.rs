@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use odeon_actors::controller::ImageStateMachine;
+use odeon_actors::controller::{ImageObserver, ImageStateMachine};
 use odeon_gateway::Listening;
 use odeon_kernel::system::descriptor_limit;
 use odeon_kernel::{Blocking, Rng, SharedClock, SharedDisk, Watch, watch};
@@ -129,6 +129,7 @@ pub(super) struct QuorumParts {
     pub(super) mesh: Arc<dyn Mesh>,
     pub(super) plan: Plan,
     pub(super) startup: Startup,
+    pub(super) observer: Option<ImageObserver>,
 }
 
 /// What opening the quorum gives.
@@ -281,7 +282,7 @@ async fn quorum(parts: QuorumParts) -> Result<Opened, NodeError> {
         parts.disk.clone(),
         parts.clock.clone(),
         peers,
-        Box::new(machine),
+        Box::new(machine.observed_by(parts.observer)),
     );
     quorum.blocking = parts.blocking;
     quorum.timers = timers(config);

@@ -20,7 +20,7 @@ use odeon_gateway::quotas::ClientQuotas;
 use odeon_gateway::session::{FetchSessions, PARTITIONS_MAX};
 use odeon_gateway::telemetry::Telemetry;
 use odeon_gateway::tls::TlsListeners;
-use odeon_gateway::{Authorizer, GatewayState, Listener, ListenerConfig, Listening};
+use odeon_gateway::{GatewayState, Listener, ListenerConfig, Listening};
 use odeon_kernel::supervisor::{
     Backoff, ChildSpec, Counters, Restart, RootSupervisor, Strategy, Supervisor, SupervisorHandle,
     SupervisorOptions,
@@ -33,10 +33,10 @@ use odeon_model::Uuid;
 use odeon_model::config::BrokerConfig;
 use odeon_quorum::Quorum;
 
-use super::NodeError;
 use super::connect::{NodeWorker, Prepared};
 use super::health::Health;
 use super::open::Bound;
+use super::{NodeError, acls};
 
 mod coordinators;
 mod ground;
@@ -70,7 +70,7 @@ pub(super) struct TreeArguments {
     pub(super) tls: Arc<TlsListeners>,
     pub(super) request_log: bool,
     pub(super) sasl: super::sasl::Prepared,
-    pub(super) authorizer: Arc<dyn Authorizer>,
+    pub(super) authorization: acls::Authorization,
     pub(super) system: tokio::runtime::Handle,
 }
 
@@ -136,6 +136,7 @@ pub(super) async fn start_tree(
         actors: counters.clone(),
     });
     let gateway = Arc::new(gateway_state(&parts, handle.clone()));
+    acls::load_on_controller(&gateway, life.clone());
     let properties = &parts.config.properties;
     let quotas = ReplicationQuotas::new(parts.config.node_id, &parts.image, properties, &clock);
     let options =
@@ -217,8 +218,10 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
     let telemetry_max_bytes = telemetry_max_bytes.and_then(|bytes| i32::try_from(bytes).ok());
     GatewayState {
         node,
-        authorizer: parts.authorizer.clone(),
         tls: parts.tls.clone(),
+        authorizer: parts.authorization.authorizer.clone(),
+        acls: parts.authorization.acls.clone(),
+        audit: parts.authorization.audit.clone(),
         quotas: ClientQuotas::default(),
         metrics: RequestMetrics::default(),
         telemetry: Telemetry::new(telemetry_max_bytes.unwrap_or(0), parts.rng.clone()),
@@ -353,6 +356,7 @@ fn edge(
                     + &gateway.logins.prometheus()
                     + &metrics::of_logs(&gateway.node.logs)
                     + &gateway.tls.prometheus()
+                    + &acls::metrics(&gateway)
             })
         },
         clients: {
@@ -396,7 +400,9 @@ fn edge(
         let refreshers = refreshers
             .iter()
             .map(|one| one.child_spec(&clock, blocking));
-        listeners
+        let audit = acls::audit_writer(&gateway).into_iter();
+        audit
+            .chain(listeners)
             .chain(refreshers)
             .chain(super::tls::reloader(&gateway))
             .chain(console)

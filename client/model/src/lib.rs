@@ -2,6 +2,7 @@
 //!
 //! No I/O, no protocol, no dependencies on other rooms.
 
+pub mod acl;
 pub mod config;
 mod error_code;
 mod ids;

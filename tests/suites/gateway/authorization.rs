@@ -19,6 +19,7 @@ use super::samples::{GROUP, MISSING, TOPIC, World};
 
 mod cluster;
 mod consumers;
+mod every_version;
 mod rows;
 mod transactions;
 

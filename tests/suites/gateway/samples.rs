@@ -9,6 +9,7 @@ use odeon_protocol::{ApiKey, DecodeError, Request, decode_request_header, decode
 use odeon_tests::records::batch;
 use odeon_tests::{TestNode, frame_of};
 
+pub mod acls;
 mod admin;
 mod consumers;
 mod data;
@@ -134,6 +135,7 @@ pub fn all(world: &World) -> Vec<Sample> {
     logins::add(&mut samples);
     transactions::add(&mut samples, world);
     admin::add(&mut samples, world);
+    acls::add(&mut samples);
     samples.add(|version, label| m::ApiVersionsRequest {
         client_software_name: if version >= 3 { "odeon-tests" } else { "" }.to_owned(),
         client_software_version: match (version >= 3, label) {

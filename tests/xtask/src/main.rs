@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
+mod acls;
 mod adopt;
 mod codegen;
 mod compat;
@@ -52,6 +53,8 @@ enum Command {
     Compat(compat::Arguments),
     /// Compare Connect's converters, transforms and predicates with Kafka's own classes on generated records
     ConnectData(connect_data::Arguments),
+    /// Compare ACL verdicts and filters with Kafka's StandardAuthorizer on generated cases
+    Acls(acls::Arguments),
     /// Test and measure Connect with real processes, Apache Kafka and a Singer tap
     Connect(connect::Arguments),
     /// Take over directories that Apache Kafka wrote, cleanly stopped and killed
@@ -142,6 +145,7 @@ fn main() -> ExitCode {
         Command::Records { fixtures } => records::run(fixtures),
         Command::Compat(arguments) => compat::run(&arguments),
         Command::ConnectData(arguments) => connect_data::run(&arguments),
+        Command::Acls(arguments) => acls::run(&arguments),
         Command::Connect(arguments) => connect::run(&arguments),
         Command::Adopt => adopt::run(),
         Command::Crash { kills, seed } => crash::kills(kills, seed),

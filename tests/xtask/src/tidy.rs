@@ -75,6 +75,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "connect-data",
             "client",
             "actors",
+            "security",
             "metadata",
             "log",
             "mesh",

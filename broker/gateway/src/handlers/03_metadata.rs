@@ -58,7 +58,7 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
     let topics = match asked(context, &request) {
         Asked::All => image
             .topics()
-            .filter(|topic| context.allows_topic(Operation::Describe, &topic.name))
+            .filter(|topic| context.shows_topic(&topic.name))
             .map(|topic| describe(context, &image, topic, with_operations))
             .collect(),
         Asked::Some(topics) => some(context, &image, topics, &request).await,
@@ -77,7 +77,7 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
 pub fn cluster_operations(context: &RequestContext, wanted: bool) -> i32 {
     match wanted {
         false => OPERATIONS_OMITTED,
-        true if !context.allows_cluster(Operation::Describe) => 0,
+        true if !context.shows(Operation::Describe, Resource::CLUSTER) => 0,
         true => context.authorized_operations(ResourceKind::Cluster, Resource::CLUSTER.name),
     }
 }
@@ -172,8 +172,9 @@ async fn some(
                 Some(topic) if context.allows_topic(Operation::Describe, &topic.name) => {
                     describe(context, image, topic, with_operations)
                 }
-                // A topic that may not be seen looks like one that is not there.
-                _ => refused(None, id, ErrorCode::UnknownTopicId),
+                // UNKNOWN_TOPIC_ID would tell the client that its topic was deleted.
+                Some(_) => refused(None, id, ErrorCode::TopicAuthorizationFailed),
+                None => refused(None, id, ErrorCode::UnknownTopicId),
             }),
             (Some(name), _) if !context.allows_topic(Operation::Describe, &name) => {
                 answers.push(refused(
@@ -212,7 +213,7 @@ async fn absent(
                 Uuid::ZERO,
                 ErrorCode::UnknownTopicOrPartition,
             ));
-        } else if !context.allows_cluster(Operation::Create)
+        } else if !context.holds(Operation::Create, Resource::CLUSTER)
             && !context.allows_topic(Operation::Create, &name)
         {
             answers.push(refused(

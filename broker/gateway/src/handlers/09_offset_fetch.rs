@@ -122,7 +122,7 @@ async fn find(
     let image = context.node().image.get();
     let Some(asked) = asked else {
         let mut found = coordinator.fetch(from).await?;
-        found.retain(|topic| context.allows_topic(Operation::Describe, &topic.topic));
+        found.retain(|topic| context.shows_topic(&topic.topic));
         if context.api_version >= 10 {
             found.retain_mut(|topic| {
                 let id = image.topic(&topic.topic).map(|topic| topic.id);

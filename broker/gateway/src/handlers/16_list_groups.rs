@@ -18,7 +18,7 @@ use odeon_protocol::messages::list_groups_response::ListedGroup;
 use odeon_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
 use super::repeats::retain_first;
-use crate::authorizer::Operation;
+use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 
 /// The versions served.
@@ -45,7 +45,7 @@ pub async fn handle(
         states: request.states_filter,
         types: request.types_filter,
     };
-    let all = context.allows_cluster(Operation::Describe);
+    let all = context.holds(Operation::Describe, Resource::CLUSTER);
     let mut response = ListGroupsResponse::default();
     let all_here = context.node().groups.all().into_iter();
     let asked = all_here.map(|(_, coordinator)| {
@@ -61,9 +61,9 @@ pub async fn handle(
                 continue;
             }
         };
-        let seen = listed
-            .into_iter()
-            .filter(|group| all || context.allows_group(Operation::Describe, &group.group_id));
+        let seen = listed.into_iter().filter(|group| {
+            all || context.shows(Operation::Describe, Resource::group(&group.group_id))
+        });
         response.groups.extend(seen.map(|group| ListedGroup {
             group_id: group.group_id,
             protocol_type: group.protocol_type,

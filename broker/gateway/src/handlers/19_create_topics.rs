@@ -21,7 +21,7 @@ use odeon_protocol::messages::create_topics_response::{
 use odeon_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use super::lookup;
-use crate::authorizer::Operation;
+use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 use crate::response::brief;
 
@@ -33,7 +33,7 @@ pub async fn handle(
     context: &RequestContext,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    let may_create_all = context.allows_cluster(Operation::Create);
+    let may_create_all = context.holds(Operation::Create, Resource::CLUSTER);
     // A topic that is named twice is answered once.
     let names = request.topics.iter().map(|topic| &*topic.name);
     let mut repeated = lookup::repeated(names);
@@ -137,7 +137,7 @@ fn answer(context: &RequestContext, created: TopicCreation) -> CreatableTopicRes
         error_message: None,
         ..Default::default()
     };
-    if context.allows_topic(Operation::DescribeConfigs, &created.name) {
+    if context.shows(Operation::DescribeConfigs, Resource::topic(&created.name)) {
         let configs = context.node().describe_topic(&created.configs);
         let configs = configs.into_iter().map(|config| CreatableTopicConfigs {
             name: config.name.to_string(),

@@ -7,7 +7,8 @@
 //! | 5 | error message (KIP-599) |
 //! | 6 | by topic id (KIP-516) |
 //!
-//! Deviations: the topics of the coordinators cannot be deleted.
+//! Deviations: the topics of the coordinators cannot be deleted. A client that may not delete a topic gets
+//! TOPIC_AUTHORIZATION_FAILED even if the topic does not exist.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -17,7 +18,6 @@ use odeon_model::{ErrorCode, Uuid};
 use odeon_protocol::messages::delete_topics_response::DeletableTopicResult;
 use odeon_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-use crate::authorizer::Operation;
 use crate::context::RequestContext;
 use crate::response::brief;
 
@@ -148,20 +148,14 @@ fn permitted(
     let image = context.node().image.get();
     match name {
         Some(_) if !id.is_zero() => Err(ErrorCode::InvalidRequest),
-        Some(name) if !context.allows_topic(Operation::Delete, name) => {
+        Some(name) if !context.allows_deleting_topic(name) => {
             Err(ErrorCode::TopicAuthorizationFailed)
         }
         Some(name) => Ok(TopicRef::Name(name.clone())),
         None => {
             let topic = image.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId)?;
-            if !context.allows_topic(Operation::Delete, &topic.name) {
-                // An id must not tell that a topic is there.
-                let visible = context.allows_topic(Operation::Describe, &topic.name);
-                return Err(if visible {
-                    ErrorCode::TopicAuthorizationFailed
-                } else {
-                    ErrorCode::UnknownTopicId
-                });
+            if !context.allows_deleting_topic(&topic.name) {
+                return Err(ErrorCode::TopicAuthorizationFailed);
             }
             Ok(TopicRef::Id(id))
         }

@@ -19,7 +19,7 @@ use odeon_model::ErrorCode;
 use odeon_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
 use super::transactions;
-use crate::authorizer::Operation;
+use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 
 /// The versions served.
@@ -74,11 +74,10 @@ async fn take_over(
 /// A producer without a transaction gets a new id for a new epoch, whatever it had before.
 async fn allocate(context: &RequestContext) -> Result<Producer, ErrorCode> {
     let node = context.node();
-    let image = node.image.get();
-    let may_write = context.allows_cluster(Operation::IdempotentWrite)
-        || image
-            .topics()
-            .any(|topic| context.allows_topic(Operation::Write, &topic.name));
+    // The last check repeats the first, so that a denial is audited.
+    let may_write = context.holds(Operation::IdempotentWrite, Resource::CLUSTER)
+        || context.may_write_some_topic()
+        || context.allows_cluster(Operation::IdempotentWrite);
     if !may_write {
         return Err(ErrorCode::ClusterAuthorizationFailed);
     }

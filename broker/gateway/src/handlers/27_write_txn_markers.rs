@@ -23,7 +23,7 @@ use odeon_protocol::messages::write_txn_markers_response::{
 };
 use odeon_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use crate::authorizer::Operation;
+use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 
 /// The versions served.
@@ -34,7 +34,7 @@ pub async fn handle(
     context: &RequestContext,
     request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
-    let is_allowed = context.allows_cluster(Operation::Alter)
+    let is_allowed = context.holds(Operation::Alter, Resource::CLUSTER)
         || context.allows_cluster(Operation::ClusterAction);
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in request.markers {

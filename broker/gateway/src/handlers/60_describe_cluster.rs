@@ -130,6 +130,7 @@ fn brokers(context: &RequestContext, request: &DescribeClusterRequest) -> Descri
             context,
             request.include_cluster_authorized_operations,
         ),
+        unknown_tagged_fields: super::identity::fields(context, &request.unknown_tagged_fields),
         ..Default::default()
     }
 }

@@ -57,7 +57,7 @@ async fn describe(context: &RequestContext, id: &str) -> Result<TransactionState
             }),
         }
     }
-    topics.retain(|topic| context.allows_topic(Operation::Describe, &topic.topic));
+    topics.retain(|topic| context.shows_topic(&topic.topic));
     Ok(TransactionState {
         transactional_id: id.to_owned(),
         transaction_state: described.state.name().to_owned(),

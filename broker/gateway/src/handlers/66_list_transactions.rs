@@ -81,7 +81,7 @@ async fn list(
     listed.retain(|one| {
         let id = &*one.transactional_id;
         pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
-            && context.allows(Operation::Describe, Resource::transactional_id(id))
+            && context.shows(Operation::Describe, Resource::transactional_id(id))
     });
     Ok(listed)
 }

@@ -69,7 +69,7 @@ async fn heartbeat(
         pattern: request.subscribed_topic_regex,
         assignor: request.server_assignor,
         owned,
-        may_describe: TopicFilter::new(move |topic| asker.allows_topic(Operation::Describe, topic)),
+        may_describe: TopicFilter::new(move |topic| asker.shows_topic(topic)),
     };
     coordinator.consumer_heartbeat(asked).await
 }

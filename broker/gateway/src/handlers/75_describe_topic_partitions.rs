@@ -58,12 +58,12 @@ pub async fn handle(
     }
     for name in names {
         let from = std::mem::take(&mut first_partition);
-        if !context.allows_topic(Operation::Describe, &name) {
-            if !all {
-                response
-                    .topics
-                    .push(refused(name, ErrorCode::TopicAuthorizationFailed));
-            }
+        if all && !context.shows_topic(&name) {
+            continue;
+        }
+        if !all && !context.allows_topic(Operation::Describe, &name) {
+            let hidden = refused(name, ErrorCode::TopicAuthorizationFailed);
+            response.topics.push(hidden);
             continue;
         }
         let Some(topic) = image.topic(&name) else {

@@ -2,6 +2,7 @@
 
 use super::definition::ConfigDef;
 
+mod acls;
 mod cluster;
 mod groups;
 mod logins;
@@ -13,7 +14,8 @@ mod tiered;
 mod transactions;
 
 /// All themes; each is sorted by name, together they are not.
-pub(super) static ALL: [&[ConfigDef]; 9] = [
+pub(super) static ALL: [&[ConfigDef]; 10] = [
+    acls::KEYS,
     cluster::KEYS,
     groups::KEYS,
     logins::KEYS,

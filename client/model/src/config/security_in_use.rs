@@ -29,14 +29,14 @@ pub(super) enum Relevance {
 const SECURITY_KEYS: &[(Relevance, &str)] = &[
     (Relevance::Always,
         "alter.config.policy.class.name authorizer.class.name client.quota.callback.class config.providers
-         create.topic.policy.class.name listener.security.protocol.map odeon.cluster.secret*
+         create.topic.policy.class.name listener.security.protocol.map odeon.audit.* odeon.cluster.secret*
          remote.log.storage.system.enable security.inter.broker.protocol"),
     (Relevance::Tls, "odeon.ssl.* ssl.*"),
     (Relevance::Mechanism("GSSAPI"), "sasl.kerberos.*"),
     (Relevance::Mechanism("OAUTHBEARER"), "sasl.oauthbearer.*"),
     (Relevance::Sasl, "connections.max.reauth.ms delegation.token.* odeon.sasl.* sasl.*"),
     (Relevance::Secured,
-        "allow.everyone.if.no.acl.found principal.builder.class security.providers super.users"),
+        "allow.everyone.if.no.acl.found odeon.acl.* principal.builder.class security.providers super.users"),
 ];
 
 /// Returns when a broker setting matters for security; `None` if it is no security setting.

@@ -89,7 +89,7 @@ const MARKS: &[Mark] = &[
          principal.builder.class sasl.*"),
 
     // Authorization.
-    broker(JAVA, "authorizer.class.name"),
+    broker(Honoured, "allow.everyone.if.no.acl.found authorizer.class.name super.users"),
 
     // Quotas.
     row(Scope::Quota, Honoured, "consumer_byte_rate producer_byte_rate"),

@@ -12,7 +12,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     string(
         "authorizer.class.name",
         text(""),
-        "Authorizer that decides what principals may do; blank allows everything.",
+        "`org.apache.kafka.metadata.authorizer.StandardAuthorizer` enables ACLs; blank allows everything.",
     )
     .low(),
     long(
