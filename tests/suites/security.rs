@@ -12,5 +12,8 @@ mod sasl_settings;
 mod scram_users;
 mod secrets;
 mod tls;
+mod acl_cli;
 pub mod acls;
+mod audit;
 mod kafka_verdicts;
+mod quotas;

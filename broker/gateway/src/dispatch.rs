@@ -140,6 +140,10 @@ impl Request {
 /// Starts a request: when this returns, the batches of a Produce are with their leaders, and an OffsetCommit
 /// is with its group's coordinator.
 pub(crate) fn start(request: Request) -> Started {
+    crate::quotas::timed(request, start_handler)
+}
+
+fn start_handler(request: Request) -> Started {
     if request.unsupported_api_versions {
         let context = request.context;
         return Started {
@@ -250,15 +254,12 @@ fn finish<A: Response + 'static>(
     let (gateway, node) = (&context.gateway, context.node());
     let now = node.clock.monotonic();
     let total = now.saturating_sub(context.arrived);
-    let usage = Usage {
+    let waits = |answer: &A| handlers::mutations::waits(api, context.api_version, answer);
+    let throttle = context.throttle(Usage {
         api,
-        request_bytes: context.request_bytes,
         record_bytes: answer.as_ref().map_or(0, Response::record_bytes),
-    };
-    let (principal, client_id) = (&context.peer.principal, &context.client_id);
-    let throttle = gateway
-        .quotas
-        .throttle(&node.image, principal, client_id, &usage, now);
+        waits_for_mutations: answer.as_ref().is_some_and(waits),
+    });
     let mut error = false;
     let outcome = match answer {
         None => Outcome::Nothing { throttle },

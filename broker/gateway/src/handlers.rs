@@ -130,6 +130,7 @@ pub mod update_features;
 pub mod write_txn_markers;
 
 mod acls;
+mod audited;
 pub mod configs;
 mod controllers;
 mod delegation;
@@ -137,6 +138,7 @@ pub mod groups;
 mod identity;
 pub mod lookup;
 mod produce_limits;
+pub(crate) mod mutations;
 mod read;
 mod repeats;
 mod replica_selector;

@@ -1,213 +1,168 @@
-//! Client quotas: how long a client must wait after an answer.
+//! Client quotas: how long a client must wait after a response.
 //!
-//! The answer leaves at once and names the time in `throttle_time_ms`; then the connection is muted for
-//! it (KIP-219). Each broker counts for itself, as in Kafka.
+//! The response is sent immediately with the time in `throttle_time_ms`, and the connection is then muted for that
+//! time (KIP-219). Each broker counts for itself.
 //!
-//! | quota | counted |
-//! |---|---|
-//! | `producer_byte_rate` | the bytes of Produce requests |
-//! | `consumer_byte_rate` | the bytes of records in answers to Fetch |
+//! | quota | counted | may be saved up |
+//! |---|---|---|
+//! | `producer_byte_rate` | the bytes of Produce requests | 1 s |
+//! | `consumer_byte_rate` | the bytes of records in Fetch responses | 1 s |
+//! | `request_percentage` | the time for which requests are polled | 1 s |
+//! | `controller_mutation_rate` | partitions created and deleted | 11 s, as in Kafka |
+//! | `connection_creation_rate` | connections from an address | 1 s |
 //!
-//! Deviations: a second's worth may be saved up, where Kafka's default windows allow ten. The other
-//! quotas are kept and described, but bound nobody: `request_percentage`, because requests have no
-//! threads of their own here, `controller_mutation_rate` and `connection_creation_rate`.
+//! Deviations: Kafka lets a client save up ten seconds of the other quotas too, and counts mutations at the controller.
 
-use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use odeon_actors::quota::Quota;
-use odeon_kernel::Watch;
 use odeon_kernel::locks;
-use odeon_metadata::{ClientQuota, MetadataImage};
+use odeon_metadata::{MetadataImage, QuotaFilter, QuotaMatch};
 use odeon_protocol::ApiKey;
 
-/// How long a client waits at most for one answer: its connection's end is not noticed meanwhile.
-const WAIT_MAX: Duration = Duration::from_secs(30);
-/// An answer to Fetch holds no more than is allowed in this time, as in Kafka.
+use crate::context::{GatewayState, RequestContext};
+
+mod buckets;
+mod request_time;
+
+use buckets::{Account, Buckets, Kind};
+pub(crate) use request_time::timed;
+
+/// The longest time for which a connection is muted. The node does not notice a disconnect meanwhile.
+const MAX_WAIT: Duration = Duration::from_secs(30);
+/// The longest delay for `request_percentage` and `connection_creation_rate`, as with Kafka's default window.
+const MAX_SHORT_WAIT: Duration = Duration::from_secs(1);
+/// A Fetch response holds no more than the quota allows in this time, as in Kafka.
 const FETCH_SECONDS: u64 = 10;
-/// Clients whose use is remembered. More than that at once are not bounded.
-const CLIENTS_MAX: usize = 10_000;
 
-/// What one request took of a quota.
+/// What one request used.
 #[derive(Debug, Clone, Copy)]
-pub struct Usage {
-    /// The API called.
-    pub api: ApiKey,
-    /// Bytes of the request's frame.
-    pub request_bytes: u64,
-    /// Bytes of records in the answer.
-    pub record_bytes: u64,
+pub(crate) struct Usage {
+    pub(crate) api: ApiKey,
+    /// Bytes of records in the response.
+    pub(crate) record_bytes: u64,
+    /// Whether the client has to wait if it has overdrawn its `controller_mutation_rate`.
+    pub(crate) waits_for_mutations: bool,
 }
 
-impl Usage {
-    /// The quota that it counts for, and how much.
-    fn counts(&self) -> Option<(&'static str, u64)> {
-        match self.api {
-            ApiKey::Produce => Some(("producer_byte_rate", self.request_bytes)),
-            ApiKey::Fetch => Some(("consumer_byte_rate", self.record_bytes)),
-            _ => None,
-        }
-    }
-}
-
-/// Who shares what is allowed: a quota's key, and the user and the client id if each has its own.
-type Shared = (&'static str, Option<String>, Option<String>);
-
-/// What clients have used.
+/// What clients have used of their quotas.
 #[derive(Debug, Default)]
 pub struct ClientQuotas {
-    used: Mutex<HashMap<Shared, Quota>>,
+    buckets: Mutex<Buckets>,
+    /// Whether any request was ever timed. Until then, no response needs to look up `request_percentage`.
+    has_timed: AtomicBool,
 }
 
 impl ClientQuotas {
-    /// How long the client has to wait after this. `principal` is `User:NAME`.
-    pub fn throttle(
-        &self,
-        image: &Watch<MetadataImage>,
-        principal: &str,
-        client_id: &str,
-        usage: &Usage,
-        now: Duration,
-    ) -> Duration {
-        let Some((key, bytes)) = usage.counts() else {
-            return Duration::ZERO;
-        };
-        let user = user_of(principal);
-        let Some(quota) = image.get().client_quota(key, user, client_id) else {
-            return Duration::ZERO;
-        };
-        let ClientQuota {
-            value,
-            by_user,
-            by_client_id,
-        } = quota;
-        let shared = (
-            key,
-            by_user.then(|| user.to_owned()),
-            by_client_id.then(|| client_id.to_owned()),
-        );
-        self.spend(shared, value as u64, bytes, now)
-    }
-
-    /// The most bytes of records that an answer to Fetch should hold: more would be waited for too long to keep
-    /// the client to its rate.
+    /// The most bytes of records that a Fetch response should hold. With more, the client would have to wait too long
+    /// to keep to its rate.
     pub fn fetch_bytes_max(image: &MetadataImage, principal: &str, client_id: &str) -> Option<u64> {
-        let quota = image.client_quota("consumer_byte_rate", user_of(principal), client_id)?;
+        let quota = image.client_quota(Kind::FetchedBytes.key(), user_of(principal), client_id)?;
         Some((quota.value as u64).saturating_mul(FETCH_SECONDS))
     }
+}
 
-    fn spend(&self, shared: Shared, rate: u64, bytes: u64, now: Duration) -> Duration {
-        let mut used = locks::lock(&self.used);
-        if used.len() >= CLIENTS_MAX && !used.contains_key(&shared) {
-            used.retain(|_, quota| quota.wait(now).is_some());
-            if used.len() >= CLIENTS_MAX {
-                return Duration::ZERO;
-            }
+impl RequestContext {
+    /// Charges the client for a request, and returns how long it has to wait.
+    pub(crate) fn throttle(&self, usage: Usage) -> Duration {
+        let mut wait = match usage.api {
+            ApiKey::Produce => self.charge(Kind::ProducedBytes, self.request_bytes as f64),
+            ApiKey::Fetch => self.charge(Kind::FetchedBytes, usage.record_bytes as f64),
+            _ if usage.waits_for_mutations => self.charge_mutations(0),
+            _ => Duration::ZERO,
+        };
+        if self.gateway.quotas.has_timed.load(Ordering::Relaxed) {
+            wait = wait.max(self.charge(Kind::RequestTime, 0.0).min(MAX_SHORT_WAIT));
         }
-        let quota = used.entry(shared).or_insert_with(|| Quota::new(rate, now));
-        quota.set_rate(rate, now);
-        quota.spend(bytes, now);
-        quota.forgive(WAIT_MAX);
-        quota.wait(now).unwrap_or_default().min(WAIT_MAX)
+        wait.min(MAX_WAIT)
+    }
+
+    /// Charges the client for created or deleted partitions, and returns the time until its quota is not overdrawn.
+    pub(crate) fn charge_mutations(&self, partitions: usize) -> Duration {
+        self.charge(Kind::Mutations, partitions as f64)
+    }
+
+    fn charge(&self, kind: Kind, amount: f64) -> Duration {
+        let Some(account) = self.account(kind) else {
+            return Duration::ZERO;
+        };
+        let now = self.node().clock.monotonic();
+        let mut buckets = locks::lock(&self.gateway.quotas.buckets);
+        buckets.of(&account, now).spend(amount)
+    }
+
+    /// The client's quota of a kind, if it has one.
+    fn account(&self, kind: Kind) -> Option<Account<'_>> {
+        let user = user_of(&self.peer.principal);
+        let image = self.node().image.get();
+        let quota = image.client_quota(kind.key(), user, &self.client_id)?;
+        Some(Account {
+            kind,
+            rate: quota.value,
+            user,
+            is_per_user: quota.by_user,
+            client: quota.by_client_id.then_some(&self.client_id),
+        })
     }
 }
 
-/// The name that quotas have for a principal `User:NAME`.
+/// Applies `connection_creation_rate` to a new connection, before anything is read from it. A connection over the rate
+/// is delayed for up to a second. Returns false if that is not enough, and the connection must be closed.
+pub(crate) async fn admit_connection(gateway: &GatewayState, host: &str) -> bool {
+    let clock = &gateway.node.clock;
+    let Some(rate) = connection_rate(&gateway.node.image.get(), host) else {
+        return true;
+    };
+    let account = Account {
+        kind: Kind::Connections,
+        rate,
+        user: "",
+        is_per_user: false,
+        client: Some(host),
+    };
+    let wait = locks::lock(&gateway.quotas.buckets)
+        .of(&account, clock.monotonic())
+        .spend_within(1.0, MAX_SHORT_WAIT);
+    if wait.is_none() {
+        let rejected = &gateway.metrics.connections_refused;
+        rejected.fetch_add(1, Ordering::Relaxed);
+        tracing::debug!(
+            host,
+            "rejected a client connection: connection_creation_rate is exceeded"
+        );
+    }
+    if wait != Some(Duration::ZERO) {
+        clock.sleep(wait.unwrap_or(MAX_SHORT_WAIT)).await;
+    }
+    wait.is_some()
+}
+
+/// The quota of an address, or else the default for all addresses.
+fn connection_rate(image: &MetadataImage, host: &str) -> Option<f64> {
+    let key = Kind::Connections.key();
+    let of =
+        |name: Option<&str>| image.quota(&vec![("ip".to_owned(), name.map(str::to_owned))], key);
+    // An IPv6 address has several spellings.
+    let spelled_otherwise = || {
+        let address = host.parse::<IpAddr>().ok().filter(IpAddr::is_ipv6)?;
+        let filter = QuotaFilter {
+            kinds: vec![("ip".to_owned(), QuotaMatch::Any)],
+            strict: true,
+        };
+        let mut quotas = image.quotas(&filter);
+        quotas.find_map(|(entity, values)| {
+            let is_same = entity.first()?.1.as_ref()?.parse() == Ok(address);
+            values.get(key).copied().filter(|_| is_same)
+        })
+    };
+    of(Some(host))
+        .or_else(spelled_otherwise)
+        .or_else(|| of(None))
+}
+
+/// The name that quotas use for a principal `User:NAME`.
 fn user_of(principal: &str) -> &str {
     principal.strip_prefix("User:").unwrap_or(principal)
-}
-
-#[cfg(test)]
-mod tests {
-    use odeon_schema::metadata::ClientQuotaRecord;
-    use odeon_schema::metadata::client_quota_record::EntityData;
-
-    use super::*;
-
-    const SECOND: Duration = Duration::from_secs(1);
-
-    fn image(kind: &str, name: Option<&str>, key: &str, value: f64) -> Watch<MetadataImage> {
-        let entity = EntityData {
-            entity_type: kind.to_owned(),
-            entity_name: name.map(str::to_owned),
-            ..Default::default()
-        };
-        let record = ClientQuotaRecord {
-            entity: vec![entity],
-            key: key.to_owned(),
-            value,
-            ..Default::default()
-        };
-        let mut image = MetadataImage::new("c");
-        image.apply(&record.into());
-        Watch::fixed(image)
-    }
-
-    fn produce(bytes: u64) -> Usage {
-        Usage {
-            api: ApiKey::Produce,
-            request_bytes: bytes,
-            record_bytes: 0,
-        }
-    }
-
-    #[test]
-    fn what_goes_beyond_the_rate_is_waited_for() {
-        let image = image("user", Some("ann"), "producer_byte_rate", 1_000.0);
-        let quotas = ClientQuotas::default();
-        let wait = |user: &str, client_id: &str, usage: &Usage, now| {
-            quotas.throttle(&image, user, client_id, usage, now)
-        };
-        assert_eq!(wait("User:ann", "a", &produce(999), SECOND), Duration::ZERO);
-        // Another client id of the same user shares its quota.
-        let waited = wait("User:ann", "b", &produce(2_001), SECOND);
-        assert!(waited > SECOND * 2 && waited < SECOND * 2 + SECOND / 100);
-        assert_eq!(
-            wait("User:ann", "a", &produce(1), SECOND * 9),
-            Duration::ZERO
-        );
-        let huge = wait("User:ann", "a", &produce(1 << 40), SECOND * 9);
-        assert_eq!(huge, WAIT_MAX);
-        let later = SECOND * 10 + WAIT_MAX;
-        assert_eq!(wait("User:ann", "a", &produce(1), later), Duration::ZERO);
-        assert_eq!(
-            wait("User:bob", "a", &produce(1 << 40), SECOND),
-            Duration::ZERO
-        );
-        let other = Usage {
-            api: ApiKey::Metadata,
-            ..produce(1 << 40)
-        };
-        assert_eq!(wait("User:ann", "a", &other, SECOND * 9), Duration::ZERO);
-    }
-
-    #[test]
-    fn under_a_default_each_client_id_has_its_own_quota() {
-        let image = image("client-id", None, "consumer_byte_rate", 1_000.0);
-        let quotas = ClientQuotas::default();
-        let fetch = Usage {
-            api: ApiKey::Fetch,
-            request_bytes: 1 << 40,
-            record_bytes: 600,
-        };
-        let wait = |id: &str| quotas.throttle(&image, "User:ann", id, &fetch, SECOND);
-        assert_eq!((wait("a"), wait("b")), (Duration::ZERO, Duration::ZERO));
-        assert!(wait("a") > Duration::ZERO);
-    }
-
-    #[test]
-    fn who_owes_nothing_is_forgotten_when_there_are_too_many() {
-        let image = image("client-id", None, "producer_byte_rate", 1_000.0);
-        let quotas = ClientQuotas::default();
-        for client in 0..CLIENTS_MAX * 2 {
-            let bytes = if client % 2 == 0 { 1 } else { 2_000 };
-            let id = client.to_string();
-            quotas.throttle(&image, "User:ann", &id, &produce(bytes), SECOND);
-        }
-        let used = quotas.used.lock().unwrap();
-        assert!(used.len() <= CLIENTS_MAX);
-        let debtor = ("producer_byte_rate", None, Some("1".to_owned()));
-        assert!(used.contains_key(&debtor));
-    }
 }

@@ -1,6 +1,6 @@
 //! Sets up a node's authorization: the built-in ACL authorizer and the audit log.
 
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -130,12 +130,18 @@ pub(super) fn metrics(gateway: &GatewayState) -> String {
 }
 
 /// Rejects a console that would show the names of topics and clients to the network, past the ACLs.
-pub(super) fn check_console(config: &BrokerConfig, address: SocketAddr) -> Result<(), NodeError> {
-    if !is_enabled(config) || address.ip().to_canonical().is_loopback() {
+pub(super) fn check_console(options: &NodeOptions) -> Result<(), NodeError> {
+    let is_loopback =
+        |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let exposed = options
+        .console
+        .as_ref()
+        .filter(|(host, _)| !is_loopback(host));
+    let Some((host, port)) = exposed.filter(|_| is_enabled(&options.config)) else {
         return Ok(());
-    }
+    };
     Err(NodeError::Unsupported(format!(
-        "the console cannot listen on {address} while authorizer.class.name is set, because it does not apply \
+        "the console cannot listen on {host}:{port} while authorizer.class.name is set, because it does not apply \
          ACLs; use a loopback address or `--console off`"
     )))
 }

@@ -107,12 +107,6 @@ fn write(draft: &mut Draft, alteration: &QuotaAlteration) {
         if draft.image.quota(&alteration.entity, key) == *value {
             continue;
         }
-        if !matches!(&**key, "producer_byte_rate" | "consumer_byte_rate") {
-            tracing::warn!(
-                key,
-                "quota was stored but is not enforced: only producer_byte_rate and consumer_byte_rate are"
-            );
-        }
         let entity = alteration.entity.iter().map(|(kind, name)| EntityData {
             entity_type: kind.clone(),
             entity_name: name.clone(),

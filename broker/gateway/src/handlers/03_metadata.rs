@@ -229,7 +229,9 @@ async fn absent(
         return answers;
     }
     let names: Vec<String> = wanted.iter().map(|topic| topic.name.to_string()).collect();
-    let created = node.controller.create_topics(wanted, false).await;
+    let created =
+        super::mutations::create_topics(context, odeon_protocol::ApiKey::Metadata, wanted, false)
+            .await;
     let ids = created.iter().flatten().map(|topic| topic.topic_id);
     node.until_led(&ids.collect::<Vec<_>>()).await;
     let image = node.image.get();

@@ -61,12 +61,8 @@ pub async fn handle(
         }
     }
     if !wanted.is_empty() {
-        match context
-            .node()
-            .controller
-            .create_topics(wanted, request.validate_only)
-            .await
-        {
+        let api = odeon_protocol::ApiKey::CreateTopics;
+        match super::mutations::create_topics(context, api, wanted, request.validate_only).await {
             Ok(created) => {
                 if !request.validate_only {
                     let ids: Vec<_> = created.iter().map(|topic| topic.topic_id).collect();

@@ -81,7 +81,7 @@ pub async fn handle(
         };
     }
     let image = context.node().image.get();
-    match context.node().controller.delete_topics(topics).await {
+    match super::mutations::delete_topics(context, topics).await {
         Ok(results) => {
             for ((_, name, id), result) in wanted.into_iter().zip(results) {
                 let known = name.as_deref().and_then(|name| image.topic(name));

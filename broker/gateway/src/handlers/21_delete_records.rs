@@ -46,6 +46,12 @@ pub async fn handle(
             let index = partition.partition_index;
             let wait = deadline.saturating_sub(clock.monotonic());
             let done = delete(context, &topic.name, index, partition.offset, wait).await;
+            if let Ok(offset) = done {
+                context.audit("records_deleted", |event| {
+                    let event = event.with("topic", &topic.name).with("partition", index);
+                    event.with("offset", offset)
+                });
+            }
             partitions.push(DeleteRecordsPartitionResult {
                 partition_index: index,
                 low_watermark: done.unwrap_or(-1),

@@ -63,12 +63,7 @@ pub async fn handle(
     }
     if !wanted.is_empty() {
         let asked: Vec<String> = wanted.iter().map(|topic| topic.name.clone()).collect();
-        match context
-            .node()
-            .controller
-            .create_partitions(wanted, request.validate_only)
-            .await
-        {
+        match super::mutations::create_partitions(context, wanted, request.validate_only).await {
             Ok(done) => {
                 if !request.validate_only {
                     let ids: Vec<_> = done.iter().map(|topic| topic.topic_id).collect();

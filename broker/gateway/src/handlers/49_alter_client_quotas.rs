@@ -6,7 +6,7 @@
 //! | 1 | flexible |
 //!
 //! Deviations: addresses are named by numbers and not by hosts. An entity that is named twice is refused
-//! altogether, where Kafka does what was asked first. Which quotas bound anybody says [`crate::quotas`].
+//! altogether, where Kafka does what was asked first. [`crate::quotas`] enforces the quotas.
 
 use std::ops::RangeInclusive;
 
@@ -57,8 +57,7 @@ async fn alter(
     if !context.allows_cluster(Operation::AlterConfigs) {
         return Err(ErrorCode::ClusterAuthorizationFailed.into());
     }
-    let controller = &context.node().controller;
-    controller.alter_quotas(alterations, validate_only).await
+    super::audited::alter_quotas(context, alterations, validate_only).await
 }
 
 fn answer((asked, result): (QuotaAlteration, Result<(), Refusal>)) -> EntryData {

@@ -76,7 +76,7 @@ pub async fn alter(
         replace_all,
         validate_only,
     };
-    let results = context.node().controller.alter_configs(wanted).await;
+    let results = super::audited::alter_configs(context, wanted).await;
     if changes_tls {
         // The listener logs a failure.
         let _ = context.gateway.tls.refresh(context.node()).await;

@@ -18,6 +18,9 @@ pub(super) async fn serve(
     mut peer: Peer,
     config: ListenerConfig,
 ) {
+    if !crate::quotas::admit_connection(&gateway, &peer.host).await {
+        return;
+    }
     let (limits, sasl) = (config.connection, config.sasl);
     if config.tls.is_none() && sasl.is_none() {
         let (read, write) = stream.into_split();

@@ -92,9 +92,8 @@ const MARKS: &[Mark] = &[
     broker(Honoured, "allow.everyone.if.no.acl.found authorizer.class.name super.users"),
 
     // Quotas.
-    row(Scope::Quota, Honoured, "consumer_byte_rate producer_byte_rate"),
-    row(Scope::Quota, Unsupported("this quota is not enforced"),
-        "connection_creation_rate controller_mutation_rate request_percentage"),
+    row(Scope::Quota, Honoured,
+        "connection_creation_rate consumer_byte_rate controller_mutation_rate producer_byte_rate request_percentage"),
     broker(NotApplicable("Odeon's quotas do not use sample windows"),
         "alter.log.dirs.replication.quota.* controller.quota.* quota.window.* replication.quota.*"),
 

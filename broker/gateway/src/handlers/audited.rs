@@ -1,0 +1,83 @@
+//! Changes settings and quotas through the controller, and writes the changes to the audit log.
+
+use odeon_actors::controller::{AlterConfigs, ConfigResult, QuotaAlteration, Refusal};
+use odeon_model::ErrorCode;
+
+use crate::audit::AuditEvent;
+use crate::context::RequestContext;
+
+/// Audits a change that was made, or that may have been made because the request timed out.
+fn audit(
+    context: &RequestContext,
+    event: &'static str,
+    code: ErrorCode,
+    describe: impl FnOnce(AuditEvent) -> AuditEvent,
+) {
+    match code {
+        ErrorCode::None => context.audit(event, describe),
+        ErrorCode::RequestTimedOut => context.audit(event, |one| describe(one).failed(code.name())),
+        _ => {}
+    }
+}
+
+/// Only the keys are audited, because values may be secrets.
+pub(super) async fn alter_configs(
+    context: &RequestContext,
+    request: AlterConfigs,
+) -> Result<Vec<ConfigResult>, Refusal> {
+    let is_audited = !request.validate_only && context.gateway.audit.records_changes();
+    let audited = is_audited.then(|| request.resources.clone());
+    let results = context.node().controller.alter_configs(request).await;
+    for (position, change) in audited.iter().flatten().enumerate() {
+        let code = match &results {
+            Ok(results) => results
+                .get(position)
+                .map_or(ErrorCode::None, |one| one.error),
+            Err(refusal) => refusal.code,
+        };
+        audit(context, "config_changed", code, |event| {
+            let keys: Vec<_> = change.operations.iter().map(|one| &*one.name).collect();
+            let kind = format!("{:?}", change.resource.kind).to_lowercase();
+            let event = event.with("resource_type", kind);
+            event
+                .with("resource", &change.resource.name)
+                .with("keys", keys.join(","))
+        });
+    }
+    results
+}
+
+pub(super) async fn alter_quotas(
+    context: &RequestContext,
+    alterations: Vec<QuotaAlteration>,
+    validate_only: bool,
+) -> Result<Vec<Result<(), Refusal>>, Refusal> {
+    let is_audited = !validate_only && context.gateway.audit.records_changes();
+    let audited = is_audited.then(|| alterations.clone());
+    let results = context
+        .node()
+        .controller
+        .alter_quotas(alterations, validate_only)
+        .await;
+    for (position, change) in audited.iter().flatten().enumerate() {
+        let refusal = match &results {
+            Ok(results) => results.get(position).and_then(|one| one.as_ref().err()),
+            Err(refusal) => Some(refusal),
+        };
+        let code = refusal.map_or(ErrorCode::None, |refusal| refusal.code);
+        audit(context, "quota_changed", code, |event| {
+            let event = event.with("entity", pairs(&change.entity, "<default>"));
+            event.with("quotas", pairs(&change.quotas, "<removed>"))
+        });
+    }
+    results
+}
+
+/// `key=value,key=value`, with `absent` for a missing value.
+fn pairs(pairs: &[(String, Option<impl ToString>)], absent: &str) -> String {
+    let texts = pairs.iter().map(|(key, value)| match value {
+        Some(value) => format!("{key}={}", value.to_string()),
+        None => format!("{key}={absent}"),
+    });
+    texts.collect::<Vec<_>>().join(",")
+}

@@ -1,0 +1,115 @@
+//! `odeon acl` and `odeon whoami`.
+
+use odeon_tests::TestNode;
+use serde_json::Value;
+
+use super::acls::{CLASS, CLASS_KEY, with_acls};
+use crate::cli::odeon;
+
+/// The exit code, and what the command printed on both streams.
+fn run(node: &TestNode, line: &str) -> (i32, String) {
+    let bootstrap = node.address().to_string();
+    let arguments: Vec<_> = line.split(' ').chain(["-b", &bootstrap]).collect();
+    let output = odeon(&arguments, "");
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    (output.status.code().unwrap(), text)
+}
+
+fn ok(node: &TestNode, line: &str) -> String {
+    let (code, text) = run(node, line);
+    assert_eq!(code, 0, "{line}: {text}");
+    text
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn acls_are_added_listed_explained_and_removed() {
+    let node = with_acls()
+        .set("super.users", "User:ANONYMOUS")
+        .start()
+        .await;
+    assert_eq!(ok(&node, "whoami"), "User:ANONYMOUS\n");
+    ok(
+        &node,
+        "acl allow alice --produce orders --consume paid --group billing",
+    );
+    ok(
+        &node,
+        "acl add * Write,DESCRIBE_CONFIGS topic:ord --prefix --deny --host ::1",
+    );
+    assert_eq!(
+        ok(&node, "acl list --resource topic:orders"),
+        "PERMISSION  PRINCIPAL   OPERATION         RESOURCE      PATTERN   HOST\n\
+         allow       User:alice  write             topic:orders  literal   *\n\
+         deny        User:*      write             topic:ord     prefixed  0:0:0:0:0:0:0:1\n\
+         deny        User:*      describe-configs  topic:ord     prefixed  0:0:0:0:0:0:0:1\n"
+    );
+    assert_eq!(
+        ok(&node, "acl explain Alice write topic:orders"),
+        "Denied: User:Alice from 127.0.0.1 may not write topic:orders\n\
+         Reason: no ACL allows it\n\
+         Near miss: `allow User:alice to write topic orders`: its principal differs in case or spaces\n\
+         To allow it: odeon acl add User:Alice write topic:orders\n"
+    );
+    assert!(ok(&node, "acl explain ANONYMOUS alter cluster").contains("super.users"));
+
+    let explain = || -> Value {
+        serde_json::from_str(&ok(
+            &node,
+            "acl explain alice write topic:orders --host ::1 --json",
+        ))
+        .unwrap()
+    };
+    let denied = explain();
+    assert_eq!(denied["allowed"], false);
+    let fix = denied["fix"].as_str().unwrap();
+    assert_eq!(
+        fix,
+        "odeon acl remove 'User:*' write topic:ord --prefix --host 0:0:0:0:0:0:0:1 --deny"
+    );
+    ok(&node, &fix["odeon ".len()..].replace('\'', ""));
+    assert_eq!(explain()["allowed"], true);
+
+    assert_eq!(ok(&node, "acl remove alice --all").lines().count(), 4);
+    assert_eq!(ok(&node, "acl list --user alice --json"), "[]\n");
+    for (line, code, expected) in [
+        ("acl remove alice write topic:orders", 1, "no such ACL"),
+        ("acl add alice write topic:orders*", 2, "--prefix"),
+        (
+            "acl add alice write group:billing",
+            2,
+            "not an operation on a group",
+        ),
+        ("acl add alice eat topic:orders", 2, "must be one of"),
+        ("acl add alice read orders", 2, "TYPE:NAME"),
+    ] {
+        let (found, text) = run(&node, line);
+        assert!(
+            found == code && text.contains(expected),
+            "{line}: {found} {text}"
+        );
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn explain_needs_describe_on_the_cluster_and_whoami_needs_nothing() {
+    let node = with_acls().start().await;
+    let (code, text) = run(&node, "acl explain alice write topic:orders");
+    assert!(
+        code == 1 && text.contains("CLUSTER_AUTHORIZATION_FAILED"),
+        "{text}"
+    );
+    assert_eq!(ok(&node, "whoami"), "User:ANONYMOUS\n");
+    node.stop().await;
+}
+
+#[test]
+fn with_acls_the_console_must_be_on_loopback() {
+    let class = format!("{CLASS_KEY}={CLASS}");
+    let output = odeon(
+        &["--ephemeral", "--set", &class, "--console", "0.0.0.0:0"],
+        "",
+    );
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("loopback"));
+}
