@@ -1,4 +1,4 @@
 //! SASL mechanisms and ACL evaluation for Odeon.
 
-pub mod sasl;
 pub mod acl;
+pub mod sasl;

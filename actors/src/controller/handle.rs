@@ -6,8 +6,8 @@ use odeon_kernel::Slot;
 use odeon_model::acl::{Acl, AclFilter};
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, PartitionId, Uuid};
 
-use super::credentials::{ScramChange, TokenCommand};
 use super::acls::{AclChange, PackedAcl, PackedFilter, SizeLimit};
+use super::credentials::{ScramChange, TokenCommand};
 use super::link::{ControllerLink, Courier};
 use super::message::{
     AlterConfigs, AlterPartition, AlteredPartition, AssignDirectories, BrokerHeartbeat,

@@ -7,8 +7,8 @@ use odeon_quorum::{Proposed, QuorumRole};
 use ractor::RpcReplyPort;
 use serde::{Deserialize, Serialize};
 
-use super::credentials::{ScramChange, TokenCommand};
 use super::acls::{AclChange, AclOutcome};
+use super::credentials::{ScramChange, TokenCommand};
 use super::message::{
     AlterConfigs, AlterPartition, AlteredPartition, AssignDirectories, BrokerHeartbeat,
     BrokerRegistration, ConfigResult, Election, ElectionResult, FeatureUpdate, HeartbeatReply,

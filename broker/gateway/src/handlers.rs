@@ -24,10 +24,10 @@ pub mod api_versions;
 pub mod consumer_group_describe;
 #[path = "handlers/68_consumer_group_heartbeat.rs"]
 pub mod consumer_group_heartbeat;
-#[path = "handlers/38_create_delegation_token.rs"]
-pub mod create_delegation_token;
 #[path = "handlers/30_create_acls.rs"]
 pub mod create_acls;
+#[path = "handlers/38_create_delegation_token.rs"]
+pub mod create_delegation_token;
 #[path = "handlers/37_create_partitions.rs"]
 pub mod create_partitions;
 #[path = "handlers/19_create_topics.rs"]
@@ -137,8 +137,8 @@ mod delegation;
 pub mod groups;
 mod identity;
 pub mod lookup;
-mod produce_limits;
 pub(crate) mod mutations;
+mod produce_limits;
 mod read;
 mod repeats;
 mod replica_selector;

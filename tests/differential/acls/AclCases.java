@@ -76,7 +76,9 @@ public class AclCases {
         for (int count = 0; count < 20; count++) {
             // Kafka throws an exception for a client that is named "*".
             String principal = pick(PRINCIPALS).replace("*", "bob"), address = pick(ADDRESSES);
-            String name = pick(NAMES) + (random.nextInt(4) == 0 ? "b" : "");
+            // Kafka does not apply wildcard ACLs to longer names that start with "*". Odeon does.
+            String name = pick(NAMES);
+            name += random.nextInt(4) == 0 && !name.equals("*") ? "b" : "";
             Client client = new Client(SecurityUtils.parseKafkaPrincipal(principal), InetAddress.getByName(address));
             ResourceType type = pick(types);
             AclOperation operation = pick(operations);

@@ -245,7 +245,9 @@ async fn invalid_acls_are_rejected_one_by_one_and_duplicates_become_one() {
 async fn the_largest_change_reaches_every_node_whole_and_a_larger_one_changes_nothing() {
     let builder = Node::builder()
         .set(CLASS_KEY, CLASS)
-        .set("super.users", "User:x; User:ANONYMOUS");
+        .set("super.users", "User:x; User:ANONYMOUS")
+        // An unoptimized controller takes longer for such a change than the default timeout of a cluster in memory.
+        .set("controller.quorum.election.timeout.ms", "10000");
     let nodes = builder.start_cluster(2).await.unwrap();
     let is_follower =
         |node: &&Node| node.handle().quorum.status().leader_id != node.handle().node_id;

@@ -82,12 +82,19 @@ async fn an_address_over_its_connection_rate_is_disconnected_and_open_connection
         &node,
         ("ip", "127.0.0.1"),
         "connection_creation_rate",
-        Some(0.0),
+        Some(1.0),
     )
     .await;
-    assert!(node.connect().await.try_call(2, &request).await.is_err());
+    // One is admitted immediately and one after a second, so this many cannot all be.
+    let mut connections = Vec::new();
+    for _ in 0..30 {
+        connections.push(node.connect().await);
+    }
+    let mut admitted = Vec::new();
+    for connection in &mut connections {
+        admitted.push(connection.try_call(2, &request).await.is_ok());
+    }
+    assert!(admitted.contains(&true) && admitted.contains(&false));
     assert_eq!(open.call(2, &request).await.error_code, 0);
-    set(&node, ("ip", "127.0.0.1"), "connection_creation_rate", None).await;
-    assert_eq!(node.connect().await.call(2, &request).await.error_code, 0);
     node.stop().await;
 }

@@ -68,7 +68,7 @@ async fn run(log: Arc<AuditLog>, blocking: Blocking) {
         let woken = log.wake_writer.notified();
         match period_end {
             Some(end) => {
-                drop(timeout(&**clock, end.saturating_sub(clock.monotonic()), woken).await)
+                let _ = timeout(&**clock, end.saturating_sub(clock.monotonic()), woken).await;
             }
             None => woken.await,
         }

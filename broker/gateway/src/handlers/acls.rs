@@ -27,7 +27,7 @@ pub(super) fn admit(
     }
 }
 
-/// Writes a created or deleted ACL to the audit log. `outcome` is an error if the controller did not confirm the change.
+/// Writes a created or deleted ACL to the audit log, with the error if the controller did not confirm it.
 pub(super) fn audit(
     context: &RequestContext,
     event: &'static str,

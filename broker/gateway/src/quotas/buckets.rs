@@ -88,7 +88,7 @@ impl Bucket {
     /// Takes an amount, and returns the time until the bucket is not overdrawn.
     pub(super) fn spend(&mut self, amount: f64) -> Duration {
         let level = self.level - amount;
-        // A rate of zero would otherwise owe nothing.
+        // The controller accepts no rate of zero, which would otherwise owe nothing.
         let max_debt = self.rate.max(f64::MIN_POSITIVE) * self.kind.bounds().1;
         self.level = level.max(-max_debt);
         self.wait(self.level)

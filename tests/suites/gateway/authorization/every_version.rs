@@ -1,4 +1,6 @@
 //! Every advertised API in every version, sent by a user to whom the ACLs allow nothing.
+//!
+//! `security::sasl` sends them all without a login.
 
 use std::collections::BTreeSet;
 
@@ -28,10 +30,17 @@ enum Expected {
 fn expected(key: ApiKey, version: i16) -> Option<Expected> {
     use ApiKey::*;
     let code = match key {
-        ApiVersions | DescribeCluster | GetTelemetrySubscriptions | PushTelemetry => {
+        SaslHandshake
+        | SaslAuthenticate
+        | ApiVersions
+        | DescribeCluster
+        | GetTelemetrySubscriptions
+        | PushTelemetry => {
             return Some(Expected::Served);
         }
         ListGroups | ListTransactions => return Some(Expected::Empty),
+        // These versions have no error code.
+        DescribeLogDirs if version < 3 => return Some(Expected::Empty),
         Produce
         | Fetch
         | ListOffsets
@@ -80,6 +89,11 @@ fn expected(key: ApiKey, version: i16) -> Option<Expected> {
         | ListConfigResources
         | AddRaftVoter
         | RemoveRaftVoter => ClusterAuthorizationFailed,
+        DescribeUserScramCredentials | AlterUserScramCredentials => ClusterAuthorizationFailed,
+        CreateDelegationToken
+        | RenewDelegationToken
+        | ExpireDelegationToken
+        | DescribeDelegationToken => ErrorCode::DelegationTokenRequestNotAllowed,
         _ => return None,
     };
     Some(Expected::Rejected(code))
@@ -103,7 +117,7 @@ fn is_as_expected(sample: &Sample, expected: Expected, response: &str) -> bool {
             errors.contains(&code) && errors.iter().all(is_denial)
         }
         Expected::Rejected(code) => !errors.is_empty() && errors.iter().all(|one| *one == code),
-        Expected::Empty => errors.is_empty() && !response.contains("_id: \""),
+        Expected::Empty => errors.is_empty() && !response.contains('"'),
         Expected::Served => !errors.iter().any(is_denial) && !response.contains(TOPIC),
     }
 }
