@@ -17,6 +17,7 @@ mod completions;
 mod connect;
 mod connector;
 mod consume;
+mod diagnosis;
 mod dump_log;
 mod failure;
 mod format;
@@ -136,7 +137,7 @@ impl ClusterArgs {
         config.api_timeout = timeout;
         config.request_timeout = timeout;
         config.connect_timeout = config.connect_timeout.min(timeout);
-        Ok(Client::with_config(config).await?)
+        diagnosis::connect(config).await
     }
 }
 
@@ -174,6 +175,7 @@ fn run_command(plugins: Vec<Plugin>) -> ExitCode {
         }
     };
     let result = runtime.block_on(execute(command, plugins));
+    let result = result.map_err(|failure| runtime.block_on(diagnosis::explain(failure)));
     // A read of standard input cannot be taken back: do not wait for it.
     runtime.shutdown_background();
     match result {

@@ -241,6 +241,19 @@ mod tests {
     }
 
     #[test]
+    fn bootstrap_servers_replace_the_default_voter() {
+        let listen = odeon_client::parse_address("127.0.0.1:0").unwrap();
+        let mut properties = default_properties(&listen, "some/dir");
+        let servers = (
+            "controller.quorum.bootstrap.servers".to_owned(),
+            "a:9093".to_owned(),
+        );
+        set_over(&mut properties, [servers].into());
+        let (config, _) = BrokerConfig::from_properties(&properties).unwrap();
+        assert_eq!(config.quorum.voters, []);
+    }
+
+    #[test]
     fn one_log_directory_is_as_good_as_a_list() {
         let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         let mut properties: ConfigMap = [pair("log.dirs", "a")].into();

@@ -200,6 +200,17 @@ fn nodes_that_list_each_other_form_one_cluster_and_report_a_missing_quorum() {
     cluster.kill(2);
     cluster.until_health(3, 503, "it needs 2 of the voters [1, 2, 3]");
     cluster.until_logged(3, "cannot reach [1, 2]");
+    // The diagnosis has a time limit, which a busy machine can exceed.
+    until(|| {
+        let said = says(
+            &cluster.address(3),
+            &["topic", "create", "late", "--timeout", "1"],
+        )
+        .unwrap_err();
+        said.contains("metadata quorum has no leader")
+            .then_some(())
+            .ok_or(said)
+    });
     cluster.start(1, BOTH, &ALL);
     cluster.until_ready();
 }
@@ -282,6 +293,12 @@ fn controllers_that_moved_are_found_and_reported_at_their_new_addresses() {
         cluster.ports.insert(id, free_port_pairs());
     }
     start(&mut cluster);
+    // A wiped voter that lists only itself learns of its cluster from the nodes that reconnect to it.
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.data(1)).unwrap();
+    cluster.start(1, "controller", &[1]);
+    cluster.until_logged(1, "joining an existing cluster");
+    cluster.until_ready();
 }
 
 #[test]

@@ -62,6 +62,17 @@ impl Failure {
         self
     }
 
+    /// With a further hint, before the one that it has.
+    pub(crate) fn also_hint(mut self, hint: &str) -> Self {
+        let earlier = self.hint.take().map(|earlier| format!("\n{earlier}"));
+        self.hint(format!("{hint}{}", earlier.unwrap_or_default()))
+    }
+
+    /// Whether the command itself failed, as opposed to being misused or interrupted.
+    pub(crate) fn is_operational(&self) -> bool {
+        self.code == 1
+    }
+
     /// With what it is about in front.
     pub(crate) fn prefix(mut self, about: &str) -> Self {
         self.message = format!("{about}: {}", self.message);

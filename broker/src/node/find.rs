@@ -33,7 +33,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a sole voter listens before it bootstraps. The running nodes of a cluster that it has forgotten
 /// reconnect at least once a second.
-const LISTEN: Duration = Duration::from_millis(1_500);
+const LISTEN: Duration = Duration::from_secs(3);
 
 /// Voters and their addresses.
 pub(super) type Voters = Vec<(NodeId, String)>;
@@ -180,10 +180,9 @@ impl Search<'_> {
                     continue;
                 }
             };
-            let voters = match configured.is_empty() {
-                true => voters,
-                false => configured,
-            };
+            // A configured address takes precedence. A sole voter may have found a cluster with more voters.
+            let voters: BTreeMap<_, _> = voters.into_iter().chain(configured).collect();
+            let voters = voters.into_iter().collect();
             return Ok(Plan {
                 cluster_id,
                 exists,

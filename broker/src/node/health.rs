@@ -132,7 +132,8 @@ impl Health {
     pub(super) fn has_leader(&self) -> bool {
         let now = self.clock.monotonic();
         let mut led_at = lock(&self.led_at);
-        if self.quorum.role().borrow().ready {
+        let leads = self.quorum.role().borrow().ready;
+        if leads && reaches_majority(&self.quorum, &*self.mesh) {
             *led_at = Some(now);
         }
         let heard_at = self.quorum.leader_last_heard().map(|(_, at)| at);

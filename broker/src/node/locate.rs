@@ -8,15 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use odeon_kernel::SharedClock;
-use odeon_mesh::ClusterMesh;
+use odeon_mesh::{ClusterMesh, IdentifyError};
 use odeon_model::NodeId;
 use odeon_model::config::BrokerConfig;
 use odeon_quorum::bootstrap::Presence;
 use odeon_quorum::{MeshPeers, Quorum};
 
 use super::health::Health;
-use super::probes::Probes;
+use super::probes::{Probes, linked_nodes};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const PRESENCE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -33,10 +34,27 @@ pub(super) struct Locator {
 impl Locator {
     pub(super) async fn run(self) {
         let mut probes = Probes::new(Some(self.mesh.clone()), self.clock.clone());
+        self.check_bootstrap_servers().await;
         loop {
             self.round(&mut probes).await;
             self.clock.sleep(INTERVAL).await;
         }
+    }
+
+    /// A node with a metadata log does not need its bootstrap servers, so it would not notice that they belong to
+    /// another cluster.
+    async fn check_bootstrap_servers(&self) {
+        let quorum = &self.config.quorum;
+        let servers = quorum
+            .bootstrap_servers
+            .iter()
+            .filter(|_| quorum.voters.is_empty());
+        let checks = servers.map(async |server| {
+            if let Err(IdentifyError::Incompatible(reason)) = self.mesh.identify(&server.to_string()).await {
+                tracing::warn!(%server, reason, "a bootstrap server is not part of this node's cluster");
+            }
+        });
+        join_all(checks).await;
     }
 
     async fn round(&self, probes: &mut Probes) {
@@ -56,7 +74,7 @@ impl Locator {
         let configured = self.config.quorum.voters.iter();
         wanted.extend(configured.map(|one| (one.id, one.address.to_string())));
         if !has_leader {
-            wanted.extend(self.voters_known_to(&seen).await);
+            wanted.extend(self.voters_known_to(&linked_nodes(&self.mesh)).await);
         }
         wanted.retain(|(node, address)| !is_settled(*node) && !address.is_empty());
         let servers = self.config.quorum.bootstrap_servers.iter();

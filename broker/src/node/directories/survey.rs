@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use odeon_kernel::SharedDisk;
 use odeon_kernel::disk::DirEntry;
+use odeon_kernel::{OpenMode, SharedDisk};
 use odeon_log::{LogError, MetaProperties};
 use odeon_model::config::BrokerConfig;
 use odeon_quorum::{ReplicaId, StartError, bootstrap};
@@ -168,13 +168,26 @@ fn metadata_log(disk: &SharedDisk, dir: &Path) -> io::Result<MetadataLog> {
     {
         return Ok(MetadataLog::Odeon(cluster_id, replica));
     }
-    let has = |is_wanted: fn(&str) -> bool| files.iter().any(|file| is_wanted(&file.name));
+    let is_odeon = |name: &str| name.ends_with(".raft") || name.ends_with(".snapshot");
+    let is_empty = |name: &str| {
+        disk.open(&dir.join(name), OpenMode::Read)
+            .and_then(|file| file.is_empty())
+            .unwrap_or(false)
+    };
     // Formatting leaves at most a checkpoint at offset 0. The other files show that Kafka has run.
-    Ok(if has(|name| name == "quorum-state" || is_segment(name)) {
-        MetadataLog::Kafka
-    } else if has(|name| name.ends_with(".raft") || name.ends_with(".snapshot")) {
-        MetadataLog::Corrupt
-    } else {
-        MetadataLog::Empty
-    })
+    Ok(
+        if files
+            .iter()
+            .any(|file| file.name == "quorum-state" || is_segment(&file.name))
+        {
+            MetadataLog::Kafka
+        } else if files
+            .iter()
+            .any(|file| is_odeon(&file.name) && !is_empty(&file.name))
+        {
+            MetadataLog::Corrupt
+        } else {
+            MetadataLog::Empty
+        },
+    )
 }
