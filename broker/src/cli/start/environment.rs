@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use odeon_model::config::{ConfigMap, find_broker, find_broker_or_listener, nearest_broker_key};
+use odeon_model::config::{ConfigMap, find_broker_or_listener, nearest_broker_key};
 use odeon_model::parse_properties;
 
 use crate::cli::{Failure, text_file};
@@ -24,6 +24,8 @@ const PASSWORDS: [(&str, &str); 3] = [
         "ssl.truststore.password",
     ),
 ];
+/// The prefixes of settings that are not in the registry.
+const OPEN_PREFIXES: [&str; 2] = ["config.providers.", "odeon.connect."];
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 const JAAS_FILE: &str = "odeon.sasl.jaas.file";
 
@@ -58,7 +60,9 @@ impl Environment {
             let Some(key) = variable.strip_prefix("KAFKA_").map(key_of) else {
                 continue;
             };
-            if find_broker_or_listener(&key).is_some() || key.starts_with("odeon.connect.") {
+            if find_broker_or_listener(&key).is_some()
+                || OPEN_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+            {
                 let value = unescaped(&variable, value)?;
                 environment.set(&variable, &key, value);
             } else {
@@ -159,7 +163,6 @@ fn derived(
         .flat_map(|text| text.split_whitespace());
     let jaas = options.find_map(|option| option.strip_prefix(JAAS_OPTION));
     if let Some(file) = jaas
-        && find_broker(JAAS_FILE).is_some()
         && !variables.contains_key(&variable_of(JAAS_FILE))
     {
         // With two equals signs, Java reads no other JAAS file.
@@ -222,11 +225,15 @@ pub(super) mod tests {
             r"KAFKA_LISTENER_NAME_A__B___C_SSL_KEYSTORE_KEY=one\ntwo
               KAFKA_SSL_KEYSTORE_FILENAME=node.jks
               KAFKA_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM=
+              KAFKA_CONFIG_PROVIDERS_ENV_CLASS=EnvVarConfigProvider
+              KAFKA_OPTS=-Xmx1G -Djava.security.auth.login.config=/etc/jaas.conf
               CLUSTER_ID=4L6g3nShT-eMCtK--X86sw",
         );
         let expected = [
+            ("config.providers.env.class", "EnvVarConfigProvider"),
             ("listener.name.a_b-c.ssl.keystore.key", "one\ntwo"),
             ("odeon.cluster.id", "4L6g3nShT-eMCtK--X86sw"),
+            ("odeon.sasl.jaas.file", "/etc/jaas.conf"),
             ("ssl.endpoint.identification.algorithm", ""),
             ("ssl.keystore.location", "/etc/kafka/secrets/node.jks"),
         ];
