@@ -20,7 +20,6 @@ fn batch_of(value_bytes: usize) -> Bytes {
 }
 
 /// The bytes that the node's process has read from files.
-#[expect(clippy::disallowed_methods, reason = "the counters of a real process")]
 fn read_bytes(node: &NodeProcess) -> usize {
     let io = std::fs::read_to_string(format!("/proc/{}/io", node.pid())).unwrap();
     io.split_whitespace().nth(1).unwrap().parse().unwrap()
