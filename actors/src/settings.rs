@@ -104,6 +104,7 @@ pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i64) -> LogCon
         index_interval_bytes: size(topic.index_interval_bytes),
         segment_index_bytes: size(topic.segment_index_bytes),
         retention_ms: topic.retention_ms,
+        timestamp_after_max_ms: topic.message_timestamp_after_max_ms,
         retention_bytes: topic.retention_bytes,
         delete: topic.cleanup_policy.delete,
         compact,

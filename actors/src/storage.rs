@@ -91,6 +91,17 @@ const CHECKPOINT_PAUSE: Duration = Duration::from_secs(1);
 const DELETIONS_AT_ONCE: Duration = Duration::from_millis(50);
 
 impl StorageState {
+    /// Sets aside the disk space that the log directories lack for a full disk.
+    async fn fill_reserves(&self) {
+        if self.arguments.logs.lacks_reserve() {
+            let logs = self.arguments.logs.clone();
+            self.arguments
+                .blocking
+                .run(move || logs.fill_reserves())
+                .await;
+        }
+    }
+
     /// Compares the next bytes with their checksums.
     async fn scrub(&mut self) {
         let step_bytes = self.arguments.scrub_bytes;
@@ -242,9 +253,14 @@ impl Actor for Storage {
                 };
                 state.arguments.blocking.run(upkeep).await;
             }
-            StorageMsg::Delete => state.delete(&myself).await,
+            StorageMsg::Delete => {
+                state.delete(&myself).await;
+                // This is also the first message after a start.
+                state.fill_reserves().await;
+            }
             StorageMsg::Scrub => {
                 state.arguments.check_any_works()?;
+                state.fill_reserves().await;
                 state.scrub().await;
             }
         }

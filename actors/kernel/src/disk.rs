@@ -14,10 +14,12 @@ mod gather;
 mod memory;
 mod private;
 mod real;
+mod reserve;
 
 pub use gather::GatheringDisk;
 pub use memory::MemoryDisk;
 pub use real::RealDisk;
+pub use reserve::{SpaceReserve, is_out_of_space};
 
 /// A shared disk, as it is passed around.
 pub type SharedDisk = Arc<dyn Disk>;
@@ -92,6 +94,10 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// A file to be named in `folder` later, with blocks for `size_bytes`; `Unsupported` where there are none such.
     fn spare(&self, _folder: &Path, _size_bytes: u64) -> io::Result<Box<dyn SpareFile>> {
         Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Whether other processes can fill the disk or a later process reads it, so that a [`SpaceReserve`] is useful.
+    fn needs_reserve(&self) -> bool {
+        true
     }
     /// Whether something is at `path`.
     fn exists(&self, path: &Path) -> bool;
@@ -185,4 +191,12 @@ pub trait DiskFile: Send + Sync + Debug {
     }
     /// Last modification, milliseconds since the Unix epoch.
     fn modified_ms(&self) -> io::Result<i64>;
+    /// Sets the time of the last modification. A disk may ignore it.
+    fn set_modified_ms(&self, _modified_ms: i64) -> io::Result<()> {
+        Ok(())
+    }
+    /// Creation, milliseconds since the Unix epoch; the last modification if the file system does not record it.
+    fn created_ms(&self) -> io::Result<i64> {
+        self.modified_ms()
+    }
 }

@@ -7,7 +7,7 @@ mod planted;
 mod run;
 
 pub use clock::SimClock;
-pub use disk::{DiskFault, DiskHook, DiskOp, IgnoredSync, PathFilter, SimDisk};
+pub use disk::{DiskFault, DiskHook, DiskOp, IgnoredSync, PathFilter, SimDisk, SpaceLimit};
 pub use pace::Pace;
 pub use planted::{Bug, Planted, is_planted, plant};
 pub use run::run;

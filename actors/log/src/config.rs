@@ -15,7 +15,8 @@ pub enum SyncMode {
 pub struct LogConfig {
     /// `segment.bytes`: a segment is closed before it grows beyond this.
     pub segment_bytes: u32,
-    /// `segment.ms`: a segment is closed once its records span this time.
+    /// `segment.ms`: a segment is closed once its records span this time, or its first record was written this
+    /// long ago.
     pub segment_ms: i64,
     /// `segment.jitter.ms`: at most this is taken off `segment_ms`, differently for each segment.
     pub segment_jitter_ms: i64,
@@ -25,6 +26,9 @@ pub struct LogConfig {
     pub segment_index_bytes: u32,
     /// `retention.ms`; below 0 is unlimited.
     pub retention_ms: i64,
+    /// `message.timestamp.after.max.ms`: a timestamp in the future postpones retention and compaction by at most
+    /// this time after the record was written.
+    pub timestamp_after_max_ms: i64,
     /// `retention.bytes`; below 0 is unlimited.
     pub retention_bytes: i64,
     /// Whether `cleanup.policy` names `delete`; otherwise only the log start deletes segments.
@@ -57,6 +61,7 @@ impl Default for LogConfig {
             index_interval_bytes: 4096,
             segment_index_bytes: 10 << 20,
             retention_ms: 7 * DAY_MS,
+            timestamp_after_max_ms: 60 * 60 * 1000,
             retention_bytes: -1,
             delete: true,
             compact: false,

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use odeon_kernel::disk::is_out_of_space;
 use odeon_kernel::system::is_out_of_descriptors;
 use odeon_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid};
 
@@ -234,9 +235,9 @@ impl LogError {
         matches!(self, Self::Io { .. } | Self::Offline { .. }) && !is_passing
     }
 
-    /// Whether there was no room left on the disk.
+    /// Whether the disk ran out of blocks or inodes, or a quota was exceeded.
     pub fn is_out_of_room(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull)
+        matches!(self, Self::Io { source, .. } if is_out_of_space(source))
     }
 
     /// Whether the process, or the machine, had too many files open, and none that was idle.

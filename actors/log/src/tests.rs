@@ -7,7 +7,9 @@ mod compact;
 mod damage;
 mod directories;
 mod dump;
+mod failed_sync;
 mod faulty;
+mod full_disk;
 mod interop;
 mod many;
 mod model;
@@ -17,6 +19,7 @@ mod power;
 mod shorten;
 mod spare;
 mod speed;
+mod timestamps;
 mod transactions;
 
 use std::path::{Path, PathBuf};
@@ -51,6 +54,10 @@ fn manager_on(disk: SharedDisk, dir: &Path) -> LogManager {
 }
 
 fn try_manager_on(disk: SharedDisk, dir: &Path) -> Result<LogManager> {
+    try_manager_at(disk, clock(), dir)
+}
+
+fn try_manager_at(disk: SharedDisk, clock: SharedClock, dir: &Path) -> Result<LogManager> {
     let config = ManagerConfig {
         dirs: vec![dir.to_owned()],
         node_id: 1,
@@ -60,7 +67,7 @@ fn try_manager_on(disk: SharedDisk, dir: &Path) -> Result<LogManager> {
         recovery_threads: 2,
         sync_later_bytes: 1_000,
     };
-    LogManager::open(config, disk, clock(), Arc::new(Rng::from_seed(1)))
+    LogManager::open(config, disk, clock, Arc::new(Rng::from_seed(1)))
 }
 
 /// Ends a test of an optimization that the portable fallbacks do not have.

@@ -32,6 +32,7 @@ mod quorum;
 mod role;
 mod runtime;
 mod snapshot;
+mod space;
 mod store;
 #[cfg(test)]
 mod tests;

@@ -15,6 +15,7 @@ use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::Notify;
 
 use crate::snapshot::SnapshotStore;
+use crate::space::Space;
 use crate::types::{Entry, LogId, MembershipAt, Outcome, SnapshotMeta, Types};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Bytes>;
@@ -55,6 +56,7 @@ pub(crate) struct Machine {
     applied: Option<LogId>,
     membership: MembershipAt,
     snapshots: SnapshotStore,
+    space: Arc<Space>,
     blocking: Blocking,
     snapshot_bytes: u64,
     bytes_since_snapshot: u64,
@@ -92,6 +94,7 @@ impl Machine {
     pub(crate) fn new(
         inner: Box<dyn StateMachine>,
         snapshots: SnapshotStore,
+        space: Arc<Space>,
         blocking: Blocking,
         snapshot_bytes: u64,
         wanted: Arc<Notify>,
@@ -101,6 +104,7 @@ impl Machine {
             applied: None,
             membership: MembershipAt::default(),
             snapshots,
+            space,
             blocking,
             snapshot_bytes,
             bytes_since_snapshot: 0,
@@ -177,6 +181,7 @@ impl RaftStateMachine<Types> for Machine {
                 inner.snapshot_job()
             }))),
             snapshots: self.snapshots.clone(),
+            space: self.space.clone(),
             blocking: self.blocking,
         }
     }
@@ -186,12 +191,11 @@ impl RaftStateMachine<Types> for Machine {
         meta: &SnapshotMeta,
         snapshot: Bytes,
     ) -> Result<(), io::Error> {
-        let (snapshots, saved_meta, data) =
-            (self.snapshots.clone(), meta.clone(), snapshot.clone());
+        let (snapshots, space) = (&self.snapshots, &self.space);
         // At a start the snapshot comes from the store itself.
         if snapshots.last_log_id() != meta.last_log_id {
-            self.blocking
-                .run(move || snapshots.save(&saved_meta, &data))
+            snapshots
+                .save_when_there_is_space(space, self.blocking, meta, &snapshot)
                 .await?;
         }
         let (index, term) = meta
@@ -220,6 +224,7 @@ pub(crate) struct Builder {
     /// Taken by the first build; in a lock for the library's sake.
     job: Mutex<Option<io::Result<SnapshotJob>>>,
     snapshots: SnapshotStore,
+    space: Arc<Space>,
     blocking: Blocking,
 }
 
@@ -229,12 +234,11 @@ impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let job = locks::get_mut(&mut self.job).take();
         let job = job.ok_or_else(|| io::Error::other("a snapshot is built once"))??;
-        let (snapshots, meta) = (self.snapshots.clone(), self.meta.clone());
-        let work = move || -> io::Result<Snapshot> {
-            let snapshot = guarded("encoding a snapshot", job)?;
-            snapshots.save(&meta, &snapshot)?;
-            Ok(Snapshot { meta, snapshot })
-        };
-        self.blocking.run(work).await
+        let encode = move || guarded("encoding a snapshot", job);
+        let (meta, snapshot) = (self.meta.clone(), self.blocking.run(encode).await?);
+        self.snapshots
+            .save_when_there_is_space(&self.space, self.blocking, &meta, &snapshot)
+            .await?;
+        Ok(Snapshot { meta, snapshot })
     }
 }

@@ -121,6 +121,7 @@ impl Quorum {
         let machine = Machine::new(
             config.state_machine,
             snapshots.clone(),
+            store.space().clone(),
             config.blocking,
             config.limits.snapshot_bytes,
             Arc::clone(&wanted),
@@ -370,6 +371,11 @@ impl Quorum {
         self.shared.failed.clone()
     }
 
+    /// Returns whether this replica's log is waiting for disk space.
+    pub fn is_out_of_space(&self) -> bool {
+        self.shared.parts.store.space().is_waiting()
+    }
+
     /// How far every replica is, as this node knows it: all of it if this node leads.
     pub fn status(&self) -> QuorumStatus {
         self.shared.members.status()
@@ -393,6 +399,7 @@ impl Quorum {
     /// synced. Not cancel safe.
     pub async fn shutdown(&self) {
         let shared = &self.shared;
+        shared.parts.store.space().stop_waiting();
         self.resign().await;
         shared.stopping.send_replace(true);
         shared.parts.peers.retire();

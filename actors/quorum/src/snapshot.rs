@@ -13,16 +13,21 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_kernel::disk::{OpenMode, SharedDisk};
-use odeon_kernel::locks;
+use odeon_kernel::disk::{OpenMode, SharedDisk, SpaceReserve, is_out_of_space};
+use odeon_kernel::{Blocking, locks};
+use openraft::type_config::TypeConfigExt;
 
-use crate::types::{LogId, SnapshotMeta, StoredSnapshotMeta};
+use crate::space::Space;
+use crate::types::{LogId, SnapshotMeta, StoredSnapshotMeta, Types};
 
 const MAGIC: &[u8; 8] = b"ODNRSNAP";
 const HEAD_BYTES: usize = 24;
 const SUFFIX: &str = ".snapshot";
+/// The backoff of a snapshot that is waiting for disk space.
+const SPACE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The snapshots of one replica. Clones share them. All calls block.
 #[derive(Debug, Clone)]
@@ -138,8 +143,14 @@ impl SnapshotStore {
             IoSlice::new(&meta_bytes),
             IoSlice::new(data),
         ];
-        file.write_all_at(&slices, 0)?;
-        file.sync_data()?;
+        if let Err(error) = file
+            .write_all_at(&slices, 0)
+            .and_then(|()| file.sync_data())
+        {
+            // The log may need the space.
+            let _ = self.disk.remove_file(&temporary);
+            return Err(error);
+        }
         self.disk.rename(&temporary, &path)?;
         self.disk.sync_dir(&self.dir)?;
         let older = current.replace((meta.clone(), path.clone()));
@@ -149,6 +160,47 @@ impl SnapshotStore {
             self.disk.remove_file(&old_path)?;
         }
         Ok(())
+    }
+
+    /// Like [`SnapshotStore::save`], but waits while the disk is full. Runs the I/O on `blocking`.
+    pub(crate) async fn save_when_there_is_space(
+        &self,
+        space: &Arc<Space>,
+        blocking: Blocking,
+        meta: &SnapshotMeta,
+        data: &Bytes,
+    ) -> io::Result<()> {
+        let mut is_reported = false;
+        loop {
+            let (store, shared, meta, data) =
+                (self.clone(), space.clone(), meta.clone(), data.clone());
+            let save = move || {
+                // An attempt that cannot succeed would only take the remaining space from others for a while.
+                let free = store
+                    .disk
+                    .space_bytes(&store.dir)
+                    .map_or(u64::MAX, |(free, _)| free);
+                if data.len() as u64 > free.saturating_add(SpaceReserve::MAX_BYTES) {
+                    return Err(io::ErrorKind::StorageFull.into());
+                }
+                shared
+                    .reserve
+                    .retry(is_out_of_space, || store.save(&meta, &data))
+            };
+            match blocking.run(save).await {
+                Err(error) if space.may_wait(&error) => {
+                    if !std::mem::replace(&mut is_reported, true) {
+                        tracing::warn!(
+                            dir = %self.dir.display(),
+                            %error,
+                            "metadata snapshot is postponed until there is disk space"
+                        );
+                    }
+                    Types::sleep(SPACE_BACKOFF).await;
+                }
+                other => return other,
+            }
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DIR/raft-state               whose log this is, the vote, how far it was purged (hard_state.rs)
+//! DIR/.reserve-N               space for writes on a full disk (space.rs)
 //! DIR/%020d.raft               segments, named by the index of their first entry
 //! DIR/%020d-%010d.snapshot     snapshots, named by the last entry they cover and its term
 //!
@@ -21,6 +22,7 @@
 //! unless a whole frame behind it says (`s`) that the broken one had been durable: then the disk
 //! lost acknowledged data, and the log refuses to open.
 
+use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
@@ -28,11 +30,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use odeon_kernel::Blocking;
-use odeon_kernel::disk::SharedDisk;
+use odeon_kernel::disk::{SharedDisk, is_out_of_space};
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use tokio::sync::oneshot;
 
+use crate::space::Space;
 use crate::types::{Entry, LogId, ReplicaId, Types, Vote};
 
 mod frame;
@@ -81,6 +84,7 @@ impl Default for StoreOptions {
 pub(crate) struct LogStore {
     index: Arc<Mutex<Index>>,
     desk: Desk,
+    space: Arc<Space>,
     options: StoreOptions,
 }
 
@@ -147,10 +151,14 @@ impl LogStore {
                 state
             }
         };
-        let mut index = Index::new(options.cache_bytes);
-        index.purged = state.purged.map(Into::into);
-        index.vote = state.vote.map(Into::into);
-        let segments = recovery::recover(&disk, dir, &mut index)?;
+        let space = Arc::new(Space::new(disk.clone(), dir));
+        // On a copy-on-write file system, rewriting the tail needs space.
+        let (index, segments) = space.reserve.retry(is_out_of_space, || {
+            let mut index = Index::new(options.cache_bytes);
+            index.purged = state.purged.map(Into::into);
+            index.vote = state.vote.map(Into::into);
+            recovery::recover(&disk, dir, &mut index).map(|segments| (index, segments))
+        })?;
         let index = Arc::new(Mutex::new(index));
         let writer = Writer {
             disk,
@@ -160,6 +168,10 @@ impl LogStore {
             state,
             index: Arc::clone(&index),
             failed: None,
+            space: Arc::clone(&space),
+            queue: VecDeque::new(),
+            unwritten: VecDeque::new(),
+            waiting: Vec::new(),
         };
         let desk = match options.blocking {
             Blocking::Pool => Desk::thread(writer)?,
@@ -169,8 +181,14 @@ impl LogStore {
         Ok(Self {
             index,
             desk,
+            space,
             options,
         })
+    }
+
+    /// The disk space that the log shares with the snapshots.
+    pub(crate) fn space(&self) -> &Arc<Space> {
+        &self.space
     }
 
     /// The last entry that was purged.

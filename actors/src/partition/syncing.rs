@@ -34,6 +34,27 @@ pub(super) enum SyncNews {
     Done(SyncDone),
     /// The upkeep ended.
     Kept(Result<Retained, LogError>),
+    /// Saving the log start offset ended.
+    StartSaved(Result<(), LogError>),
+}
+
+/// Starts saving the log start offset, unless it is durable already. Returns whether it started.
+pub(super) fn save_start<M>(writer: &LogWriter, blocking: Blocking, to: &ActorRef<M>) -> bool
+where
+    M: Message + From<SyncNews>,
+{
+    let log = writer.log();
+    if log.view().durable_log_start() >= log.view().log_start() {
+        return false;
+    }
+    let slots = log.directory().slots(Lane::LogStart).clone();
+    let (writer, to) = (writer.clone(), to.clone());
+    spawn(async move {
+        let _turn = slots.acquire(1).await;
+        let saved = blocking.run(move || writer.save_log_start()).await;
+        let _ = to.cast(SyncNews::StartSaved(saved).into());
+    });
+    true
 }
 
 /// Begins the upkeep of a log, if it needs any; whether it does.

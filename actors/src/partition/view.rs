@@ -38,6 +38,8 @@ pub struct PartitionView {
     epoch_start: AtomicI64,
     beginnings: AtomicU64,
     high_watermark: AtomicI64,
+    /// Followers sync up to this offset even in `page-cache` mode.
+    sync_to: AtomicI64,
     closed: AtomicBool,
     is_short: AtomicBool,
     /// The replicas that the leader counts.
@@ -68,6 +70,7 @@ impl PartitionView {
             epoch_start: AtomicI64::new(0),
             beginnings: AtomicU64::new(0),
             high_watermark: AtomicI64::new(0),
+            sync_to: AtomicI64::new(0),
             closed: AtomicBool::new(false),
             is_short: AtomicBool::new(false),
             replicas: RwLock::default(),
@@ -243,6 +246,17 @@ impl PartitionView {
         while self.high_watermark() < end && !self.is_closed() {
             waiter.wait().await;
         }
+    }
+
+    /// Asks the followers to sync their logs up to `offset`.
+    pub(crate) fn request_sync(&self, offset: Offset) {
+        self.sync_to.fetch_max(offset, Ordering::AcqRel);
+        self.followers.ring();
+    }
+
+    /// The offset up to which the followers were asked to sync.
+    pub(crate) fn sync_to(&self) -> Offset {
+        self.sync_to.load(Ordering::Acquire)
     }
 
     /// Says that the log end moved, to those who follow it.

@@ -134,6 +134,7 @@ mod audited;
 pub mod configs;
 mod controllers;
 mod delegation;
+mod durable;
 pub mod groups;
 mod identity;
 pub mod lookup;

@@ -8,6 +8,20 @@ use odeon_metadata::MetadataImage;
 use super::{NEVER, Node, NodeError};
 
 impl Node {
+    /// Completes after `limit`. The time starts again while the metadata log is waiting for disk space.
+    async fn registration_timeout(&self, clock: &SharedClock, limit: Duration) {
+        let mut left = limit;
+        while !left.is_zero() {
+            let step = left.min(Duration::from_secs(1));
+            clock.sleep(step).await;
+            left = if self.handle.quorum.is_out_of_space() {
+                limit
+            } else {
+                left - step
+            };
+        }
+    }
+
     pub(super) async fn until_ready(&self, clock: &SharedClock) -> Result<(), NodeError> {
         let (mut status, mut image) = (self.status.clone(), self.handle.image.clone());
         let own = self.handle.node_id;
@@ -45,7 +59,7 @@ impl Node {
             ready = ready => {
                 ready.map_err(|_| NodeError::Failed("the broker actor stopped".to_owned()))
             }
-            () = clock.sleep(limit) => Err(NodeError::NotReady(limit)),
+            () = self.registration_timeout(clock, limit) => Err(NodeError::NotReady(limit)),
         }
     }
 }

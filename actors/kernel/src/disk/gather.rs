@@ -141,6 +141,9 @@ impl Disk for GatheringDisk {
     fn spare(&self, folder: &Path, size_bytes: u64) -> io::Result<Box<dyn SpareFile>> {
         self.disk.spare(folder, size_bytes)
     }
+    fn needs_reserve(&self) -> bool {
+        self.disk.needs_reserve()
+    }
     fn exists(&self, path: &Path) -> bool {
         self.disk.exists(path)
     }
@@ -194,5 +197,11 @@ impl DiskFile for GatheredFile {
     }
     fn modified_ms(&self) -> io::Result<i64> {
         self.file.modified_ms()
+    }
+    fn set_modified_ms(&self, modified_ms: i64) -> io::Result<()> {
+        self.file.set_modified_ms(modified_ms)
+    }
+    fn created_ms(&self) -> io::Result<i64> {
+        self.file.created_ms()
     }
 }

@@ -113,6 +113,10 @@ fn is_root(path: &Path) -> bool {
 }
 
 impl Disk for MemoryDisk {
+    fn needs_reserve(&self) -> bool {
+        false
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let now_ms = self.clock.now_ms();
         let mut names = self.names();

@@ -6,7 +6,7 @@ use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use super::{DirEntry, DirLock, Disk, DiskFile, OpenMode};
 #[cfg(target_os = "linux")]
@@ -247,5 +247,21 @@ impl DiskFile for RealFile {
         let modified = self.file.metadata()?.modified()?;
         let since_epoch = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
+    }
+
+    fn set_modified_ms(&self, modified_ms: i64) -> io::Result<()> {
+        let since_epoch = Duration::from_millis(modified_ms.max(0).unsigned_abs());
+        self.file.set_modified(UNIX_EPOCH + since_epoch)
+    }
+
+    fn created_ms(&self) -> io::Result<i64> {
+        let created = self.file.metadata()?.created().ok();
+        match created.and_then(|created| created.duration_since(UNIX_EPOCH).ok()) {
+            // Some file systems report zero instead of an error.
+            Some(since_epoch) if !since_epoch.is_zero() => {
+                Ok(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
+            }
+            _ => self.modified_ms(),
+        }
     }
 }

@@ -30,11 +30,14 @@ use crate::rng::Rng;
 
 mod content;
 mod file;
+mod limits;
 #[cfg(test)]
 mod tests;
 mod tree;
 
 use file::{SimFile, SimLock};
+use limits::Limits;
+pub use limits::SpaceLimit;
 use tree::{InodeId, Tree};
 
 /// What a disk is asked to do.
@@ -127,6 +130,7 @@ struct State {
     epoch: u64,
     locks: HashSet<InodeId>,
     capacity_bytes: u64,
+    limits: Limits,
     faults: Vec<DiskFault>,
     ignored: Vec<Ignored>,
     hook: Option<DiskHook>,
@@ -141,6 +145,7 @@ impl SimDisk {
             epoch: 0,
             locks: HashSet::new(),
             capacity_bytes: 1 << 40,
+            limits: Limits::default(),
             faults: Vec::new(),
             ignored: Vec::new(),
             hook: None,
@@ -317,10 +322,6 @@ impl State {
         let mut ignored = self.ignored.iter();
         ignored.any(|ignored| ignored.what == what && (ignored.of)(path))
     }
-
-    fn free_bytes(&self) -> u64 {
-        self.capacity_bytes.saturating_sub(self.tree.used_bytes)
-    }
 }
 
 fn to_usize(offset: u64) -> io::Result<usize> {
@@ -340,6 +341,7 @@ impl Disk for SimDisk {
             (Ok(_), OpenMode::CreateNew) => return Err(io::ErrorKind::AlreadyExists.into()),
             (Ok(inode), _) => inode,
             (Err(_), OpenMode::Create | OpenMode::CreateNew) => {
+                state.check_free_inode()?;
                 state.tree.create_file(path, now_ms)?
             }
             (Err(error), OpenMode::Read | OpenMode::ReadWrite) => return Err(error),
@@ -358,7 +360,11 @@ impl Disk for SimDisk {
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         self.shared.begin(DiskOp::CreateDir, path)?;
-        self.shared.lock().tree.create_dir_all(path)
+        let mut state = self.shared.lock();
+        if state.tree.find(path).is_err() {
+            state.check_free_inode()?;
+        }
+        state.tree.create_dir_all(path)
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {

@@ -40,6 +40,8 @@ pub enum Bug {
     PositionsBeforeFencing,
     /// A sink task commits the offsets that it delivered, not those that the connector flushed.
     CommitUnflushed,
+    /// Recovery syncs the tail of a log without rewriting it, so pages whose fsync failed never reach the disk.
+    TrustedPageCache,
 }
 
 thread_local! {

@@ -7,11 +7,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, RwLock};
 
 use odeon_kernel::Signal;
 use odeon_kernel::clock::SharedClock;
-use odeon_kernel::disk::{GatheringDisk, SharedDisk};
+use odeon_kernel::disk::{GatheringDisk, SharedDisk, SpaceReserve};
 use odeon_kernel::locks::{lock, read, write};
 use odeon_kernel::rng::Rng;
 use odeon_model::{NodeId, TopicPartition, Uuid};
@@ -21,11 +22,13 @@ use crate::error::{At, LogError, Result};
 use crate::file_io::dir::DirState;
 use crate::file_io::files::{FileCache, Folder, SparingDisk};
 use crate::file_io::topic_id::write_topic_id;
+use crate::format::checkpoint::{PARTITION_METADATA, topic_id_text};
 use crate::format::meta::MetaProperties;
 use crate::format::names::{dir_name, is_legal_topic};
 use crate::partition::log::Log;
 use crate::partition::recovery::Recovered;
 use crate::partition::segment::Place;
+use crate::partition::shared::Home;
 
 mod adopting;
 mod cleaning;
@@ -257,8 +260,11 @@ impl LogManager {
         Log::assemble(
             partition.clone(),
             topic_id,
-            place,
-            dir.state.clone(),
+            Home {
+                place,
+                dir: dir.state.clone(),
+            },
+            self.clock.clone(),
             config,
             recovered,
         )
@@ -319,11 +325,10 @@ impl LogManager {
     fn confirm(&self, log: Log, topic_id: Uuid, config: LogConfig) -> Result<Log> {
         let found = log.topic_id();
         if found.is_zero() {
-            let folder = log.folder();
-            let file = write_topic_id(&self.disk, &folder, topic_id)?;
-            let synced = file.sync_data().and_then(|()| self.disk.sync_dir(&folder));
-            log.shared
-                .judge(synced.at("syncing the metadata in", &folder))?;
+            let path = log.folder().join(PARTITION_METADATA);
+            let text = topic_id_text(topic_id);
+            let written = self.disk.write_atomic(&path, text.as_bytes());
+            log.shared.judge(written.at("writing", &path))?;
             *write(&log.shared.topic_id) = topic_id;
         } else if found != topic_id {
             let path = log.folder();
@@ -406,6 +411,26 @@ impl LogManager {
         for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
             let space = self.disk.space_bytes(dir.state.path());
             dir.state.ahead.follow(space);
+            dir.state.ran_out.store(false, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether [`LogManager::fill_reserves`] has something to do. Does no I/O.
+    pub fn lacks_reserve(&self) -> bool {
+        self.directories()
+            .any(|dir| !dir.is_offline() && !dir.reserve.is_complete())
+    }
+
+    /// Sets aside the space that checkpoints, retention and recovery use on a full disk. Blocks.
+    pub fn fill_reserves(&self) {
+        for dir in self.directories().filter(|dir| !dir.reserve.is_complete()) {
+            // The first space that becomes free is left to the metadata log.
+            let space = self.space_bytes(dir);
+            if space
+                .is_some_and(|(free, total)| free >= (total / 32).min(4 * SpaceReserve::MAX_BYTES))
+            {
+                dir.reserve.fill();
+            }
         }
     }
 }

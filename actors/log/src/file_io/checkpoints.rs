@@ -7,9 +7,9 @@
 use std::collections::HashMap;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
-use odeon_kernel::disk::SharedDisk;
+use odeon_kernel::disk::{SharedDisk, SpaceReserve};
 use odeon_kernel::locks::lock;
 use odeon_model::{Offset, TopicPartition};
 
@@ -31,15 +31,20 @@ const ALL: [&str; 5] = [
 pub(crate) struct Checkpoints {
     disk: SharedDisk,
     dir: PathBuf,
+    reserve: Arc<SpaceReserve>,
     written: Mutex<HashMap<&'static str, Table>>,
+    /// Log start offsets that have advanced. One write of the file saves them all.
+    starts: Mutex<Table>,
 }
 
 impl Checkpoints {
-    pub(crate) fn new(disk: SharedDisk, dir: PathBuf) -> Self {
+    pub(crate) fn new(disk: SharedDisk, dir: PathBuf, reserve: Arc<SpaceReserve>) -> Self {
         Self {
             disk,
             dir,
+            reserve,
             written: Mutex::default(),
+            starts: Mutex::default(),
         }
     }
 
@@ -96,13 +101,42 @@ impl Checkpoints {
         if old == Some(&new) {
             return Ok(());
         }
-        checkpoint::write_offsets(&self.disk, &self.dir.join(name), &new)?;
+        let write = || checkpoint::write_offsets(&self.disk, &self.dir.join(name), &new);
+        self.reserve.retry(LogError::is_out_of_room, write)?;
         written.insert(name, new);
         Ok(())
     }
 
+    /// Notes a log's new start offset for [`Checkpoints::save_start`]. Does no I/O.
+    pub(crate) fn note_start(&self, partition: &TopicPartition, start: Offset) {
+        lock(&self.starts).insert(partition.clone(), start);
+    }
+
+    /// Drops what [`Checkpoints::note_start`] noted for a log that was truncated, moved or deleted.
+    pub(crate) fn drop_noted_start(&self, partition: &TopicPartition) {
+        lock(&self.starts).remove(partition);
+    }
+
+    /// Makes all noted start offsets durable, unless the file already has `start` for this partition.
+    pub(crate) fn save_start(&self, partition: &TopicPartition, start: Offset) -> Result<()> {
+        if self.get(LOG_START, partition).unwrap_or(0) >= start {
+            return Ok(());
+        }
+        self.update(LOG_START, |table| {
+            let mut table = table.clone();
+            for (partition, start) in lock(&self.starts).iter() {
+                let saved = table.entry(partition.clone()).or_default();
+                *saved = (*saved).max(*start);
+            }
+            table
+        })
+    }
+
     /// Sees to it that neither recovery point nor log start nor what is clean is above `end`.
     pub(crate) fn lower(&self, partition: &TopicPartition, end: Offset) -> Result<()> {
+        if let Some(start) = lock(&self.starts).get_mut(partition) {
+            *start = end.min(*start);
+        }
         for name in [RECOVERY_POINT, LOG_START, CLEANED_TO] {
             if self.get(name, partition).is_some_and(|offset| offset > end) {
                 self.set_one(name, partition, end)?;
@@ -153,6 +187,7 @@ impl Checkpoints {
 
     /// Sees to it that nothing is known of a partition.
     pub(crate) fn forget(&self, partition: &TopicPartition) -> Result<()> {
+        self.drop_noted_start(partition);
         for name in ALL {
             self.update(name, |table| {
                 let mut table = table.clone();

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
-use odeon_kernel::disk::SharedDisk;
+use odeon_kernel::disk::{SharedDisk, SpaceReserve};
 use odeon_kernel::locks::lock;
 use odeon_kernel::{ByteBudget, Signal};
 use odeon_model::{TopicPartition, Uuid};
 
 use crate::error::{LogError, Result};
 use crate::file_io::checkpoints::Checkpoints;
-use crate::file_io::disk_headroom::Room;
+use crate::file_io::disk_headroom::{self, Room};
 use crate::file_io::stalls::Stalls;
 
 /// Syncs that run on a directory beside each other: more only queue in the file system's journal.
@@ -32,6 +32,8 @@ pub enum Lane {
     Upkeep,
     /// Appends, as long as they are likely to stall; a few at once.
     Write,
+    /// Saving log start offsets; one at a time, because one write saves those of all logs.
+    LogStart,
 }
 
 /// One of `log.dirs`.
@@ -43,11 +45,17 @@ pub struct DirState {
     reason: Mutex<Option<String>>,
     pub(crate) ahead: Ahead,
     pub(crate) room: Room,
+    pub(crate) internal_room: Room,
+    pub(crate) reserve: Arc<SpaceReserve>,
+    /// A write failed for lack of space since the free space was last refreshed.
+    pub(crate) ran_out: AtomicBool,
+    disk: SharedDisk,
     logs: AtomicIsize,
     prompt: ByteBudget,
     behind: ByteBudget,
     upkeep: ByteBudget,
     write: ByteBudget,
+    log_start: ByteBudget,
     stalls: Stalls,
     sealed: Signal,
     pub(crate) checkpoints: Checkpoints,
@@ -60,19 +68,25 @@ pub struct DirState {
 impl DirState {
     pub(crate) fn new(disk: SharedDisk, path: PathBuf, id: Uuid) -> Self {
         let (offline, reason) = (AtomicBool::new(false), Mutex::new(None));
+        let reserve = Arc::new(SpaceReserve::new(disk.clone(), path.clone()));
         Self {
-            checkpoints: Checkpoints::new(disk, path.clone()),
+            checkpoints: Checkpoints::new(disk.clone(), path.clone(), reserve.clone()),
             path,
             id,
             offline,
             reason,
             ahead: Ahead::default(),
             room: Room::default(),
+            internal_room: Room::for_internal_topics(),
+            reserve,
+            ran_out: AtomicBool::new(false),
+            disk,
             logs: AtomicIsize::new(0),
             prompt: ByteBudget::new(SYNCS_AT_ONCE as u64),
             behind: ByteBudget::new(1),
             upkeep: ByteBudget::new(1),
             write: ByteBudget::new(WRITES_AT_ONCE),
+            log_start: ByteBudget::new(1),
             stalls: Stalls::default(),
             sealed: Signal::new(),
             swaps_are_over: Mutex::new(false),
@@ -98,6 +112,7 @@ impl DirState {
             Lane::Behind => &self.behind,
             Lane::Upkeep => &self.upkeep,
             Lane::Write => &self.write,
+            Lane::LogStart => &self.log_start,
         }
     }
 
@@ -174,8 +189,29 @@ impl DirState {
         }
     }
 
+    /// Runs `operation`, and repeats it with space from the reserve if the disk is full.
+    pub(crate) fn with_reserve<T>(&self, mut operation: impl FnMut() -> Result<T>) -> Result<T> {
+        self.reserve.retry(LogError::is_out_of_room, || {
+            operation().inspect_err(|error| self.note_if_full(error))
+        })
+    }
+
+    /// Returns whether the disk is full or nearly so. Deleted files are then removed without delay. Blocks.
+    pub(crate) fn is_low_on_space(&self) -> bool {
+        self.ran_out.load(Ordering::Relaxed)
+            || disk_headroom::is_low(self.disk.space_bytes(&self.path))
+            || self.reserve.is_disk_full()
+    }
+
+    fn note_if_full(&self, error: &LogError) {
+        if error.is_out_of_room() {
+            self.ran_out.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// Takes the directory offline if `error` is the disk's fault.
     pub(crate) fn judge(&self, error: &LogError) {
+        self.note_if_full(error);
         if matches!(error, LogError::Io { .. }) && error.takes_dir_offline() {
             self.fail(&error.to_string());
         }

@@ -1,6 +1,6 @@
 //! Room on a disk that producers' records never take, and compaction only in part: votes, metadata and
 //! consumers' offsets are still written when a topic has filled it, so that the node goes on and somebody can
-//! delete something.
+//! delete something. Internal topics leave the last eighth of it to metadata, checkpoints and retention.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,9 +16,18 @@ const KNOWN_BYTES: u64 = 16 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct Room {
     known_bytes: AtomicU64,
+    is_internal: bool,
 }
 
 impl Room {
+    /// Returns the limit for committed offsets and transaction state.
+    pub(crate) fn for_internal_topics() -> Self {
+        Self {
+            is_internal: true,
+            ..Self::default()
+        }
+    }
+
     /// Takes `bytes` for records; `space` asks for the bytes free and in all.
     ///
     /// # Errors
@@ -36,9 +45,16 @@ impl Room {
         let Ok((free, total)) = space() else {
             return Ok(());
         };
-        let left = left(bytes, free, KEPT_BYTES.min(total / KEPT_PART))?;
+        let kept = KEPT_BYTES.min(total / KEPT_PART);
+        let left = left(bytes, free, if self.is_internal { kept / 8 } else { kept })?;
         // Others may ask at the same time, so nobody counts on all of it.
         let known = KNOWN_BYTES.min(left / 4);
+        // Records use up the space that internal topics have counted on, so these check again before the headroom ends.
+        let known = if self.is_internal {
+            known.min(kept / 4)
+        } else {
+            known
+        };
         self.known_bytes.store(known, Ordering::Relaxed);
         Ok(())
     }
@@ -54,6 +70,11 @@ pub(crate) fn borrow(bytes: u64, space: io::Result<(u64, u64)>) -> io::Result<()
         return Ok(());
     };
     left(bytes, free, KEPT_BYTES.min(total / KEPT_PART) / 4).map(drop)
+}
+
+/// Returns whether less than twice the headroom is free. `space` are the bytes free and in all.
+pub(crate) fn is_low(space: io::Result<(u64, u64)>) -> bool {
+    space.is_ok_and(|(free, total)| free < 2 * KEPT_BYTES.min(total / KEPT_PART))
 }
 
 /// What is left of the free bytes that are not kept.

@@ -5,7 +5,7 @@
 //! not the number of segments. A handle in use outlives its eviction, its renaming and its removal.
 
 use std::collections::{HashSet, VecDeque};
-use std::io;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, RwLock, TryLockError, Weak};
@@ -247,6 +247,41 @@ pub(crate) fn empty(file: &dyn DiskFile, path: &Path) -> Result<bool> {
         file.set_len(0).at("truncating", path)?;
     }
     Ok(is_filled)
+}
+
+/// Writes a small file's content over itself, so that its next sync writes all of it. After a failed fsync, Linux
+/// keeps the pages readable but marks them clean, and later syncs skip them. Returns `None` if there is no such file.
+pub(crate) fn rewrite(disk: &SharedDisk, path: &Path) -> Result<Option<Arc<dyn DiskFile>>> {
+    let file = match disk.open(path, OpenMode::ReadWrite) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened.at("opening", path)?,
+    };
+    let bytes = file.read().at("reading", path)?;
+    overwrite(&*file, path, &bytes)?;
+    Ok(Some(file))
+}
+
+/// Replaces a file's content in place, which needs no free space unless the file grows.
+pub(crate) fn overwrite(file: &dyn DiskFile, path: &Path, bytes: &[u8]) -> Result<()> {
+    if !bytes.is_empty() {
+        file.write_all_at(&[IoSlice::new(bytes)], 0)
+            .at("writing", path)?;
+    }
+    let len = bytes.len() as u64;
+    if file.len().at("reading the size of", path)? > len {
+        file.set_len(len).at("truncating", path)?;
+    }
+    Ok(())
+}
+
+/// Runs `change`, which alters no record, and restores the file's modification time. Retention uses that time for
+/// records without a timestamp.
+pub(crate) fn keep_modified<T>(file: &dyn DiskFile, change: impl FnOnce() -> T) -> T {
+    let modified_ms = file.modified_ms();
+    let result = change();
+    // Only a file's owner may set its times. A failure merely postpones retention.
+    let _ = modified_ms.and_then(|modified_ms| file.set_modified_ms(modified_ms));
+    result
 }
 
 /// Removes a file that may be missing.

@@ -132,8 +132,8 @@ impl Log {
         for Source { segment, size, end } in self.closed_segments() {
             let mut times = (-1, -1);
             if has_lag && end > first_dirty {
-                let first = segment.first_timestamp()?.unwrap_or(-1);
-                times = (first, segment.max_timestamp()?.timestamp);
+                let newest_ms = segment.newest_ms(now_ms, config.min_compaction_lag_ms, &config)?;
+                times = (segment.oldest_ms(now_ms)?, newest_ms);
             }
             closed.push(Closed {
                 end,

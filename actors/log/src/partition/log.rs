@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
+use odeon_kernel::SharedClock;
 use odeon_kernel::locks::{lock, read, write};
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_model::{Offset, TopicPartition, Uuid};
@@ -21,7 +22,6 @@ use crate::partition::positions::Positions;
 use crate::partition::preallocation::Reserve;
 use crate::partition::reader::LogReader;
 use crate::partition::recovery::Recovered;
-use crate::partition::segment::Place;
 use crate::partition::shared::{Core, Home, Shared, Unsynced};
 use crate::partition::writer::LogWriter;
 
@@ -29,6 +29,7 @@ use crate::partition::writer::LogWriter;
 #[derive(Debug, Default)]
 pub struct LogView {
     pub(crate) log_start: AtomicI64,
+    pub(crate) durable_log_start: AtomicI64,
     pub(crate) log_end: AtomicI64,
     pub(crate) flushed: AtomicI64,
     pub(crate) high_watermark: AtomicI64,
@@ -40,6 +41,11 @@ impl LogView {
     /// The first offset that may be read.
     pub fn log_start(&self) -> Offset {
         self.log_start.load(Ordering::Acquire)
+    }
+
+    /// The start offset that the log is certain to have after a crash. See [`LogWriter::save_log_start`].
+    pub fn durable_log_start(&self) -> Offset {
+        self.durable_log_start.load(Ordering::Acquire)
     }
 
     /// One past the last record written.
@@ -85,13 +91,15 @@ impl Log {
     pub(crate) fn assemble(
         partition: TopicPartition,
         topic_id: Uuid,
-        place: Place,
-        dir: Arc<DirState>,
+        home: Home,
+        clock: SharedClock,
         config: LogConfig,
         recovered: Recovered,
     ) -> Self {
         let view = LogView::default();
         view.log_start.store(recovered.log_start, Ordering::Relaxed);
+        view.durable_log_start
+            .store(recovered.log_start, Ordering::Relaxed);
         view.log_end.store(recovered.log_end, Ordering::Relaxed);
         view.flushed.store(recovered.flushed, Ordering::Relaxed);
         view.recovery_point
@@ -128,7 +136,7 @@ impl Log {
         let shared = Shared {
             partition,
             topic_id: RwLock::new(topic_id),
-            home: RwLock::new(Home { place, dir }),
+            home: RwLock::new(home),
             view,
             config: RwLock::new(Arc::new(config)),
             segments: RwLock::new(Arc::new(recovered.segments)),
@@ -138,6 +146,8 @@ impl Log {
             generation: AtomicU64::new(0),
             closed: AtomicBool::new(false),
             core: Mutex::new(core),
+            fsync: Mutex::default(),
+            clock,
             jitter_seed: seed,
             damaged_from: AtomicI64::new(i64::MAX),
         };
@@ -238,7 +248,7 @@ impl Log {
     /// What is staged is dropped.
     ///
     /// # Errors
-    /// `Io`, which takes the directory offline.
+    /// `Io`, which takes the directory offline unless the disk is full. The records are synced in that case too.
     pub fn close(&self) -> Result<()> {
         let mut core = lock(&self.shared.core);
         if self.shared.closed.load(Ordering::Acquire) {
@@ -251,6 +261,26 @@ impl Log {
         self.shared.judge(closed)
     }
 
+    /// Writes what saves the next start from reading the log: the producer snapshot and the ends of the indexes.
+    fn write_final_state(&self, core: &Core, unsynced: &mut Unsynced) -> Result<()> {
+        let shared = &self.shared;
+        let end = shared.view.log_end();
+        if let Some(active) = shared.segments().last().filter(|_| core.touched) {
+            shared.dir().with_reserve(|| active.seal(false))?;
+            unsynced.sealed.push(active.clone());
+            // Its file may be new.
+            unsynced.folder |= active.txn_index.len()? > 0;
+        }
+        let stale = core.last_snapshot != Some(end);
+        if stale && (core.last_snapshot.is_some() || !core.producers.is_empty()) {
+            let bytes = producer_snapshot::encode(&core.producers);
+            let save = || shared.place().save_snapshot(end, &bytes);
+            unsynced.snapshots.push(shared.dir().with_reserve(save)?);
+            unsynced.folder = true;
+        }
+        Ok(())
+    }
+
     fn close_files(&self, core: &mut Core) -> Result<()> {
         let shared = &self.shared;
         let mut unsynced = std::mem::take(&mut core.unsynced);
@@ -259,25 +289,13 @@ impl Log {
         }
         let end = shared.view.log_end();
         let segments = shared.segments();
-        let stale = core.last_snapshot != Some(end);
-        if stale && (core.last_snapshot.is_some() || !core.producers.is_empty()) {
-            let bytes = producer_snapshot::encode(&core.producers);
-            unsynced
-                .snapshots
-                .push(shared.place().save_snapshot(end, &bytes)?);
-            unsynced.folder = true;
-        }
-        if let Some(active) = segments.last().filter(|_| core.touched) {
-            active.seal(false)?;
-            unsynced.sealed.push(active.clone());
-            // Its file may be new.
-            unsynced.folder |= active.txn_index.len()? > 0;
-        }
+        let written = self.write_final_state(core, &mut unsynced);
         if unsynced.is_empty() {
             // Nothing was ever written: an empty folder that gets lost is made again.
             unsynced.made = false;
         }
-        crate::partition::sync::sync_all(shared, &unsynced)?;
+        crate::partition::sync::sync_all(shared, &shared.dir(), &unsynced)?;
+        written?;
         shared.save_epochs()?;
         core.reserve = Reserve::default();
         segments.iter().for_each(|segment| segment.close());

@@ -3,7 +3,7 @@
 //! After a clean stop nothing is read but the end of the last segment. After any other, everything
 //! from the segment that holds the recovery point on is read and checked; the log ends before the
 //! first batch that is not right, and what lies behind is gone for good. Segments below the recovery
-//! point are known to be on disk and are trusted.
+//! point are known to be on disk and are trusted. What lies after it is written again: see `rewriting`.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -27,12 +27,14 @@ use crate::partition::shared::Unsynced;
 mod epochs;
 mod producers;
 mod remake;
+mod rewriting;
 mod syncing;
 mod tidy;
 
 use epochs::{load_epochs, note_epoch};
 pub(crate) use producers::{Rebuilt, rebuild_producers};
 pub(crate) use remake::remake;
+use rewriting::TailRewriter;
 use tidy::{offset_of, tidy};
 
 /// What is known of a log from outside its folder.
@@ -142,12 +144,16 @@ pub(crate) fn load(place: &Place, config: &LogConfig, known: Known) -> Result<Re
     loaded.epochs.truncate_start(log_start);
     let mut sync = !clean && (loaded.report.cut_bytes > 0 || log_end != recovery_point);
     let mut unsynced = Unsynced::default();
+    if !clean {
+        loaded.rewrite_small_files(recovery_point, log_end)?;
+    }
     if sync && loaded.may_sync_later(known.sync_later_bytes) {
         unsynced = loaded.sync_later()?;
         sync = false;
     } else if sync {
         loaded.sync(recovery_point == 0)?;
     }
+    unsynced.inherited_names = !clean;
     let rebuild = |remake_from| {
         let log = log_start..log_end;
         rebuild_producers(place, &loaded.segments, log, trusted, remake_from)
@@ -256,11 +262,8 @@ impl Loading<'_> {
             let next_base = bases.get(at + 1).copied();
             if let Some(next) = next_base.filter(|next| *next <= recovery_point) {
                 self.trust(segment, next)?;
-                let has_producers = self.names.iter().any(|name| name.ends_with(SNAPSHOT));
-                if next == recovery_point && has_producers {
-                    // It may have been the active one when the point was taken: then its batches were
-                    // synced, and what it knew of transactions was not.
-                    self.remake_txns(segment);
+                if next == recovery_point {
+                    self.rewrite_indexes(segment)?;
                 }
                 end = next;
                 continue;
@@ -281,14 +284,16 @@ impl Loading<'_> {
             let mut has_txns = self.has_txn_index(segment);
             let epochs = &mut self.epochs;
             let mut next = segment.base_offset;
-            let found = segment.recover(self.interval, |header, _| {
+            let mut tail = TailRewriter::new(segment, recovery_point);
+            let found = segment.recover(self.interval, |header, batch| {
                 let count = i64::from(header.last_offset_delta) + 1;
                 compacted |= header.base_offset != next || i64::from(header.record_count) != count;
                 next = header.next_offset();
                 has_txns |= header.is_control();
                 note_epoch(epochs, header);
-                Ok(())
+                tail.visit(header, batch)
             })?;
+            tail.flush()?;
             if has_txns {
                 self.remake_txns(segment);
             }

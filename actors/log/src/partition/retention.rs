@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use odeon_kernel::disk::OpenMode;
 use odeon_kernel::locks::write;
 use odeon_model::Offset;
 
 use crate::error::{At, LogError, Result, later_if_full};
-use crate::file_io::files::remove_if_there;
+use crate::file_io::files::{remove_if_there, rewrite};
 use crate::format::names::{SNAPSHOT, file_name, parse_offset};
 use crate::format::producer_snapshot;
 use crate::partition::reader::LogReader;
@@ -50,7 +49,9 @@ impl LogWriter {
         high_watermark: Offset,
     ) -> Result<Retained> {
         let folder = self.shared.place().folder;
-        let retained = self.retain(now_ms, now, high_watermark);
+        // Retention frees space, but first needs some.
+        let retain = || self.retain(now_ms, now, high_watermark);
+        let retained = self.shared.dir().with_reserve(retain);
         if let Err(LogError::Io { .. }) = &retained {
             // Deleted or moved meanwhile, its files are not where they were: no disk is to blame.
             self.shared.check_usable()?;
@@ -79,9 +80,14 @@ impl LogWriter {
         self.keep_producers(next)?;
         self.sync_folder()?;
         drop_snapshots(shared, |offset| offset < next)?;
+        let delay_ms = match shared.dir().is_low_on_space() {
+            true => 0,
+            false => shared.config().file_delete_delay_ms.max(0).unsigned_abs(),
+        };
+        let due = now + Duration::from_millis(delay_ms);
         for segment in removed {
             let bytes = segment.size();
-            if !self.retire(segment, now)? {
+            if !self.retire(segment, due)? {
                 // Cut or compacted meanwhile: the next time tells.
                 break;
             }
@@ -118,7 +124,7 @@ impl LogWriter {
     }
 
     /// Takes the oldest segment out of the log, if it is that one; its files go later.
-    fn retire(&self, segment: Arc<Segment>, now: Duration) -> Result<bool> {
+    fn retire(&self, segment: Arc<Segment>, due: Duration) -> Result<bool> {
         let mut core = self.core()?;
         let shared = &self.shared;
         let stays = |other: &Arc<Segment>| !Arc::ptr_eq(other, &segment);
@@ -130,8 +136,6 @@ impl LogWriter {
         core.unsynced.segments.retain(stays);
         core.unsynced.sealed.retain(stays);
         core.unsynced.folder = true;
-        let delay_ms = shared.config().file_delete_delay_ms.max(0).unsigned_abs();
-        let due = now + Duration::from_millis(delay_ms);
         core.deletions.push(Deletion { segment, due });
         Ok(true)
     }
@@ -153,8 +157,10 @@ impl LogWriter {
         let path = shared.place().folder.join(&file_name(start, SNAPSHOT));
         if disk.exists(&path) {
             let bytes = disk.read(&path).at("reading", &path)?;
-            if producer_snapshot::decode(&bytes).is_ok() {
-                let file = disk.open(&path, OpenMode::ReadWrite).at("opening", &path)?;
+            // An earlier sync of it may have failed.
+            if producer_snapshot::decode(&bytes).is_ok()
+                && let Some(file) = rewrite(disk, &path)?
+            {
                 return file.sync_data().at("syncing", &path);
             }
         }
@@ -169,10 +175,7 @@ impl LogWriter {
             }
         }
         let bytes = producer_snapshot::encode(&producers);
-        let mut work = core.unsynced.clone();
-        if let Some((_, running)) = &core.syncing {
-            work.merge(running.clone());
-        }
+        let mut work = core.all_unsynced();
         work.snapshots
             .push(shared.place().save_snapshot(end, &bytes)?);
         core.last_snapshot = Some(end);
@@ -180,7 +183,8 @@ impl LogWriter {
     }
 
     /// Moves the log start: records before `offset` are not served any more, and whole segments
-    /// before it go with the next [`LogWriter::apply_retention`]. Returns the log start.
+    /// before it go with the next [`LogWriter::apply_retention`]. Returns the log start, which is
+    /// durable after [`LogWriter::save_log_start`].
     ///
     /// # Errors
     /// `OffsetOutOfRange` beyond the high watermark `high_watermark`; `Fenced`, `Closed`, `Offline`.
@@ -211,6 +215,8 @@ impl LogWriter {
             .fetch_max(offset, Ordering::AcqRel);
         if before < offset {
             write(&self.shared.epochs).truncate_start(offset);
+            let dir = self.shared.dir();
+            dir.checkpoints.note_start(&self.shared.partition, offset);
         }
     }
 
@@ -265,7 +271,7 @@ impl LogWriter {
         let retained = later_if_full(self.apply_retention(now_ms, now, high_watermark))?;
         self.run_deletions(now)?;
         if self.core()?.reserves_in_vain() {
-            self.trim()?;
+            later_if_full(self.trim())?;
         }
         Ok(retained)
     }
@@ -286,7 +292,7 @@ impl LogWriter {
 
 impl LogReader {
     /// Whether its writer would find nothing to sync, expire, give back or delete now; false in doubt. It may
-    /// read an index, and does not wait for a writer.
+    /// read an index or a segment's batch headers, and does not wait for a writer.
     pub fn is_at_rest(&self, now_ms: i64) -> bool {
         let shared = &*self.shared;
         let expiration_ms = shared.config().producer_id_expiration_ms;
@@ -296,9 +302,10 @@ impl LogReader {
                 && core.reserve.size_bytes() == 0
                 && !core.producers.needs_expiry(now_ms, expiration_ms)
         });
-        is_settled
-            && shared.check_usable().is_ok()
+        // Also for a busy log: what this reads is cached, so the writer's own check need not wait for the disk.
+        shared.check_usable().is_ok()
             && matches!(count_due(shared, now_ms, Offset::MAX), Ok(0))
+            && is_settled
     }
 }
 
@@ -323,7 +330,8 @@ fn count_due(shared: &Shared, now_ms: i64, high_watermark: Offset) -> Result<usi
         let below_start = end <= log_start;
         let too_many = excess > 0 && excess >= segment.size() && limit.is_some();
         let too_old = config.delete && config.retention_ms >= 0 && {
-            now_ms.saturating_sub(newest(segment)?) > config.retention_ms
+            let newest_ms = segment.newest_ms(now_ms, config.retention_ms, &config)?;
+            now_ms.saturating_sub(newest_ms) > config.retention_ms
         };
         if !(below_start || too_many || too_old) {
             return Ok(count);
@@ -331,18 +339,6 @@ fn count_due(shared: &Shared, now_ms: i64, high_watermark: Offset) -> Result<usi
         excess = excess.saturating_sub(segment.size());
     }
     Ok(segments.len())
-}
-
-/// The time of a segment's newest record; of its last write, if its records have none or cannot be read.
-fn newest(segment: &Segment) -> Result<i64> {
-    match segment.max_timestamp() {
-        Ok(newest) if newest.timestamp >= 0 => Ok(newest.timestamp),
-        Ok(_) | Err(LogError::Corrupt { .. }) => {
-            let (file, path) = (segment.log.get()?, segment.log.path());
-            file.modified_ms().at("inspecting", &path)
-        }
-        Err(error) => Err(error),
-    }
 }
 
 /// Removes producer snapshots by their offset.

@@ -1,6 +1,6 @@
 //! A segment: a file of batches, its indexes, and what is known about them.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -10,7 +10,7 @@ use odeon_model::Offset;
 use odeon_records::{BatchHeader, HEADER_BYTES};
 
 use crate::error::{At, LogError, Result};
-use crate::file_io::files::{FileCache, FileSlot, Folder, empty};
+use crate::file_io::files::{FileCache, FileSlot, Folder, keep_modified, overwrite};
 use crate::file_io::index::IndexFile;
 use crate::format::checkpoint::PARTITION_METADATA;
 use crate::format::index_entry::OffsetEntry;
@@ -19,6 +19,7 @@ use crate::format::scan::{HeaderWalk, Scan, scan};
 use crate::format::time_index::TimeEntry;
 use crate::format::txn_index::AbortedTxn;
 
+mod age;
 mod creating;
 
 /// Where a log's files are and how they are opened.
@@ -41,9 +42,7 @@ impl Place {
             .disk
             .open(&path, OpenMode::Create)
             .at("creating", &path)?;
-        empty(&*file, &path)?;
-        file.write_all_at(&[IoSlice::new(bytes)], 0)
-            .at("writing", &path)?;
+        overwrite(&*file, &path, bytes)?;
         Ok(file)
     }
 
@@ -92,6 +91,7 @@ pub(crate) struct Segment {
     pub(crate) txn_index: IndexFile<AbortedTxn>,
     size: AtomicU64,
     times: Mutex<Option<Times>>,
+    age: age::Age,
     /// Blocks are reserved behind its end that nobody will write to.
     has_surplus: Mutex<bool>,
 }
@@ -113,6 +113,7 @@ impl Segment {
             txn_index: IndexFile::optional(slot(TXN_INDEX)),
             size: AtomicU64::new(size),
             times: Mutex::new(None),
+            age: age::Age::default(),
             has_surplus: Mutex::new(false),
         })
     }
@@ -128,6 +129,7 @@ impl Segment {
 
     /// Notes a batch that lies at `position`: timestamps and index entries.
     pub(crate) fn note(&self, position: u64, header: &BatchHeader, interval: u32) -> Result<()> {
+        self.age.note(position, header);
         let mut guard = lock(&self.times);
         let mut times = self.load_times(*guard)?;
         if header.max_timestamp > times.max.timestamp {
@@ -372,7 +374,7 @@ impl Segment {
     pub(crate) fn seal(&self, sync: bool) -> Result<()> {
         let file = self.log.get()?;
         let path = self.log.path();
-        file.set_len(self.size()).at("trimming", &path)?;
+        keep_modified(&*file, || file.set_len(self.size())).at("trimming", &path)?;
         if sync {
             file.sync_data().at("syncing", &path)?;
         }

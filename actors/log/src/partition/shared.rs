@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
+use odeon_kernel::SharedClock;
 use odeon_kernel::disk::DiskFile;
 use odeon_kernel::locks::{lock, read, write};
 use odeon_model::{LeaderEpoch, Offset, ProducerId, TopicPartition, Uuid};
@@ -63,6 +64,8 @@ pub(crate) struct Unsynced {
     pub(crate) folder: bool,
     /// The new folder itself and its `partition.metadata`; they ride along with the first sync.
     pub(crate) made: bool,
+    /// An earlier process may have left names in the folder unsynced. The first sync covers them.
+    pub(crate) inherited_names: bool,
 }
 
 impl Unsynced {
@@ -90,6 +93,7 @@ impl Unsynced {
         self.snapshots.extend(other.snapshots);
         self.folder |= other.folder;
         self.made |= other.made;
+        self.inherited_names |= other.inherited_names;
     }
 }
 
@@ -116,6 +120,15 @@ pub(crate) struct Core {
 }
 
 impl Core {
+    /// Returns all that is not known to be durable, including the work of a sync in flight.
+    pub(crate) fn all_unsynced(&self) -> Unsynced {
+        let mut work = self.unsynced.clone();
+        if let Some((_, running)) = &self.syncing {
+            work.merge(running.clone());
+        }
+        work
+    }
+
     /// Whether it has reserved blocks that it is in no hurry to fill.
     pub(crate) fn reserves_in_vain(&self) -> bool {
         self.reserve.is_in_vain(&self.growth)
@@ -145,6 +158,10 @@ pub(crate) struct Shared {
     pub(crate) generation: AtomicU64,
     pub(crate) closed: AtomicBool,
     pub(crate) core: Mutex<Core>,
+    /// Held during a sync. Linux reports a failure to only one of two concurrent fsyncs of an open file, so the
+    /// other would succeed. Never lock `core` while holding it.
+    pub(crate) fsync: Mutex<()>,
+    pub(crate) clock: SharedClock,
     /// Spreads the rolling of segments over time.
     pub(crate) jitter_seed: u64,
     /// The first offset of what was found damaged, `i64::MAX` for none.
@@ -252,10 +269,9 @@ impl Shared {
         *stored = None;
         let place = self.place();
         let path = place.folder.join(checkpoint::LEADER_EPOCHS);
-        place
-            .disk
-            .write_atomic(&path, epochs.render().as_bytes())
-            .at("writing", &path)?;
+        let text = epochs.render();
+        let write = || place.disk.write_atomic(&path, text.as_bytes());
+        self.dir().with_reserve(|| write().at("writing", &path))?;
         *stored = Some(epochs);
         Ok(())
     }

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use odeon_kernel::locks::lock;
 use odeon_model::Offset;
 
 use crate::error::{At, Result};
@@ -55,15 +56,7 @@ impl SyncJob {
     /// again, because the kernel may have dropped the pages that could not be written. Only a lack of
     /// descriptors is none: what was not opened was not synced, and the next writer's sync covers it.
     pub fn run(self) -> SyncDone {
-        let usable = self.dir.check();
-        let result = usable.and_then(|()| sync_all(&self.shared, &self.work));
-        if self.shared.closed.load(Ordering::Acquire) {
-            // Closed logs synced by themselves, deleted ones need none.
-        } else if let Err(error) = result.as_ref()
-            && !error.is_out_of_descriptors()
-        {
-            self.dir.fail(&format!("fsync failed: {error}"));
-        }
+        let result = sync_all(&self.shared, &self.dir, &self.work);
         if result.is_ok() {
             self.shared.prepare_spare(self.work.size_bytes);
         }
@@ -75,10 +68,27 @@ impl SyncJob {
     }
 }
 
+/// Syncs `work`, after any other sync of the log. A failure, whatever its code, takes `dir` offline before the next
+/// sync starts, because that one would succeed without writing the pages.
+pub(crate) fn sync_all(shared: &Shared, dir: &DirState, work: &Unsynced) -> Result<()> {
+    let _one_at_a_time = lock(&shared.fsync);
+    dir.check()?;
+    shared.check_usable()?;
+    let result = sync_files(shared, work);
+    if let Err(error) = &result
+        && !error.is_out_of_descriptors()
+    {
+        // The files of a log that was deleted in the meantime are missing, which is no fault of the disk.
+        shared.check_usable()?;
+        dir.fail(&format!("fsync failed: {error}"));
+    }
+    result
+}
+
 /// Syncs in the order that recovery relies on: data and indexes, then the names that lead to them.
 /// Not the epochs: recovery finds those behind the recovery point in the batches, and they are
 /// written before that moves.
-pub(crate) fn sync_all(shared: &Shared, work: &Unsynced) -> Result<()> {
+fn sync_files(shared: &Shared, work: &Unsynced) -> Result<()> {
     for segment in &work.segments {
         let sync = || {
             segment
@@ -103,7 +113,7 @@ pub(crate) fn sync_all(shared: &Shared, work: &Unsynced) -> Result<()> {
     if work.made {
         shared.place().sync_made()?;
     }
-    if work.folder {
+    if work.folder || work.inherited_names {
         let folder = shared.place().folder.path();
         shared
             .place()

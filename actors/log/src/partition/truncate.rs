@@ -90,6 +90,7 @@ impl LogWriter {
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, forgiven);
         // Before the end is published: whoever reads below it must find it steady.
         view.log_start.fetch_min(end, Ordering::AcqRel);
+        view.durable_log_start.fetch_min(end, Ordering::AcqRel);
         view.log_end.store(end, Ordering::Release);
         view.flushed.fetch_min(end, Ordering::AcqRel);
         view.recovery_point.fetch_min(end, Ordering::AcqRel);
@@ -139,13 +140,7 @@ impl LogWriter {
     }
 
     pub(crate) fn sync_now(&self, work: Unsynced) -> Result<()> {
-        let synced = crate::partition::sync::sync_all(&self.shared, &work);
-        if let Err(error) = synced.as_ref()
-            && !error.is_out_of_descriptors()
-        {
-            self.shared.dir().fail(&format!("fsync failed: {error}"));
-        }
-        synced
+        crate::partition::sync::sync_all(&self.shared, &self.shared.dir(), &work)
     }
 
     /// Drops everything and goes on at `offset`, in an empty segment. For a follower whose leader has
@@ -180,7 +175,9 @@ impl LogWriter {
             made: core.unsynced.made,
             ..Unsynced::default()
         };
-        let segment = Segment::create(&shared.place(), offset)?;
+        let segment = shared
+            .dir()
+            .with_reserve(|| Segment::create(&shared.place(), offset))?;
         core.unsynced.add(&segment);
         shared.change_segments(|segments| segments.push(segment));
         let view = &shared.view;

@@ -55,7 +55,7 @@ impl LogWriter {
         }
         if let Err(error) = self.take_room(&core.staged) {
             self.shared.unstage(core);
-            return Err(error);
+            return self.shared.judge(Err(error));
         }
         let batches = std::mem::take(&mut core.staged);
         let mut rest = batches.as_slice();
@@ -86,11 +86,8 @@ impl LogWriter {
         Ok(written)
     }
 
-    /// Takes the room for users' records; offsets and transactions are written as long as there is any.
+    /// Takes the space for records. Internal topics may use more of the disk, and transaction markers all of it.
     fn take_room(&self, staged: &[StagedBatch]) -> Result<()> {
-        if self.shared.partition.is_internal() {
-            return Ok(());
-        }
         let records = staged
             .iter()
             .filter(|staged| !staged.batch.header().is_control());
@@ -98,7 +95,11 @@ impl LogWriter {
         let home = read(&self.shared.home);
         let dir = home.dir.path();
         let space = || home.place.disk.space_bytes(dir);
-        home.dir.room.take(bytes, space).at("writing to", dir)
+        let room = match self.shared.partition.is_internal() {
+            true => &home.dir.internal_room,
+            false => &home.dir.room,
+        };
+        room.take(bytes, space).at("writing to", dir)
     }
 
     /// Writes batches of one segment.
@@ -123,6 +124,9 @@ impl LogWriter {
             unreachable!("the first batch of a log opens a segment")
         };
         let start = active.size();
+        if start == 0 {
+            active.note_first_append(shared.clock.now_ms());
+        }
         let bytes: u64 = group
             .iter()
             .map(|staged| staged.batch.size_bytes() as u64)
@@ -197,13 +201,13 @@ impl LogWriter {
         if let Some(old) = &old {
             old.finish(false)?;
         }
-        if let Some(bytes) = snapshot {
-            core.unsynced
-                .snapshots
-                .push(shared.place().save_snapshot(base_offset, bytes)?);
+        let save = |bytes| shared.place().save_snapshot(base_offset, bytes);
+        let snapshot = snapshot.map(save).transpose()?;
+        let (segment, claim) = Segment::create_in(&shared.place(), base_offset, "", spare)?;
+        if let Some(snapshot) = snapshot {
+            core.unsynced.snapshots.push(snapshot);
             core.last_snapshot = Some(base_offset);
         }
-        let (segment, claim) = Segment::create_in(&shared.place(), base_offset, "", spare)?;
         // From here on the old one is closed.
         if let Some(old) = old {
             if core.reserve.active_bytes() > 0 {

@@ -284,11 +284,11 @@ impl LogWriter {
             };
         }
         let projected = &mut core.projected;
+        if projected.size == 0 {
+            projected.first_timestamp = Some(header.max_timestamp);
+        }
         projected.size += size;
         projected.batches += 1;
-        projected
-            .first_timestamp
-            .get_or_insert(header.max_timestamp);
         Ok(opens)
     }
 
@@ -309,6 +309,7 @@ impl LogWriter {
         }
         // A segment that is itself only staged has no entries yet, and at most one a batch.
         let (mut offsets, mut times) = (projected.batches, projected.batches);
+        let age = config.roll_age_ms(self.shared.jitter_seed, projected.base_offset);
         let active = self.shared.segments().last().cloned();
         if let Some(active) = active.filter(|s| s.base_offset == projected.base_offset) {
             offsets += active.index.len()?;
@@ -316,11 +317,14 @@ impl LogWriter {
             if projected.first_timestamp.is_none() {
                 projected.first_timestamp = active.first_timestamp()?;
             }
+            // Timestamps that are missing, constant, decreasing or behind a first one in the future never span it.
+            if active.size() > 0 && active.age_ms(self.shared.clock.now_ms())? > age {
+                return Ok(true);
+            }
         }
         if offsets >= config.max_index_entries() || times >= config.max_time_entries() {
             return Ok(true);
         }
-        let age = config.roll_age_ms(self.shared.jitter_seed, projected.base_offset);
         let first = projected.first_timestamp.filter(|first| *first >= 0);
         Ok(first.is_some_and(|first| header.max_timestamp.saturating_sub(first) > age))
     }

@@ -254,7 +254,7 @@ fn segments_roll_by_size_age_and_full_index() {
     let size = batch_at(&[1], 100).size_bytes() as u32;
     let config = LogConfig {
         segment_bytes: size * 3,
-        segment_ms: 1000,
+        segment_ms: 1_000_000,
         ..LogConfig::default()
     };
     let log = bed.create(config.clone());
@@ -273,9 +273,9 @@ fn segments_roll_by_size_age_and_full_index() {
     writer.write().unwrap();
     assert_eq!(bases(), [0, 3, 6]);
     assert!(writer.backlog().unwrap().has_closed);
-    append(&mut writer, batch_at(&[1001], 100));
+    append(&mut writer, batch_at(&[1_000_001], 100));
     assert_eq!(bases(), [0, 3, 6]);
-    append(&mut writer, batch_at(&[1002], 100));
+    append(&mut writer, batch_at(&[1_000_002], 100));
     assert_eq!(bases(), [0, 3, 6, 8]);
     // Four entries fill this index; one is due with each batch but the first.
     log.set_config(LogConfig {
@@ -284,7 +284,7 @@ fn segments_roll_by_size_age_and_full_index() {
         ..config
     });
     for _ in 0..9 {
-        append(&mut writer, batch_at(&[1002], 0));
+        append(&mut writer, batch_at(&[1_000_002], 0));
     }
     assert_eq!(bases(), [0, 3, 6, 8, 13]);
     assert_eq!(read_from(&log.reader(), 0).len(), 18);

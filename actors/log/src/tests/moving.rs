@@ -272,6 +272,7 @@ fn a_move_that_met_damage_goes_on_once_that_is_cut_off() {
 fn a_move_whose_first_sync_lacked_descriptors_syncs_all_before_it_is_done() {
     const EMFILE: i32 = 24;
     let (two, log, writer) = Two::filled();
+    two.begin();
     two.disk.set_hook(Arc::new(|op: DiskOp, path: &Path| {
         let is_copy = path.to_string_lossy().ends_with(FUTURE_DIR);
         match op == DiskOp::SyncDir && is_copy {
@@ -279,7 +280,6 @@ fn a_move_whose_first_sync_lacked_descriptors_syncs_all_before_it_is_done() {
             false => Ok(()),
         }
     }));
-    two.begin();
     let failed = loop {
         match two.manager.advance_move(&partition(), 500) {
             Ok(step) => assert!(matches!(step, MoveStep::Copied(_)), "{step:?}"),

@@ -39,6 +39,7 @@ pub(super) fn open(
                 text,
             )));
         }
+        store.space().reserve.fill();
         Ok((store, snapshots))
     };
     async move {

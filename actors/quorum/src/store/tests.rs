@@ -54,6 +54,7 @@ impl StoreBuilder<Types, LogStore, Machine> for Builder {
         let machine = Machine::new(
             Box::new(Lenient),
             snapshots,
+            Arc::new(Space::new(Arc::clone(&disk), dir)),
             Blocking::Pool,
             u64::MAX,
             notify,
@@ -302,6 +303,7 @@ async fn the_machine_skips_an_entry_of_another_term() {
     let mut machine = Machine::new(
         Box::new(recorder.clone()),
         snapshots,
+        Arc::new(Space::new(Arc::new(RealDisk), dir.path())),
         Blocking::Pool,
         u64::MAX,
         notify,

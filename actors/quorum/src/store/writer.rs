@@ -4,18 +4,25 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
+use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
+use std::time::Duration;
 
 use odeon_kernel::Blocking;
-use odeon_kernel::disk::{DiskFile, OpenMode, SharedDisk};
+use odeon_kernel::disk::{DiskFile, OpenMode, SharedDisk, is_out_of_space};
 use odeon_kernel::locks;
+use openraft::type_config::TypeConfigExt;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::frame::{self, Body};
 use super::hard_state::HardState;
 use super::index::{Index, Place};
 use super::recovery::segment_path;
-use crate::types::{Entry, LogId, StoredEntry, Vote};
+use crate::space::Space;
+use crate::types::{Entry, LogId, StoredEntry, Types, Vote};
+
+/// The backoff of a change that is waiting for disk space.
+const SPACE_BACKOFF: Duration = Duration::from_millis(200);
 
 /// Called with the outcome once it is known; never twice.
 pub(super) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
@@ -68,9 +75,15 @@ pub(super) struct Writer {
     pub(super) segments: VecDeque<Segment>,
     pub(super) state: HardState,
     pub(super) index: Arc<Mutex<Index>>,
-    /// Why nothing is written any more. A failed write or sync is never tried again: what the
-    /// disk holds is unknown from then on.
+    /// Why nothing is written any more. A failed write or sync is never tried again, unless it lacked
+    /// space: what the disk holds is unknown from then on.
     pub(super) failed: Option<String>,
+    pub(super) space: Arc<Space>,
+    /// Changes that have not been started.
+    pub(super) queue: VecDeque<(Change, DoneBox)>,
+    /// The entries of the appends in progress that are not durable yet, and the callbacks of those appends.
+    pub(super) unwritten: VecDeque<Entry>,
+    pub(super) waiting: Vec<DoneBox>,
 }
 
 pub(super) fn lock(index: &Mutex<Index>) -> MutexGuard<'_, Index> {
@@ -78,118 +91,151 @@ pub(super) fn lock(index: &Mutex<Index>) -> MutexGuard<'_, Index> {
 }
 
 impl Writer {
-    /// Performs changes in order; consecutive appends share one sync.
-    pub(super) fn perform(&mut self, changes: impl IntoIterator<Item = (Change, Done)>) {
-        let mut entries = Vec::new();
-        let mut waiting: Vec<Done> = Vec::new();
-        for (change, done) in changes {
-            if let Change::Append(more) = change {
-                entries.extend(more);
-                waiting.push(done);
+    /// Performs changes in order; consecutive appends share one sync. On a full disk, the rest stays queued for the
+    /// next call.
+    fn perform(&mut self, changes: impl IntoIterator<Item = (Change, DoneBox)>) {
+        self.queue.extend(changes);
+        loop {
+            let next = self.queue.pop_front();
+            if let Some((Change::Append(entries), done)) = next {
+                self.unwritten.extend(entries);
+                self.waiting.push(done);
                 continue;
             }
-            self.append_all(&mut entries, &mut waiting);
-            let outcome = self.attempt(|writer| match change {
-                Change::Vote(vote) => writer.vote(vote),
-                Change::Truncate(after) => writer.truncate(after),
-                Change::Purge(upto) => writer.purge(upto),
-                Change::Append(_) | Change::Barrier => Ok(()),
-            });
-            done(outcome);
+            let is_appended = self.append_all();
+            let Some((change, done)) = next else {
+                break;
+            };
+            let outcome = is_appended.then(|| self.attempt(|writer| writer.apply(&change)));
+            let Some(outcome) = outcome.flatten() else {
+                self.queue.push_front((change, done));
+                break;
+            };
+            done.0(outcome);
         }
-        self.append_all(&mut entries, &mut waiting);
     }
 
-    fn append_all(&mut self, entries: &mut Vec<Entry>, waiting: &mut Vec<Done>) {
-        if waiting.is_empty() {
-            return;
+    /// Whether changes are waiting for disk space.
+    fn is_stalled(&self) -> bool {
+        !self.queue.is_empty() || !self.waiting.is_empty()
+    }
+
+    fn apply(&mut self, change: &Change) -> io::Result<()> {
+        match *change {
+            Change::Vote(vote) => self.vote(vote),
+            Change::Truncate(after) => self.truncate(after),
+            Change::Purge(upto) => self.purge(upto),
+            Change::Append(_) | Change::Barrier => Ok(()),
         }
-        let entries = std::mem::take(entries);
-        let outcome = self.attempt(|writer| writer.append(entries));
-        for done in waiting.drain(..) {
+    }
+
+    /// Completes the appends in progress. Returns false if they are waiting for disk space.
+    fn append_all(&mut self) -> bool {
+        if self.waiting.is_empty() {
+            return true;
+        }
+        let Some(outcome) = self.attempt(Self::append) else {
+            return false;
+        };
+        self.unwritten.clear();
+        for DoneBox(done) in self.waiting.drain(..) {
             done(match &outcome {
                 Ok(()) => Ok(()),
                 Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
             });
         }
+        true
     }
 
-    fn attempt(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) -> io::Result<()> {
+    /// Runs `work`, which must be safe to repeat after it lacked disk space. Returns `None` if it has to wait.
+    fn attempt(&mut self, work: impl Fn(&mut Self) -> io::Result<()>) -> Option<io::Result<()>> {
         if let Some(why) = &self.failed {
-            return Err(io::Error::other(format!(
-                "the Raft log failed earlier: {why}"
-            )));
+            let why = format!("the Raft log failed earlier: {why}");
+            return Some(Err(io::Error::other(why)));
         }
-        let outcome = work(self);
-        if let Err(error) = &outcome {
-            tracing::error!(dir = %self.dir.display(), %error, "failed to write the metadata log");
-            self.failed = Some(error.to_string());
+        let space = Arc::clone(&self.space);
+        let outcome = space.reserve.retry(is_out_of_space, || work(self));
+        match &outcome {
+            Ok(()) => space.note_written(),
+            Err(error) if space.may_wait(error) => {
+                space.note_waiting(error);
+                return None;
+            }
+            Err(error) => {
+                tracing::error!(dir = %self.dir.display(), %error, "failed to write the metadata log");
+                self.failed = Some(error.to_string());
+            }
         }
-        outcome
+        Some(outcome)
     }
 
-    fn append(&mut self, entries: Vec<Entry>) -> io::Result<()> {
-        let mut placed = Vec::with_capacity(entries.len());
-        let mut bytes = Vec::new();
-        for entry in entries {
-            let id = entry.log_id;
-            let full = |segment: &Segment| segment.len + bytes.len() as u64 >= self.segment_bytes;
-            if self.segments.back().is_none_or(full) {
-                self.write(&mut bytes)?;
-                self.roll(id.index)?;
+    fn append(&mut self) -> io::Result<()> {
+        while let Some(base) = self.unwritten.front().map(|first| first.log_id.index) {
+            let is_full = |segment: &Segment| segment.len >= self.segment_bytes.max(1);
+            if self.segments.back().is_none_or(is_full) {
+                self.roll(base)?;
             }
-            let segment = self
-                .segments
-                .back_mut()
-                .ok_or_else(|| io::Error::other("no segment"))?;
+            self.append_to_last_segment()?;
+        }
+        Ok(())
+    }
+
+    /// Writes and syncs as many entries as fit into the last segment.
+    fn append_to_last_segment(&mut self) -> io::Result<()> {
+        let segment = self
+            .segments
+            .back_mut()
+            .ok_or_else(|| io::Error::other("no segment"))?;
+        let (base, mut placed, mut bytes) = (segment.base, Vec::new(), Vec::new());
+        for entry in &self.unwritten {
             let position = segment.len + bytes.len() as u64;
+            if position >= self.segment_bytes && !placed.is_empty() {
+                break;
+            }
             let body = Body {
                 synced: segment.synced,
-                entry: StoredEntry::from(entry),
+                entry: StoredEntry::from(entry.clone()),
             };
-            let len = frame::encode(&mut bytes, segment.base, position, &body)?;
-            segment.last = id.index;
+            let len = frame::encode(&mut bytes, base, position, &body)?;
             placed.push((
-                id,
+                entry.log_id,
                 Place {
-                    base: segment.base,
+                    base,
                     position,
                     len,
                 },
             ));
         }
-        self.write(&mut bytes)?;
+        let written = segment
+            .file
+            .write_all_at(&[IoSlice::new(&bytes)], segment.len);
+        if let Err(error) = written.and_then(|()| segment.file.sync_data()) {
+            if is_out_of_space(&error) {
+                // The retry writes everything again, so it does not rely on pages whose sync failed.
+                segment.file.set_len(segment.len)?;
+            }
+            return Err(error);
+        }
+        segment.len += bytes.len() as u64;
+        segment.synced = segment.len;
+        self.unwritten.drain(..placed.len());
         let mut index = lock(&self.index);
         for (id, place) in placed {
+            segment.last = id.index;
             index.placed(id, place);
         }
         index.evict();
         Ok(())
     }
 
-    /// Writes and syncs what was gathered for the last segment.
-    fn write(&mut self, bytes: &mut Vec<u8>) -> io::Result<()> {
-        if bytes.is_empty() {
-            return Ok(());
-        }
-        let segment = self
-            .segments
-            .back_mut()
-            .ok_or_else(|| io::Error::other("no segment"))?;
-        segment
-            .file
-            .write_all_at(&[IoSlice::new(bytes)], segment.len)?;
-        segment.file.sync_data()?;
-        segment.len += bytes.len() as u64;
-        segment.synced = segment.len;
-        bytes.clear();
-        Ok(())
-    }
-
     fn roll(&mut self, base: u64) -> io::Result<()> {
         let path = segment_path(&self.dir, base);
         let file = self.disk.open(&path, OpenMode::CreateNew)?;
-        self.disk.sync_dir(&self.dir)?;
+        if let Err(error) = self.disk.sync_dir(&self.dir) {
+            // A retry creates it again.
+            let _ = self.disk.remove_file(&path);
+            return Err(error);
+        }
         lock(&self.index).files.insert(base, Arc::clone(&file));
         self.segments.push_back(Segment {
             base,
@@ -230,10 +276,13 @@ impl Writer {
     }
 
     fn drop_back(&mut self) -> io::Result<()> {
-        if let Some(segment) = self.segments.pop_back() {
+        if let Some(segment) = self.segments.back() {
             lock(&self.index).files.remove(&segment.base);
-            self.disk.remove_file(&segment.path)?;
-            self.disk.sync_dir(&self.dir)?;
+            match self.disk.remove_file(&segment.path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => self.disk.sync_dir(&self.dir)?,
+            }
+            self.segments.pop_back();
         }
         Ok(())
     }
@@ -248,8 +297,10 @@ impl Writer {
         }
         // Noted before anything is removed: a start in between finds a log that is longer than
         // needed, never one that misses its beginning.
-        self.state.purged = Some(upto.into());
-        self.state.write(&self.disk, &self.dir)?;
+        let mut state = self.state.clone();
+        state.purged = Some(upto.into());
+        state.write(&self.disk, &self.dir)?;
+        self.state = state;
         lock(&self.index).purge(upto);
         let mut removed = false;
         while let Some(segment) = self
@@ -304,15 +355,17 @@ impl Desk {
             .name("raft-log".into())
             .spawn(move || {
                 odeon_kernel::system::prefer_this_thread();
-                while let Ok(first) = receiver.recv() {
-                    let mut group = vec![(first.0, first.1.0)];
-                    while group.len() < MAX_GROUP {
-                        let Ok((change, done)) = receiver.try_recv() else {
-                            break;
-                        };
-                        group.push((change, done.0));
+                loop {
+                    let first = match writer.is_stalled() {
+                        true => receiver.recv_timeout(SPACE_BACKOFF),
+                        false => receiver.recv().map_err(RecvTimeoutError::from),
+                    };
+                    if matches!(first, Err(RecvTimeoutError::Disconnected)) {
+                        break;
                     }
-                    writer.perform(group);
+                    let group = first.into_iter().chain(receiver.try_iter());
+                    writer.perform(group.take(MAX_GROUP));
+                    writer.space.reserve.fill();
                 }
             })?;
         Ok(Self::Thread(sender))
@@ -322,13 +375,19 @@ impl Desk {
     pub(super) fn task(mut writer: Writer, blocking: Blocking) -> Self {
         let (sender, mut receiver) = unbounded_channel::<(Change, DoneBox)>();
         odeon_kernel::spawn(async move {
-            while let Some((change, done)) = receiver.recv().await {
-                let mut group = vec![(change, done.0)];
-                while let Ok((change, done)) = receiver.try_recv() {
-                    group.push((change, done.0));
+            loop {
+                let mut group = Vec::new();
+                if writer.is_stalled() && !receiver.is_closed() {
+                    Types::sleep(SPACE_BACKOFF).await;
+                } else if let Some(first) = receiver.recv().await {
+                    group.push(first);
+                } else {
+                    break;
                 }
+                group.extend(std::iter::from_fn(|| receiver.try_recv().ok()));
                 let work = move || {
                     writer.perform(group);
+                    writer.space.reserve.fill();
                     writer
                 };
                 writer = blocking.run(work).await;
@@ -338,6 +397,8 @@ impl Desk {
     }
 
     pub(super) fn inline(writer: Writer) -> Self {
+        // The caller's thread cannot wait for disk space.
+        writer.space.stop_waiting();
         Self::Inline(Arc::new(Mutex::new(writer)))
     }
 
@@ -357,7 +418,7 @@ impl Desk {
             }
             Self::Inline(writer) => {
                 let mut writer = locks::lock(writer);
-                writer.perform([(change, done)]);
+                writer.perform([(change, DoneBox(done))]);
             }
         }
     }

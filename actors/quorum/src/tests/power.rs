@@ -107,3 +107,46 @@ async fn what_a_failed_sync_left_readable_is_durable_before_it_counts() {
         quorum.shutdown().await;
     }
 }
+
+#[tokio::test]
+async fn a_replica_without_disk_space_waits_resumes_and_can_be_stopped() {
+    for (op, error) in [
+        (DiskOp::Write, std::io::ErrorKind::QuotaExceeded),
+        (DiskOp::SyncData, std::io::ErrorKind::StorageFull),
+    ] {
+        let disk = disk();
+        let quorum = Quorum::start(on(&disk, &Recorder::default()))
+            .await
+            .unwrap();
+        let term = ready(&quorum).await;
+        let propose_on_full_disk = async |text: &'static str| {
+            disk.fail(DiskFault {
+                times: u64::MAX,
+                error,
+                ..DiskFault::next(op)
+            });
+            let proposer = quorum.clone();
+            let proposal = async move { proposer.propose(term, Bytes::from(text)).await };
+            let proposal = odeon_kernel::spawn(proposal);
+            while !quorum.is_out_of_space() {
+                assert_eq!(*quorum.failed().borrow(), None);
+                tokio::task::yield_now().await;
+            }
+            proposal
+        };
+        let proposal = propose_on_full_disk("resumed").await;
+        disk.clear_faults();
+        proposal.await.unwrap().unwrap();
+        let proposal = propose_on_full_disk("stopped").await;
+        quorum.shutdown().await;
+        assert!(proposal.await.unwrap().is_err());
+
+        disk.clear_faults();
+        disk.power_cut_losing_all();
+        let recorder = Recorder::default();
+        let quorum = Quorum::start(on(&disk, &recorder)).await.unwrap();
+        ready(&quorum).await;
+        assert_eq!(recorder.texts(), ["resumed"]);
+        quorum.shutdown().await;
+    }
+}

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{Blocking, SharedClock, Watch, spawn};
-use odeon_log::{Lane, Lease, Log, LogError, LogWriter, Origin, SyncDone};
+use odeon_log::{Lease, Log, LogError, LogWriter, Origin};
 use odeon_metadata::MetadataImage;
-use odeon_model::config::{Durability, TopicConfig};
-use odeon_model::{LeaderEpoch, NodeId};
+use odeon_model::config::TopicConfig;
+use odeon_model::{LeaderEpoch, NodeId, Offset};
 use odeon_records::PreparedBatch;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
@@ -20,11 +20,13 @@ use crate::partition::newest::Settings;
 use crate::partition::replication::Key;
 use crate::partition::replication::fetcher::FetcherHandle;
 use crate::partition::replication::wire::{Outcome, Part, Position};
-use crate::partition::syncing::{self, SyncNews, Turn};
+use crate::partition::syncing::SyncNews;
 use crate::partition::view::PartitionView;
 use crate::partition::write_behind::WriteBehind;
 use crate::partition::writing::write;
 use crate::settings::log_config;
+
+mod syncing;
 
 /// How long a follower waits that could not write, or was sent nonsense.
 const RETRY: Duration = Duration::from_millis(500);
@@ -73,6 +75,10 @@ pub(super) struct Following {
     writer: LogWriter,
     state: FollowerState,
     is_syncing: bool,
+    /// The leader has asked for a sync up to this offset.
+    sync_to: Offset,
+    /// Whether the log start offset is being saved.
+    is_saving_start: bool,
     /// Whether the upkeep of the log is under way.
     maintenance_running: bool,
     behind: WriteBehind,
@@ -113,6 +119,8 @@ impl Actor for PartitionFollower {
             writer,
             state: FollowerState::default(),
             is_syncing: false,
+            sync_to: 0,
+            is_saving_start: false,
             maintenance_running: false,
             behind: WriteBehind::new(now),
             // Far from those of earlier lives.
@@ -125,6 +133,7 @@ impl Actor for PartitionFollower {
             following.writer.truncate_to(known)?;
         }
         following.sync(&myself)?;
+        following.save_start(&myself);
         following.introduce();
         Ok(following)
     }
@@ -144,7 +153,13 @@ impl Actor for PartitionFollower {
                 following.maintenance_running = false;
                 kept?;
             }
-            FollowerMsg::TryAgain => following.say(),
+            FollowerMsg::Sync(SyncNews::StartSaved(saved)) => {
+                following.start_saved(&myself, saved)?
+            }
+            FollowerMsg::TryAgain => {
+                following.save_start(&myself);
+                following.say();
+            }
             FollowerMsg::Configure {
                 config,
                 producer_id_expiration_ms,
@@ -185,9 +200,9 @@ impl Following {
         };
         Position {
             leader_epoch: self.arguments.leader_epoch,
-            log_start: view.log_start(),
+            log_start: view.durable_log_start(),
             log_end,
-            flushed: view.flushed().min(log_end),
+            flushed: view.recovery_point().min(log_end),
             last_epoch,
             has_bytes: self.state.has_bytes(),
             heard: self.heard,
@@ -248,10 +263,12 @@ impl Following {
         };
         match self.state.step(&part, own) {
             Step::Append(batches) if batches.is_empty() => {
-                // Whoever deletes records waits until all have followed.
-                let has_deleted = self.follow_leader(&part)?;
-                if has_deleted || !part.records.is_empty() {
+                self.follow_leader(myself, &part)?;
+                if !part.records.is_empty() {
                     self.say();
+                }
+                if part.sync_to > 0 {
+                    self.sync(myself)?;
                 }
             }
             Step::Append(batches) => self.append(myself, batches, &part).await?,
@@ -259,6 +276,7 @@ impl Following {
             Step::Truncate(offset) => self.truncate(offset, own.log_end).await?,
             Step::StartAt(offset) => {
                 self.start_at(offset).await?;
+                self.save_start(myself);
                 self.say();
             }
             Step::Refuse(error) => {
@@ -294,23 +312,30 @@ impl Following {
             self.say_later(myself);
             return Ok(());
         }
-        self.follow_leader(part)?;
+        self.follow_leader(myself, part)?;
         self.say();
         self.sync(myself)
     }
 
-    /// Takes over the leader's high watermark and log start; whether the latter has moved.
-    fn follow_leader(&mut self, part: &Part) -> Result<bool, LogError> {
+    /// Takes over the leader's high watermark and log start, and its request for a sync.
+    fn follow_leader(
+        &mut self,
+        myself: &ActorRef<FollowerMsg>,
+        part: &Part,
+    ) -> Result<(), LogError> {
+        self.sync_to = part.sync_to;
         let view = self.arguments.log.view();
         let high_watermark = part.high_watermark.min(view.log_end());
         view.set_high_watermark(high_watermark);
         self.arguments.view.publish_high_watermark(high_watermark);
         let log_start = part.log_start.min(high_watermark);
-        let has_moved = log_start > view.log_start();
-        if has_moved {
+        if log_start > view.log_start() {
             self.writer.delete_records(log_start, high_watermark)?;
         }
-        Ok(has_moved)
+        if log_start > view.durable_log_start() {
+            self.save_start(myself);
+        }
+        Ok(())
     }
 
     async fn truncate(&mut self, offset: i64, log_end: i64) -> Result<(), LogError> {
@@ -383,54 +408,5 @@ impl Following {
         self.arguments.blocking.run(begin).await?;
         self.is_syncing = false;
         Ok(())
-    }
-
-    /// Starts a sync if the topic's settings ask for one, or enough has gathered.
-    fn sync(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
-        let is_durable = self.arguments.config.durability == Durability::Fsync;
-        let now = self.arguments.clock.monotonic();
-        match is_durable || self.behind.is_due(self.writer.backlog()?, now) {
-            true => self.start_sync(myself, syncing::lane(&self.arguments.config)),
-            false => Ok(()),
-        }
-    }
-
-    /// Starts a sync, unless one is under way or there is nothing to sync.
-    fn start_sync(&mut self, myself: &ActorRef<FollowerMsg>, lane: Lane) -> Result<(), LogError> {
-        if self.is_syncing || !self.writer.needs_sync()? {
-            return Ok(());
-        }
-        self.behind.sync_begins(self.arguments.clock.monotonic());
-        self.is_syncing = syncing::begin(&mut self.writer, lane, self.arguments.blocking, myself)?;
-        Ok(())
-    }
-
-    fn run_sync(&mut self, myself: &ActorRef<FollowerMsg>, turn: Turn) -> Result<(), LogError> {
-        self.is_syncing = syncing::run(&mut self.writer, turn, self.arguments.blocking, myself)?;
-        Ok(())
-    }
-
-    fn synced(&mut self, myself: &ActorRef<FollowerMsg>, done: SyncDone) -> Result<(), LogError> {
-        self.is_syncing = false;
-        self.writer.complete_sync(done)?;
-        self.say();
-        self.sync(myself)
-    }
-
-    fn maintain(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
-        let clock = self.arguments.clock.clone();
-        let (now_ms, now) = (clock.now_ms(), clock.monotonic());
-        let high_watermark = self.arguments.log.view().high_watermark();
-        self.writer.expire_producers(now_ms)?;
-        if !self.maintenance_running {
-            let blocking = self.arguments.blocking;
-            self.maintenance_running =
-                syncing::keep(&mut self.writer, &clock, high_watermark, blocking, myself)?;
-        }
-        let is_lazy = self.arguments.config.durability == Durability::PageCache;
-        if is_lazy && self.behind.is_overdue(now) {
-            self.start_sync(myself, Lane::Prompt)?;
-        }
-        self.sync(myself)
     }
 }

@@ -13,6 +13,7 @@ fn part(outcome: Outcome, records: impl Into<Bytes>, is_piece: bool) -> Part {
         outcome,
         high_watermark: 0,
         log_start: 3,
+        sync_to: 0,
         number: 1,
         after: (5, 0),
         records: records.into(),

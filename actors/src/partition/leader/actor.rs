@@ -100,6 +100,10 @@ pub(super) struct Leading {
     flush_arranged: bool,
     /// Deletions that wait for the replicas.
     deletions: Vec<deleting::Deletion>,
+    /// Whether the log start offset is being saved.
+    is_saving_start: bool,
+    /// Administrative changes that wait for the replicas' disks, in offset order.
+    barriers: Vec<barriers::Barrier>,
     /// Whether the ISR will be looked at.
     isr_check_scheduled: bool,
     /// Whether there was no room for the last write.
@@ -109,6 +113,7 @@ pub(super) struct Leading {
     lost: Lost,
 }
 
+mod barriers;
 mod deleting;
 mod insync;
 mod syncing;
@@ -198,6 +203,8 @@ impl Actor for PartitionLeader {
             returns_at: None,
             flush_arranged: false,
             deletions: Vec::new(),
+            is_saving_start: false,
+            barriers: Vec::new(),
             isr_check_scheduled: false,
             is_full: false,
             appended_ms: 0,
@@ -233,12 +240,14 @@ impl Actor for PartitionLeader {
             LeaderMsg::Sync(SyncNews::Turn(turn)) => state.run_sync(&myself, turn)?,
             LeaderMsg::Sync(SyncNews::Done(done)) => state.synced(&myself, done)?,
             LeaderMsg::Sync(SyncNews::Kept(kept)) => state.kept(&myself, kept)?,
+            LeaderMsg::Sync(SyncNews::StartSaved(saved)) => state.start_saved(&myself, saved)?,
+            LeaderMsg::Barrier(reply) => state.add_barrier(&myself, reply),
             LeaderMsg::FlushDue => state.flush_due(&myself)?,
             LeaderMsg::DeleteRecords {
                 before_offset,
                 reply,
             } => {
-                state.delete_records(before_offset, reply);
+                state.delete_records(&myself, before_offset, reply);
             }
             LeaderMsg::Configure {
                 config,
@@ -255,8 +264,6 @@ impl Actor for PartitionLeader {
                 state.set_replicas(all, isr, partition_epoch);
                 state.decide.caught_up(partition_epoch);
                 state.publish();
-                // One that these wait for may be gone.
-                state.answer_deletions();
                 state.look_at_isr(&myself);
             }
             LeaderMsg::Report { follower, report } => state.report(&myself, follower, report),
@@ -285,6 +292,9 @@ impl Leading {
     /// Two tasks that are woken at once wake another thread, which takes longer than either's answer. So one
     /// producer and one reader, of a partition that has no followers to wake, go one after the other.
     fn publish(&mut self) {
+        // A replica that these wait for may have advanced or left the ISR.
+        self.answer_deletions();
+        self.release_barriers();
         let mut done: Vec<_> = self.decide.advance().collect();
         let high_watermark = self.decide.high_watermark();
         self.arguments.log.view().set_high_watermark(high_watermark);

@@ -51,7 +51,7 @@ impl LeaderHandle {
     }
 
     /// Moves the log start offset to `before_offset`, or to the high watermark for -1, and waits until
-    /// all replicas on live brokers have followed. Answers the low watermark. Cancel safe; the log
+    /// it is durable on all replicas that are live or could be elected. Answers the low watermark. Cancel safe; the log
     /// start stays moved.
     ///
     /// # Errors
@@ -63,6 +63,15 @@ impl LeaderHandle {
         })
         .await
         .unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
+    }
+
+    /// Waits until all committed records are on disk on every in-sync replica, also in `page-cache` mode. Cancel safe.
+    ///
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER` when the leader stops first.
+    pub async fn sync_committed(&self) -> Result<(), ErrorCode> {
+        let synced = self.ask(LeaderMsg::Barrier).await;
+        synced.ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
     /// The leader's own account of itself, `None` when none runs.

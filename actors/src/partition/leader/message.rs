@@ -118,6 +118,8 @@ pub(super) enum LeaderMsg {
         /// Where the answer goes.
         reply: oneshot::Sender<Result<Offset, ErrorCode>>,
     },
+    /// Reply when all committed records are on disk on every in-sync replica.
+    Barrier(oneshot::Sender<()>),
     /// The topic's configuration changed, or the broker's.
     Configure {
         /// The topic's settings.

@@ -3,8 +3,8 @@
 //! Pure. Kafka: `Partition`, `Replica`.
 //!
 //! ```text
-//! joins the ISR    its position has reached the high watermark and the start of this epoch, and it would
-//!                  not leave again at once
+//! joins the ISR    its position has reached the high watermark and the start of this epoch, it has deleted
+//!                  what the leader has deleted, and it would not leave again at once
 //! leaves the ISR   it was not at the log end for replica.lag.time.max.ms; or it does not hold any more what
 //!                  readers have seen: its log was found to be damaged; or it leads and has no room
 //! ```
@@ -25,7 +25,7 @@ use odeon_model::{BrokerEpoch, ErrorCode, NodeId, Offset};
 pub struct Report {
     /// The epoch of its registration.
     pub broker_epoch: BrokerEpoch,
-    /// Its first offset.
+    /// Its first offset, as far as that is durable.
     pub log_start: Offset,
     /// One past the last record it has written.
     pub log_end: Offset,
@@ -98,6 +98,8 @@ pub(super) struct Replicas {
     followers: BTreeMap<NodeId, Follower>,
     /// Where this leader's epoch begins.
     epoch_start: Offset,
+    /// The leader's log start offset.
+    log_start: Offset,
     /// From when a follower that was never heard counts as silent.
     since: Duration,
 }
@@ -121,6 +123,7 @@ impl Replicas {
             is_unknown: false,
             followers: BTreeMap::new(),
             epoch_start,
+            log_start: 0,
             since,
         }
     }
@@ -210,10 +213,16 @@ impl Replicas {
         Some(slowest)
     }
 
-    /// The least log start of all replicas on brokers that live; `own` is the leader's.
+    pub(super) fn set_log_start(&mut self, log_start: Offset) {
+        self.log_start = log_start;
+    }
+
+    /// The least log start of the replicas that are live or may be in the ISR; `own` is the leader's.
     pub(super) fn low_watermark(&self, own: Offset, is_alive: impl Fn(NodeId) -> bool) -> Offset {
         let others = self.all.iter().filter(|id| **id != self.own);
-        let starts = others.filter(|id| is_alive(**id)).map(|id| {
+        let counts =
+            |id: &NodeId| self.isr.contains(id) || self.asked.contains(id) || is_alive(*id);
+        let starts = others.filter(|id| counts(id)).map(|id| {
             let follower = self.followers.get(id);
             follower.map_or(0, |known| known.report.log_start)
         });
@@ -251,6 +260,7 @@ impl Replicas {
             let joins = || {
                 position >= high_watermark
                     && position >= self.epoch_start
+                    && follower.report.log_start >= self.log_start
                     && may_join(*id, follower.report.broker_epoch)
             };
             !lost.contains(id) && keeps_up && (is_member || joins())

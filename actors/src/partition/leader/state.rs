@@ -195,9 +195,23 @@ impl<R> LeaderState<R> {
             .is_unsettled(self.rules.durability, self.log_end)
     }
 
-    /// The least log start of all replicas on brokers that live; `own` is the leader's.
+    /// The least log start of the replicas that are live or could be elected; `own` is the leader's. Below
+    /// `min.insync.replicas`, any replica may be an eligible leader replica.
     pub(super) fn low_watermark(&self, own: Offset, is_alive: impl Fn(NodeId) -> bool) -> Offset {
-        self.replicas.low_watermark(own, is_alive)
+        let counts = |id| self.is_under_min_isr() || is_alive(id);
+        self.replicas.low_watermark(own, counts)
+    }
+
+    /// Notes the leader's log start offset, which a follower must have reached to join the ISR.
+    pub(super) fn set_log_start(&mut self, log_start: Offset) {
+        self.replicas.set_log_start(log_start);
+    }
+
+    /// The offset up to which every in-sync replica has the log on disk; `own` is the leader's. `None` if a replica
+    /// has not reported yet, or if there are too few.
+    pub(super) fn synced_everywhere(&self, own: Offset) -> Option<Offset> {
+        let synced = self.replicas.replicated_to(own, Durability::Fsync);
+        synced.filter(|_| !self.is_under_min_isr())
     }
 
     /// Whether an append may be staged at all.

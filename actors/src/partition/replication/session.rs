@@ -21,6 +21,8 @@ pub(super) struct Follower {
     pub(super) is_busy: bool,
     /// What it was last told: high watermark and log start.
     pub(super) told: (Offset, Offset),
+    /// The offset up to which it was last asked to sync.
+    pub(super) told_sync_to: Offset,
 }
 
 /// A leader's log, as a follower may see it.
@@ -30,6 +32,8 @@ pub(super) struct Leader {
     pub(super) log_start: Offset,
     pub(super) log_end: Offset,
     pub(super) high_watermark: Offset,
+    /// The offset up to which followers are asked to sync.
+    pub(super) sync_to: Offset,
     /// The largest epoch not above the follower's last one, and where it ends here.
     pub(super) end_of_last_epoch: Option<(LeaderEpoch, Offset)>,
 }
@@ -54,6 +58,7 @@ impl Follower {
             sent: at.heard,
             is_busy: false,
             told: (-1, -1),
+            told_sync_to: 0,
         }
     }
 
@@ -63,6 +68,9 @@ impl Follower {
         self.at = at;
         // Numbers of another life are far away.
         let behind = self.sent.wrapping_sub(at.heard);
+        if behind > MANY {
+            self.told_sync_to = 0;
+        }
         if behind == 0 || behind > MANY {
             (self.sent, self.is_busy) = (at.heard, false);
         }
@@ -83,6 +91,11 @@ impl Follower {
             outcome: Outcome::Records,
             high_watermark: leader.high_watermark,
             log_start: leader.log_start,
+            sync_to: if leader.sync_to > self.at.flushed {
+                leader.sync_to
+            } else {
+                0
+            },
             number: self.sent.wrapping_add(1),
             after: (self.at.log_end, self.at.has_bytes),
             records: Bytes::new(),
@@ -120,6 +133,9 @@ impl Follower {
         }
         if self.at.log_end < leader.log_end {
             return Next::Send;
+        }
+        if leader.sync_to > self.told_sync_to.max(self.at.flushed) {
+            return Next::Tell(Outcome::Records);
         }
         match self.told {
             (_, log_start) if log_start != leader.log_start => Next::Tell(Outcome::Records),

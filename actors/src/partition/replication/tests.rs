@@ -21,6 +21,7 @@ fn leader(end_of_last_epoch: Option<(i32, i64)>) -> Leader {
     Leader {
         leader_epoch: 5,
         log_start: 10,
+        sync_to: 0,
         log_end: 20,
         high_watermark: 15,
         end_of_last_epoch,
@@ -130,6 +131,7 @@ fn an_answer_survives_its_bytes_and_short_ones_are_refused() {
         outcome: Outcome::Diverging(3, 4),
         high_watermark: 1,
         log_start: 2,
+        sync_to: 4,
         number: 3,
         after: (4, 5),
         records: records.into(),

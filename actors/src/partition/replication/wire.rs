@@ -110,12 +110,18 @@ pub(super) struct Head {
     pub(super) outcome: Outcome,
     pub(super) high_watermark: Offset,
     pub(super) log_start: Offset,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) sync_to: Offset,
     pub(super) number: u32,
     pub(super) after: (Offset, u32),
     /// Bytes of it behind the head.
     pub(super) bytes: u32,
     /// Whether the batch goes on in the next answer.
     pub(super) is_piece: bool,
+}
+
+fn is_zero(offset: &Offset) -> bool {
+    *offset == 0
 }
 
 /// A partition's part of an answer, with its records.
@@ -131,6 +137,8 @@ pub(crate) struct Part {
     pub high_watermark: Offset,
     /// The leader's log start.
     pub log_start: Offset,
+    /// The follower syncs up to this offset even in `page-cache` mode; 0 for no request.
+    pub sync_to: Offset,
     /// What the follower has heard when it has taken this in.
     pub number: u32,
     /// Where the follower was that this goes on from: its log end, and its bytes of the batch there.
@@ -164,6 +172,7 @@ impl Answer {
             outcome: part.outcome,
             high_watermark: part.high_watermark,
             log_start: part.log_start,
+            sync_to: part.sync_to,
             number: part.number,
             after: part.after,
             bytes: u32::try_from(part.records.len()).unwrap_or(u32::MAX),
@@ -206,6 +215,7 @@ impl Answer {
                 outcome: head.outcome,
                 high_watermark: head.high_watermark,
                 log_start: head.log_start,
+                sync_to: head.sync_to,
                 number: head.number,
                 after: head.after,
                 records: rest.split_to(len),

@@ -5,11 +5,13 @@
 //! | 0 | the oldest served |
 //! | 2 | flexible |
 //!
-//! Deviations: none known.
+//! Deviations: the response waits until the new start offset is durable. While the ISR is smaller than
+//! `min.insync.replicas`, it also waits for replicas that are down, because they could be elected.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use odeon_kernel::clock::timeout;
 use odeon_model::{ErrorCode, Uuid, is_internal};
 use odeon_protocol::messages::delete_records_response::{
@@ -24,6 +26,9 @@ use crate::context::RequestContext;
 
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=2;
+
+/// The number of partitions that are handled concurrently, and so can share one write of the checkpoint file.
+const CONCURRENT_PARTITIONS: usize = 1_000;
 
 /// Moves log start offsets up, on all live replicas.
 pub async fn handle(
@@ -42,22 +47,28 @@ pub async fn handle(
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in topic.partitions {
-            let index = partition.partition_index;
+        for chunk in topic.partitions.chunks(CONCURRENT_PARTITIONS) {
             let wait = deadline.saturating_sub(clock.monotonic());
-            let done = delete(context, &topic.name, index, partition.offset, wait).await;
-            if let Ok(offset) = done {
-                context.audit("records_deleted", |event| {
-                    let event = event.with("topic", &topic.name).with("partition", index);
-                    event.with("offset", offset)
+            let mut deletions = Vec::with_capacity(chunk.len());
+            for partition in chunk {
+                let index = partition.partition_index;
+                deletions.push(delete(context, &topic.name, index, partition.offset, wait));
+            }
+            for (partition, done) in chunk.iter().zip(join_all(deletions).await) {
+                let index = partition.partition_index;
+                if let Ok(offset) = done {
+                    context.audit("records_deleted", |event| {
+                        let event = event.with("topic", &topic.name).with("partition", index);
+                        event.with("offset", offset)
+                    });
+                }
+                partitions.push(DeleteRecordsPartitionResult {
+                    partition_index: index,
+                    low_watermark: done.unwrap_or(-1),
+                    error_code: done.err().unwrap_or(ErrorCode::None).code(),
+                    ..Default::default()
                 });
             }
-            partitions.push(DeleteRecordsPartitionResult {
-                partition_index: index,
-                low_watermark: done.unwrap_or(-1),
-                error_code: done.err().unwrap_or(ErrorCode::None).code(),
-                ..Default::default()
-            });
         }
         topics.push(DeleteRecordsTopicResult {
             name: topic.name,

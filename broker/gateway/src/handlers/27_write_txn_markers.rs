@@ -13,6 +13,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use odeon_actors::producer_ids::Producer;
 use odeon_actors::transaction::markers::Marker;
 use odeon_actors::transaction::message::TransactionVersion;
@@ -23,6 +24,7 @@ use odeon_protocol::messages::write_txn_markers_response::{
 };
 use odeon_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
+use super::durable;
 use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 
@@ -40,14 +42,7 @@ pub async fn handle(
     for marker in request.markers {
         let (producer_id, wanted) = (marker.producer_id, marker_of(&marker));
         let codes = match is_allowed {
-            true => {
-                context
-                    .node()
-                    .transactions
-                    .markers()
-                    .write_here(&wanted)
-                    .await
-            }
+            true => write(context, &wanted).await,
             false => vec![ErrorCode::ClusterAuthorizationFailed; wanted.partitions.len()],
         };
         let mut codes = codes.into_iter();
@@ -69,6 +64,29 @@ pub async fn handle(
         markers,
         ..Default::default()
     }
+}
+
+/// Writes a marker durably. No coordinator would write it again after a power loss.
+async fn write(context: &RequestContext, marker: &Marker) -> Vec<ErrorCode> {
+    let codes = context
+        .node()
+        .transactions
+        .markers()
+        .write_here(marker)
+        .await;
+    let mut syncs = Vec::with_capacity(codes.len());
+    for ((topic, partition), code) in marker.partitions.iter().zip(codes) {
+        syncs.push(async move {
+            match code {
+                ErrorCode::None => durable::partition(context, topic, *partition)
+                    .await
+                    .err()
+                    .unwrap_or(code),
+                code => code,
+            }
+        });
+    }
+    join_all(syncs).await
 }
 
 fn marker_of(marker: &WritableTxnMarker) -> Marker {

@@ -15,7 +15,7 @@ use odeon_model::ErrorCode;
 use odeon_protocol::messages::delete_groups_response::DeletableGroupResult;
 use odeon_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
-use super::groups;
+use super::{durable, groups};
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
@@ -42,6 +42,13 @@ pub async fn handle(
                 Err(code) => code,
             },
             Err(code) => code,
+        };
+        let code = match code {
+            ErrorCode::None => durable::group(context, &group_id)
+                .await
+                .err()
+                .unwrap_or(code),
+            code => code,
         };
         results.push(DeletableGroupResult {
             group_id,

@@ -15,7 +15,7 @@ use odeon_protocol::messages::offset_delete_response::{
 };
 use odeon_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
-use super::groups;
+use super::{durable, groups};
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
@@ -68,10 +68,16 @@ pub async fn handle(
         }
     }
     let asked = message::OffsetDeleteRequest {
-        group_id: request.group_id,
+        group_id: request.group_id.clone(),
         topics: wanted,
     };
-    match coordinator.offset_delete(asked).await {
+    let deleted = match coordinator.offset_delete(asked).await {
+        Ok(done) => durable::group(context, &request.group_id)
+            .await
+            .map(|()| done),
+        Err(code) => Err(code),
+    };
+    match deleted {
         Ok(done) => {
             for (mut topic, mut refused) in done.into_iter().zip(absent) {
                 topic.partitions.append(&mut refused);

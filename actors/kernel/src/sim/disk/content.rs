@@ -57,7 +57,10 @@ impl Content {
             if self.lengths.is_empty() {
                 self.lengths.push(self.bytes.len());
             }
-            self.bytes.resize(len, 0);
+            // Faster than `resize` in a build without optimization.
+            let zeros = vec![0; len.saturating_sub(self.bytes.len())];
+            self.bytes.extend_from_slice(&zeros);
+            self.bytes.truncate(len);
             self.lengths.push(len);
         }
     }

@@ -80,10 +80,14 @@ impl SimFile {
         Ok(())
     }
 
+    fn out_of_space(&self) -> io::Error {
+        self.shared.lock().writable_bytes().1.into()
+    }
+
     /// The free bytes and the file's length.
     fn room(&self) -> io::Result<(u64, u64)> {
         let mut state = self.state()?;
-        let free = state.free_bytes();
+        let (free, _) = state.writable_bytes();
         Ok((
             free,
             state.tree.file(self.inode)?.content.bytes().len() as u64,
@@ -116,7 +120,7 @@ impl DiskFile for SimFile {
         let fits = to_usize(len.max(offset).saturating_add(free).min(1 << 40))? - offset_at;
         let (fits, result) = match fault {
             Some(fault) => (fits.min(bytes.len() / 2), Err(fault)),
-            None if fits < bytes.len() => (fits, Err(io::ErrorKind::StorageFull.into())),
+            None if fits < bytes.len() => (fits, Err(self.out_of_space())),
             None => (bytes.len(), Ok(())),
         };
         self.change(|content| content.write(&bytes[..fits], offset_at))?;
@@ -145,7 +149,7 @@ impl DiskFile for SimFile {
         self.begin_change(DiskOp::SetLen)?;
         let (free, before) = self.room()?;
         if len > before.saturating_add(free) {
-            return Err(io::ErrorKind::StorageFull.into());
+            return Err(self.out_of_space());
         }
         let len = to_usize(len)?;
         self.change(|content| content.set_len(len))
@@ -159,12 +163,21 @@ impl DiskFile for SimFile {
         self.begin_change(DiskOp::Allocate)?;
         let (free, before) = self.room()?;
         if offset.saturating_add(len) > before.saturating_add(free) {
-            return Err(io::ErrorKind::StorageFull.into());
+            return Err(self.out_of_space());
         }
         Ok(())
     }
 
     fn modified_ms(&self) -> io::Result<i64> {
         Ok(self.state()?.tree.file(self.inode)?.modified_ms)
+    }
+
+    fn set_modified_ms(&self, modified_ms: i64) -> io::Result<()> {
+        self.state()?.tree.file(self.inode)?.modified_ms = modified_ms;
+        Ok(())
+    }
+
+    fn created_ms(&self) -> io::Result<i64> {
+        Ok(self.state()?.tree.file(self.inode)?.created_ms)
     }
 }

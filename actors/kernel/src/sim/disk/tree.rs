@@ -14,6 +14,7 @@ const ROOT: InodeId = 0;
 #[derive(Debug, Clone)]
 pub(super) struct FileInode {
     pub(super) content: Content,
+    pub(super) created_ms: i64,
     pub(super) modified_ms: i64,
 }
 
@@ -105,6 +106,15 @@ impl Tree {
         }
     }
 
+    /// The number of files and directories that have a name.
+    pub(super) fn names(&self) -> usize {
+        let names = |inode: &Inode| match inode {
+            Inode::File(_) => 0,
+            Inode::Dir { now, .. } => now.len(),
+        };
+        self.inodes.values().map(names).sum()
+    }
+
     pub(super) fn is_dir(&self, inode: InodeId) -> bool {
         matches!(self.inodes.get(&inode), Some(Inode::Dir { .. }))
     }
@@ -157,6 +167,7 @@ impl Tree {
             path,
             Inode::File(FileInode {
                 content: Content::default(),
+                created_ms: modified_ms,
                 modified_ms,
             }),
         )

@@ -88,10 +88,12 @@ impl LogManager {
                     }
                     let path = dir.state.path().join(CLEAN_SHUTDOWN);
                     let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
+                    // No sync may have failed, not even one that was in flight when its log was closed.
+                    dir.state.check()?;
+                    let write = || self.disk.write_atomic(&path, text.as_bytes());
+                    dir.state.with_reserve(|| write().at("writing", &path))?;
                     clean += 1;
-                    self.disk
-                        .write_atomic(&path, text.as_bytes())
-                        .at("writing", &path)
+                    Ok(())
                 });
             if let Err(error) = outcome {
                 tracing::error!(
@@ -130,13 +132,24 @@ impl LogManager {
         work: impl Fn(&Log) -> Result<()> + Sync,
     ) -> Result<()> {
         self.gather.hold(dir.tree.as_deref());
-        let done = in_parallel(self.recovery_threads, logs.iter().collect(), work);
+        // A log that lacks disk space does not keep the others from being synced.
+        let done = in_parallel(
+            self.recovery_threads,
+            logs.iter().collect(),
+            |log| match work(log) {
+                Err(error) if !error.is_out_of_room() => Err(error),
+                result => Ok(result),
+            },
+        );
         let settled = self.gather.settle(dir.tree.as_deref());
-        done?;
+        if let Err(error) = &settled {
+            dir.state.fail(&format!("fsync failed: {error}"));
+        }
+        done?.into_iter().try_for_each(|result| result)?;
         settled.at("syncing", dir.state.path())
     }
 
-    fn logs_in(&self, dir: &Dir) -> Vec<Log> {
+    pub(super) fn logs_in(&self, dir: &Dir) -> Vec<Log> {
         let mut logs = self.logs();
         logs.retain(|log| Arc::ptr_eq(&log.directory(), &dir.state));
         logs

@@ -14,15 +14,25 @@ use crate::file_io::dir::DirState;
 use crate::file_io::files::remove_if_there;
 use crate::format::meta::{CLEAN_SHUTDOWN, LOCK, MetaProperties};
 
+/// Why a log is not loaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LoadFailure {
+    /// Its files are unusable.
+    Corrupt,
+    /// Another topic's log of the same name was loaded instead.
+    Displaced,
+    /// Its recovery needs disk space.
+    OutOfSpace,
+}
+
 #[derive(Debug)]
 pub(super) struct Dir {
     pub(super) state: Arc<DirState>,
     pub(super) clean: bool,
     /// The broker epoch under which it was closed cleanly; -1 if it was not.
     pub(super) previous_epoch: i64,
-    /// Logs that could not be loaded, and whether only another log was in the way. What is known of them
-    /// is kept.
-    pub(super) failed: Mutex<HashMap<TopicPartition, bool>>,
+    /// Logs that could not be loaded. What is known of them is kept.
+    pub(super) failed: Mutex<HashMap<TopicPartition, LoadFailure>>,
     #[expect(dead_code, reason = "held until the manager is dropped")]
     pub(super) lock: Option<Box<dyn DirLock>>,
     /// To sync all of it at once.
@@ -74,8 +84,9 @@ pub(super) fn open_dir(
         let text = disk.read(&mark).at("reading", &mark)?;
         previous_epoch = closed_in_epoch(&String::from_utf8_lossy(&text)).unwrap_or(-1);
         remove_if_there(disk, &mark)?;
-        disk.sync_dir(path).at("syncing", path)?;
     }
+    // Also without a mark: an earlier process may have failed to sync its removal, or a checkpoint's rename.
+    disk.sync_dir(path).at("syncing", path)?;
     let state = Arc::new(DirState::new(disk.clone(), path.to_owned(), directory_id));
     // With a checkpoint damaged everything must be read, whatever the mark says.
     let clean = state.checkpoints.load()? && clean;

@@ -4,15 +4,16 @@ use odeon_kernel::locks::{lock, write};
 use odeon_model::{TopicPartition, Uuid};
 
 use super::LogManager;
-use super::dir::Dir;
-use crate::error::{LogError, Result};
-use crate::format::checkpoint;
+use super::dir::{Dir, LoadFailure};
+use crate::error::{At, LogError, Result};
+use crate::file_io::disk_headroom;
+use crate::format::checkpoint::{self, HIGH_WATERMARK, LOST_RECORDS};
 use crate::format::names::dir_name;
 use crate::partition::log::Log;
 
 impl LogManager {
     /// Looks again at what could not be loaded of a partition: another topic's makes way, and what only had
-    /// another topic's in its way is loaded now.
+    /// another topic's in its way, or lacked disk space, is loaded now.
     pub(super) fn settle_failed(
         &self,
         partition: &TopicPartition,
@@ -20,7 +21,7 @@ impl LogManager {
     ) -> Result<Option<Log>> {
         let known = |dir: &Dir| lock(&dir.failed).get(partition).copied();
         let mut dirs = self.dirs.iter().filter(|dir| !dir.state.is_offline());
-        let Some((dir, was_in_the_way)) = dirs.find_map(|dir| Some((dir, known(dir)?))) else {
+        let Some((dir, failure)) = dirs.find_map(|dir| Some((dir, known(dir)?))) else {
             return Ok(None);
         };
         let path = dir.state.path().join(dir_name(partition));
@@ -30,17 +31,25 @@ impl LogManager {
             lock(&dir.failed).remove(partition);
             return Ok(None);
         }
-        if !was_in_the_way {
+        if failure == LoadFailure::Corrupt {
             let detail = "the log could not be loaded".to_owned();
             return Err(LogError::Corrupt { path, detail });
+        }
+        if failure == LoadFailure::OutOfSpace {
+            // Recovery reads whole segments, which is not worth repeating while the disk is full.
+            let space = self.disk.space_bytes(dir.state.path());
+            disk_headroom::borrow(1, space).at("recovering", &path)?;
         }
         let loaded = self.load_one(dir, partition).inspect_err(|error| {
             if let LogError::Io { .. } | LogError::Offline { .. } = error {
                 dir.state.judge(error);
             } else {
-                lock(&dir.failed).insert(partition.clone(), false);
+                lock(&dir.failed).insert(partition.clone(), LoadFailure::Corrupt);
             }
         })?;
+        if let Some((log, report)) = &loaded {
+            self.correct_checkpoints(dir, log, report.lost_synced)?;
+        }
         lock(&dir.failed).remove(partition);
         let log = loaded.map(|(log, _)| log);
         if let Some(log) = &log {
@@ -48,6 +57,34 @@ impl LogManager {
             self.note_home(log);
         }
         Ok(log)
+    }
+
+    /// Lowers the checkpoints that claim more than recovery found in a log. The log must not be appended to before
+    /// that, so a failure unloads it until there is space.
+    pub(super) fn correct_checkpoints(
+        &self,
+        dir: &Dir,
+        log: &Log,
+        lost_synced: bool,
+    ) -> Result<()> {
+        let (checkpoints, partition) = (&dir.state.checkpoints, log.partition());
+        let end = log.view().log_end();
+        let correct = || {
+            if lost_synced {
+                checkpoints.set_one(LOST_RECORDS, partition, end)?;
+            }
+            if checkpoints.get(HIGH_WATERMARK, partition) > Some(end) {
+                checkpoints.set_one(HIGH_WATERMARK, partition, end)?;
+            }
+            checkpoints.lower(partition, end)
+        };
+        correct().inspect_err(|error| {
+            dir.state.judge(error);
+            log.mark_closed();
+            write(&self.logs).remove(partition);
+            dir.state.count_log(-1);
+            lock(&dir.failed).insert(partition.clone(), LoadFailure::OutOfSpace);
+        })
     }
 
     /// Keeps as strays what could not be loaded and belongs to no topic that there is.

@@ -8,7 +8,7 @@ use odeon_kernel::locks::{lock, write};
 use odeon_model::{TopicPartition, Uuid};
 
 use super::LogManager;
-use super::dir::Dir;
+use super::dir::{Dir, LoadFailure};
 use crate::error::{At, LogError, Result};
 use crate::file_io::dir::DirState;
 use crate::file_io::files::remove_if_there;
@@ -40,7 +40,8 @@ pub struct LoadSummary {
 
 impl LogManager {
     /// Loads every log of every working directory. A log that cannot be loaded is named in the
-    /// summary and its files stay as they are; a failing disk takes its directory offline.
+    /// summary and its files stay as they are; a failing disk takes its directory offline. A log whose recovery
+    /// lacks disk space is loaded by a later [`LogManager::create`].
     ///
     /// # Errors
     /// `NoDirectory` if no directory is left; `Io` where the process may have too few files open.
@@ -76,9 +77,24 @@ impl LogManager {
         let copies = loaded?;
         settled.at("syncing", root)?;
         self.note_losses(dir, summary)?;
-        self.save_epochs_together(dir)?;
         // Before anyone appends: no entry may claim more than was found.
-        self.checkpoint_dir(dir)?;
+        let saved = self.save_epochs_together(dir);
+        match saved.and_then(|()| self.checkpoint_dir(dir)) {
+            Err(error) if error.is_out_of_room() && !dir.state.is_offline() => {
+                tracing::warn!(
+                    dir = %root.display(),
+                    %error,
+                    "log directory is out of disk space; starting with its old checkpoints"
+                );
+                for log in self.logs_in(dir) {
+                    if let Err(error) = self.correct_checkpoints(dir, &log, false) {
+                        summary.loaded -= 1;
+                        summary.failed.push((log.partition().clone(), error));
+                    }
+                }
+            }
+            other => other?,
+        }
         Ok(copies)
     }
 
@@ -112,8 +128,11 @@ impl LogManager {
                 partitions.push(partition);
             }
         }
+        if self.next_deletion().is_some() && dir.state.is_low_on_space() {
+            self.run_deletions();
+        }
         let load = |partition| match self.load_one(dir, &partition) {
-            // At a start a full disk is a failed one: nothing is served yet that could go on.
+            Err(error) if error.is_out_of_room() => Ok((partition, Err(error))),
             Err(error @ (LogError::Io { .. } | LogError::Offline { .. })) => Err(error),
             loaded => Ok((partition, loaded)),
         };
@@ -130,8 +149,12 @@ impl LogManager {
                 Ok(None) => {}
                 Err(error) => {
                     tracing::error!(%partition, %error, "failed to load a partition's log");
-                    let is_in_the_way = self.get(&partition).is_some();
-                    lock(&dir.failed).insert(partition.clone(), is_in_the_way);
+                    let failure = match self.get(&partition) {
+                        Some(_) => LoadFailure::Displaced,
+                        None if error.is_out_of_room() => LoadFailure::OutOfSpace,
+                        None => LoadFailure::Corrupt,
+                    };
+                    lock(&dir.failed).insert(partition.clone(), failure);
                     summary.failed.push((partition, error));
                 }
             }
@@ -190,7 +213,9 @@ impl LogManager {
             // What was taken over from Apache Kafka lies below the recovery points, if these are known.
             may_have_gaps: !checkpoints.has_recovery_points(),
         };
-        let recovered = load(&place, &self.defaults, known)?;
+        let recovered = dir
+            .state
+            .with_reserve(|| load(&place, &self.defaults, known))?;
         let report = recovered.report;
         let topic_id = topic_id.unwrap_or(Uuid::ZERO);
         let log = self.assemble(

@@ -69,7 +69,7 @@ pub enum MoveStep {
 
 impl LogManager {
     /// Begins to move a log to another of the directories; false if it is there, or on its way there,
-    /// already. A move to somewhere else ends. Blocks.
+    /// already. A move to somewhere else ends. Both changes are durable on return. Blocks.
     ///
     /// # Errors
     /// `NoSuchDirectory`; `Offline`; `NoSuchLog`; `Exists` if the directory holds a folder of that name; `Io`,
@@ -102,6 +102,14 @@ impl LogManager {
         let name = retired_dir_name(partition, self.rng.bytes16(), FUTURE_DIR);
         let path = dir.state.path().join(name);
         let recovered = self.make_folder(dir, &path, current.topic_id())?;
+        // The copy's folder and topic id are the only record of the request.
+        let synced = self.place(path.clone()).sync_made();
+        let synced = synced.and_then(|()| self.disk.sync_dir(&path).at("syncing", &path));
+        if let Err(error) = synced {
+            dir.state.judge(&error);
+            self.discard(&dir.state, path, partition);
+            return Err(error);
+        }
         self.add_future(&current, dir, path, recovered)?;
         self.moves.notify();
         Ok(true)
@@ -292,6 +300,7 @@ impl LogManager {
         future.log.mark_closed();
         let (dir, path) = (future.log.directory(), future.log.folder());
         dir.count_log(-1);
+        dir.checkpoints.drop_noted_start(partition);
         if !dir.is_offline() {
             self.discard(&dir, path, partition);
         }
@@ -306,7 +315,10 @@ impl LogManager {
     ) {
         let name = retired_dir_name(partition, self.rng.bytes16(), DELETE_DIR);
         let gone = dir.path().join(name);
-        match self.disk.rename(&path, &gone).at("renaming", &path) {
+        let rename = || self.disk.rename(&path, &gone).at("renaming", &path);
+        // Durably, or a cancelled move would resume after a power loss.
+        let sync = |()| self.disk.sync_dir(dir.path()).at("syncing", dir.path());
+        match dir.with_reserve(rename).and_then(sync) {
             Err(error) => dir.judge(&error),
             Ok(()) => self.bury(dir.clone(), gone, 0),
         }

@@ -11,16 +11,18 @@ use odeon_kernel::locks::{lock, write};
 use odeon_model::TopicPartition;
 
 use super::LogManager;
+use super::dir::LoadFailure;
 use crate::error::{At, LogError, Result};
 use crate::file_io::dir::DirState;
-use crate::format::names::{DELETE_DIR, STRAY_DIR, retired_dir_name};
+use crate::format::names::{DELETE_DIR, STRAY_DIR, dir_name, retired_dir_name};
 
 /// Folders to be removed, by when (monotonic time) and where, and the directories they are in.
 pub(super) type Dead = BTreeMap<(Duration, PathBuf), Arc<DirState>>;
 
 impl LogManager {
     /// Takes a log away: its folder is renamed, its writer and readers get `Closed`, and the files go
-    /// with [`LogManager::run_deletions`] once `file.delete.delay.ms` has passed.
+    /// with [`LogManager::run_deletions`] once `file.delete.delay.ms` has passed, or immediately if the disk is low
+    /// on space.
     ///
     /// What is in a failed directory stays there, and the partition can be made anew elsewhere.
     ///
@@ -31,6 +33,11 @@ impl LogManager {
             .get(partition)
             .map_or(0, |log| log.config().file_delete_delay_ms);
         let (dir, path) = self.retire(partition, DELETE_DIR)?;
+        let delay_ms = if !dir.is_offline() && dir.is_low_on_space() {
+            0
+        } else {
+            delay_ms
+        };
         self.bury(dir, path, delay_ms);
         Ok(())
     }
@@ -67,12 +74,12 @@ impl LogManager {
     fn retire(&self, partition: &TopicPartition, suffix: &str) -> Result<(Arc<DirState>, PathBuf)> {
         let _one_at_a_time = lock(&self.changes);
         self.drop_future(partition);
-        let missing = || LogError::NoSuchLog {
-            partition: partition.clone(),
+        let Some(log) = self.get(partition) else {
+            return self.retire_unloaded(partition, suffix);
         };
-        let log = self.get(partition).ok_or_else(missing)?;
         log.mark_closed();
         let dir = log.directory();
+        dir.checkpoints.drop_noted_start(partition);
         let from = log.folder();
         if dir.is_offline() {
             // Its files are out of reach. They may be back with the next start, which sets them aside.
@@ -82,10 +89,9 @@ impl LogManager {
         }
         let name = retired_dir_name(partition, self.rng.bytes16(), suffix);
         let to = dir.path().join(name);
-        let moved = self
-            .disk
-            .rename(&from, &to)
-            .at("renaming", &from)
+        // The longer name may need another block of the directory.
+        let moved = dir
+            .with_reserve(|| self.disk.rename(&from, &to).at("renaming", &from))
             .and_then(|()| {
                 log.shared.place().folder.moved_to(to.clone());
                 self.disk.sync_dir(dir.path()).at("syncing", dir.path())
@@ -94,6 +100,28 @@ impl LogManager {
         write(&self.logs).remove(partition);
         dir.count_log(-1);
         Ok((dir, to))
+    }
+
+    /// Renames the folder of a log that is waiting for disk space to be loaded.
+    fn retire_unloaded(
+        &self,
+        partition: &TopicPartition,
+        suffix: &str,
+    ) -> Result<(Arc<DirState>, PathBuf)> {
+        let mut dirs = self.dirs.iter();
+        let found =
+            dirs.find(|dir| lock(&dir.failed).get(partition) == Some(&LoadFailure::OutOfSpace));
+        let dir = found.ok_or_else(|| LogError::NoSuchLog {
+            partition: partition.clone(),
+        })?;
+        let root = dir.state.path();
+        let from = root.join(dir_name(partition));
+        let to = root.join(retired_dir_name(partition, self.rng.bytes16(), suffix));
+        let rename = || self.disk.rename(&from, &to).at("renaming", &from);
+        dir.state.with_reserve(rename)?;
+        lock(&dir.failed).remove(partition);
+        self.disk.sync_dir(root).at("syncing", root)?;
+        Ok((dir.state.clone(), to))
     }
 
     /// Removes the folders of deleted logs whose delay has passed. How many.

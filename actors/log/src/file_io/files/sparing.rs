@@ -68,6 +68,9 @@ impl Disk for SparingDisk {
         // Worth nobody's descriptor.
         self.disk.spare(folder, size_bytes)
     }
+    fn needs_reserve(&self) -> bool {
+        self.disk.needs_reserve()
+    }
     fn exists(&self, path: &Path) -> bool {
         self.disk.exists(path)
     }

@@ -1,12 +1,10 @@
 //! Making an index anew from its segment.
 
-use std::io::IoSlice;
-
 use odeon_kernel::locks::{read, write};
 
 use super::{Entry, IndexFile, State};
-use crate::error::{At, Result};
-use crate::file_io::files::empty;
+use crate::error::Result;
+use crate::file_io::files::{empty, overwrite};
 
 impl<E: Entry> IndexFile<E> {
     /// Starts anew in memory; the file keeps its content until [`IndexFile::finish_rebuild`].
@@ -19,8 +17,9 @@ impl<E: Entry> IndexFile<E> {
         };
     }
 
-    /// Makes the file hold what was pushed since [`IndexFile::begin_rebuild`], without writing if it
-    /// does already: after a kill most indexes are as they should be.
+    /// Makes the file hold what was pushed since [`IndexFile::begin_rebuild`]. The file is written even if it
+    /// reads back correctly, because its pages may be left over from a failed fsync. On a full disk, the entries
+    /// stay in memory until the next flush.
     pub(crate) fn finish_rebuild(&self) -> Result<()> {
         if read(&self.state).pending.is_empty() && self.is_absent() {
             write(&self.state).rebuilding = false;
@@ -33,29 +32,15 @@ impl<E: Entry> IndexFile<E> {
             .pending
             .iter()
             .for_each(|entry| entry.encode(&mut bytes));
-        let len = file.len().at("reading the size of", &path)?;
-        let mut old = vec![
-            0;
-            if len == bytes.len() as u64 {
-                bytes.len()
-            } else {
-                0
+        match overwrite(&*file, &path, &bytes) {
+            Ok(()) => {
+                state.stored = Some(state.pending.len() as u64);
+                state.pending = Vec::new();
             }
-        ];
-        let read = file.read_at(&mut old, 0).at("reading", &path)?;
-        if len != bytes.len() as u64 || read != old.len() || old != bytes {
-            empty(&*file, &path)?;
-            file.write_all_at(&[IoSlice::new(&bytes)], 0)
-                .at("writing", &path)?;
+            Err(error) if error.is_out_of_room() => drop(empty(&*file, &path)?),
+            Err(error) => return Err(error),
         }
-        let stored = Some(state.pending.len() as u64);
-        *state = State {
-            stored,
-            pending: Vec::new(),
-            rebuilding: false,
-            // Even one that was right already may be right in the cache only.
-            dirty: true,
-        };
+        state.rebuilding = false;
         Ok(())
     }
 }

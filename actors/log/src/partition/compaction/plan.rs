@@ -12,7 +12,7 @@ pub(super) struct Closed {
     /// Where the next segment begins.
     pub(super) end: Offset,
     pub(super) size_bytes: u64,
-    /// The first batch's timestamp and the largest one, ms since 1970; looked at with a lag only.
+    /// The times of the oldest and the newest record, ms since 1970; looked at with a lag only.
     pub(super) first_ms: i64,
     pub(super) last_ms: i64,
 }

@@ -137,6 +137,12 @@ impl Target {
             self.push(Bytes::from(mark))?;
         }
         self.write()?;
+        if let Some(last) = self.sources.last() {
+            // Compaction must not restart the retention time of records without a timestamp.
+            let modified_ms = last.segment.modified_ms().ok();
+            let file = self.segment.log.get()?;
+            let _ = modified_ms.map(|modified_ms| file.set_modified_ms(modified_ms));
+        }
         self.segment.seal(true)?;
         let mut core = lock(&log.shared.core);
         let generation = log.shared.generation.load(Ordering::Acquire);

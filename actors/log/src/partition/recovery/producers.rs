@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use odeon_model::Offset;
 
-use crate::error::{At, Result};
+use crate::error::{At, Result, later_if_full};
 use crate::file_io::files::remove_if_there;
 use crate::format::names::{SNAPSHOT, file_name, parse_offset};
 use crate::format::producer_snapshot;
@@ -118,8 +118,11 @@ fn replay(
         let is_newest = remake_from == Offset::MAX;
         if is_newest && segment.base_offset > log.start && !state.producers.is_empty() {
             let bytes = producer_snapshot::encode(&state.producers);
-            place.save_snapshot(segment.base_offset, &bytes)?;
-            state.last_snapshot = Some(segment.base_offset);
+            // Retention writes a snapshot itself if this one is missing or incomplete.
+            let saved = place.save_snapshot(segment.base_offset, &bytes);
+            if later_if_full(saved.map(Some))?.is_some() {
+                state.last_snapshot = Some(segment.base_offset);
+            }
         }
         let Some((position, _)) = segment.find(log.start)? else {
             continue;

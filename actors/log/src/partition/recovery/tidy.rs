@@ -33,6 +33,10 @@ pub(super) fn tidy(place: &Place) -> Result<BTreeSet<String>> {
     if !names.iter().any(|name| is_odd(&name)) {
         return Ok(names);
     }
+    if names.iter().any(|name| name.ends_with(SWAP)) {
+        // The rename to `.swap` may not be durable, and a power loss would then take the output and its sources.
+        place.disk.sync_dir_now(&folder).at("syncing", &folder)?;
+    }
     let remove = |name: &str| remove_if_there(&place.disk, &folder.join(name));
     // An unfinished compaction: its output counts for nothing, nor do swaps that belong to it.
     let unfinished = names

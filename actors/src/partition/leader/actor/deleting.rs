@@ -1,17 +1,20 @@
-//! DeleteRecords: the log start moves here at once, and is answered when it has moved everywhere.
+//! DeleteRecords: the log start moves here at once, and the response waits until the new start is durable on every
+//! replica that could become the leader.
 
+use odeon_log::LogError;
 use odeon_model::{ErrorCode, Offset};
+use ractor::ActorRef;
 use tokio::sync::oneshot;
 
-use super::Leading;
-use crate::partition::log_error_code;
+use super::{LeaderMsg, Leading};
+use crate::partition::{log_error_code, syncing};
 
 /// The most deletions that wait at once.
 const MAX_WAITING: usize = 1_000;
 
 type Reply = oneshot::Sender<Result<Offset, ErrorCode>>;
 
-/// A deletion that waits until every live replica's log starts at `target` or behind.
+/// A deletion that waits until the replicas' logs durably start at `target` or later.
 #[derive(Debug)]
 pub(super) struct Deletion {
     target: Offset,
@@ -19,13 +22,19 @@ pub(super) struct Deletion {
 }
 
 impl Leading {
-    pub(super) fn delete_records(&mut self, before_offset: Offset, reply: Reply) {
+    pub(super) fn delete_records(
+        &mut self,
+        myself: &ActorRef<LeaderMsg>,
+        before_offset: Offset,
+        reply: Reply,
+    ) {
         match self.move_log_start(before_offset) {
             Ok(target) => {
                 self.deletions.retain(|waiting| !waiting.reply.is_closed());
                 if self.deletions.len() < MAX_WAITING {
                     self.deletions.push(Deletion { target, reply });
                 }
+                self.save_start(myself);
                 self.answer_deletions();
             }
             Err(code) => {
@@ -51,12 +60,37 @@ impl Leading {
         Ok(target)
     }
 
-    /// Answers the deletions that all live replicas have followed.
+    fn save_start(&mut self, myself: &ActorRef<LeaderMsg>) {
+        if !self.is_saving_start {
+            self.is_saving_start =
+                syncing::save_start(&self.writer, self.arguments.blocking, myself);
+        }
+    }
+
+    /// Handles the end of saving the log start. A lack of disk space or descriptors fails only the waiting deletions.
+    pub(super) fn start_saved(
+        &mut self,
+        myself: &ActorRef<LeaderMsg>,
+        saved: Result<(), LogError>,
+    ) -> Result<(), LogError> {
+        self.is_saving_start = false;
+        if let Err(error) = saved {
+            for Deletion { reply, .. } in self.deletions.drain(..) {
+                let _ = reply.send(Err(log_error_code(&error)));
+            }
+            return odeon_log::later_if_full(Err(error));
+        }
+        self.answer_deletions();
+        self.save_start(myself);
+        Ok(())
+    }
+
+    /// Answers the deletions that the replicas have made durable.
     pub(super) fn answer_deletions(&mut self) {
         if self.deletions.is_empty() {
             return;
         }
-        let own = self.arguments.log.view().log_start();
+        let own = self.arguments.log.view().durable_log_start();
         let is_alive = |id| self.arguments.changer.may_join(id, -1);
         let low_watermark = self.decide.low_watermark(own, is_alive);
         let done = |waiting: &mut Deletion| waiting.target <= low_watermark;

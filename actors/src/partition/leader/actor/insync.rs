@@ -68,7 +68,6 @@ impl Leading {
         let now = self.arguments.clock.monotonic();
         if self.decide.report(follower, report, now) {
             self.publish();
-            self.answer_deletions();
             self.look_at_isr(myself);
         }
     }
@@ -85,6 +84,7 @@ impl Leading {
             (None, false) => Fitness::Sound,
         };
         let lag_max = arguments.lag_max;
+        self.decide.set_log_start(arguments.log.view().log_start());
         if let Some(wanted) = self.decide.wanted_isr(lag_max, now, fitness, may_join) {
             tracing::info!(
                 topic = &*arguments.view.topic,

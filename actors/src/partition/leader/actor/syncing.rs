@@ -13,7 +13,7 @@ use crate::partition::syncing::{self, NEVER_MS, Turn};
 impl Leading {
     /// Starts a sync if this topic's settings ask for one and none runs.
     pub(super) fn sync(&mut self, myself: &ActorRef<LeaderMsg>) {
-        if self.decide.wants_sync()
+        if (self.decide.wants_sync() || self.barrier_needs_sync())
             && let Err(error) = self.start_sync(myself, Lane::Prompt)
         {
             tracing::error!(

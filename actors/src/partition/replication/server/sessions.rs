@@ -110,6 +110,7 @@ impl Session {
                 log_start: -1,
                 log_end: -1,
                 high_watermark: -1,
+                sync_to: 0,
                 end_of_last_epoch: None,
             },
             |view| leader(view, follower.at.last_epoch),
@@ -164,6 +165,7 @@ impl Session {
         match part.outcome {
             Outcome::Records => {
                 entry.follower.told = (part.high_watermark, part.log_start);
+                entry.follower.told_sync_to = part.sync_to;
                 entry.follower.is_busy = !part.records.is_empty();
             }
             Outcome::Diverging(..) | Outcome::OutOfRange(_) => entry.follower.is_busy = true,
@@ -182,6 +184,7 @@ fn leader(view: &PartitionView, last_epoch: LeaderEpoch) -> Leader {
         log_start: view.log_start_offset(),
         log_end: view.log_end_offset(),
         high_watermark: view.high_watermark(),
+        sync_to: view.sync_to(),
         end_of_last_epoch: view.reader.end_offset_for_epoch(last_epoch),
     }
 }

@@ -34,6 +34,7 @@ fn what_a_follower_is_told_in_an_older_epoch_does_not_touch_where_it_is_now() {
         outcome,
         high_watermark: -1,
         log_start: -1,
+        sync_to: 0,
         number: 8,
         after: (3, 0),
         records: Bytes::from_static(b"records"),

@@ -1,0 +1,94 @@
+//! When a follower's log and its start offset go to disk, and the log's maintenance.
+
+use odeon_log::{Lane, LogError, SyncDone, later_if_full};
+use odeon_model::config::Durability;
+use ractor::ActorRef;
+
+use super::{FollowerMsg, Following};
+use crate::partition::syncing::{self, Turn};
+
+impl Following {
+    /// Starts saving the log start offset if it is not durable. DeleteRecords waits for the report that follows.
+    pub(super) fn save_start(&mut self, myself: &ActorRef<FollowerMsg>) {
+        if !self.is_saving_start {
+            self.is_saving_start =
+                syncing::save_start(&self.writer, self.arguments.blocking, myself);
+        }
+    }
+
+    pub(super) fn start_saved(
+        &mut self,
+        myself: &ActorRef<FollowerMsg>,
+        saved: Result<(), LogError>,
+    ) -> Result<(), LogError> {
+        self.is_saving_start = false;
+        if later_if_full(saved.map(|()| true))? {
+            self.say();
+            self.save_start(myself);
+        } else {
+            self.say_later(myself);
+        }
+        Ok(())
+    }
+
+    /// Starts a sync if the topic's settings or the leader ask for one, or enough has gathered.
+    pub(super) fn sync(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
+        let view = self.arguments.log.view();
+        if (view.recovery_point() + 1..=view.log_end()).contains(&self.sync_to) {
+            return self.start_sync(myself, Lane::Prompt);
+        }
+        let is_durable = self.arguments.config.durability == Durability::Fsync;
+        let now = self.arguments.clock.monotonic();
+        match is_durable || self.behind.is_due(self.writer.backlog()?, now) {
+            true => self.start_sync(myself, syncing::lane(&self.arguments.config)),
+            false => Ok(()),
+        }
+    }
+
+    /// Starts a sync, unless one is under way or there is nothing to sync.
+    fn start_sync(&mut self, myself: &ActorRef<FollowerMsg>, lane: Lane) -> Result<(), LogError> {
+        if self.is_syncing || !self.writer.needs_sync()? {
+            return Ok(());
+        }
+        self.behind.sync_begins(self.arguments.clock.monotonic());
+        self.is_syncing = syncing::begin(&mut self.writer, lane, self.arguments.blocking, myself)?;
+        Ok(())
+    }
+
+    pub(super) fn run_sync(
+        &mut self,
+        myself: &ActorRef<FollowerMsg>,
+        turn: Turn,
+    ) -> Result<(), LogError> {
+        self.is_syncing = syncing::run(&mut self.writer, turn, self.arguments.blocking, myself)?;
+        Ok(())
+    }
+
+    pub(super) fn synced(
+        &mut self,
+        myself: &ActorRef<FollowerMsg>,
+        done: SyncDone,
+    ) -> Result<(), LogError> {
+        self.is_syncing = false;
+        self.writer.complete_sync(done)?;
+        self.say();
+        self.sync(myself)
+    }
+
+    pub(super) fn maintain(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
+        let clock = self.arguments.clock.clone();
+        let (now_ms, now) = (clock.now_ms(), clock.monotonic());
+        let high_watermark = self.arguments.log.view().high_watermark();
+        self.writer.expire_producers(now_ms)?;
+        if !self.maintenance_running {
+            let blocking = self.arguments.blocking;
+            self.maintenance_running =
+                syncing::keep(&mut self.writer, &clock, high_watermark, blocking, myself)?;
+        }
+        let is_lazy = self.arguments.config.durability == Durability::PageCache;
+        if is_lazy && self.behind.is_overdue(now) {
+            self.start_sync(myself, Lane::Prompt)?;
+        }
+        self.sync(myself)
+    }
+}
