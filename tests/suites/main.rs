@@ -18,6 +18,7 @@ mod cluster;
 mod connect;
 mod crash;
 mod delivery;
+mod durability;
 mod embedded;
 mod examples;
 mod failover;

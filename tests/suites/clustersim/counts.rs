@@ -31,6 +31,9 @@ pub struct Counts {
     pub truncations: u64,
     pub stale_refused: u64,
     pub compactions: u64,
+    /// Restarts after a failed sync.
+    pub failed_syncs: u64,
+    pub full_disks: u64,
 }
 
 impl AddAssign for Counts {
@@ -52,6 +55,8 @@ impl AddAssign for Counts {
         self.truncations += other.truncations;
         self.stale_refused += other.stale_refused;
         self.compactions += other.compactions;
+        self.failed_syncs += other.failed_syncs;
+        self.full_disks += other.full_disks;
     }
 }
 
@@ -66,6 +71,8 @@ impl Counts {
             self.restarts,
             self.stale_refused,
             self.compactions,
+            self.failed_syncs,
+            self.full_disks,
         ]
         .contains(&0)
     }

@@ -13,6 +13,7 @@ use odeon_model::NodeId;
 use super::{Place, World};
 
 mod disasters;
+mod disks;
 mod leaders;
 mod machines;
 
@@ -56,7 +57,7 @@ async fn victim(world: &World) -> Option<NodeId> {
 }
 
 async fn one(world: &World) {
-    let kind = world.rng.below(32);
+    let kind = world.rng.below(36);
     match kind {
         0..=2 => return note_and(world, kind, disasters::all_at_once(world)).await,
         3..=5 => return note_and(world, kind, disasters::one_after_the_other(world)).await,
@@ -86,6 +87,8 @@ async fn one(world: &World) {
             error: io::ErrorKind::StorageFull,
             ..DiskFault::next(DiskOp::Write)
         }),
+        32 | 33 => disks::failed_sync(world, id).await,
+        34 | 35 => disks::full(world, id).await,
         _ => {
             let by_ms = world.rng.below(7_200_000) as i64 - 3_600_000;
             world.cluster.node_clock(id).shift_wall_ms(by_ms);

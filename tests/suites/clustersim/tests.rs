@@ -229,3 +229,9 @@ fn a_partition_that_two_consumers_work_on_is_found() {
 fn a_disk_that_does_not_sync_is_found() {
     finds(Plant::IgnoredSyncs, 0);
 }
+
+#[test]
+#[ignore = "quick with optimizations only: cargo xtask sim --bugs"]
+fn a_recovery_that_trusts_pages_whose_sync_failed_is_found() {
+    finds(Plant::Bug(Bug::TrustedPageCache), 0);
+}

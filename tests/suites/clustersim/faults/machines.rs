@@ -69,6 +69,7 @@ pub fn mend(world: &World) {
     world.cluster.heal();
     for id in world.cluster.ids() {
         world.cluster.disk(id).clear_faults_only();
+        world.cluster.disk(id).lift_limits();
         world.cluster.slow_disk(id, None);
     }
 }

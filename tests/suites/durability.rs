@@ -1,0 +1,95 @@
+//! Simulated nodes that lose power right after an administrative change, or run out of disk space.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_kernel::sim::{self, SimClock};
+use odeon_kernel::{Rng, spawn};
+use odeon_model::NodeId;
+use odeon_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use odeon_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
+use odeon_tests::cluster::ops::Tried;
+use odeon_tests::{ClusterBuilder, ClusterClient, TestCluster};
+
+mod admin;
+mod deleted_records;
+mod full_disk;
+
+/// Runs `test` on a simulated cluster.
+fn simulate<F>(builder: ClusterBuilder, test: impl FnOnce(TestCluster) -> F + Send + 'static)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(1)));
+    let builder = builder.simulated(&clock, &rng);
+    let run = async move { Box::pin(test(builder.start().await)).await };
+    sim::run(&clock, &rng, Box::pin(run));
+}
+
+/// Cuts the power of all nodes, which lose everything that was not synced, and starts them again.
+async fn power_cycle(cluster: &TestCluster) {
+    cluster
+        .ids()
+        .for_each(|id| cluster.power_cut_losing_all(id));
+    boot_all(cluster).await;
+}
+
+async fn boot_all(cluster: &TestCluster) {
+    let boots: Vec<_> = cluster
+        .ids()
+        .map(|id| spawn(cluster.clone().boot(id)))
+        .collect();
+    for boot in boots {
+        boot.await.unwrap().unwrap();
+    }
+}
+
+/// Repeats a request until it succeeds, for up to a simulated minute.
+async fn eventually<T, F>(cluster: &TestCluster, request: impl Fn(ClusterClient) -> F) -> T
+where
+    F: Future<Output = Tried<T>>,
+{
+    let clock = cluster.clock();
+    let deadline = clock.monotonic() + Duration::from_secs(60);
+    loop {
+        match request(cluster.client("admin")).await {
+            Ok(result) => return result,
+            Err(trouble) => assert!(clock.monotonic() < deadline, "{trouble:?}"),
+        }
+        clock.sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Deletes the records of `orders-0` before `offset`. Returns the error code.
+async fn delete_records(cluster: &TestCluster, leader: NodeId, offset: i64) -> i16 {
+    let request = DeleteRecordsRequest {
+        topics: vec![DeleteRecordsTopic {
+            name: "orders".to_owned(),
+            partitions: vec![DeleteRecordsPartition {
+                offset,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }],
+        timeout_ms: 3_000,
+        ..Default::default()
+    };
+    let response = cluster
+        .client("admin")
+        .call(leader, 2, &request)
+        .await
+        .unwrap();
+    response.topics[0].partitions[0].error_code
+}
+
+async fn delete_topic(cluster: &TestCluster, name: &str) {
+    let request = DeleteTopicsRequest {
+        topic_names: vec![name.to_owned()],
+        timeout_ms: 10_000,
+        ..Default::default()
+    };
+    let response = cluster.client("admin").call(1, 5, &request).await.unwrap();
+    assert_eq!(response.responses[0].error_code, 0);
+}
