@@ -1,6 +1,7 @@
 //! TLS, logins and ACLs, against whole nodes.
 
 mod acl_cli;
+mod acl_users;
 pub mod acls;
 mod audit;
 mod delegation_tokens;

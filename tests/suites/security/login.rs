@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use odeon::{Authorizer, Operation, Requester, Resource};
+use odeon::{Authorizer, Operation, Permission, Requester, Resource};
 use odeon_model::ErrorCode;
 use odeon_protocol::messages as m;
 use odeon_protocol::messages::alter_user_scram_credentials_request::{
@@ -51,6 +51,10 @@ impl Authorizer for Witness {
     fn allows(&self, requester: Requester<'_>, _: Operation, _: Resource<'_>) -> bool {
         requester.principal.clone_into(&mut self.0.lock().unwrap());
         matches!(requester.principal, "User:admin" | "User:ANONYMOUS")
+    }
+
+    fn permits(&self, requester: Requester<'_>, _: Permission<'_>) -> bool {
+        requester.principal == "User:admin"
     }
 }
 

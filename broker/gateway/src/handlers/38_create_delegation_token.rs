@@ -17,7 +17,9 @@ use odeon_model::{ErrorCode, Uuid};
 use odeon_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use odeon_security::sasl::MAX_NAME_BYTES;
 
+use super::audited;
 use super::delegation::{self, split_principal};
+use crate::authorizer::Permission;
 use crate::context::RequestContext;
 
 /// The versions served.
@@ -68,7 +70,7 @@ async fn create(
         format!("{owner_type}:{owner_name}"),
         &context.peer.principal,
     );
-    if owner != *requester && !context.allows_cluster(crate::Operation::Alter) {
+    if owner != *requester && !context.permits(Permission::CreateTokensFor { principal: &owner }) {
         return Err(ErrorCode::DelegationTokenAuthorizationFailed);
     }
     let renewers = request.renewers.iter();
@@ -94,7 +96,7 @@ async fn create(
     let token_id = Uuid::from_random(unpredictable()).to_string();
     let token = NewToken {
         id: token_id.clone(),
-        owner,
+        owner: owner.clone(),
         requester: requester.clone(),
         renewers: renewers
             .map(|renewer| format!("User:{}", renewer.principal_name))
@@ -108,6 +110,9 @@ async fn create(
         .controller
         .change_token(TokenCommand::Create(token))
         .await;
+    audited::outcome(context, "token_created", &created, |event| {
+        event.with("token_id", &token_id).with("owner", owner)
+    });
     Ok(CreateDelegationTokenResponse {
         issue_timestamp_ms: now_ms,
         expiry_timestamp_ms: created.map_err(|refusal| refusal.code)?,

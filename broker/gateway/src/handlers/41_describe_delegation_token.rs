@@ -20,6 +20,7 @@ use odeon_protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegatio
 use odeon_schema::metadata::DelegationTokenRecord;
 
 use super::delegation::{self, split_principal};
+use crate::authorizer::Permission;
 use crate::context::RequestContext;
 
 /// The versions served.
@@ -51,7 +52,12 @@ pub async fn handle(
             .is_none_or(|filter| parties(token).any(|party| filter.contains(party)));
         is_requested
             && (parties(token).any(|party| *party == context.peer.principal)
-                || context.allows_cluster(crate::Operation::Alter))
+                || context.shows_permission(Permission::DescribeToken {
+                    token_id: &token.token_id,
+                })
+                || context.shows_permission(Permission::DescribeTokensOf {
+                    principal: &token.owner,
+                }))
     });
     let tokens =
         tokens.map(|token| describe(token, settings.hmac(&token.token_id), context.api_version));

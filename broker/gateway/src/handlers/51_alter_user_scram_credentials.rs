@@ -78,10 +78,11 @@ pub async fn handle(
     }
     .into_iter();
     let results = users.into_iter().map(|(user, change)| {
-        let result = change.and_then(|_| {
-            decided
-                .next()
-                .unwrap_or(Err(ErrorCode::UnknownServerError.into()))
+        let result = change.and_then(|change| {
+            let unknown = Err(ErrorCode::UnknownServerError.into());
+            let result = decided.next().unwrap_or(unknown);
+            super::audited::credential(context, &change, &result);
+            result
         });
         let refusal = result.err().unwrap_or(ErrorCode::None.into());
         AlterUserScramCredentialsResult {

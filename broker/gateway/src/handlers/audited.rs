@@ -1,6 +1,6 @@
-//! Changes settings and quotas through the controller, and writes the changes to the audit log.
+//! Writes changes of settings, quotas, credentials and tokens to the audit log.
 
-use odeon_actors::controller::{AlterConfigs, ConfigResult, QuotaAlteration, Refusal};
+use odeon_actors::controller::{AlterConfigs, ConfigResult, QuotaAlteration, Refusal, ScramChange};
 use odeon_model::ErrorCode;
 
 use crate::audit::AuditEvent;
@@ -20,7 +20,37 @@ fn audit(
     }
 }
 
-/// Only the keys are audited, because values may be secrets.
+/// Audits a change by the controller's result.
+pub(super) fn outcome<T>(
+    context: &RequestContext,
+    event: &'static str,
+    result: &Result<T, Refusal>,
+    describe: impl FnOnce(AuditEvent) -> AuditEvent,
+) {
+    let code = result
+        .as_ref()
+        .err()
+        .map_or(ErrorCode::None, |refusal| refusal.code);
+    audit(context, event, code, describe);
+}
+
+pub(super) fn credential(
+    context: &RequestContext,
+    change: &ScramChange,
+    result: &Result<(), Refusal>,
+) {
+    let event = match change.credential {
+        Some(_) => "credential_set",
+        None => "credential_deleted",
+    };
+    let bits = if change.mechanism == 1 { 256 } else { 512 };
+    outcome(context, event, result, |event| {
+        let event = event.with("user", &change.user);
+        event.with("mechanism", format_args!("SCRAM-SHA-{bits}"))
+    });
+}
+
+/// Changes settings. Only the keys are audited, because values may be secrets.
 pub(super) async fn alter_configs(
     context: &RequestContext,
     request: AlterConfigs,

@@ -26,20 +26,18 @@ pub(super) async fn set_expiry(
     let (settings, node, now_ms) = (settings(context)?.clone(), context.node(), context.now_ms());
     let (expiry_ms, image) = (expiry_ms(&settings, now_ms), node.image.get());
     let find = move || Some(settings.find(&image, &hmac)?.token_id.clone());
+    let id = node.blocking.run(find).await;
+    let id = id.ok_or(ErrorCode::DelegationTokenNotFound)?;
     let command = TokenCommand::SetExpiry {
-        id: node
-            .blocking
-            .run(find)
-            .await
-            .ok_or(ErrorCode::DelegationTokenNotFound)?,
+        id: id.clone(),
         principal: context.peer.principal.clone(),
         now_ms,
         expiry_ms,
     };
-    node.controller
-        .change_token(command)
-        .await
-        .map_err(|refusal| refusal.code)
+    let changed = node.controller.change_token(command).await;
+    let event = expiry_ms.map_or("token_deleted", |_| "token_expiry_changed");
+    super::audited::outcome(context, event, &changed, |event| event.with("token_id", id));
+    changed.map_err(|refusal| refusal.code)
 }
 
 /// Splits `TYPE:NAME`.

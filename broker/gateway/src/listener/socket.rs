@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 
 use super::ListenerConfig;
+use crate::audit::{AuditEvent, Origin};
 use crate::connection::{serve_secured, serve_split};
 use crate::context::{GatewayState, Peer};
 use crate::tls;
@@ -36,9 +37,24 @@ pub(super) async fn serve(
     };
     let handshake = Box::pin(tls::accept(&gateway.tls, &stores, stream, &mut peer));
     if let Some((read, write)) = pending.guard(handshake).await.flatten() {
+        audit_certificate(&gateway, &peer);
         Box::pin(serve_secured(
             read, write, gateway, peer, limits, sasl, pending,
         ))
         .await;
+    }
+}
+
+/// Audits the login of a client whose principal came from its certificate.
+fn audit_certificate(gateway: &GatewayState, peer: &Peer) {
+    if peer.principal != "User:ANONYMOUS" {
+        let origin = Origin {
+            principal: &peer.principal,
+            host: &peer.host,
+            listener: &peer.listener,
+            client_id: "",
+        };
+        let event = AuditEvent::new("login", origin).with("mechanism", "certificate");
+        gateway.audit.record(event);
     }
 }

@@ -10,6 +10,7 @@ use odeon_kernel::locks;
 
 use super::pending::Pending;
 use super::{Identity, ListenerSasl, LoginError};
+use crate::audit::{AuditEvent, Origin};
 use crate::context::GatewayState;
 
 /// Problems with one address are logged at most once in this time.
@@ -53,6 +54,7 @@ impl Attempt<'_> {
     ) {
         let (report, clock) = (&gateway.logins.report, &gateway.node.clock);
         let (listener, host, mechanism) = (&*self.sasl.name, self.host, self.mechanism);
+        self.audit(gateway, result);
         match result {
             Ok(Identity { principal, .. }) => {
                 report.successes.fetch_add(1, Ordering::Relaxed);
@@ -67,6 +69,20 @@ impl Attempt<'_> {
                 clock.sleep(self.sasl.settings.failure_delay).await;
             }
         }
+    }
+
+    fn audit(&self, gateway: &GatewayState, result: Result<&Identity, &LoginError>) {
+        let origin = Origin {
+            principal: result.map_or("User:ANONYMOUS", |identity| &identity.principal),
+            host: self.host,
+            listener: &self.sasl.name,
+            client_id: "",
+        };
+        let event = AuditEvent::new("login", origin).with("mechanism", self.mechanism);
+        gateway.audit.record(match result {
+            Ok(_) => event,
+            Err(reason) => event.with("user", self.user).failed(reason),
+        });
     }
 }
 
