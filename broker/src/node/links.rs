@@ -203,7 +203,7 @@ fn route(
         dials_tls: needs_tls,
         dials_plaintext: !needs_tls || is_transition || is_controller_listener && own.is_none(),
         accepts_plaintext: !needs_tls || is_transition,
-        credentials: rules.credentials(name, own.map(|own| &**own))?,
+        credentials: rules.credentials(name, is_controller_listener, own.map(|own| &**own))?,
     })
 }
 

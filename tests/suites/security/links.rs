@@ -211,12 +211,105 @@ async fn the_recorder_sees_a_record_on_a_plaintext_link() {
 }
 
 #[tokio::test]
+async fn kafkas_settings_for_certificates_encrypt_the_links() {
+    let plan = Plan::new(&[BOTH; 3]).await;
+    let settings =
+        "ssl.client.auth=required\nsuper.users=User:CN=node-1;User:CN=node-2;User:CN=node-3";
+    let nodes = plan.start(["SSL"; 2], settings).await;
+    plan.replicate().await;
+    assert!(!plan.saw("marked") && !plan.saw("Odeon"));
+    plan.rejects_a_plaintext_link(1, &nodes[0]).await;
+}
+
+/// The JAAS entries of a node that logs in as `user`.
+fn plain_login(user: &str) -> String {
+    let jaas = format!(
+        "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"{user}\" \
+         password=\"marked-{user}\" user_kafka=\"marked-kafka\" user_alice=\"marked-alice\";"
+    );
+    format!(
+        "sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.controller.protocol=PLAIN\n\
+         sasl.mechanism.inter.broker.protocol=PLAIN\nsuper.users=User:kafka;User:{user}\n\
+         listener.name.internal.plain.sasl.jaas.config={jaas}\nlistener.name.controller.plain.sasl.jaas.config={jaas}"
+    )
+}
+
+#[tokio::test]
+async fn kafkas_settings_for_plain_logins_encrypt_the_links() {
+    let plan = Plan::new(&["controller", "broker", "broker"]).await;
+    // The brokers have to find the voter, too.
+    let voters = "controller.quorum.voters=1@";
+    let properties = |id| plan.properties(id, ["SASL_SSL"; 2], &plain_login("kafka"));
+    let brokers =
+        [2, 3].map(|id| properties(id).replace(voters, "controller.quorum.bootstrap.servers="));
+    let nodes = start_all([properties(1)].into_iter().chain(brokers)).await;
+    plan.replicate().await;
+    assert!(!plan.saw("marked") && !plan.saw("Odeon"));
+    assert!(
+        nodes
+            .iter()
+            .all(|node| !node.log().contains("marked-kafka"))
+    );
+}
+
+#[tokio::test]
 async fn records_are_encrypted_although_the_controller_listener_is_plaintext() {
     let plan = Plan::new(&[BOTH, BOTH, "controller"]).await;
     let nodes = plan.start(["SSL", "PLAINTEXT"], SECRET).await;
     plan.replicate().await;
     assert!(!plan.saw(RECORD));
     plan.rejects_a_plaintext_link(1, &nodes[0]).await;
+}
+
+#[tokio::test]
+async fn a_clients_credentials_do_not_make_a_node() {
+    let by_certificate = [
+        "super.users=User:CN=node-1",
+        "super.users=User:CN=node-1;User:CN=node-2",
+    ];
+    for (protocol, [cluster, intruder], cause) in [
+        (
+            "SSL",
+            by_certificate,
+            "User:CN=node-2 is not in super.users",
+        ),
+        ("SSL", [SECRET, by_certificate[1]], "failed to prove"),
+        (
+            "SASL_SSL",
+            [&plain_login("kafka"), &plain_login("alice")],
+            "failed to prove",
+        ),
+    ] {
+        let plan = Plan::new(&["controller", "broker"]).await;
+        let nodes = start_all([plan.properties(1, [protocol; 2], cluster)]).await;
+        let _intruder = Process::launch(&plan.properties(2, [protocol; 2], intruder));
+        until(cause, async || nodes[0].log().contains(cause)).await;
+        assert!(!nodes[0].log().contains("connected to a cluster node"));
+    }
+}
+
+#[tokio::test]
+async fn a_secured_cluster_needs_a_secret_unless_its_nodes_are_super_users() {
+    let plan = Plan::new(&[BOTH, BOTH]).await;
+    let scram = "sasl.enabled.mechanisms=SCRAM-SHA-512\nsasl.mechanism.inter.broker.protocol=SCRAM-SHA-512\n\
+                 sasl.mechanism.controller.protocol=SCRAM-SHA-512";
+    for (protocols, settings, cause) in [
+        (["SSL"; 2], "", "User:CN=node-1 is not in super.users"),
+        (
+            ["SSL", "PLAINTEXT"],
+            "super.users=User:CN=node-1",
+            "it is PLAINTEXT",
+        ),
+        (["SASL_SSL"; 2], scram, "is not PLAIN"),
+    ] {
+        let message = Process::launch(&plan.properties(1, protocols, settings))
+            .rejection()
+            .await;
+        assert!(
+            message.contains(cause) && message.contains("odeon.cluster.secret"),
+            "{message}"
+        );
+    }
 }
 
 #[tokio::test]

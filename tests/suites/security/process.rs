@@ -51,6 +51,13 @@ impl Process {
         );
     }
 
+    /// Waits until the node rejects its configuration, and returns its message.
+    pub async fn rejection(mut self) -> String {
+        let status = tokio::time::timeout(READY_LIMIT, self.child.wait()).await;
+        assert_eq!(status.unwrap().unwrap().code(), Some(2), "{}", self.log());
+        self.log()
+    }
+
     pub fn log(&self) -> String {
         fs::read_to_string(self.home.path().join("node.log")).unwrap()
     }

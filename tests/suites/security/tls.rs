@@ -3,10 +3,11 @@
 #![allow(clippy::disallowed_methods, reason = "stores are real files")]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
 use odeon::Node;
-use odeon_client::{Client, ClientError, TlsConfig};
+use odeon_client::{Client, ClientError, Sasl, TlsConfig};
 use odeon_gateway::authorizer::Requester;
 use odeon_gateway::{Authorizer, Operation, Resource};
 use odeon_model::ErrorCode;
@@ -215,6 +216,65 @@ async fn a_certificate_names_the_principal() {
     assert!(!is_served(&node, "A", pki.anonymous()).await);
     assert!(!is_served(&node, "A", pki.user(&pki, "unmapped")).await);
     assert!(!is_served(&node, "B", pki.user(&foreign, "user-alice")).await);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn with_sasl_the_login_names_the_principal_and_only_a_prefixed_key_requires_a_certificate() {
+    let (pki, principals) = (Pki::new(), Arc::new(Principals::default()));
+    let jaas =
+        r#"org.apache.kafka.common.security.plain.PlainLoginModule required user_bob="secret";"#;
+    let builder = node(&pki)
+        .set(
+            "listener.security.protocol.map",
+            "PLAINTEXT:PLAINTEXT,A:SASL_SSL,B:SASL_SSL,CONTROLLER:SSL",
+        )
+        .set("sasl.enabled.mechanisms", "PLAIN")
+        .set("listener.name.a.plain.sasl.jaas.config", jaas)
+        .set("listener.name.b.plain.sasl.jaas.config", jaas)
+        .set("ssl.client.auth", "required")
+        .set("ssl.principal.mapping.rules", "RULE:no match//")
+        .set("listener.name.a.ssl.client.auth", "required");
+    let node = builder.authorizer(principals.clone()).start().await;
+    for (listener, tls) in [("A", pki.user(&pki, "alice")), ("B", pki.anonymous())] {
+        let mut config = config(node.address_of(listener), Some(tls));
+        config.sasl = Some(Sasl::plain("bob", "secret"));
+        assert_eq!(
+            principals
+                .of(Client::with_config(config).await.unwrap())
+                .await,
+            ["User:bob"]
+        );
+    }
+    assert!(!is_served(&node, "A", pki.anonymous()).await);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn unfinished_handshakes_are_limited_and_do_not_lock_out_clients() {
+    let pki = Pki::new();
+    let node = node(&pki)
+        .set("odeon.connections.max.unauthenticated", "4")
+        .start()
+        .await;
+    let mut silent = Vec::new();
+    for _ in 0..20 {
+        silent.push(RawConnection::open(node.address_of("A")).await);
+    }
+    let open = &node.node.gateway().metrics.connections_open;
+    let accepted = &node.node.gateway().metrics.connections_accepted;
+    until("only four remain", async || {
+        (accepted.load(Relaxed), open.load(Relaxed)) == (20, 4)
+    })
+    .await;
+    round_trip(
+        &connect(node.address_of("A"), pki.anonymous())
+            .await
+            .unwrap(),
+        "t",
+        &[b"x".to_vec()],
+    )
+    .await;
     node.stop().await;
 }
 

@@ -3,19 +3,23 @@
 //! | Configuration | A node is whoever |
 //! |---|---|
 //! | `odeon.cluster.secret` | proves that secret, or `odeon.cluster.secret.previous` |
+//! | no secret, PLAIN between nodes | proves the password of a user in `super.users` |
 //! | no secret, TLS | presents a trusted certificate whose principal is in `super.users` |
 //! | no secret, nothing secured, only loopback addresses | connects |
 //!
 //! A trusted certificate alone is never enough, because clients have those too. SCRAM users and ACLs are no option,
 //! because they cannot be read before there is a quorum.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 
 use odeon_gateway::tls::ListenerTls;
 use odeon_kernel::SharedDisk;
 use odeon_mesh::{Keys, Secret};
 use odeon_model::config::{BrokerConfig, SecurityInUse, SecurityProtocol};
+use odeon_security::sasl::Mechanism;
+use odeon_security::sasl::settings::Sources;
 use odeon_tls::ClientAuth;
 
 pub(in crate::node) const SECRET: &str = "odeon.cluster.secret";
@@ -117,16 +121,17 @@ impl<'a> Rules<'a> {
     pub(super) fn credentials(
         &self,
         listener: &str,
+        is_controller_listener: bool,
         tls: Option<&ListenerTls>,
     ) -> Result<Credentials, String> {
         let mut credentials = Credentials::default();
         if self.allows_no_secret {
-            credentials = self.without_secret(listener, tls).map_err(|need| {
-                match self.secrets.is_empty() {
+            credentials = self
+                .without_secret(listener, is_controller_listener, tls)
+                .map_err(|need| match self.secrets.is_empty() {
                     true => format!("{need}; generate one with `openssl rand -hex 32`"),
                     false => format!("{PREVIOUS} is empty, but {need}"),
-                }
-            })?;
+                })?;
         }
         credentials
             .keys
@@ -138,6 +143,7 @@ impl<'a> Rules<'a> {
     fn without_secret(
         &self,
         listener: &str,
+        is_controller_listener: bool,
         tls: Option<&ListenerTls>,
     ) -> Result<Credentials, String> {
         let need = format!(
@@ -160,12 +166,73 @@ impl<'a> Rules<'a> {
         let by_certificate =
             || tls.map(|tls| by_certificate(tls, protocol(self.config, listener), &super_users));
         let found = match protocol(self.config, listener).uses_sasl() {
-            true => by_certificate().unwrap_or(Err("it uses SASL".to_owned())),
+            true => self
+                .by_login(listener, is_controller_listener, &super_users)
+                .or_else(|cause| by_certificate().and_then(Result::ok).ok_or(cause)),
             false => by_certificate().unwrap_or(Err("it is PLAINTEXT".to_owned())),
         };
         found.map_err(|cause| {
             format!("listener {listener} cannot tell nodes from clients ({cause}), so the nodes of this secured \
                  cluster {need}")
+        })
+    }
+
+    /// The password is the key of the handshake's proofs. It is never sent.
+    fn by_login(
+        &self,
+        listener: &str,
+        is_controller_listener: bool,
+        super_users: &BTreeSet<String>,
+    ) -> Result<Credentials, String> {
+        let key = match is_controller_listener {
+            true => "sasl.mechanism.controller.protocol",
+            false => "sasl.mechanism.inter.broker.protocol",
+        };
+        if text(self.config, key) != "PLAIN" {
+            return Err(format!("{key} is not PLAIN"));
+        }
+        let sources = Sources {
+            properties: &self.config.properties,
+            listener,
+            jaas_file: &crate::node::sasl::jaas_file(self.config).map_err(|error| error.message)?,
+            has_password_check: false,
+        };
+        let modules = sources
+            .modules(Mechanism::Plain)
+            .map_err(|error| error.message)?;
+        let plain = modules
+            .iter()
+            .filter(|module| module.class == odeon_sasl::jaas::PLAIN_MODULE);
+        let options = || {
+            plain
+                .clone()
+                .flat_map(|module| &module.options)
+                .filter(|(_, value)| !value.is_empty())
+        };
+        let option = |name: &str| {
+            options()
+                .find(|(key, _)| *key == name)
+                .map(|(_, value)| value)
+        };
+        let (Some(user), Some(password)) = (option("username"), option("password")) else {
+            return Err("its JAAS entry for PLAIN has no username and password".to_owned());
+        };
+        let is_super = |user: &str| super_users.contains(&format!("User:{user}"));
+        if !is_super(user) {
+            return Err(format!("User:{user} is not in super.users"));
+        }
+        let users = options().filter_map(|(key, password)| {
+            let user = key.strip_prefix("user_").filter(|user| is_super(user))?;
+            Some((user.to_owned(), Secret::new(password.as_bytes())))
+        });
+        let keys = Keys {
+            login: Some((user.clone(), Secret::new(password.as_bytes()))),
+            users: Arc::new(users.collect::<BTreeMap<_, _>>()),
+            ..Keys::default()
+        };
+        Ok(Credentials {
+            keys,
+            ..Credentials::default()
         })
     }
 }
