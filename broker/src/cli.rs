@@ -29,6 +29,7 @@ mod offset_spec;
 mod output;
 mod printable;
 mod produce;
+mod secure;
 mod signal;
 mod start;
 mod text_file;
@@ -99,6 +100,9 @@ enum Command {
     /// List, drain and decommission nodes, or kill an actor to test recovery.
     #[command(subcommand)]
     Node(node::NodeCommand),
+    /// Create the certificates, secrets and settings of a secured cluster.
+    #[command(subcommand)]
+    Secure(secure::SecureCommand),
     /// Print and verify the files of a partition's log.
     DumpLog(dump_log::DumpLogArgs),
     /// Print a shell completion script.
@@ -198,6 +202,7 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
         Command::Whoami(args) => interruptible(acl::whoami(args)).await,
         Command::Cluster(command) => interruptible(cluster::run(command)).await,
         Command::Node(command) => interruptible(node::run(command)).await,
+        Command::Secure(command) => secure::run(command),
         Command::DumpLog(args) => dump_log::run(&args),
         Command::Completions(args) => completions::run(&args),
     }

@@ -5,6 +5,7 @@ mod acl_users;
 pub mod acls;
 mod audit;
 mod delegation_tokens;
+mod init;
 mod kafka_verdicts;
 mod links;
 mod login;

@@ -284,10 +284,16 @@ fn ready_text(node: &Node, durability: Durability) -> String {
     text.push_str(&format!("  durability {durability}\n"));
     let bootstrap = node.bootstrap();
     if !bootstrap.is_empty() {
-        let bootstrap = match bootstrap == DEFAULT_LISTEN {
+        let mut bootstrap = match bootstrap == DEFAULT_LISTEN {
             true => String::new(),
             false => format!(" -b {bootstrap}"),
         };
+        let network = &node.handle().config.network;
+        let mut listeners = network.listeners.iter();
+        let first = listeners.find(|one| !network.controller_listener_names.contains(&one.name));
+        if first.is_some_and(|first| first.protocol.uses_tls() || first.protocol.uses_sasl()) {
+            bootstrap.push_str(" --command-config FILE");
+        }
         text.push_str(&format!(
             "Try:  echo hello | odeon produce greetings{bootstrap} && odeon consume greetings \
              --from beginning --until-end{bootstrap}"

@@ -1,0 +1,152 @@
+//! `odeon secure`: from nothing to a record over SASL_SSL, by the commands of `docs/security.md`.
+
+#![allow(clippy::disallowed_methods, reason = "the commands write real files")]
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use odeon_tests::process::{binary, free_port_pairs};
+use tempfile::TempDir;
+
+use super::process::start_all;
+
+/// A directory in which commands run.
+struct Shell(TempDir);
+
+impl Shell {
+    /// Runs `odeon`, and returns its standard output or its error message.
+    fn run(&self, arguments: &str) -> Result<String, String> {
+        let mut command = Command::new(binary());
+        let output = command
+            .args(arguments.split(' '))
+            .current_dir(&self.0)
+            .output()
+            .unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        if output.status.success() {
+            Ok(text(output.stdout))
+        } else {
+            Err(text(output.stderr))
+        }
+    }
+
+    fn path(&self, file: &str) -> String {
+        format!("{}/secure/{file}", self.0.path().display())
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.path(file)).unwrap()
+    }
+
+    /// Produces a record and consumes it again.
+    fn round_trip(&self, port: u16, properties: &str) -> Result<String, String> {
+        fs::write(self.0.path().join("input"), "hello\n").unwrap();
+        let client = format!("-b 127.0.0.1:{port} --command-config secure/{properties}");
+        self.run(&format!("produce orders --file input {client}"))?;
+        self.run(&format!(
+            "consume orders --from beginning --until-end {client}"
+        ))
+    }
+}
+
+#[tokio::test]
+async fn three_nodes_serve_their_administrator_over_sasl_ssl() {
+    let (shell, ports) = (Shell(TempDir::new().unwrap()), free_port_pairs::<3>());
+    let hosts = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
+    let printed = shell
+        .run(&format!(
+            "secure init --hosts {hosts} --dir {}",
+            shell.path("")
+        ))
+        .unwrap();
+    let nodes =
+        start_all((1..=3).map(|id| shell.read(&format!("node-{id}/server.properties")))).await;
+    assert_eq!(
+        shell.round_trip(ports[1], "admin.properties").unwrap(),
+        "hello\n"
+    );
+    let settings = shell.read("admin.librdkafka.conf");
+    let password = settings
+        .lines()
+        .find_map(|line| line.strip_prefix("sasl.password="))
+        .unwrap();
+    for output in nodes.iter().map(|node| node.log()).chain([printed]) {
+        assert!(
+            !output.contains(password)
+                && !output.contains(shell.read("node-1/cluster.secret").trim())
+        );
+    }
+}
+
+#[tokio::test]
+async fn one_node_denies_an_issued_certificate_until_it_has_rights() {
+    let (shell, [port, ssl_port]) = (Shell(TempDir::new().unwrap()), free_port_pairs());
+    shell
+        .run(&format!(
+            "secure init --hosts 127.0.0.1:{port} --dir {}",
+            shell.path("")
+        ))
+        .unwrap();
+    let with_ssl = format!("\nlisteners=SSL://127.0.0.1:{ssl_port},");
+    let _node = start_all([shell
+        .read("node-1/server.properties")
+        .replace("\nlisteners=", &with_ssl)])
+    .await;
+    assert_eq!(
+        shell.round_trip(port, "admin.properties").unwrap(),
+        "hello\n"
+    );
+    shell.run("secure issue alice --dir secure").unwrap();
+    let denied = shell
+        .round_trip(ssl_port, "issued/alice.properties")
+        .unwrap_err();
+    assert!(denied.to_lowercase().contains("authoriz"), "{denied}");
+    let admin = format!("-b 127.0.0.1:{port} --command-config secure/admin.properties");
+    shell
+        .run(&format!(
+            "acl allow alice --produce orders --consume orders --group billing {admin}"
+        ))
+        .unwrap();
+    assert_eq!(
+        shell
+            .round_trip(ssl_port, "issued/alice.properties")
+            .unwrap(),
+        "hello\nhello\n"
+    );
+}
+
+#[test]
+fn files_are_private_and_never_overwritten() {
+    let shell = Shell(TempDir::new().unwrap());
+    shell.run("secure init --dir secure").unwrap();
+    shell
+        .run("secure issue node-2 --hosts b --dir secure")
+        .unwrap();
+    for file in [
+        "",
+        "ca.key",
+        "admin.properties",
+        "node-1/keystore.pem",
+        "issued/node-2.pem",
+    ] {
+        assert_eq!(
+            fs::metadata(shell.path(file)).unwrap().permissions().mode() & 0o077,
+            0,
+            "{file}"
+        );
+    }
+    let key = shell.read("ca.key");
+    for (arguments, cause) in [
+        ("init --dir secure", "exists already"),
+        ("issue node-2 --dir secure", "exists already"),
+        ("issue ../x --dir secure", "NAME must have"),
+        ("issue alice", "ca.key"),
+        ("init --hosts a:9092,a:9093", "overlap"),
+        ("init --hosts 0.0.0.0", "name the machine"),
+    ] {
+        let message = shell.run(&format!("secure {arguments}")).unwrap_err();
+        assert!(message.contains(cause), "{arguments}: {message}");
+    }
+    assert_eq!(shell.read("ca.key"), key);
+}
