@@ -7,6 +7,7 @@
 pub mod cli;
 mod connect;
 mod defaults;
+mod https;
 #[cfg(any(test, doctest))]
 mod manual;
 mod node;

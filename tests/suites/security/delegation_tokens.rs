@@ -1,6 +1,7 @@
 //! Delegation tokens: who may create, see, renew and expire them, and how they log in.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use odeon_client::{Client, ClientConfig, Sasl, parse_addresses};
 use odeon_model::ErrorCode::{
     self, DelegationTokenAuthDisabled, DelegationTokenAuthorizationFailed, DelegationTokenExpired,
     DelegationTokenNotFound, DelegationTokenOwnerMismatch, DelegationTokenRequestNotAllowed,
@@ -113,6 +114,10 @@ async fn a_token_logs_in_as_its_owner_until_it_is_expired() {
         !can_log_in(&node, Sha256, &token.token_id, &password).await,
         "the extension is required"
     );
+    let mut config =
+        ClientConfig::new(parse_addresses(&node.address_of("CLIENT").to_string()).unwrap());
+    config.sasl = Some(Sasl::delegation_token(Sha256, &token.token_id, &password));
+    assert!(Client::with_config(config).await.is_ok());
     let forged = Token {
         hmac: vec![0; 64].into(),
         ..token.clone()

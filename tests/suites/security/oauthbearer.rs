@@ -6,14 +6,18 @@ use std::sync::{Arc, Mutex};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
+use odeon_client::{Client, ClientConfig, parse_properties};
 use odeon_kernel::TaskGuard;
 use odeon_protocol::messages as m;
+use odeon_sasl::jaas::OAUTHBEARER_MODULE;
 use odeon_tests::{NodeBuilder, RawConnection, TestNode};
+use odeon_tls::{ClientAuth, TlsContext, TlsSettings, Usage, rustls};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use super::login::*;
+use super::pki::Pki;
 use super::sasl_settings::start_error;
 
 const URL: &str = "listener.name.client.oauthbearer.sasl.oauthbearer.jwks.endpoint.url";
@@ -287,5 +291,80 @@ async fn unsigned_tokens_need_their_own_switch() {
         .await;
     assert!(is_accepted(&node, &unsigned(&claims(&node, 600_000))).await);
     assert!(!is_accepted(&node, &unsigned(&claims(&node, -60_000))).await);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the server's thread is the test's own"
+)]
+async fn a_key_set_comes_over_https_only_from_a_trusted_server() {
+    use std::io::{BufRead, Write};
+
+    let (signer, pki, other) = (Signer::new("one"), Pki::new(), Pki::new());
+    let store = [(
+        "ssl.keystore.location".to_owned(),
+        pki.write("provider.pem", &pki.key_store("provider", Usage::Server)),
+    )];
+    let settings = TlsSettings::of_client(&store.into()).unwrap();
+    let context = TlsContext::load(&settings, &settings.read_files().unwrap()).unwrap();
+    let tls = Arc::new(context.server_config(ClientAuth::None).unwrap());
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (url, keys) = (
+        format!("https://{}/keys", listener.local_addr().unwrap()),
+        signer.key_set(),
+    );
+    let server = std::thread::spawn(move || {
+        for socket in listener.incoming().take(2) {
+            let session = rustls::ServerConnection::new(tls.clone()).unwrap();
+            let mut stream = rustls::StreamOwned::new(session, socket.unwrap());
+            if std::io::BufReader::new(&mut stream)
+                .lines()
+                .map_while(Result::ok)
+                .any(|line| line.is_empty())
+            {
+                write!(
+                    stream,
+                    "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{keys}",
+                    keys.len()
+                )
+                .unwrap();
+                stream.flush().unwrap();
+            }
+        }
+    });
+    let key = "listener.name.client.oauthbearer.sasl.jaas.config";
+    let trusting = |pki: &Pki| {
+        format!(
+            "{OAUTHBEARER_MODULE} required ssl.truststore.location=\"{}\";",
+            pki.path("ca.pem")
+        )
+    };
+    let error =
+        start_error(&[&SETTINGS[..], &[(URL, &url), (key, &trusting(&other))]].concat()).await;
+    assert!(error.contains("certificate"), "{error}");
+    let node = oauth_node(&url).set(key, &trusting(&pki)).start().await;
+    server.join().unwrap();
+
+    // Our client reads its token from a file.
+    let token = pki.write("token", &(signer.sign(&claims(&node, 600_000)) + "\r\n"));
+    let properties = format!(
+        "bootstrap.servers={}\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n\
+         sasl.oauthbearer.token.endpoint.url=file:{token}",
+        node.address_of("CLIENT")
+    );
+    let (config, _) =
+        ClientConfig::from_properties(&parse_properties(&properties).unwrap()).unwrap();
+    assert_eq!(
+        Client::with_config(config)
+            .await
+            .unwrap()
+            .admin()
+            .scram_credentials()
+            .await
+            .unwrap(),
+        []
+    );
     node.stop().await;
 }

@@ -1,4 +1,4 @@
-//! Fetches a key set from a file or over HTTP, with limits on size and time and without following redirects.
+//! Fetches a key set from a file or over HTTP or HTTPS, with limits on size and time and without following redirects.
 
 use std::io::{self, Read};
 use std::net::IpAddr;
@@ -6,8 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use odeon_model::config::ConfigError;
+use odeon_sasl::jaas::OAUTHBEARER_MODULE;
+use odeon_security::sasl::Mechanism;
 use odeon_security::sasl::jwt::{Issuer, KeySet, MAX_KEY_SET_BYTES};
 use odeon_security::sasl::settings::Sources;
+use odeon_tls::{TlsContext, TlsSettings};
 use percent_encoding::percent_decode_str;
 use ureq::http::Uri;
 
@@ -44,7 +47,8 @@ impl Endpoint {
             });
         }
         let invalid = || {
-            let message = format!("{KEY} of listener {listener} must be a file: or http: URL");
+            let message =
+                format!("{KEY} of listener {listener} must be an https:, http: or file: URL");
             ConfigError::new(KEY, message)
         };
         let uri: Uri = url.parse().map_err(|_| invalid())?;
@@ -57,6 +61,7 @@ impl Endpoint {
             .proxy(None)
             .build();
         let agent = match uri.scheme_str() {
+            Some("https") => crate::https::agent(config, tls_config(sources)?),
             Some("http") => {
                 if !is_loopback(host) {
                     tracing::warn!(
@@ -89,6 +94,22 @@ impl std::fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.description)
     }
+}
+
+/// As in Kafka, the `ssl.*` options of the listener's login module configure the connection.
+fn tls_config(sources: Sources<'_>) -> Result<odeon_tls::rustls::ClientConfig, ConfigError> {
+    let modules = sources.modules(Mechanism::OAuthBearer)?.into_iter();
+    let options = modules
+        .filter(|module| module.class == OAUTHBEARER_MODULE)
+        .flat_map(|module| module.options);
+    let config = TlsSettings::of_client(&options.collect())
+        .and_then(|settings| TlsContext::load(&settings, &settings.read_files()?)?.client_config());
+    config.map_err(|error| {
+        ConfigError::new(
+            KEY,
+            format!("{KEY} of listener {}: {error}", sources.listener),
+        )
+    })
 }
 
 fn get(agent: &ureq::Agent, uri: &Uri) -> io::Result<Vec<u8>> {
