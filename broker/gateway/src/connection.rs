@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::{FutureExt, Stream, StreamExt, stream};
+use odeon_kernel::clock::timeout;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use crate::context::{GatewayState, Peer};
@@ -203,7 +204,8 @@ impl<W: Outlet> Connection<W> {
                     Some(Held::Request(request)) => self.start(*request),
                     Some(Held::Login(frame)) => {
                         let Some(login) = &mut self.login else { return };
-                        if !Box::pin(login.receive(frame, &mut self.write)).await {
+                        let step = Box::pin(login.receive(frame, &mut self.write));
+                        if timeout(&*clock, self.limits.idle, step).await.ok() != Some(true) {
                             return;
                         }
                     }

@@ -115,6 +115,9 @@ impl From<ClientError> for Failure {
             }
             ClientError::Connect { .. } | ClientError::NoBroker { .. } => failure
                 .hint("Check that a node is running there. `odeon` starts one; --bootstrap selects another address."),
+            ClientError::Disconnected { .. } => {
+                failure.hint("If the listener requires TLS or a login, give their settings with --command-config.")
+            }
             _ => failure,
         }
     }
