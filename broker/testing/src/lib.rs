@@ -9,6 +9,7 @@
 //! threads, so it works in both synchronous and asynchronous tests, and a test that blocks its runtime cannot
 //! stall the broker.
 
+use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::thread::{Builder, JoinHandle};
 
@@ -17,8 +18,10 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
 mod connector;
+mod secured;
 
 pub use connector::{ConnectorReport, ConnectorTest};
+pub use secured::{SecuredBroker, secured_broker};
 
 /// Starts one broker with the defaults of [`Node::builder`].
 ///
@@ -41,10 +44,14 @@ pub fn cluster(nodes: u16) -> Broker {
     Broker::start(Node::builder(), nodes)
 }
 
+type Listeners = Vec<(String, SocketAddr)>;
+
 /// A running broker or cluster. Dropping it stops the nodes and waits until they have stopped.
 #[derive(Debug)]
 pub struct Broker {
     bootstrap: String,
+    /// Those of the first node.
+    listeners: Listeners,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -70,10 +77,12 @@ impl Broker {
                 runtime.block_on(run(builder, nodes, &ready, stopped));
             })
             .expect("failed to start the test broker's thread");
-        let bootstrap = started.recv().expect("the test broker's thread panicked");
+        let started = started.recv().expect("the test broker's thread panicked");
+        let (bootstrap, listeners) =
+            started.unwrap_or_else(|error| panic!("failed to start the test broker: {error}"));
         Self {
-            bootstrap: bootstrap
-                .unwrap_or_else(|error| panic!("failed to start the test broker: {error}")),
+            bootstrap,
+            listeners,
             stop: Some(stop),
             thread: Some(thread),
         }
@@ -98,7 +107,7 @@ impl Drop for Broker {
 async fn run(
     builder: NodeBuilder,
     nodes: u16,
-    ready: &mpsc::Sender<Result<String, NodeError>>,
+    ready: &mpsc::Sender<Result<(String, Listeners), NodeError>>,
     stopped: oneshot::Receiver<()>,
 ) {
     let started = match nodes {
@@ -110,7 +119,8 @@ async fn run(
         Err(error) => return drop(ready.send(Err(error))),
     };
     let bootstrap: Vec<String> = nodes.iter().map(Node::bootstrap).collect();
-    let _ = ready.send(Ok(bootstrap.join(",")));
+    let listeners = nodes.first().map(Node::listeners).unwrap_or_default();
+    let _ = ready.send(Ok((bootstrap.join(","), listeners)));
     // Completes when the value is dropped.
     let _ = stopped.await;
     for node in nodes {

@@ -65,7 +65,10 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("odeon-unruly", &["odeon", "connect"]),
-    ("odeon-testing", &["odeon", "connect", "client", "kernel"]),
+    (
+        "odeon-testing",
+        &["odeon", "connect", "client", "kernel", "tls"],
+    ),
     (
         "odeon-tests",
         &[
