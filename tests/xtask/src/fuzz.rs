@@ -28,6 +28,19 @@ const INPUT_LIMIT_S: u32 = 20;
 /// By then pools and caches are filled: memory that grows later is told.
 const WARM: Duration = Duration::from_secs(60);
 
+/// Valid input for each parser of the target `sasl`. The first byte selects the parser.
+const SASL_SEEDS: [&str; 7] = [
+    "\x00/* c */ KafkaServer { a.B required user_a=\"x\\101\" b='c'; }; // d",
+    "\x01# c\nSCRAM-SHA-256=[name=\"a\",password=b,iterations=4096,salt=c2FsdA==,saltedpassword=AAAA]",
+    "\x02n,a=a=2C,n=a=2C,r=x,tokenauth=true\nc=bixhPWE9MkMs,r=x0000000000000000000000000,p=AAAA",
+    "\x03a\0a\0b",
+    "\x03n,a=a,\x01auth=Bearer e30.e30.\x01k=v\x01\x01",
+    "\x04{\"alg\":\"none\",\"kid\":\"k\"}\n{\"sub\":\"a\",\"exp\":9,\"nbf\":0,\"iss\":\"i\",\"aud\":[\"a\"]}",
+    "\x05{\"keys\":[{\"kty\":\"RSA\",\"n\":\"AQAB\",\"e\":\"AQAB\",\"use\":\"sig\"},\
+     {\"kty\":\"EC\",\"crv\":\"P-256\",\"x\":\"AQAB\",\"y\":\"AQAB\"},\
+     {\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"x\":\"AQAB\"}]}\n{\"alg\":\"EdDSA\"}",
+];
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// One target; all without it
@@ -180,6 +193,9 @@ fn stat(log: &str, name: &str) -> Option<u64> {
 
 /// A sample of every request and response in every version, from the protocol's own tests.
 fn write_seeds() -> Result<()> {
+    for (index, seed) in SASL_SEEDS.iter().enumerate() {
+        write_seed(&folder("corpus/sasl"), index, seed.as_bytes())?;
+    }
     let file = sh::target().join("fuzz-seeds");
     let mut cargo = Command::new("cargo");
     cargo
