@@ -196,10 +196,15 @@ async fn a_broker_is_trusted_by_its_certificate_and_its_host() {
     for one in pending {
         one.wait(Duration::from_secs(5)).await.unwrap();
     }
+    // As in Java, the broker's own certificate can be the trust store.
+    connect_by_tls("127.0.0.1", &trusting(CERTIFICATE))
+        .await
+        .unwrap();
+    let foreign = odeon_tls::Authority::generate("Foreign", 0..1).unwrap();
     // Another address of this machine, for which the certificate is not.
     for (host, config) in [
         ("127.0.0.2", &trusts),
-        ("127.0.0.1", &trusting(CERTIFICATE)),
+        ("127.0.0.1", &trusting(foreign.certificate().as_bytes())),
     ] {
         let error = connect_by_tls(host, config).await.unwrap_err();
         assert!(matches!(error, ClientError::Distrusted { .. }), "{error}");
