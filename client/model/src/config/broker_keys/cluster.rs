@@ -50,7 +50,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     int("node.id", REQUIRED, "Id of this node, 0 or more, unique in the cluster.").min(0).high(),
     boolean("odeon.cluster.allow.plaintext", text("false"), "Whether links between nodes may be unencrypted although their listener uses TLS. Set it only while a running cluster moves to TLS node by node.").high(),
     string("odeon.cluster.id", NULL, "The id of the cluster. A new cluster takes it, and a node rejects data and peers of another cluster. If it is not set, a new cluster gets a random id.").high(),
-    password("odeon.cluster.secret", NULL, "The shared secret with which cluster nodes authenticate each other: at least 16 bytes, the same on all nodes. Required when a cluster node listens on a non-loopback address or is secured, unless the nodes authenticate as `super.users`.").high(),
+    password("odeon.cluster.secret", NULL, "The shared secret with which cluster nodes authenticate each other: at least 16 bytes. Required on a non-loopback address or with security settings, unless the nodes are in `super.users`.").high(),
     string("odeon.cluster.secret.file", NULL, "A file that contains the cluster secret, as an alternative to `odeon.cluster.secret`.").high(),
     password("odeon.cluster.secret.previous", NULL, "A second secret that the node accepts while the cluster secret is replaced node by node. An empty value stands for a cluster that had no secret.").high(),
     string("odeon.cluster.secret.previous.file", NULL, "A file that contains the previous cluster secret, as an alternative to `odeon.cluster.secret.previous`.").high(),
