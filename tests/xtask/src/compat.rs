@@ -21,6 +21,7 @@ use crate::sh::{self, Result};
 
 pub(crate) mod broker;
 mod findings;
+mod secure;
 mod suite;
 mod verdict;
 

@@ -9,6 +9,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use super::secure;
 use crate::sh::{self, Result};
 
 /// How long a broker may take to start.
@@ -75,9 +76,19 @@ impl Broker {
         if nodes > 1 {
             more.push_str(CLUSTER);
         }
+        let is_secured = secure::SUITES.contains(&suite);
+        if is_secured {
+            broker
+                .environment
+                .extend(secure::prepare(&folder, ports[0])?);
+            more.push_str(&secure::odeon_settings(nodes));
+        }
         for (id, own) in (1..).zip(&ports) {
             let data = data.map_or_else(|| folder.join(format!("data{id}")), Path::to_owned);
-            let more = format!("{more}node.id={id}\nlog.dirs={}\n", data.display());
+            let mut more = format!("{more}node.id={id}\nlog.dirs={}\n", data.display());
+            if is_secured {
+                more.push_str(&secure::settings(&folder, *own));
+            }
             let config = write_config(&folder, *own, &more)?;
             let own_config = folder.join(format!("server{id}.properties"));
             fs::rename(config, &own_config)?;
@@ -105,8 +116,12 @@ impl Broker {
         let jars = kafka_jars(home)?;
         let folder = fresh(&home.join("node-kafka"))?;
         let ports = free_ports(1)?[0];
-        let (secure, environment) = secure_listeners(&folder, ports)?;
-        let config = write_config(&folder, ports, &(secure + KAFKA_ONLY))?;
+        let environment = secure::prepare(&folder, ports)?;
+        let config = write_config(
+            &folder,
+            ports,
+            &(secure::settings(&folder, ports) + KAFKA_ONLY),
+        )?;
         let log4j = sh::root().join("tests/compat/lib/log4j2-server.xml");
         let java = |class: &str| {
             let mut java = Command::new("java");
@@ -250,12 +265,12 @@ pub(crate) fn fresh(folder: &Path) -> Result<PathBuf> {
     Ok(folder.to_owned())
 }
 
-/// The ports of a node: for clients, for the controller, for SASL, for TLS.
-pub(crate) type Ports = [u16; 4];
+/// The ports of a node: for clients, for the controller, for SASL, for TLS, and for SASL over TLS.
+pub(crate) type Ports = [u16; 5];
 
 /// For each node, ports that nobody uses.
 pub(crate) fn free_ports(nodes: usize) -> Result<Vec<Ports>> {
-    let mut ports = vec![[0; 4]; nodes];
+    let mut ports = vec![[0; 5]; nodes];
     // Held until all are known, so that none comes twice.
     let mut holders = Vec::new();
     for port in ports.iter_mut().flatten() {
@@ -264,54 +279,6 @@ pub(crate) fn free_ports(nodes: usize) -> Result<Vec<Ports>> {
         holders.push(holder);
     }
     Ok(ports)
-}
-
-/// Listeners with SASL and with TLS for Apache Kafka, and what the suites are told of them.
-fn secure_listeners(
-    folder: &Path,
-    [port, controller, sasl, tls]: Ports,
-) -> Result<(String, Vec<(&'static str, String)>)> {
-    let store = folder.join("keystore.p12");
-    let authority = folder.join("ca.pem");
-    let keytool = |arguments: &[&str]| {
-        let mut keytool = Command::new("keytool");
-        keytool.args(arguments).arg("-keystore").arg(&store);
-        keytool.args(["-storepass", "changeit", "-alias", "b"]);
-        sh::run(keytool.stdout(Stdio::null()).stderr(Stdio::null()))
-    };
-    keytool(&[
-        "-genkeypair",
-        "-keyalg",
-        "RSA",
-        "-dname",
-        "CN=localhost",
-        "-ext",
-        "san=dns:localhost,ip:127.0.0.1",
-        "-validity",
-        "30",
-        "-storetype",
-        "PKCS12",
-    ])?;
-    keytool(&[
-        "-exportcert",
-        "-rfc",
-        "-file",
-        &authority.display().to_string(),
-    ])?;
-    let clients =
-        format!("PLAINTEXT://127.0.0.1:{port},SASL://127.0.0.1:{sasl},SSL://127.0.0.1:{tls}");
-    let text = format!(
-        "listeners={clients},CONTROLLER://127.0.0.1:{controller}\n\
-         advertised.listeners={clients}\n\
-         ssl.keystore.location={}\n{SECURE}",
-        store.display()
-    );
-    let environment = vec![
-        ("SASL", format!("127.0.0.1:{sasl}")),
-        ("SSL", format!("127.0.0.1:{tls}")),
-        ("CA", authority.display().to_string()),
-    ];
-    Ok((text, environment))
 }
 
 /// What suites want of a broker, in the words of Kafka's server.properties.
@@ -354,19 +321,6 @@ transaction.state.log.min.isr=2
 default.replication.factor=3
 ";
 
-/// A later line of a properties file takes the place of an earlier one.
-const SECURE: &str = "\
-listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT,SSL:SSL
-sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,PLAIN,OAUTHBEARER
-listener.name.sasl.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;
-listener.name.sasl.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
-listener.name.sasl.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
-listener.name.sasl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"alice-secret\";
-ssl.keystore.password=changeit
-ssl.keystore.type=PKCS12
-delegation.token.secret.key=compat
-";
-
 /// What Odeon does not serve yet, so that a suite's whole count is Kafka's.
 const KAFKA_ONLY: &str = "\
 share.coordinator.state.topic.replication.factor=1
@@ -374,8 +328,5 @@ share.coordinator.state.topic.min.isr=1
 share.coordinator.state.topic.num.partitions=4
 group.coordinator.rebalance.protocols=classic,consumer,streams,share
 group.share.enable=true
-authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
-allow.everyone.if.no.acl.found=true
-super.users=User:ANONYMOUS
 log.cleaner.dedupe.buffer.size=16000000
 ";

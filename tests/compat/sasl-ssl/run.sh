@@ -1,0 +1,71 @@
+#!/usr/bin/env bash
+# Six clients produce and consume over SASL_SSL with each mechanism that they have; Kafka's tools also use a
+# delegation token. SASL_SSL is the listener's address and CA its authority. The listener has the PLAIN user alice with
+# the password alice-secret, accepts unsigned bearer tokens, and ends sessions after a few seconds.
+set -u
+# shellcheck source=/dev/null
+. "$(dirname "$0")/../lib/common.sh"
+if [ -z "${SASL_SSL:-}" ]; then skip "SASL_SSL" "SASL_SSL not given"; finish; fi
+export CA SASL_SSL SCRAM_USER=scram-$RUN KAFKAJS_NO_PARTITIONER_WARNING=1 NODE_CHECK_DIR=$COMPAT_TMP/node
+TOOLS=org.apache.kafka.tools
+batch_start || exit 2
+for bits in 256 512; do
+  kt "(setup) SCRAM-SHA-$bits user" 0 Completed kafka.admin.ConfigCommand --bootstrap-server "$B" --alter \
+    --add-config "SCRAM-SHA-$bits=[password=scram-secret]" --entity-type users --entity-name "$SCRAM_USER"
+done
+
+# properties FILE MECHANISM MODULE OPTIONS
+properties() {
+  printf '%s\n' security.protocol=SASL_SSL ssl.truststore.type=PEM "ssl.truststore.location=$CA" "sasl.mechanism=$2" \
+    "sasl.jaas.config=org.apache.kafka.common.security.$3 required $4;" >"$WORK/$1"
+}
+# java_round_trip NAME: produces and consumes with the properties in the file NAME
+java_round_trip() {
+  kt "Java $1" 0 'Avg latency' $TOOLS.EndToEndLatency --bootstrap-server "$SASL_SSL" --command-config "$WORK/$1" \
+    --topic "java-$1-$RUN" --num-records 3 --producer-acks all --record-size 10
+}
+properties PLAIN PLAIN plain.PlainLoginModule 'username=alice password="alice-secret"'
+properties OAUTHBEARER OAUTHBEARER oauthbearer.OAuthBearerLoginModule unsecuredLoginStringClaim_sub=alice
+for bits in 256 512; do
+  properties SCRAM-SHA-$bits SCRAM-SHA-$bits scram.ScramLoginModule "username=\"$SCRAM_USER\" password=\"scram-secret\""
+done
+# The token is created early, because Kafka responds before its broker knows the token.
+tokens=("$TOOLS.DelegationTokenCommand" --bootstrap-server "$SASL_SSL" --command-config)
+kt "token: create" 0 'Created delegation token' "${tokens[@]}" "$WORK/PLAIN" --create --max-life-time-period -1
+read -r id hmac _ < <(grep 'User:alice' "$KT_OUT" | tail -1)
+properties token SCRAM-SHA-256 scram.ScramLoginModule "username=\"$id\" password=\"$hmac\" tokenauth=true"
+for name in PLAIN SCRAM-SHA-256 SCRAM-SHA-512 OAUTHBEARER; do java_round_trip $name; done
+kt "Java: re-authenticate under load" 0 '^400 records sent' $TOOLS.ProducerPerformance --bootstrap-server "$SASL_SSL" \
+  --command-config "$WORK/SCRAM-SHA-512" --topic "java-load-$RUN" --num-records 400 --record-size 10 --throughput 50
+
+java_round_trip token
+kt "token: cannot create another" '!' 'not allowed' "${tokens[@]}" "$WORK/token" --create --max-life-time-period -1
+kt "token: describe" 0 "$id" "${tokens[@]}" "$WORK/PLAIN" --describe --owner-principal User:alice
+kt "token: renew" 0 'Completed renew' "${tokens[@]}" "$WORK/PLAIN" --renew --renew-time-period -1 --hmac "$hmac"
+kt "token: expire" 0 'Completed expire' "${tokens[@]}" "$WORK/PLAIN" --expire --expiry-time-period -1 --hmac "$hmac"
+kt "token: rejected after it has expired" '!' 'uthentication failed' $TOOLS.TopicCommand \
+  --bootstrap-server "$SASL_SSL" --command-config "$WORK/token" --list
+
+# Debian's kcat has a librdkafka before 2.6.1, whose SCRAM Kafka 4 rejects.
+need kcat kcat || exit 2
+kcat=(timeout 60 kcat -b "$SASL_SSL" -t "kcat-$RUN" -X security.protocol=SASL_SSL -X "ssl.ca.location=$CA"
+  -X sasl.mechanism=PLAIN -X sasl.username=alice -X sasl.password=alice-secret)
+got=$(echo one | "${kcat[@]}" -P 2>&1 && "${kcat[@]}" -C -e -q 2>&1)
+if [ "$got" = one ]; then ok "kcat PLAIN"; else bad "kcat PLAIN" "$got"; fi
+
+# shellcheck disable=SC2317,SC2329 # relay calls it
+check() { PYTHONPATH=$LIB timeout 400 "$@" 2>"$WORK/err"; }
+venv confluent-kafka confluent-kafka==2.16.1 || exit 2
+relay check "$PY" "$HERE/check.py" "$SASL_SSL" confluent-kafka
+venv kafka-python 'kafka-python[crc32c,lz4,snappy,zstd]==3.0.12' || exit 2
+relay check "$PY" "$HERE/check.py" "$SASL_SSL" kafka-python
+[ -e "$NODE_CHECK_DIR/node_modules/kafkajs" ] ||
+  npm install --prefix "$NODE_CHECK_DIR" --no-audit --no-fund --loglevel=error kafkajs@2.2.4 >&2 || exit 2
+relay check node "$HERE/check.mjs"
+
+go_dir=$COMPAT_TMP/franz-go-sasl
+mkdir -p "$go_dir" && cp "$HERE/check.go" "$go_dir" && cd "$go_dir" || exit 2
+[ -e go.mod ] || printf 'module compat\ngo 1.26.0\nrequire github.com/twmb/franz-go v1.22.2\n' >go.mod
+go build -mod=mod -p 2 -o check . >&2 || exit 2
+relay check ./check
+finish
