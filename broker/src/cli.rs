@@ -22,6 +22,7 @@ mod dump_log;
 mod failure;
 mod format;
 mod group;
+mod http_client;
 mod input;
 mod logging;
 mod node;

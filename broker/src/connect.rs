@@ -3,10 +3,12 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use odeon_connect::{Properties, Worker, WorkerConfig};
 use odeon_console::ConnectRest;
 use odeon_gateway::Listening;
+use odeon_gateway::http::HttpAccess;
 use odeon_kernel::Slot;
 use odeon_kernel::supervisor::{ChildSpec, Restart, SupervisorOptions};
 use odeon_model::config::HostPort;
@@ -43,8 +45,12 @@ impl Rest {
         Self::At(HostPort { host, port })
     }
 
-    /// Opens the socket.
-    pub(crate) async fn bind(&self, config: &WorkerConfig) -> Result<Option<Listening>, NodeError> {
+    /// Opens the socket. `has_login` is whether the node's own users must log in.
+    pub(crate) async fn bind(
+        &self,
+        config: &WorkerConfig,
+        has_login: bool,
+    ) -> Result<Option<Listening>, NodeError> {
         let (host, ports): (&str, Vec<u16>) = match (self, config.listener()) {
             (Self::Off, _) | (Self::IfConfigured, None) => return Ok(None),
             (Self::At(address), _) | (_, Some(address)) => (&address.host, vec![address.port]),
@@ -72,7 +78,7 @@ impl Rest {
                     });
                 }
             };
-            if !listening.address().ip().is_loopback() && !config.has_credentials() {
+            if !listening.address().ip().is_loopback() && !config.has_credentials() && !has_login {
                 return Err(NodeError::Unsupported(format!(
                     "Connect's REST API at {host}:{port} would let anyone on the network run connectors and read \
                      their passwords; set odeon.connect.rest.credentials.file, or listen on 127.0.0.1"
@@ -114,11 +120,12 @@ pub(crate) fn worker_name(address: SocketAddr) -> String {
 pub(crate) fn child_spec(
     worker: &Worker,
     rest: Option<Listening>,
+    access: Option<Arc<HttpAccess>>,
     options: &SupervisorOptions,
 ) -> ChildSpec {
     let (served, clock) = (worker.clone(), options.clock.clone());
     worker.child_spec(options, move || {
-        let arguments = (rest.as_ref()?.socket(), served.clone());
+        let arguments = (rest.as_ref()?.socket(), served.clone(), access.clone());
         let slot = Slot::new(clock.clone());
         Some(ChildSpec::actor(
             "Rest",

@@ -44,6 +44,7 @@ mod directories;
 mod error;
 mod find;
 mod health;
+mod http;
 mod links;
 mod local;
 mod locate;
@@ -188,7 +189,6 @@ impl Node {
         odeon_kernel::system::raise_descriptor_limit();
         supported::check_supported(&options.config, &options.mesh)?;
         let sasl = sasl::prepare(&options.config, password_check, Blocking::Pool).await?;
-        acls::check_console(&options)?;
         let bound = if options.serves {
             open::bind(&options.config).await?
         } else {
@@ -198,6 +198,9 @@ impl Node {
             Some((host, port)) => Some(open::bind_one("console", host, *port).await?),
             None => None,
         };
+        if let Some(console) = &console {
+            http::warn_of_closed_console(&options.config, console.address());
+        }
         let connect = connect::prepare(&options, connect).await?;
         let mut seams = Seams::real();
         if let Some(capacity_bytes) = options.memory_bytes {

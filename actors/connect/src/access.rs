@@ -60,6 +60,16 @@ impl Access {
         self
     }
 
+    /// Allows only `subdirectory` of the first directory, and no program.
+    pub(crate) fn confined(&self, subdirectory: &Path) -> Self {
+        let first = self.file_dirs.iter().take(1);
+        Self {
+            file_dirs: first.map(|dir| dir.join(subdirectory)).collect(),
+            programs: BTreeMap::new(),
+            ..self.clone()
+        }
+    }
+
     /// The allowed directories, as absolute paths.
     pub fn file_dirs(&self) -> &[PathBuf] {
         &self.file_dirs

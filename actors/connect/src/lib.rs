@@ -13,6 +13,7 @@
 
 mod access;
 mod api;
+mod authorization;
 mod config;
 mod connectors;
 mod control;
@@ -32,6 +33,7 @@ pub use api::{
     ConnectError, Offsets, Position, Reply, Result, Sink, SinkMessage, SinkRecord, Source,
     SourceBatch, SourceMessage, TaskContext,
 };
+pub use authorization::{Authorization, User};
 pub use config::{NODE_KEY_PREFIX, WorkerConfig};
 pub use limits::MAX_REQUEST_BYTES;
 pub use odeon_client::TopicPartition;

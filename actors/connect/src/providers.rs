@@ -73,6 +73,12 @@ impl Providers {
         Ok(Self { by_alias })
     }
 
+    /// Whether any value may have a reference to one of the providers.
+    pub(crate) fn is_used_by(&self, properties: &Properties) -> bool {
+        let mut starts = self.by_alias.keys().map(|alias| format!("${{{alias}:"));
+        starts.any(|start| properties.values().any(|value| value.contains(&start)))
+    }
+
     /// Replaces the references in all values. A substituted value is not searched again. This reads files.
     ///
     /// # Errors

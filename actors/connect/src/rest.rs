@@ -14,6 +14,8 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Value as Json, json};
 use tokio::sync::{Mutex, Semaphore};
 
+use crate::User;
+use crate::authorization::{Denied, Rights};
 use crate::control::{ConnectorRecord, Target, Versioned};
 use crate::limits::MAX_REQUEST_BYTES;
 use crate::worker::Shared;
@@ -22,6 +24,7 @@ mod changes;
 mod credentials;
 mod details;
 mod offsets;
+mod permissions;
 mod plugins;
 mod queries;
 mod validation;
@@ -45,6 +48,7 @@ pub struct Request {
     body: Bytes,
     /// `None` for a caller in the worker's process, which needs no credentials.
     authorization: Option<Option<String>>,
+    user: Option<User>,
 }
 
 impl Request {
@@ -56,6 +60,7 @@ impl Request {
             target: path_and_query.to_owned(),
             body: Bytes::new(),
             authorization: None,
+            user: None,
         }
     }
 
@@ -78,6 +83,19 @@ impl Request {
     pub fn remote(mut self, authorization: Option<&str>) -> Self {
         self.authorization = Some(authorization.map(str::to_owned));
         self
+    }
+
+    /// Makes the request as a user whom the caller has authenticated. Without one, a remote request is anonymous, and
+    /// any other has the principal of the node's own client.
+    #[must_use]
+    pub fn user(mut self, user: User) -> Self {
+        self.user = Some(user);
+        self
+    }
+
+    fn rights(&self, worker: &Shared) -> Rights {
+        let remote = || self.authorization.as_ref().map(|_| User::anonymous());
+        Rights::of_caller(worker, self.user.clone().or_else(remote))
     }
 
     fn parse_body(&self) -> Result<Json, Response> {
@@ -141,6 +159,12 @@ impl From<ClientError> for Response {
             if error.is_retriable() { 503 } else { 500 },
             error.to_string(),
         )
+    }
+}
+
+impl From<Denied> for Response {
+    fn from(denied: Denied) -> Self {
+        Self::error(403, denied.0)
     }
 }
 
@@ -223,6 +247,7 @@ async fn route(worker: &Arc<Shared>, request: &Request) -> Outcome {
     ) {
         load(worker).await?;
     }
+    let caller = request.rights(worker);
     let not_allowed = || Err(Response::error(405, "HTTP 405 Method Not Allowed"));
     match (&*request.method, &segments[..]) {
         ("GET", []) => {
@@ -236,7 +261,12 @@ async fn route(worker: &Arc<Shared>, request: &Request) -> Outcome {
         ("GET", ["connectors"]) => queries::list(worker, request),
         ("POST", ["connectors"]) => Box::pin(changes::create(worker, request)).await,
         (method, ["connectors", name, rest @ ..]) => {
-            Box::pin(connector_route(worker, request, method, name, rest)).await
+            permissions::check_route(worker, &caller, method, name, rest)?;
+            let response = Box::pin(connector_route(worker, request, method, name, rest)).await?;
+            if method != "GET" {
+                caller.audit(name, &format!("{method} /{}", rest.join("/")));
+            }
+            Ok(response)
         }
         ("GET", ["connector-plugins"]) => plugins::list(worker, request),
         ("GET", ["connector-plugins", class, "config"]) => plugins::keys(worker, class),
@@ -251,9 +281,15 @@ async fn route(worker: &Arc<Shared>, request: &Request) -> Outcome {
             501,
             "Log levels cannot be changed at run time; set RUST_LOG and restart the worker",
         )),
-        ("GET", ["odeon", "connectors", name]) => Box::pin(details::connector(worker, name)).await,
+        ("GET", ["odeon", "connectors", name]) => {
+            permissions::check_alter(worker, &caller, name)?;
+            Box::pin(details::connector(worker, name)).await
+        }
         ("GET", ["odeon", "plugins"]) => plugins::documented(worker),
-        ("GET", ["odeon", "workers"]) => details::workers(worker),
+        ("GET", ["odeon", "workers"]) => {
+            caller.check_describe_cluster()?;
+            details::workers(worker)
+        }
         (_, [] | ["health" | "connectors" | "connector-plugins"]) => not_allowed(),
         _ => Err(not_found()),
     }
@@ -272,9 +308,11 @@ async fn connector_route(
         ("GET", ["config"]) => ok(json!(connector(worker, name)?.config)),
         ("PUT", ["config"]) => Box::pin(changes::put(worker, name, request)).await,
         ("PATCH", ["config"]) => Box::pin(changes::patch(worker, name, request)).await,
-        ("GET", ["status"]) => ok(queries::status(worker, name)?),
+        ("GET", ["status"]) => ok(queries::status(worker, &request.rights(worker), name)?),
         ("GET", ["tasks"]) => queries::tasks(worker, name),
-        ("GET", ["tasks", index, "status"]) => queries::task_status(worker, name, index),
+        ("GET", ["tasks", index, "status"]) => {
+            queries::task_status(worker, &request.rights(worker), name, index)
+        }
         ("POST", ["tasks", index, "restart"]) => changes::restart_task(worker, name, index).await,
         ("POST", ["restart"]) => changes::restart(worker, name, request).await,
         ("PUT", ["pause"]) => changes::set_target(worker, name, Target::Paused, 202).await,
@@ -282,9 +320,9 @@ async fn connector_route(
         ("PUT", ["stop"]) => changes::set_target(worker, name, Target::Stopped, 204).await,
         ("GET", ["topics"]) => queries::topics(worker, name),
         ("PUT", ["topics", "reset"]) => changes::reset_topics(worker, name).await,
-        ("GET", ["offsets"]) => Box::pin(offsets::get(worker, name)).await,
+        ("GET", ["offsets"]) => Box::pin(offsets::get(worker, name, request)).await,
         ("PATCH", ["offsets"]) => Box::pin(offsets::alter(worker, name, request)).await,
-        ("DELETE", ["offsets"]) => Box::pin(offsets::reset(worker, name)).await,
+        ("DELETE", ["offsets"]) => Box::pin(offsets::reset(worker, name, request)).await,
         (
             _,
             []

@@ -22,7 +22,7 @@ use odeon_kernel::supervisor::{
 use odeon_kernel::{Blocking, SharedClock, Slot};
 
 use crate::limits::STOP_TIMEOUT;
-use crate::{Plugin, Request, Response, WorkerConfig, rest};
+use crate::{Authorization, Plugin, Request, Response, WorkerConfig, rest};
 
 mod cleanup;
 mod membership;
@@ -43,6 +43,11 @@ pub trait Host: fmt::Debug + Send + Sync + 'static {
 
     /// How the worker's clients reach the cluster.
     fn client_config(&self) -> ClientConfig;
+
+    /// What decides about REST requests and about what connectors read and write. `None` allows everything.
+    fn authorization(&self) -> Option<Arc<dyn Authorization>> {
+        None
+    }
 
     /// The machine's name. Connectors that use local files stay with it.
     fn host_name(&self) -> String {

@@ -8,18 +8,19 @@ use actix_web::http::header::{
     AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE,
 };
 use actix_web::http::{Method, StatusCode};
-use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
-use odeon_connect::{MAX_REQUEST_BYTES, Request, Response, Worker};
+use actix_web::{HttpRequest, HttpResponse, web};
+use odeon_connect::{MAX_REQUEST_BYTES, Request, Response, User, Worker};
+use odeon_gateway::http::HttpAccess;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use crate::{ConsoleMsg, ConsoleState, server};
+use crate::{ConsoleMsg, ConsoleState, guard, listen, server};
 
 /// Further connections wait until one closes.
 const MAX_CONNECTIONS: usize = 512;
 /// How long a client may take to send a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The actor that serves a worker's REST API on a socket.
+/// The actor that serves a worker's REST API on a socket. A node's worker has the node's [`HttpAccess`].
 #[derive(Debug)]
 pub struct ConnectRest;
 
@@ -27,29 +28,23 @@ pub struct ConnectRest;
 impl Actor for ConnectRest {
     type Msg = ConsoleMsg;
     type State = ConsoleState;
-    type Arguments = (Arc<TcpListener>, Worker);
+    type Arguments = (Arc<TcpListener>, Worker, Option<Arc<HttpAccess>>);
 
     async fn pre_start(
         &self,
         myself: ActorRef<ConsoleMsg>,
-        (socket, worker): Self::Arguments,
+        (socket, worker, access): Self::Arguments,
     ) -> Result<ConsoleState, ActorProcessingErr> {
         let socket = socket.try_clone()?;
-        let app = move || {
-            App::new()
-                .app_data(web::Data::new(worker.clone()))
-                .default_service(web::to(serve))
+        let api = web::Data::new(Api {
+            worker,
+            access: access.clone(),
+            is_loopback: socket.local_addr()?.ip().is_loopback(),
+        });
+        let routes = move |config: &mut web::ServiceConfig| {
+            config.app_data(api.clone()).default_service(web::to(serve));
         };
-        let create = move || {
-            let server = HttpServer::new(app)
-                .workers(1)
-                .max_connections(MAX_CONNECTIONS);
-            Ok(server
-                .disable_signals()
-                .shutdown_timeout(1)
-                .listen(socket)?
-                .run())
-        };
+        let create = move || listen::serve(socket, access, MAX_CONNECTIONS, Arc::new(routes));
         server::start("odeon-rest", myself, create).await
     }
 
@@ -63,15 +58,47 @@ impl Actor for ConnectRest {
     }
 }
 
-async fn serve(
-    http: HttpRequest,
-    payload: web::Payload,
-    worker: web::Data<Worker>,
-) -> HttpResponse {
-    let response = match read(&http, payload, &worker).await {
-        Ok(request) => worker.request(request).await,
-        Err(response) => response,
-    };
+struct Api {
+    worker: Worker,
+    access: Option<Arc<HttpAccess>>,
+    is_loopback: bool,
+}
+
+impl Api {
+    /// Whether the `Host` header is acceptable. A remote port that requires a login accepts any, unless names are set.
+    fn accepts_host(&self, http: &HttpRequest) -> bool {
+        let access = self.access.as_deref();
+        let names = access.map_or(&[][..], |access| access.settings().allowed_hosts());
+        let has_login = self.worker.config().has_credentials()
+            || !self.is_loopback && access.is_some_and(HttpAccess::requires_login);
+        has_login && names.is_empty() || server::has_own_host(http.head(), names)
+    }
+}
+
+async fn serve(http: HttpRequest, payload: web::Payload, api: web::Data<Api>) -> HttpResponse {
+    if !api.accepts_host(&http) {
+        let message = "The Host header must be an IP address, localhost, or a name in a node's \
+                       odeon.http.allowed.hosts";
+        return respond(Response::error(403, message));
+    }
+    let mut user = None;
+    if let Some(access) = &api.access {
+        match guard::identify(access, &http).await {
+            Ok(caller) => user = Some(User::new(caller.principal, caller.host)),
+            Err(rejection) => {
+                let body = Response::error(rejection.status, &rejection.message).body;
+                return guard::respond(access, &rejection, &body);
+            }
+        }
+    }
+    respond(match (read(&http, payload).await, user) {
+        (Ok(request), Some(user)) => api.worker.request(request.user(user)).await,
+        (Ok(request), None) => api.worker.request(request).await,
+        (Err(response), _) => response,
+    })
+}
+
+fn respond(response: Response) -> HttpResponse {
     let status = StatusCode::from_u16(response.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut builder = HttpResponse::build(status);
     builder.insert_header(("x-content-type-options", "nosniff"));
@@ -85,22 +112,12 @@ async fn serve(
 }
 
 /// Reads a request, and rejects one that a web page could have made a browser send.
-async fn read(
-    http: &HttpRequest,
-    payload: web::Payload,
-    worker: &Worker,
-) -> Result<Request, Response> {
+async fn read(http: &HttpRequest, payload: web::Payload) -> Result<Request, Response> {
     let header = |name| {
         http.headers()
             .get(name)
             .and_then(|value| value.to_str().ok())
     };
-    if !worker.config().has_credentials() && !server::has_own_host(http.head()) {
-        return Err(Response::error(
-            403,
-            "Without credentials, the Host header must be an IP address or localhost",
-        ));
-    }
     if http.method() != Method::GET && http.headers().contains_key(ORIGIN) {
         return Err(Response::error(
             403,

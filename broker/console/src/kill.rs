@@ -1,12 +1,14 @@
 //! `POST /kill`: ends an actor where it stands.
 
 use actix_web::http::header::ORIGIN;
-use actix_web::{HttpRequest, HttpResponse, web};
+use actix_web::{FromRequest, HttpRequest, HttpResponse, web};
+use odeon_gateway::Operation;
+use odeon_gateway::http::HttpAccess;
 use odeon_kernel::supervisor::SupervisionNode;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{CHILDREN_SHOWN, Sources, TREE_LIMIT};
+use super::{CHILDREN_SHOWN, Sources, TREE_LIMIT, guard};
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Kill {
@@ -17,8 +19,18 @@ pub(super) struct Kill {
 pub(super) async fn kill(
     request: HttpRequest,
     sources: web::Data<Sources>,
-    asked: web::Json<Kill>,
+    access: web::Data<HttpAccess>,
+    payload: web::Payload,
 ) -> HttpResponse {
+    let caller = match guard::admit(&access, &request, Operation::Alter).await {
+        Ok(caller) => caller,
+        Err(rejection) => return guard::rejected(&access, &rejection),
+    };
+    // The body is read only after the login.
+    let asked = match web::Json::<Kill>::from_request(&request, &mut payload.into_inner()).await {
+        Ok(asked) => asked,
+        Err(error) => return error.into(),
+    };
     if request.headers().contains_key(ORIGIN) {
         return HttpResponse::Forbidden()
             .json(json!({"error": "requests from web pages are not allowed to kill actors"}));
@@ -29,7 +41,10 @@ pub(super) async fn kill(
     }
     let path = asked.actor.trim_matches('/');
     match sources.tree.kill(path, TREE_LIMIT).await {
-        Ok(true) => HttpResponse::Ok().json(json!({"killed": path})),
+        Ok(true) => {
+            access.audit_kill(&caller, path);
+            HttpResponse::Ok().json(json!({"killed": path}))
+        }
         Ok(false) => {
             let error = match sources.tree.tree(CHILDREN_SHOWN, TREE_LIMIT).await {
                 Ok(top) => whats_missing(&top, path),

@@ -14,6 +14,9 @@
 //! page can have a browser do that. One that listens on this machine only is found by address or as
 //! `localhost`, for another site's name may be made to lead here too.
 //!
+//! On a secured node, every path but `/health` goes through [`HttpAccess`]: `/kill` needs Alter on the cluster, and
+//! the others Describe.
+//!
 //! actix-web runs on an actix-rt system of its own thread, so that a slow reader of `/metrics` stalls
 //! nobody.
 
@@ -24,13 +27,17 @@ use std::time::Duration;
 use actix_web::dev::{Server, ServerHandle};
 use actix_web::guard::{GuardContext, fn_guard};
 use actix_web::http::header::ContentType;
-use actix_web::{App, HttpResponse, HttpServer, web};
+use actix_web::{HttpRequest, HttpResponse, web};
+use odeon_gateway::Operation;
+use odeon_gateway::http::HttpAccess;
 use odeon_kernel::supervisor::{SupervisionNode, SupervisorHandle};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use serde_json::{Value, json};
 
 mod connect_rest;
+mod guard;
 mod kill;
+mod listen;
 mod server;
 mod starting;
 
@@ -41,6 +48,9 @@ pub use starting::serve_while_starting;
 const CHILDREN_SHOWN: usize = 1_000;
 /// How long `/tree` waits for the supervisors.
 const TREE_LIMIT: Duration = Duration::from_secs(2);
+
+/// Further connections wait until one closes. This is actix-web's default.
+const MAX_CONNECTIONS: usize = 25_600;
 
 /// What the console shows.
 #[derive(Clone)]
@@ -74,6 +84,8 @@ pub struct ConsoleArguments {
     pub socket: Arc<std::net::TcpListener>,
     /// What it shows.
     pub sources: Sources,
+    /// Its TLS, logins and authorization.
+    pub access: Arc<HttpAccess>,
 }
 
 /// A console gets no messages but its server's end.
@@ -111,7 +123,7 @@ impl Actor for Console {
     ) -> Result<ConsoleState, ActorProcessingErr> {
         let socket = arguments.socket.try_clone()?;
         server::start("odeon-console", myself, move || {
-            serve(socket, arguments.sources)
+            serve(socket, arguments.sources, arguments.access)
         })
         .await
     }
@@ -126,33 +138,42 @@ impl Actor for Console {
     }
 }
 
-fn serve(socket: std::net::TcpListener, sources: Sources) -> std::io::Result<Server> {
-    let is_private = socket.local_addr()?.ip().is_loopback();
-    let bound = HttpServer::new(move || {
-        let asked =
-            move |request: &GuardContext<'_>| !is_private || server::has_own_host(request.head());
+fn serve(
+    socket: std::net::TcpListener,
+    sources: Sources,
+    access: Arc<HttpAccess>,
+) -> std::io::Result<Server> {
+    let names = access.settings().allowed_hosts().to_vec();
+    let checks_host = socket.local_addr()?.ip().is_loopback() || !names.is_empty();
+    let (sources, guarded) = (web::Data::new(sources), web::Data::from(access.clone()));
+    let routes = move |config: &mut web::ServiceConfig| {
+        let names = names.clone();
+        let has_own_host = move |request: &GuardContext<'_>| {
+            !checks_host || server::has_own_host(request.head(), &names)
+        };
         let routes = web::scope("")
-            .guard(fn_guard(asked))
+            .guard(fn_guard(has_own_host))
             .route("/", web::get().to(index))
             .route("/health", web::get().to(health))
             .route("/metrics", web::get().to(metrics))
             .route("/clients", web::get().to(clients))
             .route("/tree", web::get().to(tree))
             .route("/kill", web::post().to(kill::kill));
-        let sources = web::Data::new(sources.clone());
-        App::new().app_data(sources).service(routes)
-    })
-    .workers(1)
-    .disable_signals()
-    .shutdown_timeout(1)
-    .listen(socket);
-    Ok(bound?.run())
+        config
+            .app_data(sources.clone())
+            .app_data(guarded.clone())
+            .service(routes);
+    };
+    listen::serve(socket, Some(access), MAX_CONNECTIONS, Arc::new(routes))
 }
 
-async fn index() -> HttpResponse {
-    HttpResponse::Ok()
-        .insert_header(ContentType::plaintext())
-        .body("Odeon\n\n/health\n/metrics\n/clients\n/tree\n")
+async fn index(request: HttpRequest, access: web::Data<HttpAccess>) -> HttpResponse {
+    match guard::identify(&access, &request).await {
+        Ok(_) => HttpResponse::Ok()
+            .insert_header(ContentType::plaintext())
+            .body("Odeon\n\n/health\n/metrics\n/clients\n/tree\n"),
+        Err(rejection) => guard::rejected(&access, &rejection),
+    }
 }
 
 async fn health(sources: web::Data<Sources>) -> HttpResponse {
@@ -166,12 +187,30 @@ fn not_ready(reason: &str) -> HttpResponse {
     HttpResponse::ServiceUnavailable().json(json!({"status": "not ready", "reason": reason}))
 }
 
-async fn metrics(sources: web::Data<Sources>) -> HttpResponse {
-    prometheus((sources.metrics)())
+async fn metrics(
+    request: HttpRequest,
+    access: web::Data<HttpAccess>,
+    sources: web::Data<Sources>,
+) -> HttpResponse {
+    let admitted = match access.settings().is_metrics_open() {
+        true => access.check_channel(&guard::channel(&request)),
+        false => (guard::admit(&access, &request, Operation::Describe).await).map(drop),
+    };
+    match admitted {
+        Ok(()) => prometheus((sources.metrics)()),
+        Err(rejection) => guard::rejected(&access, &rejection),
+    }
 }
 
-async fn clients(sources: web::Data<Sources>) -> HttpResponse {
-    prometheus((sources.clients)())
+async fn clients(
+    request: HttpRequest,
+    access: web::Data<HttpAccess>,
+    sources: web::Data<Sources>,
+) -> HttpResponse {
+    match guard::admit(&access, &request, Operation::Describe).await {
+        Ok(_) => prometheus((sources.clients)()),
+        Err(rejection) => guard::rejected(&access, &rejection),
+    }
 }
 
 fn prometheus(text: String) -> HttpResponse {
@@ -180,7 +219,14 @@ fn prometheus(text: String) -> HttpResponse {
         .body(text)
 }
 
-async fn tree(sources: web::Data<Sources>) -> HttpResponse {
+async fn tree(
+    request: HttpRequest,
+    access: web::Data<HttpAccess>,
+    sources: web::Data<Sources>,
+) -> HttpResponse {
+    if let Err(rejection) = guard::admit(&access, &request, Operation::Describe).await {
+        return guard::rejected(&access, &rejection);
+    }
     match sources.tree.tree(CHILDREN_SHOWN, TREE_LIMIT).await {
         Ok(node) => HttpResponse::Ok().json(node_json(&node)),
         Err(error) => HttpResponse::ServiceUnavailable().json(json!({"error": error.to_string()})),

@@ -55,22 +55,23 @@ pub(crate) async fn start_thread(
     odeon_kernel::Blocking::Pool.run(receive).await
 }
 
-/// Whether a request names the server by an address or as `localhost`. A server on loopback accepts no other name,
-/// because a web page can make its own name resolve to loopback.
-pub(crate) fn has_own_host(request: &RequestHead) -> bool {
+/// Whether a request names the server by an address, as `localhost`, or by one of `names`. A server on loopback accepts
+/// no other name, because a web page can make its own name resolve to loopback.
+pub(crate) fn has_own_host(request: &RequestHead, names: &[String]) -> bool {
     let host = request.headers().get(HOST);
-    host.and_then(|host| host.to_str().ok())
-        .is_none_or(is_own_name)
+    host.is_none_or(|host| host.to_str().is_ok_and(|host| is_own_name(host, names)))
 }
 
-/// Whether a `Host` is an address or `localhost`, with or without a port.
-fn is_own_name(host: &str) -> bool {
+/// Whether a `Host` is an address, `localhost` or one of `names`, with or without a port.
+fn is_own_name(host: &str, names: &[String]) -> bool {
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     };
     let address = name.trim_start_matches('[').trim_end_matches(']');
-    name.eq_ignore_ascii_case("localhost") || address.parse::<IpAddr>().is_ok()
+    name.eq_ignore_ascii_case("localhost")
+        || address.parse::<IpAddr>().is_ok()
+        || names.iter().any(|own| own.eq_ignore_ascii_case(name))
 }
 
 #[cfg(test)]
@@ -86,10 +87,10 @@ mod tests {
             "[::1]:9644",
             "[::1]",
         ] {
-            assert!(is_own_name(own), "{own}");
+            assert!(is_own_name(own, &[]), "{own}");
         }
         for other in ["evil.example:9644", "localhost.evil.example", "", ":9644"] {
-            assert!(!is_own_name(other), "{other}");
+            assert!(!is_own_name(other, &[]), "{other}");
         }
     }
 }

@@ -25,8 +25,9 @@ pub async fn serve_while_starting(
 fn serve(socket: TcpListener, reason: Arc<dyn Fn() -> String + Send + Sync>) -> io::Result<Server> {
     let is_private = socket.local_addr()?.ip().is_loopback();
     let bound = HttpServer::new(move || {
-        let asked =
-            move |request: &GuardContext<'_>| !is_private || server::has_own_host(request.head());
+        let asked = move |request: &GuardContext<'_>| {
+            !is_private || server::has_own_host(request.head(), &[])
+        };
         let reason = reason.clone();
         let respond = web::to(move || std::future::ready(not_ready(&reason())));
         App::new().service(

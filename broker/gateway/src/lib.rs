@@ -11,6 +11,7 @@
 //! | [`tls`] | handshakes, and the reloading of key stores |
 //! | [`connection`] | one client: read, order, answer |
 //! | [`login`] | SASL, and the bounds on connections before their login |
+//! | [`http`] | TLS, logins and authorization for the HTTP ports |
 //! | [`local`] | clients in this process: values instead of frames |
 //! | [`response_writer`] | writes responses, with zero-copy for records |
 //! | [`frame`] | length-prefixed frames under a byte budget |
@@ -42,6 +43,7 @@ pub mod dispatch;
 pub mod fetch_size;
 pub mod frame;
 pub mod handlers;
+pub mod http;
 pub mod listener;
 pub mod local;
 pub mod login;

@@ -18,10 +18,11 @@ use std::sync::atomic::Ordering;
 use odeon_actors::node::NodeHandle;
 use odeon_actors::settings::dynamic_layers;
 use odeon_kernel::{SharedClock, TaskGuard};
-use odeon_model::config::{BrokerConfig, BrokerLayers, ConfigMap, SecurityInUse};
+use odeon_model::config::{BrokerConfig, BrokerLayers, ConfigMap, SecurityInUse, SecurityProtocol};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::context::Peer;
+use crate::http::{OWN_STORE, has_own_store};
 
 mod accept;
 mod alter;
@@ -73,6 +74,10 @@ impl TlsListeners {
                     Arc::new(ListenerTls::load(config, name, protocol, clock)?),
                 );
             }
+        }
+        if has_own_store(config) {
+            let stores = ListenerTls::load(config, OWN_STORE, SecurityProtocol::Ssl, clock)?;
+            listeners.insert(OWN_STORE.to_owned(), Arc::new(stores));
         }
         let start = || {
             let cores = std::thread::available_parallelism().map_or(1, NonZero::get);

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use odeon_client::ClientConfig;
+use odeon_model::config::ConfigMap;
 use odeon_model::parse_properties;
 
 use super::{Failure, text_file};
@@ -24,6 +25,15 @@ const PROVIDERS: [(&str, &str); 4] = [
 /// Reads the file that the option or the environment names. Without either, returns the default configuration, which
 /// has no bootstrap servers.
 pub(super) fn read(option: Option<&Path>) -> Result<ClientConfig, Failure> {
+    load(option).map(|(config, _)| config)
+}
+
+/// Like [`read`], but returns the validated properties with their references resolved.
+pub(super) fn properties(option: Option<&Path>) -> Result<ConfigMap, Failure> {
+    load(option).map(|(_, properties)| properties)
+}
+
+fn load(option: Option<&Path>) -> Result<(ClientConfig, ConfigMap), Failure> {
     let from_environment = || {
         std::env::var_os(VARIABLE)
             .filter(|path| !path.is_empty())
@@ -32,7 +42,7 @@ pub(super) fn read(option: Option<&Path>) -> Result<ClientConfig, Failure> {
     let Some(path) = option.map(Path::to_owned).or_else(from_environment) else {
         let mut config = ClientConfig::new(Vec::new());
         config.client_id = "odeon-cli".to_owned();
-        return Ok(config);
+        return Ok((config, ConfigMap::new()));
     };
     let invalid =
         |error: &dyn std::fmt::Display| Failure::usage(format!("{}: {error}", path.display()));
@@ -50,5 +60,5 @@ pub(super) fn read(option: Option<&Path>) -> Result<ClientConfig, Failure> {
     if !ignored.is_empty() {
         tracing::warn!(file = %path.display(), keys = ?ignored, "ignoring properties that have no effect");
     }
-    Ok(config)
+    Ok((config, resolved.properties))
 }

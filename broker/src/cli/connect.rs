@@ -107,7 +107,7 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
     odeon_kernel::system::raise_descriptor_limit();
     let config = connect::worker_config(&properties(&args)?, &[]).map_err(failed_start)?;
     let listening = rest(args.listen.as_deref(), Rest::Default)?
-        .bind(&config)
+        .bind(&config, false)
         .await
         .map_err(failed_start)?;
     let address = listening.as_ref().map(Listening::address);
@@ -126,7 +126,7 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
     };
     let worker = Worker::new(config, plugins, Arc::new(host), clock.clone());
     let options = SupervisorOptions::new("Worker", clock);
-    let children = vec![connect::child_spec(&worker, listening, &options)];
+    let children = vec![connect::child_spec(&worker, listening, None, &options)];
     let root = Supervisor::start_root(options, children).await;
     let mut root =
         root.map_err(|error| Failure::new(format!("failed to start the worker: {error}")))?;
@@ -139,7 +139,7 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
             )?;
         } else {
             let version = env!("CARGO_PKG_VERSION");
-            let lines = ready_lines(&worker, address);
+            let lines = ready_lines(&worker, address.map(|address| format!("http://{address}/")));
             output::line(&format!(
                 "Odeon Connect {version} is ready.\n  group      {group}\n{}",
                 lines.trim_end()
@@ -166,8 +166,8 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
 }
 
 /// The lines about Connect in the message of a node or worker that is ready.
-pub(super) fn ready_lines(worker: &Worker, address: Option<std::net::SocketAddr>) -> String {
-    let rest = address.map(|address| format!("  connect    http://{address}/\n"));
+pub(super) fn ready_lines(worker: &Worker, url: Option<String>) -> String {
+    let rest = url.map(|url| format!("  connect    {url}\n"));
     let files = worker
         .config()
         .file_dir()

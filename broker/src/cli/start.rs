@@ -269,10 +269,11 @@ fn ready_text(node: &Node, durability: Durability) -> String {
         text.push_str(&format!("  listening  {address} ({name})\n"));
     }
     if let Some(console) = node.console() {
-        text.push_str(&format!("  console    http://{console}/\n"));
+        text.push_str(&format!("  console    {}\n", node.http_url(console)));
     }
     if let Some(worker) = node.connect() {
-        text.push_str(&super::connect::ready_lines(worker, node.connect_rest()));
+        let url = node.connect_rest().map(|address| node.http_url(address));
+        text.push_str(&super::connect::ready_lines(worker, url));
     }
     for dir in node.data_dirs() {
         text.push_str(&format!("  data       {}\n", absolute(&dir).display()));

@@ -1,6 +1,5 @@
 //! Sets up a node's authorization: the built-in ACL authorizer and the audit log.
 
-use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,7 +15,6 @@ use odeon_model::{NodeId, Uuid};
 use odeon_security::acl::AclPolicy;
 
 use super::{NodeError, NodeOptions};
-use crate::connect::Rest;
 
 /// The value of `authorizer.class.name` that selects the built-in authorizer.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -37,6 +35,14 @@ pub(crate) fn is_enabled(config: &BrokerConfig) -> bool {
 pub(super) fn local_principal(config: &BrokerConfig) -> &str {
     match is_enabled(config) {
         true => text(config, LOCAL_PRINCIPAL_KEY).unwrap_or(LOCAL_SUPER_USER),
+        false => ANONYMOUS,
+    }
+}
+
+/// The principal of the node's Connect worker on this node. The worker checks its connectors' rights itself.
+pub(super) fn worker_principal(config: &BrokerConfig) -> &'static str {
+    match is_enabled(config) {
+        true => LOCAL_SUPER_USER,
         false => ANONYMOUS,
     }
 }
@@ -127,50 +133,6 @@ pub(super) fn audit_writer(gateway: &GatewayState) -> Option<ChildSpec> {
 pub(super) fn metrics(gateway: &GatewayState) -> String {
     let of_acls = gateway.acls.as_ref().map(|acls| acls.prometheus());
     gateway.audit.prometheus() + &of_acls.unwrap_or_default()
-}
-
-/// Rejects a console that would show the names of topics and clients to the network, past the ACLs.
-pub(super) fn check_console(options: &NodeOptions) -> Result<(), NodeError> {
-    let is_loopback =
-        |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    let exposed = options
-        .console
-        .as_ref()
-        .filter(|(host, _)| !is_loopback(host));
-    let Some((host, port)) = exposed.filter(|_| is_enabled(&options.config)) else {
-        return Ok(());
-    };
-    Err(NodeError::Unsupported(format!(
-        "the console cannot listen on {host}:{port} while authorizer.class.name is set, because it does not apply \
-         ACLs; use a loopback address or `--console off`"
-    )))
-}
-
-/// Whether the node may run a Connect worker. Connectors would act past the ACLs, so with ACLs it runs none, and a
-/// start that asks for one is rejected.
-pub(super) fn permits_connect(
-    config: &BrokerConfig,
-    rest: &Rest,
-    has_plugins: bool,
-) -> Result<bool, NodeError> {
-    if !is_enabled(config) {
-        return Ok(true);
-    }
-    let mut keys = config.properties.keys();
-    let key = keys.find(|key| key.starts_with(odeon_connect::NODE_KEY_PREFIX));
-    let request = match (key, rest) {
-        (Some(key), _) => key,
-        (None, Rest::At(_)) => "the address of Connect's REST API",
-        (None, _) if has_plugins => "the Connect plugins",
-        (None, _) => {
-            tracing::info!("Connect does not run on this node, because it does not support ACLs");
-            return Ok(false);
-        }
-    };
-    Err(NodeError::Unsupported(format!(
-        "a node's Connect worker does not support ACLs (authorizer.class.name); remove {request}, or set \
-         odeon.connect.enable=false"
-    )))
 }
 
 fn text<'a>(config: &'a BrokerConfig, key: &str) -> Option<&'a str> {

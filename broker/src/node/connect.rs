@@ -8,7 +8,10 @@ use std::sync::{Arc, Weak};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use odeon_client::ClientConfig;
-use odeon_connect::{Host, NODE_KEY_PREFIX, Plugin, Properties, Worker, WorkerConfig};
+use odeon_connect::{
+    Authorization, Host, NODE_KEY_PREFIX, Plugin, Properties, Worker, WorkerConfig,
+};
+use odeon_gateway::http::{HttpAccess, HttpSettings};
 use odeon_gateway::{GatewayState, Listening};
 use odeon_kernel::supervisor::{ChildSpec, SupervisorOptions};
 use odeon_kernel::watch;
@@ -17,8 +20,13 @@ use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
 use tokio::runtime::Handle;
 
-use super::{Node, NodeError, NodeOptions, local};
+use super::{Node, NodeError, NodeOptions, acls, local};
 use crate::connect::{self, Rest};
+
+mod authorization;
+mod security;
+
+use authorization::NodeAuthorization;
 
 /// What a node's worker is started with, beside the node's `odeon.connect.*` keys.
 #[derive(Debug, Clone, Default)]
@@ -32,6 +40,8 @@ pub(super) struct Prepared {
     config: WorkerConfig,
     plugins: Vec<Plugin>,
     rest: Option<Listening>,
+    /// The TLS and SASL settings with which the worker reaches other nodes.
+    client: ClientConfig,
 }
 
 /// `None` for a node that runs no worker: one that serves no clients, or has `odeon.connect.enable=false`.
@@ -52,7 +62,7 @@ pub(super) async fn prepare(
         .config
         .properties
         .iter()
-        .filter(|(key, _)| key.starts_with(NODE_KEY_PREFIX));
+        .filter(|(key, _)| key.starts_with(NODE_KEY_PREFIX) && !security::is_client_key(key));
     let properties: Properties = own
         .map(|(key, value)| (key.clone(), value.clone()))
         .collect();
@@ -68,25 +78,26 @@ pub(super) async fn prepare(
     if !config.is_enabled() {
         return no_worker();
     }
-    if !super::acls::permits_connect(&node.config, &options.rest, !options.plugins.is_empty())? {
-        return Ok(None);
-    }
-    let is_about_connecting = |key: &&String| {
-        ["bootstrap.", "security.", "ssl.", "sasl."]
-            .iter()
-            .any(|prefix| key[NODE_KEY_PREFIX.len()..].starts_with(prefix))
-    };
-    if let Some(key) = properties.keys().find(is_about_connecting) {
+    let mut keys = properties.keys();
+    if let Some(key) = keys.find(|key| key[NODE_KEY_PREFIX.len()..].starts_with("bootstrap.")) {
         return Err(NodeError::Unsupported(format!(
             "{key} cannot be honoured: a node's worker always uses its own node; run `odeon connect` instead"
         )));
     }
-    let rest = options.rest.bind(&config).await?;
+    let Some(client) = security::client(node, &options).await? else {
+        return Ok(None);
+    };
+    let http = HttpSettings::read(&node.config);
+    let rest = options.rest.bind(&config, http.requires_login()).await?;
+    if let Some(rest) = &rest {
+        security::check_rest(&http, &config, &options.rest, rest.address())?;
+    }
     let plugins = options.plugins;
     Ok(Some(Prepared {
         config,
         plugins,
         rest,
+        client,
     }))
 }
 
@@ -95,6 +106,7 @@ pub(super) async fn prepare(
 pub(super) struct NodeWorker {
     pub(super) worker: Worker,
     rest: Option<Listening>,
+    access: Option<Arc<HttpAccess>>,
 }
 
 impl NodeWorker {
@@ -113,6 +125,8 @@ impl NodeWorker {
             name: address.map_or_else(|| format!("node-{}", node.node_id), connect::worker_name),
             replication_factor: replicas.and_then(|replicas| replicas.try_into().ok()),
             gateway: Arc::downgrade(gateway),
+            client: prepared.client,
+            authorization: NodeAuthorization::of(gateway),
             life,
             runtime: Handle::current(),
         };
@@ -124,11 +138,17 @@ impl NodeWorker {
                 node.clock.clone(),
             ),
             rest: prepared.rest,
+            access: address.map(|address| HttpAccess::new(gateway, address)),
         }
     }
 
     pub(super) fn child_spec(&self, options: &SupervisorOptions) -> ChildSpec {
-        connect::child_spec(&self.worker, self.rest.clone(), options)
+        connect::child_spec(
+            &self.worker,
+            self.rest.clone(),
+            self.access.clone(),
+            options,
+        )
     }
 }
 
@@ -171,6 +191,8 @@ struct NodeHost {
     name: String,
     replication_factor: Option<i16>,
     gateway: Weak<GatewayState>,
+    client: ClientConfig,
+    authorization: Option<Arc<dyn Authorization>>,
     life: watch::Receiver<()>,
     runtime: Handle,
 }
@@ -192,10 +214,20 @@ impl Host for NodeHost {
     fn client_config(&self) -> ClientConfig {
         match self.gateway.upgrade() {
             Some(gateway) => {
-                local::client_config(&gateway, self.life.clone(), self.runtime.clone())
+                let principal = acls::worker_principal(&gateway.node.config);
+                let (life, runtime) = (self.life.clone(), self.runtime.clone());
+                ClientConfig {
+                    tls: self.client.tls.clone(),
+                    sasl: self.client.sasl.clone(),
+                    ..local::client_config(&gateway, principal, life, runtime)
+                }
             }
             None => ClientConfig::new(Vec::new()),
         }
+    }
+
+    fn authorization(&self) -> Option<Arc<dyn Authorization>> {
+        self.authorization.clone()
     }
 
     fn node_id(&self) -> Option<i32> {

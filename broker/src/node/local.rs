@@ -78,19 +78,27 @@ impl Node {
     /// quotas apply as for a local client of the first listener. With the built-in ACLs, the client is a super user on
     /// this node unless `odeon.acl.local.principal` is set. The client stops working when the node stops.
     pub fn client_config(&self) -> ClientConfig {
-        client_config(&self.gateway, self.life.subscribe(), Handle::current())
+        let principal = super::acls::local_principal(&self.handle.config);
+        client_config(
+            &self.gateway,
+            principal,
+            self.life.subscribe(),
+            Handle::current(),
+        )
     }
 }
 
 /// The settings of a client in the node's process. Its requests run on `runtime` until `life` ends.
 pub(super) fn client_config(
     gateway: &Arc<GatewayState>,
+    principal: &str,
     life: watch::Receiver<()>,
     runtime: Handle,
 ) -> ClientConfig {
     ClientConfig {
         transport: Some(Arc::new(LocalPath {
             gateway: Arc::downgrade(gateway),
+            principal: principal.to_owned(),
             life,
             runtime,
         })),
@@ -126,6 +134,7 @@ fn address(node: &NodeHandle) -> Option<HostPort> {
 #[derive(Debug)]
 struct LocalPath {
     gateway: Weak<GatewayState>,
+    principal: String,
     life: watch::Receiver<()>,
     runtime: Handle,
 }
@@ -138,7 +147,7 @@ impl Transport for LocalPath {
         }
         let config = &gateway.node.config;
         let peer = Peer {
-            principal: super::acls::local_principal(config).to_owned(),
+            principal: self.principal.clone(),
             ..peer(config, HOST)
         };
         let limits = tree::connection_limits(config);

@@ -35,7 +35,8 @@ pub(super) fn check_supported(config: &BrokerConfig, mesh: &MeshSource) -> Resul
         );
     }
     check_inter_broker_protocol(config)?;
-    check_keys(config)
+    check_keys(config)?;
+    odeon_gateway::http::HttpSettings::check(config).map_err(NodeError::Unsupported)
 }
 
 /// `security.inter.broker.protocol` selects the listener of that name, which the protocol map can redefine.

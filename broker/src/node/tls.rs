@@ -19,7 +19,10 @@ pub(super) async fn load(
 ) -> Result<Arc<TlsListeners>, NodeError> {
     let uses_tls = SecurityInUse::of(config.layers())
         .listeners()
-        .any(|(_, protocol)| protocol.uses_tls());
+        .any(|(_, protocol)| protocol.uses_tls())
+        || config
+            .properties
+            .contains_key("odeon.http.ssl.keystore.location");
     let (config, clock) = (config.clone(), clock.clone());
     let load = move || TlsListeners::load(&config, &clock);
     let loaded = if uses_tls {

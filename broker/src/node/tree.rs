@@ -13,6 +13,7 @@ use odeon_actors::producer_ids::ProducerIds;
 use odeon_actors::quota::ReplicationQuotas;
 use odeon_console::{Console, ConsoleArguments, Sources};
 use odeon_gateway::connection::ConnectionLimits;
+use odeon_gateway::http::HttpAccess;
 use odeon_gateway::listener::ListenerArguments;
 use odeon_gateway::login::Logins;
 use odeon_gateway::metrics::{self, RequestMetrics};
@@ -376,6 +377,7 @@ fn edge(
     let console = parts.console.as_ref().map(|listening| ConsoleArguments {
         socket: listening.socket(),
         sources,
+        access: HttpAccess::new(gateway, listening.address()),
     });
     let (clock, gateway) = (parts.clock.clone(), gateway.clone());
     let (refreshers, blocking) = (parts.sasl.refreshers.clone(), parts.blocking);

@@ -107,6 +107,16 @@ impl TlsSettings {
         Self(keys().filter_map(select).collect())
     }
 
+    /// Selects only the keys `<prefix>.ssl.*`.
+    pub fn below(properties: &BTreeMap<String, String>, prefix: &str) -> Self {
+        let select = |key: &'static str| {
+            let (name, value) = properties.get_key_value(&format!("{prefix}.{key}"))?;
+            let (name, value) = (name.clone(), value.trim().to_owned());
+            Some((key, Setting { name, value }))
+        };
+        Self(keys().filter_map(select).collect())
+    }
+
     /// Selects the `ssl.*` keys of a Java client's properties.
     ///
     /// # Errors

@@ -3,7 +3,7 @@
 use odeon_tests::TestNode;
 use serde_json::Value;
 
-use super::acls::{CLASS, CLASS_KEY, with_acls};
+use super::acls::with_acls;
 use crate::cli::odeon;
 
 /// The exit code, and what the command printed on both streams.
@@ -101,15 +101,4 @@ async fn explain_needs_describe_on_the_cluster_and_whoami_needs_nothing() {
     );
     assert_eq!(ok(&node, "whoami"), "User:ANONYMOUS\n");
     node.stop().await;
-}
-
-#[test]
-fn with_acls_the_console_must_be_on_loopback() {
-    let class = format!("{CLASS_KEY}={CLASS}");
-    let output = odeon(
-        &["--ephemeral", "--set", &class, "--console", "0.0.0.0:0"],
-        "",
-    );
-    assert_eq!(output.status.code(), Some(2));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("loopback"));
 }

@@ -325,7 +325,6 @@ async fn a_custom_authorizer_keeps_its_verdicts_and_has_no_acl_apis() {
 async fn the_local_client_can_be_given_a_principal() {
     let builder = with_acls().set("odeon.acl.local.principal", "User:billing");
     let node = builder.start().await;
-    assert!(node.node.connect().is_none());
     let admin = node.node.client().await.unwrap().admin();
     let identity = admin.identity().await.unwrap().unwrap();
     assert_eq!(
@@ -359,11 +358,6 @@ async fn settings_that_cannot_be_honoured_stop_the_start() {
             acls().set("odeon.audit.log.file", "/dev/null/audit"),
             "odeon.audit.log.file",
         ),
-        (
-            acls().set("odeon.connect.enable", "true"),
-            "odeon.connect.enable",
-        ),
-        (acls().connect_rest(0), "REST API"),
     ];
     for (builder, expected) in table {
         let error = builder.start().await.unwrap_err().to_string();

@@ -36,6 +36,11 @@ impl Pki {
         self.directory.path().join(file).display().to_string()
     }
 
+    /// Returns the empty text for a file that does not exist.
+    pub fn read(&self, file: &str) -> String {
+        std::fs::read_to_string(self.path(file)).unwrap_or_default()
+    }
+
     pub fn write(&self, file: &str, text: &str) -> String {
         std::fs::write(self.path(file), text).unwrap();
         self.path(file)

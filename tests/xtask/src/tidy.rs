@@ -55,7 +55,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "odeon-console",
-        &["actors", "metadata", "connect", "client", "kernel", "model"],
+        &[
+            "gateway", "actors", "metadata", "connect", "client", "kernel", "model",
+        ],
     ),
     (
         "odeon",

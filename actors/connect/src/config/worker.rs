@@ -66,7 +66,8 @@ pub(crate) struct WorkerKeys {
     #[serde(default = "default_group")]
     group_id: String,
     /// The address of the REST API, such as `http://127.0.0.1:8083`. Any address but loopback needs
-    /// `odeon.connect.rest.credentials.file`. Default: 127.0.0.1, at the first free port from 8083.
+    /// a node that requires a login, or `odeon.connect.rest.credentials.file`.
+    /// Default: 127.0.0.1, at the first free port from 8083.
     listeners: Option<String>,
     /// The topic of sources' positions, in Kafka Connect's format. Default: `connect-offsets` for the default group,
     /// otherwise `GROUP-offsets`.
@@ -374,7 +375,8 @@ fn listener(text: &str) -> Result<HostPort, ConfigError> {
     let (scheme, address) = text.split_once("://").unwrap_or(("http", text));
     if !scheme.eq_ignore_ascii_case("http") {
         return Err(invalid(
-            "only http is implemented; put a TLS proxy in front of a loopback address",
+            "only http is implemented in this key; on a node, odeon.http.tls turns on TLS, and `odeon connect` needs \
+             a TLS proxy in front of a loopback address",
         ));
     }
     let expected = || invalid("expected one address, such as http://127.0.0.1:8083");

@@ -34,7 +34,11 @@ pub(crate) fn planner<'a>(state: &'a State, dead: &BTreeSet<String>) -> Option<&
 pub(crate) fn can_run(worker: &WorkerRecord, connector: &ConnectorRecord) -> bool {
     let has = |class: &String| worker.plugins.iter().any(|plugin| plugin.class == *class);
     let location = connector.location.as_ref();
-    connector.plugins.iter().all(has) && location.is_none_or(|one| one.admits(&worker.location))
+    // Only a worker in a node can check the rights of a connector's users.
+    let can_check = connector.users.is_empty() || worker.location.node.is_some();
+    can_check
+        && connector.plugins.iter().all(has)
+        && location.is_none_or(|one| one.admits(&worker.location))
 }
 
 /// Remembers since when the planner has waited for tasks to stop.

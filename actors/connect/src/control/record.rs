@@ -21,6 +21,7 @@ use odeon_connect_data::Properties;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::User;
 use crate::plugin::PluginInfo;
 
 /// A task of a connector.
@@ -56,6 +57,10 @@ pub(crate) struct ConnectorRecord {
     pub(crate) sink_group: Option<String>,
     /// The topic of a source's positions. It is stored here so that all workers use the same one.
     pub(crate) offsets_topic: String,
+    /// The owner and, if another user submitted this configuration, that user. The connector may do only what all of
+    /// them may. Empty if the worker that stored it has no authorizer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) users: Vec<User>,
 }
 
 impl fmt::Debug for ConnectorRecord {

@@ -60,6 +60,7 @@ fn connector(name: &str, class: &str, tasks: u32, location: Option<Location>) ->
         location,
         sink_group: None,
         offsets_topic: "offsets".to_owned(),
+        users: Vec::new(),
     };
     Entry::Config(name.to_owned(), Some(Arc::new(record)))
 }

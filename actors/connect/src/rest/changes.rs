@@ -6,7 +6,9 @@ use odeon_connect_data::Properties;
 use serde_json::{Value as Json, json};
 
 use super::validation::{self, Validated};
-use super::{Outcome, Request, Response, connector, empty, queries};
+use super::{Outcome, Request, Response, connector, empty, permissions, queries};
+use crate::User;
+use crate::authorization::Rights;
 use crate::config::connector::Direction;
 use crate::control::planner::can_run;
 use crate::control::{ConnectorRecord, Entry, Location, Target, TaskId};
@@ -65,20 +67,30 @@ pub(super) async fn create(worker: &Arc<Shared>, request: &Request) -> Outcome {
             Response::error(400, "initial_state must be RUNNING, PAUSED or STOPPED")
         })?,
     };
+    let caller = request.rights(worker);
+    caller.check_alter_connector(name)?;
     let exists = || Response::error(409, format!("Connector {name} already exists"));
     if connector(worker, name).is_ok() {
         return Err(exists());
     }
     let config = named(merge(Properties::new(), config)?, name)?;
-    store(worker, name, config, target, |old| {
-        old.map_or(Ok(()), |_| Err(exists()))
-    })
-    .await
+    let is_new = |old: Option<i64>| old.map_or(Ok(()), |_| Err(exists()));
+    let response = store(worker, &caller, name, config, target, is_new).await?;
+    caller.audit(name, "POST /");
+    Ok(response)
 }
 
 pub(super) async fn put(worker: &Arc<Shared>, name: &str, request: &Request) -> Outcome {
     let config = named(merge(Properties::new(), &request.parse_body()?)?, name)?;
-    store(worker, name, config, Target::Running, |_| Ok(())).await
+    store(
+        worker,
+        &request.rights(worker),
+        name,
+        config,
+        Target::Running,
+        |_| Ok(()),
+    )
+    .await
 }
 
 pub(super) async fn patch(worker: &Arc<Shared>, name: &str, request: &Request) -> Outcome {
@@ -90,41 +102,61 @@ pub(super) async fn patch(worker: &Arc<Shared>, name: &str, request: &Request) -
             format!("Connector {name} changed during the request; try again"),
         )
     };
-    store(worker, name, config, Target::Running, |old| {
-        (old == Some(base.offset))
-            .then_some(())
-            .ok_or_else(conflict)
-    })
+    store(
+        worker,
+        &request.rights(worker),
+        name,
+        config,
+        Target::Running,
+        |old| {
+            (old == Some(base.offset))
+                .then_some(())
+                .ok_or_else(conflict)
+        },
+    )
     .await
 }
 
 /// Validates and writes a configuration. `precondition` gets the offset of the stored one.
 async fn store(
     worker: &Arc<Shared>,
+    caller: &Rights,
     name: &str,
     config: Properties,
     initial: Target,
     precondition: impl FnOnce(Option<i64>) -> Result<(), Response>,
 ) -> Outcome {
-    let validated = Box::pin(validation::for_storing(worker, &config)).await?;
+    let users = || {
+        let old = connector(worker, name).ok();
+        caller.users_after_change(old.as_ref().map_or(&[], |old| &old.users))
+    };
+    let rights = Rights::of_connector(worker, &users());
+    let validated = Box::pin(validation::for_storing(worker, &rights, &config)).await?;
     let _changing = worker.rest.changes.lock().await;
     worker.sync().await?;
     // Otherwise the first status could say that no worker has the connector.
     worker.registered().await;
     let old = connector(worker, name).ok();
     precondition(old.as_ref().map(|old| old.offset))?;
-    let warnings = validated.warnings.clone();
+    // Another user may have created the connector during the validation.
+    permissions::check_alter(worker, caller, name)?;
     let record = Arc::new(record(
         worker,
         name,
         config,
-        validated,
+        &validated,
+        users(),
         old.as_ref().map(|old| &*old.value),
     ));
+    let rights = Rights::of_connector(worker, &record.users);
+    let checked = rights.check_connector(worker, &record, &validated.parsed);
+    checked.map_err(|denied| Response::error(403, validated.secrets.mask(&denied.0)))?;
     let entry = Entry::Config(name.to_owned(), Some(Arc::clone(&record)));
     match &old {
         // Tools submit the same configuration again and again. That must restart nothing.
-        Some(old) if old.config == record.config => {
+        Some(old)
+            if old.config == record.config && old.users.is_empty() == record.users.is_empty() =>
+        {
             return super::ok(queries::info(name, old, worker));
         }
         Some(old) if old.sink_group.is_some() != record.sink_group.is_some() => {
@@ -152,7 +184,7 @@ async fn store(
         is_new = old.is_none(),
         "stored connector configuration"
     );
-    for warning in warnings {
+    for warning in validated.warnings {
         tracing::warn!(
             connector = name,
             warning,
@@ -169,7 +201,8 @@ fn record(
     worker: &Shared,
     name: &str,
     config: Properties,
-    validated: Validated,
+    validated: &Validated,
+    users: Vec<User>,
     old: Option<&ConnectorRecord>,
 ) -> ConnectorRecord {
     let Validated {
@@ -178,16 +211,17 @@ fn record(
         parsed,
         ..
     } = validated;
-    let (sink_group, own_offsets_topic) = match parsed.direction {
+    let (sink_group, own_offsets_topic) = match &parsed.direction {
         Direction::Sink(sink) => (
             Some(
                 sink.consumer
                     .group_id
+                    .clone()
                     .unwrap_or_else(|| format!("connect-{name}")),
             ),
             None,
         ),
-        Direction::Source(source) => (None, source.keys.offsets_storage_topic),
+        Direction::Source(source) => (None, source.keys.offsets_storage_topic.clone()),
     };
     let had_default_topic =
         |old: &&ConnectorRecord| !old.config.contains_key("offsets.storage.topic");
@@ -197,14 +231,15 @@ fn record(
     let mut record = ConnectorRecord {
         config,
         tasks: parsed.common.tasks_max.unsigned_abs().min(plugin.max_tasks),
-        plugins: classes,
+        plugins: classes.clone(),
+        users,
         location: None,
         sink_group,
         offsets_topic: own_offsets_topic
             .or(old_offsets_topic)
             .unwrap_or_else(|| worker.config.offsets_topic()),
     };
-    record.location = match parsed.common.odeon_host {
+    record.location = match parsed.common.odeon_host.clone() {
         Some(host) => Some(Location {
             host,
             ..Location::default()
@@ -272,7 +307,7 @@ async fn reassign(worker: &Shared, name: &str, indexes: &[u32]) -> Result<(), Re
 }
 
 pub(super) async fn restart(worker: &Shared, name: &str, request: &Request) -> Outcome {
-    let mut status = queries::status(worker, name)?;
+    let mut status = queries::status(worker, &request.rights(worker), name)?;
     let include_tasks = request.flag("includeTasks").unwrap_or(false);
     let only_failed = request.flag("onlyFailed").unwrap_or(false);
     if !include_tasks && !only_failed {

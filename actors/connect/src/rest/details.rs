@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::plugins::Known;
 use super::{Outcome, offsets, ok, queries};
+use crate::authorization::Rights;
 use crate::config::secrets::{HIDDEN, is_secret};
 use crate::config::validation::{find, review};
 use crate::control::{ConnectorRecord, WorkerRecord, planner};
@@ -83,6 +84,7 @@ pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
         "name": name,
         "type": queries::kind(&record),
         "state": state.target(name),
+        "owner": record.users.first().map(|user| &user.principal),
         "lag": lag,
         "topics": state.topics_of(name),
         "tasks": tasks.collect::<Vec<_>>(),
@@ -113,6 +115,8 @@ async fn sink_lag(
             .collect(),
     };
     names.dedup();
+    let rights = Rights::of_connector(worker, &record.users);
+    names.retain(|name| rights.may_describe(name));
     let mut starts = Vec::new();
     for topic in client
         .admin()

@@ -8,6 +8,7 @@ use odeon_kernel::clock;
 use serde_json::{Value as Json, json};
 
 use super::{Outcome, Request, Response, connector, ok};
+use crate::authorization::Rights;
 use crate::control::{ConnectorRecord, Target};
 use crate::positions::End;
 use crate::worker::Shared;
@@ -39,8 +40,9 @@ async fn of_source(
     }
 }
 
-pub(super) async fn get(worker: &Shared, name: &str) -> Outcome {
-    let record = connector(worker, name)?;
+pub(super) async fn get(worker: &Shared, name: &str, request: &Request) -> Outcome {
+    let (record, caller) = (connector(worker, name)?, request.rights(worker));
+    caller.check_state(worker, &record)?;
     let position = |(partition, offset): (TopicPartition, i64)| Position {
         partition: json!({"kafka_topic": partition.topic, "kafka_partition": partition.partition}),
         offset: json!({"kafka_offset": offset}),
@@ -49,6 +51,7 @@ pub(super) async fn get(worker: &Shared, name: &str) -> Outcome {
         Some(group) => of_group(worker, group)
             .await?
             .into_iter()
+            .filter(|(partition, _)| caller.may_describe(&partition.topic))
             .map(position)
             .collect(),
         None => of_source(worker, name, &record, End::Reported).await?,
@@ -83,7 +86,8 @@ async fn require_stopped(worker: &Shared, name: &str) -> Result<(), Response> {
 }
 
 pub(super) async fn alter(worker: &Shared, name: &str, request: &Request) -> Outcome {
-    let record = connector(worker, name)?;
+    let (record, caller) = (connector(worker, name)?, request.rights(worker));
+    caller.check_state(worker, &record)?;
     let body = request.parse_body()?;
     let position = |one: &Json| {
         let (partition, offset) = (one["partition"].clone(), one["offset"].clone());
@@ -100,18 +104,20 @@ pub(super) async fn alter(worker: &Shared, name: &str, request: &Request) -> Out
         .ok_or_else(|| Response::error(400, shape))?;
     require_stopped(worker, name).await?;
     match &record.sink_group {
-        Some(group) => alter_group(worker, group, &changes).await?,
+        Some(group) => alter_group(worker, &caller, group, &changes).await?,
         None => store(worker, name, &record, changes).await?,
     }
     tracing::info!(connector = name, "altered connector's offsets");
     ok(json!({"message": "The offsets for this connector have been altered successfully"}))
 }
 
-pub(super) async fn reset(worker: &Shared, name: &str) -> Outcome {
-    let record = connector(worker, name)?;
+pub(super) async fn reset(worker: &Shared, name: &str, request: &Request) -> Outcome {
+    let (record, caller) = (connector(worker, name)?, request.rights(worker));
+    caller.check_state(worker, &record)?;
     require_stopped(worker, name).await?;
     match &record.sink_group {
         Some(group) => {
+            caller.check_delete_group(group)?;
             ignore_missing_group(worker.admin().await?.admin().delete_group(group).await)?
         }
         None => {
@@ -156,7 +162,12 @@ async fn store(
     transaction.commit().await
 }
 
-async fn alter_group(worker: &Shared, group: &str, changes: &[Position]) -> Result<(), Response> {
+async fn alter_group(
+    worker: &Shared,
+    caller: &Rights,
+    group: &str,
+    changes: &[Position],
+) -> Result<(), Response> {
     // Kafka accepts the numbers as strings too.
     let number = |value: &Json| {
         value
@@ -183,6 +194,9 @@ async fn alter_group(worker: &Shared, group: &str, changes: &[Position]) -> Resu
         .map(parse)
         .collect::<Option<_>>()
         .ok_or_else(|| Response::error(400, shape))?;
+    for partition in changes.keys() {
+        caller.check_read(&partition.topic)?;
+    }
     let admin = worker.admin().await?.admin();
     let set: Offsets = changes
         .iter()

@@ -126,7 +126,9 @@ pub(super) async fn validate(worker: &Arc<Shared>, class: &str, request: &Reques
         (400, Some(message)) => Response::error(500, message),
         _ => error,
     };
-    let (plugin, mut review) = Box::pin(validation::validate(worker, &config))
+    let caller = request.rights(worker);
+    caller.check_alter_connector(config.get("name").map_or("", |name| name.trim()))?;
+    let (plugin, mut review, _) = Box::pin(validation::validate(worker, &caller, &config))
         .await
         .map_err(unknown_class)?;
     if !plugin.matches(PluginKind::CONNECTORS, class) {

@@ -3,7 +3,8 @@
 use serde_json::{Map, Value as Json, json};
 
 use super::plugins::VERSION;
-use super::{Outcome, Request, Response, connector, ok};
+use super::{Outcome, Request, Response, connector, ok, permissions};
+use crate::authorization::Rights;
 use crate::control::status::{self, TaskReport};
 use crate::control::{ConnectorRecord, Target, planner};
 use crate::worker::Shared;
@@ -30,7 +31,9 @@ pub(super) fn info(name: &str, record: &ConnectorRecord, worker: &Shared) -> Jso
 }
 
 pub(super) fn list(worker: &Shared, request: &Request) -> Outcome {
-    let names: Vec<String> = worker.state.borrow().connectors.keys().cloned().collect();
+    let caller = request.rights(worker);
+    let mut names: Vec<String> = worker.state.borrow().connectors.keys().cloned().collect();
+    names.retain(|name| caller.may_describe_connector(name));
     if request.query("expand").next().is_none() {
         return ok(json!(names));
     }
@@ -39,13 +42,11 @@ pub(super) fn list(worker: &Shared, request: &Request) -> Outcome {
     let expanded = |name: String| {
         let mut parts = Map::new();
         if wants("status") {
-            parts.insert("status".to_owned(), status(worker, &name).ok()?);
+            parts.insert("status".to_owned(), status(worker, &caller, &name).ok()?);
         }
-        if wants("info") {
-            parts.insert(
-                "info".to_owned(),
-                info(&name, &connector(worker, &name).ok()?.value, worker),
-            );
+        let record = connector(worker, &name).ok()?;
+        if wants("info") && permissions::may_alter(worker, &caller, &name, &record) {
+            parts.insert("info".to_owned(), info(&name, &record, worker));
         }
         Some((name, Json::Object(parts)))
     };
@@ -57,6 +58,16 @@ pub(super) fn list(worker: &Shared, request: &Request) -> Outcome {
 pub(super) fn reports(worker: &Shared, name: &str) -> Vec<TaskReport> {
     let dead = worker.dead.borrow().clone();
     status::tasks(&worker.state.borrow(), &dead, name)
+}
+
+/// The reports as `caller` may see them. An error can quote a record or a setting.
+fn shown_reports(worker: &Shared, caller: &Rights, name: &str) -> Vec<TaskReport> {
+    let mut reports = reports(worker, name);
+    let record = connector(worker, name);
+    if !record.is_ok_and(|record| permissions::may_alter(worker, caller, name, &record)) {
+        reports.iter_mut().for_each(|report| report.trace = None);
+    }
+    reports
 }
 
 /// The worker that stands for a connector, and for a task without a worker: the planner.
@@ -77,11 +88,11 @@ fn task_json(report: &TaskReport, responsible: &str) -> Json {
     task
 }
 
-pub(super) fn status(worker: &Shared, name: &str) -> Result<Json, Response> {
+pub(super) fn status(worker: &Shared, caller: &Rights, name: &str) -> Result<Json, Response> {
     let record = connector(worker, name)
         .map_err(|_| Response::error(404, format!("No status found for connector {name}")))?;
     let (responsible, target) = (responsible(worker), worker.state.borrow().target(name));
-    let tasks: Vec<_> = reports(worker, name)
+    let tasks: Vec<_> = shown_reports(worker, caller, name)
         .iter()
         .map(|report| task_json(report, &responsible))
         .collect();
@@ -93,8 +104,8 @@ pub(super) fn status(worker: &Shared, name: &str) -> Result<Json, Response> {
     }))
 }
 
-pub(super) fn task_status(worker: &Shared, name: &str, index: &str) -> Outcome {
-    let report = reports(worker, name)
+pub(super) fn task_status(worker: &Shared, caller: &Rights, name: &str, index: &str) -> Outcome {
+    let report = shown_reports(worker, caller, name)
         .into_iter()
         .find(|report| index.parse() == Ok(report.index));
     let report = report

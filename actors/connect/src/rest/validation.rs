@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Response;
 use super::plugins::Known;
+use crate::authorization::Rights;
 use crate::config::ConnectorConfig;
 use crate::config::secrets::Secrets;
 use crate::config::validation::{Review, find, review};
@@ -29,6 +30,7 @@ pub(super) struct Validated {
     pub(super) classes: Vec<String>,
     pub(super) parsed: ConnectorConfig,
     pub(super) warnings: Vec<String>,
+    pub(super) secrets: Secrets,
 }
 
 pub(super) fn invalid(errors: &[ConfigError]) -> Response {
@@ -44,25 +46,29 @@ pub(super) fn invalid(errors: &[ConfigError]) -> Response {
 
 pub(super) async fn for_storing(
     worker: &Arc<Shared>,
+    rights: &Rights,
     config: &Properties,
 ) -> Result<Validated, Response> {
-    let (plugin, review) = validate(worker, config).await?;
+    let (plugin, review, secrets) = validate(worker, rights, config).await?;
     match review.config {
         Some(parsed) if review.errors.is_empty() => Ok(Validated {
             plugin,
             classes: review.classes,
             parsed,
             warnings: review.warnings,
+            secrets,
         }),
         _ => Err(invalid(&review.errors)),
     }
 }
 
-/// Finds every error of a configuration. It fails only if the connector's class is unknown.
+/// Finds every error of a configuration. It fails if the connector's class is unknown, or `rights` forbid a reference.
 pub(super) async fn validate(
     worker: &Arc<Shared>,
+    rights: &Rights,
     config: &Properties,
-) -> Result<(PluginInfo, Review), Response> {
+) -> Result<(PluginInfo, Review, Secrets), Response> {
+    rights.check_references(worker, config)?;
     discover(worker, config).await?;
     let known = Known::of(worker);
     let plugins = known.plugins();
@@ -80,7 +86,7 @@ pub(super) async fn validate(
     let is_local = |class: &String| worker.catalog.infos().any(|info| info.class == *class);
     let runs_here = review.classes.iter().all(is_local) && !config.contains_key("odeon.host");
     if runs_here && review.errors.is_empty() && unresolved.is_empty() {
-        review.errors = run_plugins(worker, &plugin.class, properties.clone()).await;
+        review.errors = run_plugins(worker, rights, &plugin.class, properties.clone()).await;
     } else if runs_here || review.config.is_none() {
         review.errors.extend(unresolved);
     }
@@ -89,7 +95,7 @@ pub(super) async fn validate(
     for error in &mut review.errors {
         error.message = secrets.mask(&error.message);
     }
-    Ok((plugin.clone(), review))
+    Ok((plugin.clone(), review, secrets))
 }
 
 /// Before the first connector, nodes have not published their plugins. If this one lacks a plugin that the
@@ -127,6 +133,7 @@ async fn discover(worker: &Shared, config: &Properties) -> Result<(), Response> 
 /// Runs the plugins' own validation, on a thread that may block or panic without harm.
 async fn run_plugins(
     worker: &Arc<Shared>,
+    rights: &Rights,
     class: &str,
     properties: Properties,
 ) -> Vec<ConfigError> {
@@ -147,8 +154,11 @@ async fn run_plugins(
         }
     }
     let ((reply, result), shared) = (oneshot::channel(), Arc::clone(worker));
+    let access = rights.access(worker);
     let work = async move {
-        drop(reply.send(catch_panic(async { shared.check_plugins(&properties).map(drop) }).await))
+        drop(reply.send(
+            catch_panic(async { shared.check_plugins(&properties, &access).map(drop) }).await,
+        ))
     };
     let mut thread = match Isolated::spawn("odeon-validate", worker.blocking, work) {
         Ok(thread) => thread,

@@ -122,6 +122,9 @@ impl ErrorHandler {
         if !tolerates(run) {
             return Err(bad.failure());
         }
+        if let Some(topic) = run.config.dead_letter_topic() {
+            run.rights.check_write(topic)?;
+        }
         self.skipped += 1;
         self.unlogged += 1;
         let error = run.secrets.mask(&bad.error.message);

@@ -12,6 +12,7 @@ use ractor::ActorCell;
 use super::failure::{Cause, Failure};
 use super::{Task, sink, source};
 use crate::TaskContext;
+use crate::authorization::Rights;
 use crate::config::ConnectorConfig;
 use crate::config::connector::Direction;
 use crate::config::secrets::Secrets;
@@ -22,6 +23,8 @@ pub(super) struct Run {
     pub(super) task: Arc<Task>,
     pub(super) config: ConnectorConfig,
     pub(super) secrets: Secrets,
+    /// The task's clients have the worker's rights, so every use of a topic or group is checked against these.
+    pub(super) rights: Rights,
     /// The `ConnectorWorker`, which supervises the connector's actor.
     pub(super) supervisor: ActorCell,
     properties: Properties,
@@ -35,6 +38,8 @@ pub(super) async fn run(
     stopping: watch::Receiver<bool>,
 ) -> Result<(), Failure> {
     let (worker, record) = (Arc::clone(&task.worker), Arc::clone(&task.record));
+    let rights = Rights::of_connector(&worker, &record.users);
+    rights.check_references(&worker, &record.config)?;
     let resolving = worker.resolve(&record.config).await;
     // Retriable: the file of a secret may not be mounted yet.
     let resolved = resolving.map_err(|errors| Failure {
@@ -62,11 +67,14 @@ pub(super) async fn run(
     let run = Run {
         config: config.map_err(|errors| masked(Failure::invalid_config(&errors)))?,
         secrets: secrets.clone(),
+        rights,
         properties: resolved.properties,
         task,
         supervisor,
         stopping,
     };
+    let checked = run.rights.check_connector(&worker, &record, &run.config);
+    checked.map_err(|denied| masked(denied.into()))?;
     let result = match (&connector.role, &run.config.direction) {
         (Role::Source(start), Direction::Source(config)) => {
             Box::pin(source::run(&run, start, config)).await
@@ -184,7 +192,7 @@ impl Run {
         } = &*self.task;
         TaskContext::new(&id.connector, id.index, record.tasks)
             .with_properties(self.properties.clone())
-            .with_access(Arc::clone(&worker.config.access))
+            .with_access(self.rights.access(worker))
     }
 }
 

@@ -214,6 +214,12 @@ impl<'a> Sink<'a> {
         let Some(partition) = records.first().map(|record| record.partition.clone()) else {
             return Ok(());
         };
+        // The group's leader chooses the assignment, and ACLs can change, so the subscription proves nothing.
+        let (rights, task) = (&self.run.rights, &self.run.task);
+        rights.check_state(&task.worker, &task.record)?;
+        for same in records.chunk_by(|a, b| a.partition == b.partition) {
+            rights.check_read(&same[0].partition.topic)?;
+        }
         self.run.task.used_topic(&partition.topic);
         let mut records = records.into_iter();
         while records.len() > 0 {

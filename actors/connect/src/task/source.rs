@@ -218,6 +218,7 @@ impl Source<'_> {
         let stored = positions
             .iter()
             .map(|position| positions::record(topic, name, position));
+        run.rights.check_state(&run.task.worker, &run.task.record)?;
         run.kafka(
             "write the positions",
             enqueue(&transaction, stored.collect()),
@@ -254,6 +255,7 @@ impl Source<'_> {
     /// Creates a topic at its first record, if the connector has a rule for it.
     async fn prepare_topic(&mut self, topic: &Arc<str>) -> Result<(), Failure> {
         let run = self.run;
+        run.rights.check_write(topic)?;
         run.task.used_topic(topic);
         if self.known_topics.contains(topic) || !run.task.worker.config.keys.topic_creation_enable {
             return Ok(());

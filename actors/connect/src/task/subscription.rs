@@ -96,6 +96,7 @@ async fn existing(
     topics.retain(|topic| {
         pattern.matches(&topic.name)
             && !topic.internal
+            && run.rights.may_read(&topic.name)
             && !run.task.worker.config.is_own_topic(&topic.name)
             && run.config.dead_letter_topic() != Some(&topic.name)
     });

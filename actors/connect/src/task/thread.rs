@@ -175,7 +175,10 @@ async fn serve<M: Send + 'static>(
     supervisor: ActorCell,
     mut queue: mpsc::UnboundedReceiver<Job<M>>,
 ) -> Failure {
-    let pipeline = match task.worker.check_plugins(context.properties()) {
+    let pipeline = match task
+        .worker
+        .check_plugins(context.properties(), context.access())
+    {
         Ok(pipeline) => pipeline,
         Err(errors) => return Failure::invalid_config(&errors),
     };

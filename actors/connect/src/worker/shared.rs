@@ -15,7 +15,7 @@ use crate::plugin::Catalog;
 use crate::positions::{End, PositionReader};
 use crate::providers::Resolved;
 use crate::task::Pipeline;
-use crate::{Plugin, Position, WorkerConfig, rest, topics};
+use crate::{Access, Plugin, Position, WorkerConfig, rest, topics};
 
 /// The backoff of the worker's clients. It is short, because it adds to the time of a failover.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
@@ -238,13 +238,13 @@ impl Shared {
     pub(crate) fn check_plugins(
         &self,
         properties: &Properties,
+        access: &Access,
     ) -> Result<Pipeline, Vec<ConfigError>> {
         let connector = properties
             .get("connector.class")
             .and_then(|class| self.catalog.connector(class));
-        let validated = connector.map_or(Ok(()), |connector| {
-            (connector.validate)(properties, &self.config.access)
-        });
+        let validated =
+            connector.map_or(Ok(()), |connector| (connector.validate)(properties, access));
         match (
             validated,
             Pipeline::new(properties, &self.catalog, &self.config),

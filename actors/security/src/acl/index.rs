@@ -10,7 +10,7 @@ use odeon_model::acl::{
 };
 
 use super::table::{Entry, Table};
-use super::verdict::{Access, Verdict, covers_host, decides};
+use super::verdict::{Access, Verdict, covers_host, decides, is_control_topic, names_worker};
 
 /// The name that Kafka tries before it looks for a pattern. It stands for a resource that no ACL names.
 const ARBITRARY_NAME: &str = "hardcode";
@@ -126,6 +126,7 @@ impl AclIndex {
             return Verdict::SuperUser;
         }
         let mut allowing = None;
+        let is_reserved = is_control_topic(access.resource_type, access.name);
         for table in self.tables(access.principal) {
             for acl in table.covering(access.resource_type, access.name) {
                 if !decides(acl, access.operation) || !covers_host(acl, access.host) {
@@ -133,6 +134,7 @@ impl AclIndex {
                 }
                 match acl.permission {
                     AclPermission::Deny => return Verdict::DeniedBy(acl),
+                    AclPermission::Allow if is_reserved && !names_worker(acl) => {}
                     AclPermission::Allow => allowing = allowing.or(Some(acl)),
                 }
             }
@@ -143,6 +145,7 @@ impl AclIndex {
         };
         match allowing {
             Some(acl) => Verdict::AllowedBy(acl),
+            None if is_reserved => Verdict::Reserved,
             None if self.policy.allow_if_no_acl && !is_protected() => Verdict::Unprotected,
             None => Verdict::NotAllowed,
         }

@@ -3,7 +3,12 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use odeon_model::acl::{Acl, AclOperation, AclPermission, AclResourceType, WILDCARD};
+use odeon_model::acl::{
+    Acl, AclOperation, AclPermission, AclResourceType, EVERY_PRINCIPAL, WILDCARD,
+};
+
+/// How the names of Connect's control topics start.
+const CONTROL_TOPIC_PREFIX: &str = "odeon-connect-";
 
 /// An operation that a client wants to perform on a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +39,8 @@ pub enum Verdict<'a> {
     Unprotected,
     /// Denied: no ACL allows the access.
     NotAllowed,
+    /// Denied: the topic is a control topic of Connect, and no ACL names both it and the principal.
+    Reserved,
 }
 
 impl Verdict<'_> {
@@ -55,8 +62,22 @@ impl fmt::Display for Verdict<'_> {
                 "no ACL matches the resource, and allow.everyone.if.no.acl.found is true",
             ),
             Self::NotAllowed => f.write_str("no ACL allows it"),
+            Self::Reserved => f.write_str(
+                "Connect's control topic is only for workers, and no ACL names both it and the principal",
+            ),
         }
     }
+}
+
+/// Whether a resource is a control topic of Connect. Its readers see connectors' passwords, and its writers can run
+/// connectors as any user.
+pub(super) fn is_control_topic(resource_type: AclResourceType, name: &str) -> bool {
+    resource_type == AclResourceType::Topic && name.starts_with(CONTROL_TOPIC_PREFIX)
+}
+
+/// Whether an ACL is meant for a Connect worker: it names one principal, and only control topics.
+pub(super) fn names_worker(acl: &Acl) -> bool {
+    acl.principal != EVERY_PRINCIPAL && is_control_topic(acl.resource_type, &acl.name)
 }
 
 /// Whether an ACL decides about an operation. An ACL that allows also allows the operations that its own implies.

@@ -8,6 +8,8 @@ use odeon_model::config::{BrokerConfig, ConfigMap, SecurityProtocol};
 use odeon_tls::rustls::ServerConfig;
 use odeon_tls::{StoreFiles, TlsContext, TlsError, TlsSettings, format_time};
 
+use crate::http::OWN_STORE;
+
 /// One version of a listener's stores. A connection keeps the version that it started with.
 #[derive(Debug)]
 pub struct LoadedTls {
@@ -24,9 +26,16 @@ struct Source {
     files: Result<StoreFiles, TlsError>,
 }
 
+fn select(properties: &ConfigMap, listener: &str, protocol: SecurityProtocol) -> TlsSettings {
+    match listener {
+        OWN_STORE => TlsSettings::below(properties, OWN_STORE),
+        _ => TlsSettings::of_listener(properties, listener, protocol.uses_sasl()),
+    }
+}
+
 impl Source {
     fn read(properties: &ConfigMap, listener: &str, protocol: SecurityProtocol) -> Self {
-        let settings = TlsSettings::of_listener(properties, listener, protocol.uses_sasl());
+        let settings = select(properties, listener, protocol);
         let files = settings.read_files();
         Self { settings, files }
     }
@@ -62,7 +71,8 @@ impl ListenerTls {
         clock: &SharedClock,
     ) -> Result<Self, String> {
         let source = Source::read(&config.properties, name, protocol);
-        let is_own = config.network.listeners.iter().any(|one| one.name == name);
+        let is_own =
+            name == OWN_STORE || config.network.listeners.iter().any(|one| one.name == name);
         let loaded = source
             .load(is_own)
             .map_err(|error| format!("listener {name}: {error}"))?;
@@ -107,7 +117,7 @@ impl ListenerTls {
     }
 
     pub(super) fn settings(&self, properties: &ConfigMap) -> TlsSettings {
-        TlsSettings::of_listener(properties, &self.name, self.protocol.uses_sasl())
+        select(properties, &self.name, self.protocol)
     }
 
     /// Checks that the stores of `properties` load and may replace the current ones. Blocks.

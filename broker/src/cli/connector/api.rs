@@ -3,12 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
+use crate::cli::http_client::{HttpClient, basic};
 use crate::cli::{Failure, text_file};
 
 /// The largest response that is read.
@@ -28,6 +27,10 @@ pub(super) struct ApiArgs {
     /// A file with a `user:password` line, for a worker that requires credentials.
     #[arg(long, value_name = "FILE")]
     credentials: Option<PathBuf>,
+    /// A Kafka client's properties file with the login and, for an https:// URL, the TLS stores [default: the file in
+    /// ODEON_COMMAND_CONFIG].
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
     /// How long to wait, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
@@ -52,9 +55,14 @@ pub(super) struct Api {
 impl Api {
     pub(super) fn new(args: &ApiArgs) -> Result<Self, Failure> {
         let url = args.url.trim_end_matches('/');
-        let address = url.strip_prefix("http://").unwrap_or(url);
+        let scheme = if url.starts_with("https://") {
+            "https://"
+        } else {
+            "http://"
+        };
+        let address = url.strip_prefix(scheme).unwrap_or(url);
         if address.contains("://") || address.contains('@') {
-            let failure = Failure::usage("--url must be http://HOST:PORT");
+            let failure = Failure::usage("--url must be http://HOST:PORT or https://HOST:PORT");
             return Err(
                 failure.hint("A user and password go into the file that --credentials names.")
             );
@@ -70,20 +78,16 @@ impl Api {
             let (user, password) = line
                 .and_then(|line| line.split_once(':'))
                 .ok_or_else(missing)?;
-            Ok::<_, Failure>(format!(
-                "Basic {}",
-                STANDARD.encode(format!("{}:{}", user.trim(), password.trim()))
-            ))
+            Ok::<_, Failure>(basic(user.trim(), password.trim()))
         });
         let timeout = Duration::from_secs(args.timeout);
-        let config = ureq::Agent::config_builder()
-            .timeout_global(Some(timeout))
-            .http_status_as_error(false);
+        let url = format!("{scheme}{address}");
+        let file = args.command_config.as_deref();
+        let client = HttpClient::new(&url, file, authorization.transpose()?, timeout)?;
         Ok(Self {
-            // Configurations contain passwords, which neither a proxy nor the target of a redirect may see.
-            agent: config.proxy(None).max_redirects(0).build().into(),
-            url: format!("http://{address}"),
-            authorization: authorization.transpose()?,
+            agent: client.agent,
+            url,
+            authorization: client.authorization,
             timeout,
         })
     }
@@ -137,8 +141,9 @@ impl Api {
         };
         let failure = match status {
             400 => Failure::usage(message),
-            401 => Failure::new(message)
-                .hint("Use --credentials to name a file with a user:password line."),
+            401 => Failure::new(message).hint(
+                "Use --command-config, or --credentials to name a file with a user:password line.",
+            ),
             _ => Failure::new(message),
         };
         Err(failure.multiline())

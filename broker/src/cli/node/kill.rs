@@ -1,11 +1,13 @@
 //! `odeon node kill-actor`: asks a node's console to end an actor.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
 use odeon_kernel::Blocking;
 use serde_json::{Value, json};
 
+use super::super::http_client::HttpClient;
 use super::super::printable::printable;
 use super::super::start::{DEFAULT_CONSOLE, console_address};
 use super::super::{Failure, output};
@@ -21,9 +23,12 @@ pub(in crate::cli) struct KillActorArgs {
     /// Path of the actor in the supervision tree, without the root: names separated by `/`.
     #[arg(value_name = "PATH")]
     path: String,
-    /// Address of the node's console.
+    /// Address of the node's console, after https:// if it uses TLS.
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_CONSOLE)]
     console: String,
+    /// A Kafka client's properties file with the login and the TLS stores [default: the file in ODEON_COMMAND_CONFIG].
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
     /// Print the result as JSON.
     #[arg(long)]
     json: bool,
@@ -33,8 +38,17 @@ pub(in crate::cli) struct KillActorArgs {
 const LIMIT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
-    let (console, path) = (console_address(&args.console)?.to_string(), args.path);
-    let (status, answer) = Blocking::Pool.run(move || ask(&console, &path)).await?;
+    let url = match args.console.strip_prefix("https://") {
+        Some(address) => format!(
+            "https://{}",
+            console_address(address.trim_end_matches('/'))?
+        ),
+        None => format!("http://{}", console_address(&args.console)?),
+    };
+    let (console, path, file) = (url.clone(), args.path, args.command_config);
+    let (status, answer) = Blocking::Pool
+        .run(move || ask(&console, file.as_deref(), &path))
+        .await?;
     if status == 200 {
         let killed = answer["killed"].as_str().unwrap_or_default();
         return match args.json {
@@ -51,29 +65,29 @@ pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
         ),
     });
     Err(match status {
-        403 => failure.hint("Start the node with --set odeon.developer.kill.actors=true."),
-        404 if error.is_some() => {
-            failure.hint(format!("http://{}/tree lists the actors.", args.console))
+        401 => failure.hint("Use --command-config to log in."),
+        403 if error.is_some_and(|error| error.contains("odeon.developer")) => {
+            failure.hint("Start the node with --set odeon.developer.kill.actors=true.")
         }
+        404 if error.is_some() => failure.hint(format!("{url}/tree lists the actors.")),
         _ => failure,
     })
 }
 
 /// Sends the request; the answer's status and body.
-fn ask(console: &str, path: &str) -> Result<(u16, Value), Failure> {
-    let config = ureq::Agent::config_builder()
-        .timeout_global(Some(LIMIT))
-        .http_status_as_error(false)
-        .build();
+fn ask(url: &str, file: Option<&Path>, path: &str) -> Result<(u16, Value), Failure> {
+    let client = HttpClient::new(url, file, None, LIMIT)?;
+    let console = url.trim_start_matches("http://");
     let failed = |error: ureq::Error| {
         Failure::new(format!("cannot reach the console at {console}: {error}")).hint(
             "A node prints its console address when it is ready. Pass that address with --console.",
         )
     };
-    let mut answer = ureq::Agent::new_with_config(config)
-        .post(format!("http://{console}/kill"))
-        .send_json(json!({"actor": path}))
-        .map_err(failed)?;
+    let mut request = client.agent.post(format!("{url}/kill"));
+    if let Some(authorization) = &client.authorization {
+        request = request.header("authorization", authorization);
+    }
+    let mut answer = request.send_json(json!({"actor": path})).map_err(failed)?;
     let body = answer.body_mut().read_json().unwrap_or_default();
     Ok((answer.status().as_u16(), body))
 }

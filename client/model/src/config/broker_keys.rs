@@ -5,6 +5,7 @@ use super::definition::ConfigDef;
 mod acls;
 mod cluster;
 mod groups;
+mod http;
 mod logins;
 mod logs;
 mod network;
@@ -14,10 +15,11 @@ mod tiered;
 mod transactions;
 
 /// All themes; each is sorted by name, together they are not.
-pub(super) static ALL: [&[ConfigDef]; 10] = [
+pub(super) static ALL: [&[ConfigDef]; 11] = [
     acls::KEYS,
     cluster::KEYS,
     groups::KEYS,
+    http::KEYS,
     logins::KEYS,
     logs::KEYS,
     network::KEYS,

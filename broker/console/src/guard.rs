@@ -1,0 +1,53 @@
+//! Applies a node's logins and authorizer to HTTP requests.
+
+use actix_web::http::StatusCode;
+use actix_web::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use actix_web::{HttpRequest, HttpResponse};
+use odeon_gateway::Operation;
+use odeon_gateway::http::{Caller, Channel, HttpAccess, Rejection};
+use serde_json::{Value, json};
+
+/// What the request's connection says about the client. A port without TLS says nothing.
+pub(crate) fn channel(request: &HttpRequest) -> Channel {
+    request.conn_data::<Channel>().cloned().unwrap_or_default()
+}
+
+/// Finds out who sent a request.
+pub(crate) async fn identify(
+    access: &HttpAccess,
+    request: &HttpRequest,
+) -> Result<Caller, Rejection> {
+    let header = request.headers().get(AUTHORIZATION);
+    let header = header.map(|value| value.to_str().unwrap_or_default());
+    let unknown = std::net::Ipv4Addr::UNSPECIFIED.into();
+    let address = request.peer_addr().map_or(unknown, |peer| peer.ip());
+    access.identify(&channel(request), address, header).await
+}
+
+/// Admits a request to the console if its sender may perform `operation` on the cluster.
+pub(crate) async fn admit(
+    access: &HttpAccess,
+    request: &HttpRequest,
+    operation: Operation,
+) -> Result<Caller, Rejection> {
+    let caller = identify(access, request).await?;
+    access.authorize(&caller, operation).map(|()| caller)
+}
+
+/// The console's response to a rejected request.
+pub(crate) fn rejected(access: &HttpAccess, rejection: &Rejection) -> HttpResponse {
+    respond(access, rejection, &json!({"error": rejection.message}))
+}
+
+/// A response with the rejection's status, and the challenges that go with it.
+pub(crate) fn respond(access: &HttpAccess, rejection: &Rejection, body: &Value) -> HttpResponse {
+    let status = StatusCode::from_u16(rejection.status).unwrap_or(StatusCode::FORBIDDEN);
+    let mut response = HttpResponse::build(status);
+    response.insert_header(("x-content-type-options", "nosniff"));
+    if status == StatusCode::UNAUTHORIZED {
+        for challenge in access.challenges() {
+            response.append_header((WWW_AUTHENTICATE, challenge));
+        }
+    }
+    response.json(body)
+}

@@ -1,0 +1,109 @@
+//! The HTTP client of the commands that use a node's console or Connect's REST API.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use odeon_model::config::ConfigMap;
+use odeon_sasl::jaas;
+use odeon_tls::{TlsContext, TlsSettings};
+
+use super::{Failure, command_config, text_file};
+
+/// An agent for one server, and the login for it.
+pub(super) struct HttpClient {
+    pub(super) agent: ureq::Agent,
+    /// The value of the `Authorization` header.
+    pub(super) authorization: Option<String>,
+}
+
+impl HttpClient {
+    /// A client for `url`, with the stores and the login of a Kafka client's properties file. The URL's scheme decides
+    /// about TLS. `login` replaces the file's.
+    pub(super) fn new(
+        url: &str,
+        command_config: Option<&Path>,
+        login: Option<String>,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        // Requests contain passwords, which neither a proxy nor the target of a redirect may see.
+        let config = ureq::Agent::config_builder()
+            .timeout_global(Some(timeout))
+            .http_status_as_error(false)
+            .proxy(None)
+            .max_redirects(0)
+            .build();
+        let properties = command_config::properties(command_config)?;
+        let is_encrypted = url.starts_with("https://");
+        let authorization = match login {
+            Some(login) => Some(login),
+            None => match authorization(&properties)? {
+                Some(_) if !is_encrypted && !is_loopback(url) => {
+                    let message = format!(
+                        "the login of --command-config is not sent to {url}, which is not encrypted"
+                    );
+                    return Err(Failure::usage(message).hint("Use an https:// address."));
+                }
+                found => found,
+            },
+        };
+        let tls = || {
+            let settings = TlsSettings::of_client(&properties)?;
+            TlsContext::load(&settings, &settings.read_files()?)?.client_config()
+        };
+        let agent = match is_encrypted {
+            true => crate::https::agent(
+                config,
+                tls().map_err(|error| Failure::usage(error.to_string()))?,
+            ),
+            false => config.into(),
+        };
+        Ok(Self {
+            agent,
+            authorization,
+        })
+    }
+}
+
+/// The `Authorization` header for a password.
+pub(super) fn basic(user: &str, password: &str) -> String {
+    format!(
+        "Basic {}",
+        BASE64_STANDARD.encode(format!("{user}:{password}"))
+    )
+}
+
+fn is_loopback(url: &str) -> bool {
+    let uri = url.parse::<ureq::http::Uri>().unwrap_or_default();
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// The `Authorization` header for the SASL settings, which have been validated.
+fn authorization(properties: &ConfigMap) -> Result<Option<String>, Failure> {
+    let get = |key: &str| Some(properties.get(key)?.trim()).filter(|value| !value.is_empty());
+    let protocol = get("security.protocol").unwrap_or_default();
+    if !protocol.to_ascii_uppercase().starts_with("SASL") {
+        return Ok(None);
+    }
+    if get("sasl.mechanism").or(get("sasl.mechanisms")) == Some("OAUTHBEARER") {
+        let url = get("sasl.oauthbearer.token.endpoint.url").unwrap_or_default();
+        let path = url.trim_start_matches("file:");
+        let token = text_file::read(Path::new(path.strip_prefix("//").unwrap_or(path)))?;
+        return Ok(Some(format!("Bearer {}", token.trim())));
+    }
+    let modules = get("sasl.jaas.config").and_then(|text| jaas::parse_modules(text).ok());
+    let option = |key: &str| modules.as_ref()?.first()?.option(key);
+    let user = get("sasl.username").or(option("username"));
+    let password = get("sasl.password").or(option("password"));
+    let is_token = option("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    if is_token || user.is_some_and(|user| user.contains(':')) {
+        let message =
+            "HTTP cannot log in with a delegation token, or with a user name that contains a colon";
+        return Err(Failure::usage(message));
+    }
+    Ok(user
+        .zip(password)
+        .map(|(user, password)| basic(user, password)))
+}

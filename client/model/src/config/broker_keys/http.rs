@@ -1,0 +1,30 @@
+//! Broker keys about the HTTP ports: the console and Connect's REST API.
+
+use crate::config::constructors::broker::*;
+use crate::config::definition::{ConfigDef, DefaultValue, Validator};
+
+const NULL: DefaultValue = DefaultValue::Null;
+
+/// The keys, by name.
+#[rustfmt::skip]
+pub(in crate::config) static KEYS: &[ConfigDef] = &[
+    string("odeon.http.allowed.hosts", NULL,
+        "The names, separated by commas, that the `Host` header may have besides addresses and `localhost`."),
+    string("odeon.http.listener.name", NULL,
+        "The listener whose users and TLS stores the HTTP ports use. By default, the first that requires a login."),
+    boolean("odeon.http.metrics.open", text("false"), "Whether `/metrics` is served without a login and without ACLs."),
+    string("odeon.http.ssl.client.auth", text("none"), "`ssl.client.auth` for the HTTP ports' own key store.")
+        .valid(Validator::OneOf(&["none", "requested", "required"])),
+    password("odeon.http.ssl.key.password", NULL, "The password of the private key in the HTTP ports' own key store."),
+    string("odeon.http.ssl.keystore.location", NULL,
+        "A PEM, PKCS#12 or JKS key store that the HTTP ports use instead of a listener's."),
+    password("odeon.http.ssl.keystore.password", NULL, "The password of the HTTP ports' own key store."),
+    string("odeon.http.ssl.principal.mapping.rules", NULL,
+        "`ssl.principal.mapping.rules` for the HTTP ports' own key store."),
+    string("odeon.http.ssl.truststore.location", NULL,
+        "The authorities that issue client certificates, if the HTTP ports have their own key store."),
+    password("odeon.http.ssl.truststore.password", NULL, "The password of the HTTP ports' own trust store."),
+    string("odeon.http.tls", text("auto"),
+        "Whether the HTTP ports use TLS. With `auto` they do if they have their own key store, or a login needs it.")
+        .valid(Validator::OneOf(&["auto", "on", "off"])),
+];
