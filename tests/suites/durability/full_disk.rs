@@ -48,7 +48,9 @@ fn a_node_restarts_on_a_full_disk_and_deletes_records_and_topics() {
             };
             let since = cluster.clock().monotonic();
             cluster
-                .until("the topic's files are removed", |_| is_freed())
+                .until(&format!("the topic's files are removed: {limit:?}"), |_| {
+                    is_freed()
+                })
                 .await;
             assert!(
                 cluster.clock().monotonic() - since < Duration::from_secs(1),

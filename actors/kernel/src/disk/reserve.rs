@@ -61,12 +61,16 @@ impl SpaceReserve {
         self.is_complete.load(Ordering::Acquire)
     }
 
-    /// Returns whether creating a small file fails for lack of space. The free space that a disk reports does not
-    /// show a quota or a lack of inodes.
+    /// Returns whether a new file of a reserve's size would not fit. The free space that a disk reports does not show
+    /// a quota or a lack of inodes. A smaller file could fit into what another reserve has just released.
     pub fn is_disk_full(&self) -> bool {
         let path = self.dir.join(".reserve-probe");
         let file = self.disk.open(&path, OpenMode::Create);
-        let written = file.and_then(|file| file.write_all_at(&[IoSlice::new(&[0])], 0));
+        let written = file.and_then(|file| match file.allocate(0, Self::MAX_BYTES) {
+            // The file system cannot preallocate.
+            Err(error) if !is_out_of_space(&error) => file.write_all_at(&[IoSlice::new(&[0])], 0),
+            allocated => allocated,
+        });
         let _ = self.disk.remove_file(&path);
         written.is_err_and(|error| is_out_of_space(&error))
     }
