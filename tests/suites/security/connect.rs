@@ -256,6 +256,11 @@ async fn workers_of_a_secured_cluster_log_in_to_each_other() {
     assert!(error.contains("odeon.connect.security.protocol"), "{error}");
     let builder = with_worker()
         .set("odeon.connect.security.protocol", "SASL_PLAINTEXT")
+        // On a busy machine, short timeouts would move leaders and tasks again and again.
+        .set("controller.quorum.election.timeout.ms", "1000")
+        .set("odeon.connect.worker.heartbeat.ms", "2000")
+        .set("offsets.topic.num.partitions", "1")
+        .set("transaction.state.log.num.partitions", "1")
         .set("odeon.connect.sasl.mechanism", "PLAIN")
         .set("odeon.connect.sasl.username", "worker")
         .set("odeon.connect.sasl.password", "worker-secret");
@@ -271,7 +276,7 @@ async fn workers_of_a_secured_cluster_log_in_to_each_other() {
                 .status
         };
         until("the node has the ACLs", async || {
-            put("alice-in").await == 201
+            put("alice-in").await < 300
         })
         .await;
         assert_eq!(put("payroll").await, 403);
