@@ -109,6 +109,10 @@ async fn what_a_failed_sync_left_readable_is_durable_before_it_counts() {
 }
 
 #[tokio::test]
+#[expect(
+    clippy::async_yields_async,
+    reason = "the proposal is awaited once the disk has space"
+)]
 async fn a_replica_without_disk_space_waits_resumes_and_can_be_stopped() {
     for (op, error) in [
         (DiskOp::Write, std::io::ErrorKind::QuotaExceeded),
