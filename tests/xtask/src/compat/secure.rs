@@ -17,9 +17,6 @@ listener.name.sasl_ssl.scram-sha-512.connections.max.reauth.ms=5000
 ssl.keystore.password=changeit
 ssl.keystore.type=PKCS12
 delegation.token.secret.key=compat
-authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
-allow.everyone.if.no.acl.found=true
-super.users=User:ANONYMOUS
 ";
 
 /// Each mechanism with its login module.
