@@ -194,11 +194,9 @@ impl Plan {
             RawConnection::open(([127, 0, 0, 1], self.places[id - 1].ports[2]).into()).await;
         link.send_bytes(&odeon_mesh::PREAMBLE).await;
         assert!(link.is_closed_by_node().await);
-        assert!(
-            node.log().contains("the peer does not use TLS"),
-            "{}",
-            node.log()
-        );
+        // The node closes the connection before it logs the cause.
+        let cause = "the peer does not use TLS";
+        until(cause, async || node.log().contains(cause)).await;
     }
 }
 
