@@ -81,7 +81,7 @@ impl Broker {
             broker
                 .environment
                 .extend(secure::prepare(&folder, ports[0])?);
-            more.push_str(&secure::odeon_settings(nodes));
+            more.push_str(secure::ODEON_ONLY);
         }
         for (id, own) in (1..).zip(&ports) {
             let data = data.map_or_else(|| folder.join(format!("data{id}")), Path::to_owned);
@@ -322,6 +322,7 @@ offsets.topic.replication.factor=3
 transaction.state.log.replication.factor=3
 transaction.state.log.min.isr=2
 default.replication.factor=3
+odeon.cluster.secret=the-secret-of-a-test-cluster
 ";
 
 /// What Odeon does not serve yet, so that a suite's whole count is Kafka's.

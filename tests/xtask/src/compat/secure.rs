@@ -19,6 +19,9 @@ ssl.keystore.type=PKCS12
 delegation.token.secret.key=compat
 ";
 
+/// Kafka accepts unsigned tokens by default.
+pub(super) const ODEON_ONLY: &str = "odeon.sasl.oauthbearer.allow.unsigned=true\n";
+
 /// Each mechanism with its login module.
 const MODULES: [(&str, &str); 4] = [
     ("oauthbearer", "oauthbearer.OAuthBearerLoginModule required"),
@@ -78,14 +81,4 @@ pub(super) fn settings(folder: &Path, [port, controller, sasl, tls, both]: Ports
         }
     }
     text
-}
-
-/// Returns the lines that only Odeon needs.
-pub(super) fn odeon_settings(nodes: usize) -> String {
-    let secret = if nodes > 1 {
-        "odeon.cluster.secret=the-secret-of-a-test-cluster\n"
-    } else {
-        ""
-    };
-    format!("odeon.sasl.oauthbearer.allow.unsigned=true\n{secret}")
 }
