@@ -101,7 +101,7 @@ async fn handshake(
     let (mut stream, keys) = match open(stream).await {
         Ok(Channel { wire, keys }) => (wire, keys),
         Err(error) => {
-            // Whoever opens a channel reports why it is rejected.
+            // The function that opens the channel reports why it is rejected.
             tracing::debug!(%error, "failed to open a connection from a cluster node");
             return Ok(());
         }

@@ -6,7 +6,7 @@
 //! | 2 | flexible |
 //! | 3 | each token's requester (KIP-373) |
 //!
-//! The response has each token's HMAC, so whoever may describe a token can log in with it.
+//! The response has each token's HMAC, so any user who may describe a token can log in with it.
 //!
 //! Deviations: none known.
 

@@ -1,6 +1,6 @@
 //! What makes a peer a node of the cluster.
 //!
-//! | Configuration | A node is whoever |
+//! | Configuration | A peer counts as a node if it |
 //! |---|---|
 //! | `odeon.cluster.secret` | proves that secret, or `odeon.cluster.secret.previous` |
 //! | no secret, PLAIN between nodes | proves the password of a user in `super.users` |

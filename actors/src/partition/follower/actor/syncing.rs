@@ -45,7 +45,7 @@ impl Following {
         }
     }
 
-    /// Starts a sync, unless one is under way or there is nothing to sync.
+    /// Starts a sync, unless one is in flight or there is nothing to sync.
     fn start_sync(&mut self, myself: &ActorRef<FollowerMsg>, lane: Lane) -> Result<(), LogError> {
         if self.is_syncing || !self.writer.needs_sync()? {
             return Ok(());

@@ -34,7 +34,7 @@ impl Leading {
         Ok(())
     }
 
-    /// Starts a sync, unless one is under way or there is nothing to sync.
+    /// Starts a sync, unless one is in flight or there is nothing to sync.
     pub(super) fn start_sync(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
