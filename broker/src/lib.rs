@@ -6,6 +6,7 @@
 
 pub mod cli;
 mod connect;
+mod connectors;
 mod defaults;
 mod https;
 #[cfg(any(test, doctest))]

@@ -124,6 +124,7 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
         name: address.map_or_else(unnamed, connect::worker_name),
         client: config.client_config(),
     };
+    let plugins = crate::connectors::with_bundled(plugins);
     let worker = Worker::new(config, plugins, Arc::new(host), clock.clone());
     let options = SupervisorOptions::new("Worker", clock);
     let children = vec![connect::child_spec(&worker, listening, None, &options)];

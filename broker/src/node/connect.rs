@@ -92,7 +92,7 @@ pub(super) async fn prepare(
     if let Some(rest) = &rest {
         security::check_rest(&http, &config, &options.rest, rest.address())?;
     }
-    let plugins = options.plugins;
+    let plugins = crate::connectors::with_bundled(options.plugins);
     Ok(Some(Prepared {
         config,
         plugins,

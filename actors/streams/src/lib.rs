@@ -1,0 +1,1 @@
+//! Stream processing for Odeon and Apache Kafka, as a library of actors.
