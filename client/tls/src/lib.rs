@@ -20,6 +20,8 @@ mod certificate;
 mod context;
 mod error;
 mod handshake;
+#[doc(hidden)]
+pub mod java_regex;
 mod mapping;
 mod settings;
 mod store;

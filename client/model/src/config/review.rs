@@ -26,7 +26,7 @@ const STATIC_ONLY: &str =
 /// Settings that decide who can log in or which files are read. A request can never set them.
 const NEVER_DYNAMIC: &str =
     "config.providers* odeon.sasl.* principal.builder.class sasl.enabled.mechanisms
-    sasl.jaas.config sasl.mechanism.* sasl.oauthbearer.*";
+    sasl.jaas.config sasl.kerberos.principal.* sasl.mechanism.* sasl.oauthbearer.*";
 
 /// A setting that is set but not honoured. It never holds the value, which may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]

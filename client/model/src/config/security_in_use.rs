@@ -7,7 +7,7 @@ use super::broker_check::protocols;
 use super::layers::BrokerLayers;
 use super::listeners::{SecurityProtocol, normalize};
 use super::registry::without_listener_prefix;
-use super::support::matches_any;
+use super::support::{TICKET_REQUESTS, TOKEN_REQUESTS, matches_any};
 
 /// When a security setting matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +42,7 @@ const SECURITY_KEYS: &[(Relevance, &str)] = &[
 /// Returns when a broker setting matters for security; `None` if it is no security setting.
 pub(super) fn relevance(key: &str) -> Option<Relevance> {
     let key = without_listener_prefix(key).unwrap_or(key);
-    if matches_any(super::support::TOKEN_REQUESTS, key) {
+    if matches_any(TOKEN_REQUESTS, key) || matches_any(TICKET_REQUESTS, key) {
         return None;
     }
     let mut rows = SECURITY_KEYS.iter();

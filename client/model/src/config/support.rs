@@ -65,6 +65,10 @@ const fn broker(support: Support, patterns: &'static str) -> Mark {
 pub(super) const TOKEN_REQUESTS: &str = "sasl.login.connect.* sasl.login.read.* sasl.login.refresh.* sasl.login.retry.*
     sasl.oauthbearer.assertion.* sasl.oauthbearer.client.* sasl.oauthbearer.scope* sasl.oauthbearer.token.*";
 
+/// The settings with which a Kafka broker obtains its own Kerberos tickets. Ignoring them lets no client in.
+pub(super) const TICKET_REQUESTS: &str =
+    "sasl.kerberos.kinit.cmd sasl.kerberos.min.* sasl.kerberos.service.name sasl.kerberos.ticket.*";
+
 const JAVA: Support = Unsupported("Odeon cannot load Java classes");
 const TIERED: Support = Unsupported("tiered storage is not supported");
 const SHARE: Support = Unsupported("share groups are not supported");
@@ -80,7 +84,7 @@ const MARKS: &[Mark] = &[
     broker(Honoured, "ssl.*"),
 
     // SASL.
-    broker(Unsupported("Kerberos (GSSAPI) is not supported"), "sasl.kerberos.*"),
+    broker(NotApplicable("a node never requests a Kerberos ticket"), TICKET_REQUESTS),
     broker(Unsupported("a token's issuer and audience are always checked"), "sasl.oauthbearer.allow.unverified.*"),
     broker(NotApplicable("Odeon does not use a token's scope"), "sasl.oauthbearer.scope.claim.name"),
     broker(NotApplicable("a node never requests a token from an identity provider"), TOKEN_REQUESTS),

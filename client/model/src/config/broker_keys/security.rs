@@ -81,7 +81,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     list(
         "sasl.kerberos.principal.to.local.rules",
         text("DEFAULT"),
-        "Rules that map Kerberos principals to short names.",
+        "Rules that map Kerberos principals to user names. GSSAPI needs a build with the Cargo feature `gssapi`.",
     )
     .valid(Validator::List {
         of: &[],

@@ -59,6 +59,16 @@ fn harmless_settings_without_effect_are_only_reported() {
 }
 
 #[test]
+fn a_kerberos_listener_honours_its_name_rules_and_ignores_settings_for_requesting_tickets() {
+    let node = format!("{SECURED}sasl.enabled.mechanisms=GSSAPI");
+    let rules = "sasl.kerberos.principal.to.local.rules=RULE:[1:$1]/L";
+    assert_eq!(review(&node, rules), None);
+    assert!(!is_rejected(&node, "sasl.kerberos.service.name=kafka"));
+    let changed = review_dynamic_broker(&parse_properties(rules).unwrap(), &security(&node));
+    assert!(changed.iter().any(|setting| setting.is_rejected));
+}
+
+#[test]
 fn an_unsupported_feature_is_rejected_however_it_is_spelled() {
     for line in [
         "remote.log.storage.system.enable=True",
