@@ -1,0 +1,284 @@
+//! The engine of a task: records and time in, bundles out. It does no I/O and reads no clock.
+//!
+//! Applications do not need this module. The runtime and the test [`Driver`](crate::Driver) are built on it.
+
+mod bundle;
+pub(crate) mod calls;
+pub(crate) mod open;
+pub(crate) mod program;
+pub(crate) mod source;
+mod stores;
+pub(crate) mod task;
+mod times;
+
+use std::fmt;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+pub(crate) use bundle::Headers;
+pub use bundle::{Bundle, Counters, DropReason, Input, Output, RowChange, StoreChanges};
+pub use stores::{MemoryStores, Stores};
+
+use self::program::{Event, Program};
+use self::source::Source;
+use self::task::{Origin, Task, TaskState};
+use crate::time::millis;
+use crate::{Error, PartitionCounts, TaskId, Topology};
+
+/// The settings of one task's engine.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct EngineConfig {
+    /// Memory for decoded rows, in bytes (`statestore.cache.max.bytes`). With a cache, a table passes on only
+    /// the last update of each key in a bundle. With 0 it passes on every update. Default: 10 MiB.
+    pub cache_bytes: usize,
+    /// The size at which the open bundle is full, in bytes. Default: 4 MiB.
+    pub bundle_bytes: usize,
+    /// How long to wait for an input that is caught up while another has records (`max.task.idle.ms`).
+    /// `None` does not even wait for an input that lags. Default: zero.
+    pub max_task_idle: Option<Duration>,
+    /// Once all inputs have been caught up and empty for this long, stream time advances with the wall clock.
+    /// Default: `None`, so that only records advance it.
+    pub advance_when_idle: Option<Duration>,
+    /// A record whose time is further ahead of the wall clock goes to the error handler. Default: one hour.
+    pub max_future: Option<Duration>,
+}
+
+impl Default for EngineConfig {
+    fn default() -> Self {
+        Self {
+            cache_bytes: 10 << 20,
+            bundle_bytes: 4 << 20,
+            max_task_idle: Some(Duration::ZERO),
+            advance_when_idle: None,
+            max_future: Some(Duration::from_secs(3600)),
+        }
+    }
+}
+
+/// Why [`Engine::process`] returned.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Progress {
+    /// Nothing is left to do until new input arrives, a call ends or [`Engine::next_wakeup`] is reached.
+    Idle,
+    /// It reached the limit of records. Call it again.
+    More,
+    /// The bundle is full, or a processor requested a commit. Seal it, then call `process` again.
+    Full,
+}
+
+/// The result of [`Engine::seal`].
+#[derive(Debug)]
+pub enum Sealed {
+    /// Nothing has happened since the last seal.
+    Empty,
+    /// The sealed bundle. From now on the stores must show its changes.
+    Bundle(Box<Bundle>),
+    /// Calls are in flight. Wait for [`Engine::poll_calls`] or [`Engine::next_wakeup`], then seal again.
+    Calls,
+}
+
+/// Runs one task. After any error, drop it and create another from the committed state.
+///
+/// Panics of user code are caught and go to the error handler. Times are milliseconds since the Unix epoch.
+pub struct Engine {
+    program: Arc<Program>,
+    sources: Vec<Source>,
+    state: TaskState,
+    started: bool,
+    /// The wall-clock time since which a source that is caught up has held back the others.
+    waiting_since: Option<i64>,
+    /// The wall-clock time and the stream time at which all sources became idle.
+    idle_since: Option<(i64, i64)>,
+    /// Whether a position or a time has changed since the last seal.
+    moved: bool,
+}
+
+impl fmt::Debug for Engine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Engine").field("task", &self.state.id).finish_non_exhaustive()
+    }
+}
+
+/// How often stream time advances while it follows the wall clock, in milliseconds.
+const IDLE_STEP: i64 = 100;
+
+impl Engine {
+    /// Creates the engine of a task. `metadata` has that of each of its committed offsets.
+    pub fn new<'a>(
+        topology: &Topology,
+        id: TaskId,
+        partitions: &PartitionCounts,
+        metadata: impl IntoIterator<Item = &'a str>,
+        config: EngineConfig,
+    ) -> Self {
+        let program = Arc::clone(&topology.programs[id.sub_topology]);
+        let mut state = TaskState::new(topology, id, partitions.clone(), config);
+        for text in metadata {
+            times::restore(text, &program.clocks, &mut state.clocks);
+        }
+        let sources = program.sources.iter().map(|spec| Source::new(spec, &state)).collect();
+        Self {
+            program,
+            sources,
+            state,
+            started: false,
+            waiting_since: None,
+            idle_since: None,
+            moved: false,
+        }
+    }
+
+    /// Queues records of a source, in offset order. `source` is an index in the sub-topology's sources.
+    pub fn push(&mut self, source: usize, records: impl IntoIterator<Item = Input>) {
+        self.sources[source].push(records, &mut self.state);
+    }
+
+    /// Reports how far a source has been read: the next offset to fetch, which may be past the last record
+    /// because of transaction markers, and whether that is the end of what can be read. Until this is called,
+    /// the source counts as lagging, unless its topic does not have the task's partition.
+    pub fn set_position(&mut self, source: usize, next_offset: i64, caught_up: bool) {
+        self.moved |= self.sources[source].set_position(next_offset, caught_up);
+    }
+
+    /// Runs timers that are due, passes on the results of calls, and processes up to `limit` records.
+    ///
+    /// # Errors
+    /// If a store fails, or a record fails and the error handler does not skip it.
+    pub fn process(&mut self, stores: &dyn Stores, now: i64, limit: usize) -> Result<Progress, Error> {
+        self.state.now = now;
+        let task = &mut Task::new(&mut self.state, stores);
+        if !std::mem::replace(&mut self.started, true) {
+            self.program.notify(Event::Start, task)?;
+        }
+        calls::deliver(task)?;
+        self.program.notify(Event::WallClock, task)?;
+        for _ in 0..limit {
+            if task.backlog && !task.is_full() {
+                task.backlog = false;
+                self.program.notify(Event::Release, task)?;
+            }
+            if task.is_full() || task.commit_requested {
+                return Ok(Progress::Full);
+            }
+            if task.calls.is_saturated() {
+                return Ok(Progress::Idle);
+            }
+            let Some(next) = source::choose(&mut self.sources, &mut self.waiting_since, task) else {
+                return self.idle(stores);
+            };
+            (self.moved, self.idle_since) = (true, None);
+            self.sources[next].process_next(&self.program, task)?;
+            task.limit_cache(&self.program)?;
+        }
+        Ok(Progress::More)
+    }
+
+    fn idle(&mut self, stores: &dyn Stores) -> Result<Progress, Error> {
+        let (now, stream_time) = (self.state.now, self.state.stream_time());
+        let after = self.state.config.advance_when_idle;
+        match after.filter(|_| stream_time >= 0 && self.sources.iter().all(Source::is_idle)) {
+            None => self.idle_since = None,
+            Some(after) => {
+                let (since, from) = *self.idle_since.get_or_insert((now, stream_time));
+                if now - since >= millis(after) {
+                    self.advance_stream_time(stores, from.saturating_add(now - since))?;
+                }
+            }
+        }
+        Ok(if self.state.is_full() { Progress::Full } else { Progress::Idle })
+    }
+
+    /// Advances the time of the task and of all its operators, which closes windows and fires timers.
+    ///
+    /// # Errors
+    /// As for [`Engine::process`].
+    pub fn advance_stream_time(&mut self, stores: &dyn Stores, time: i64) -> Result<(), Error> {
+        let task = &mut Task::new(&mut self.state, stores);
+        self.program.notify(Event::Flush, task)?;
+        let time = time.min(crate::time::MAX_TIME);
+        self.moved |= time > task.stream_time();
+        task.observe(task::STREAM_TIME, time);
+        self.program.notify(Event::Advance(time), task)?;
+        self.program.notify(Event::StreamTime, task)
+    }
+
+    /// Passes on what the cache holds back, and takes the open bundle. It processes no new input.
+    ///
+    /// # Errors
+    /// As for [`Engine::process`].
+    pub fn seal(&mut self, stores: &dyn Stores, now: i64) -> Result<Sealed, Error> {
+        self.state.now = now;
+        let task = &mut Task::new(&mut self.state, stores);
+        calls::deliver(task)?;
+        if task.calls.is_empty() {
+            task.flush(&self.program)?;
+        }
+        if !task.calls.is_empty() {
+            return Ok(Sealed::Calls);
+        }
+        task.limit_cache(&self.program)?;
+        (task.commit_requested, task.origin) = (false, Origin::default());
+        if !std::mem::take(&mut self.moved) && task.open.is_empty() {
+            return Ok(Sealed::Empty);
+        }
+        let mut bundle = task.open.seal();
+        bundle.offsets = self.sources.iter().filter_map(Source::position).collect();
+        bundle.metadata = times::encode(&self.program.clocks, &task.clocks);
+        bundle.counters = std::mem::take(&mut task.counters);
+        Ok(Sealed::Bundle(Box::new(bundle)))
+    }
+
+    /// Drives the calls of `map_async`. It is ready when `process` or `seal` has a result to pass on, and
+    /// pending if there are no calls. Poll it again after each `process` and `seal`, which start calls.
+    pub fn poll_calls(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        self.state.calls.poll(context)
+    }
+
+    /// Whether calls are in flight, or have results that were not passed on yet.
+    pub fn has_calls(&self) -> bool {
+        !self.state.calls.is_empty()
+    }
+
+    /// The wall-clock time at which `process` has work even without new input.
+    pub fn next_wakeup(&self) -> Option<i64> {
+        let (config, now) = (&self.state.config, self.state.now);
+        let waiting = self.waiting_since.zip(config.max_task_idle);
+        let waiting = waiting.map(|(since, idle)| since + millis(idle)).filter(|at| *at > now);
+        let idle = self.idle_since.zip(config.advance_when_idle);
+        let idle = idle.map(|((since, _), after)| (since + millis(after)).max(now + IDLE_STEP));
+        let timers = [waiting, idle, self.state.calls.next_deadline(), self.state.next_punctuation()];
+        timers.into_iter().flatten().min()
+    }
+
+    /// The memory that the queued records of a source hold, in bytes.
+    pub fn queued_bytes(&self, source: usize) -> usize {
+        self.sources[source].queued_bytes()
+    }
+
+    /// The size of the open bundle, in bytes.
+    pub fn open_bytes(&self) -> usize {
+        self.state.open.bytes()
+    }
+
+    /// The estimated memory of the cache, in bytes.
+    pub fn cache_bytes(&self) -> usize {
+        self.state.cache_used
+    }
+
+    /// Changes the cache's share of the instance's memory. It takes effect with the next record or seal.
+    pub fn set_cache_bytes(&mut self, bytes: usize) {
+        self.state.config.cache_bytes = bytes;
+    }
+
+    /// The highest time that the task has processed.
+    pub fn stream_time(&self) -> Option<i64> {
+        Some(self.state.stream_time()).filter(|time| *time >= 0)
+    }
+
+    /// The earliest stream time at which a result that is held back may be released, if any is held back.
+    pub fn held_until(&self) -> Option<i64> {
+        self.state.held_until()
+    }
+}
