@@ -20,6 +20,7 @@ mod processes;
 mod rebalances;
 mod records;
 mod rest;
+mod servers;
 mod supervision;
 
 const TIMEOUT: Duration = Duration::from_secs(90);

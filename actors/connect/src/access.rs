@@ -31,6 +31,7 @@ pub struct Access {
     programs: BTreeMap<String, PathBuf>,
     /// The worker's setting that lists `file_dirs`, if it is not [`FILE_DIRS`].
     setting: Option<String>,
+    has_machine_credentials: bool,
 }
 
 impl Access {
@@ -51,6 +52,7 @@ impl Access {
             forbidden_dirs: absolute(forbidden_dirs),
             programs,
             setting: None,
+            has_machine_credentials: false,
         }
     }
 
@@ -60,12 +62,37 @@ impl Access {
         self
     }
 
-    /// Allows only `subdirectory` of the first directory, and no program.
+    /// Allows connectors to log in to other systems as the worker's machine.
+    #[must_use]
+    pub fn with_machine_credentials(mut self, is_allowed: bool) -> Self {
+        self.has_machine_credentials = is_allowed;
+        self
+    }
+
+    /// Checks that a connector without credentials under `key` may use those of the worker's environment or cloud
+    /// instance.
+    ///
+    /// # Errors
+    /// The worker does not allow it. The message names the setting.
+    pub fn check_machine_credentials(&self, key: &str) -> Result<(), ConfigError> {
+        let message = format!(
+            "{key} is not set. To use the credentials of the worker's machine instead, the worker needs \
+             odeon.connect.machine.credentials=true, and on a cluster with ACLs the connector's owner needs Alter on \
+             the cluster"
+        );
+        match self.has_machine_credentials {
+            true => Ok(()),
+            false => Err(ConfigError::new(key, message)),
+        }
+    }
+
+    /// Allows only `subdirectory` of the first directory, no program, and none of the machine's credentials.
     pub(crate) fn confined(&self, subdirectory: &Path) -> Self {
         let first = self.file_dirs.iter().take(1);
         Self {
             file_dirs: first.map(|dir| dir.join(subdirectory)).collect(),
             programs: BTreeMap::new(),
+            has_machine_credentials: false,
             ..self.clone()
         }
     }

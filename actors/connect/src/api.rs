@@ -2,11 +2,13 @@
 
 mod context;
 mod error;
+mod report;
 mod sink;
 mod source;
 
 pub use context::TaskContext;
 pub use error::{ConnectError, Result};
+pub(crate) use report::Report;
 pub(crate) use sink::Rejections;
 pub use sink::{Offsets, Sink, SinkMessage, SinkRecord};
 pub(crate) use source::SourceItem;

@@ -5,6 +5,7 @@
 //! | write a connector | [`Source`] or [`Sink`], with a configuration struct |
 //! | bring your own ractor or actix actor | [`SourceMessage`] or [`SinkMessage`] |
 //! | write a converter, transform or predicate | [`data`] |
+//! | connect to a server over TLS | [`tls`] |
 //! | add any of them to a binary or a node | [`Plugin`] |
 //! | manage connectors from code | [`Worker::request`] |
 //!
@@ -25,6 +26,7 @@ mod providers;
 mod reference;
 mod rest;
 mod task;
+pub mod tls;
 mod topics;
 mod worker;
 

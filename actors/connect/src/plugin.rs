@@ -29,6 +29,7 @@ pub(crate) type Start<M> = Arc<
 >;
 
 type Validate = fn(&Properties, &Access) -> Result<(), Vec<ConfigError>>;
+type Check = fn(TaskContext) -> BoxFuture<'static, Vec<ConfigError>>;
 
 /// A connector, converter, transform or predicate to add to a worker.
 ///
@@ -56,6 +57,7 @@ pub(crate) struct Connector {
     /// The doc comment of the configuration struct.
     documentation: fn() -> String,
     pub(crate) validate: Validate,
+    pub(crate) check: Check,
     pub(crate) role: Role,
 }
 
@@ -77,6 +79,7 @@ impl Connector {
             keys: config::definition::<C>,
             documentation: documentation::<C>,
             validate: |properties, _| config::parse::<C>(properties).map(drop),
+            check: |_| Box::pin(async { Vec::new() }),
             role,
         }
     }
@@ -105,6 +108,14 @@ impl Plugin {
             validate: |properties, access| {
                 S::validate(&config::parse(properties)?, access).map_err(|error| vec![error])
             },
+            check: |task| {
+                Box::pin(async move {
+                    match config::parse(task.properties()) {
+                        Ok(config) => S::check(config, &task).await,
+                        Err(errors) => errors,
+                    }
+                })
+            },
             ..Connector::new::<S::Config>(S::NAME, Role::Source(start))
         }))
     }
@@ -118,6 +129,14 @@ impl Plugin {
             is_host_bound: S::HOST_BOUND,
             validate: |properties, access| {
                 S::validate(&config::parse(properties)?, access).map_err(|error| vec![error])
+            },
+            check: |task| {
+                Box::pin(async move {
+                    match config::parse(task.properties()) {
+                        Ok(config) => S::check(config, &task).await,
+                        Err(errors) => errors,
+                    }
+                })
             },
             ..Connector::new::<S::Config>(S::NAME, Role::Sink(start))
         }))

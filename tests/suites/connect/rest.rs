@@ -15,16 +15,8 @@ async fn a_node_has_no_topic_and_no_port_before_its_first_connector() {
     assert_eq!(bench.node.connect_rest(), None);
     assert_eq!(bench.api.get("/connectors").await, json!([]));
     assert_eq!(bench.api.get("/").await["version"], "4.3.1");
-    assert_eq!(
-        bench
-            .api
-            .get("/connector-plugins")
-            .await
-            .as_array()
-            .unwrap()
-            .len(),
-        4
-    );
+    let plugins = bench.api.get("/connector-plugins").await.to_string();
+    assert!(plugins.contains("FileStreamSourceConnector") && !plugins.contains("JsonConverter"));
     for class in ["Nothing", "FileStreamSource"] {
         let response = bench
             .api

@@ -44,7 +44,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("odeon-connect-data", &[]),
     (
         "odeon-connect",
-        &["connect-data", "client", "kernel", "model"],
+        &["connect-data", "client", "tls", "kernel", "model"],
     ),
     ("odeon-connect-cdc", &["connect"]),
     ("odeon-connect-postgres", &["connect-cdc", "connect"]),

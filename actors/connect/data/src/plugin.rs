@@ -177,13 +177,28 @@ pub fn unsupported(class: &str) -> Option<&'static str> {
         _ if from("io.confluent.connect.transforms") => {
             "Confluent's transforms are not implemented"
         }
-        _ if from("io.debezium.") && package.contains(".transforms") => {
-            "Debezium's transforms are not implemented"
-        }
-        "ExtractNewRecordState" | "UnwrapFromEnvelope" | "EventRouter" | "ByLogicalTableRouter"
-            if package.is_empty() =>
+        "ExtractNewRecordState"
+        | "UnwrapFromEnvelope"
+        | "EventRouter"
+        | "ByLogicalTableRouter"
+        | "MySqlConnector"
+        | "MariaDbConnector"
+        | "PostgresConnector"
+        | "JdbcSinkConnector"
+        | "JdbcSourceConnector"
+            if vendor || from("io.debezium.") =>
         {
-            "Debezium's transforms are not implemented"
+            "this build of Odeon does not have the Cargo feature `sql`"
+        }
+        "S3SinkConnector" if vendor => "this build of Odeon does not have the Cargo feature `s3`",
+        "ElasticsearchSinkConnector" if vendor => {
+            "this build of Odeon does not have the Cargo feature `search`"
+        }
+        "MqttSourceConnector" if vendor => {
+            "this build of Odeon does not have the Cargo feature `mqtt`"
+        }
+        _ if from("io.debezium.") && package.contains(".transforms") => {
+            "of Debezium's transforms, only ExtractNewRecordState, EventRouter and ByLogicalTableRouter are implemented"
         }
         _ if from("io.debezium.converters") => "Debezium's converters are not implemented",
         _ => return None,

@@ -1,12 +1,12 @@
 //! What a task knows about itself when it opens.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use odeon_connect_data::Properties;
-use odeon_kernel::{Ambient, SharedClock};
+use odeon_kernel::{Ambient, SharedClock, locks};
 use serde_json::Value as Json;
 
-use super::Position;
+use super::{Position, Report};
 use crate::Access;
 
 /// The identity of a task, its committed positions, and what the worker allows it to access. Cheap to clone.
@@ -19,6 +19,7 @@ pub struct TaskContext {
     properties: Arc<Properties>,
     access: Arc<Access>,
     clock: SharedClock,
+    report: Arc<Mutex<Report>>,
 }
 
 impl TaskContext {
@@ -32,6 +33,7 @@ impl TaskContext {
             properties: Arc::default(),
             access: Arc::default(),
             clock: Ambient::current().clock,
+            report: Arc::default(),
         }
     }
 
@@ -54,6 +56,25 @@ impl TaskContext {
     pub fn with_access(mut self, access: Arc<Access>) -> Self {
         self.access = access;
         self
+    }
+
+    /// Shares the task's report, and clears the progress of the last run.
+    pub(crate) fn with_report(mut self, report: Arc<Mutex<Report>>) -> Self {
+        self.report = report;
+        self.set_progress("");
+        self
+    }
+
+    /// Describes long work, such as a snapshot, in `odeon connector describe`. An empty text clears it, and one of
+    /// more than 500 bytes is truncated.
+    pub fn set_progress(&self, text: impl Into<String>) {
+        locks::lock(&self.report).set_progress(text.into());
+    }
+
+    /// Adds to a counter that `odeon connector describe` shows, and returns its total, so that a connector can warn
+    /// about the first occurrence only. A task has at most 32 counters, which last until it is reassigned.
+    pub fn count_event(&self, name: &'static str, amount: u64) -> u64 {
+        locks::lock(&self.report).count(name, amount)
     }
 
     /// The connector's name.

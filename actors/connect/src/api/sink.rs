@@ -43,6 +43,18 @@ pub trait Sink: Sized + Send + 'static {
         Ok(())
     }
 
+    /// Connects to the other system and returns everything that would keep the connector from working, each with what
+    /// fixes it. It must change nothing there, and return within 20 seconds.
+    ///
+    /// It runs after `validate` when a new or changed configuration is submitted, and not when a task starts. `task`
+    /// has the connector's name, properties and access, and no positions.
+    fn check(
+        _config: Self::Config,
+        _task: &TaskContext,
+    ) -> impl Future<Output = Vec<ConfigError>> + Send {
+        async { Vec::new() }
+    }
+
     /// Connects to the other system.
     fn open(config: Self::Config, task: &TaskContext) -> impl Future<Output = Result<Self>> + Send;
 

@@ -54,6 +54,10 @@ pub(crate) struct CommonKeys {
     /// Whether dead letters get `__connect.errors.*` headers with their origin and the error.
     #[serde(default)]
     pub(crate) errors_deadletterqueue_context_headers_enable: bool,
+    /// Whether a new or changed configuration is rejected when the connector cannot reach or use its server. Set it to
+    /// `false` to create a connector before its server runs.
+    #[serde(default = "enabled")]
+    pub(crate) odeon_validate_connection: bool,
     /// How long a call into the connector, or a commit, may take before the task restarts, in milliseconds.
     #[serde(default = "thirty_seconds")]
     #[schemars(range(min = 100, max = 86_400_000))]
@@ -132,6 +136,10 @@ pub(crate) struct StepKeys {
     /// Whether the transform applies to the records that do not match the predicate instead.
     #[serde(default)]
     pub(crate) negate: bool,
+}
+
+fn enabled() -> bool {
+    true
 }
 
 fn one() -> i32 {

@@ -92,6 +92,9 @@ pub(crate) struct WorkerKeys {
     /// The directories that file connectors may use. Relative paths of connectors start in the first.
     #[serde(default = "default_dirs")]
     odeon_connect_file_dirs: Vec<String>,
+    /// Whether a connector without credentials of its own may use those of the worker's environment or cloud instance.
+    #[serde(default)]
+    odeon_connect_machine_credentials: bool,
     /// A file of `user:password` lines. If it is set, the REST API requires HTTP Basic authentication.
     odeon_connect_rest_credentials_file: Option<String>,
     /// The interval between a worker's heartbeats, in milliseconds. Use the same on all workers of a group.
@@ -207,7 +210,10 @@ impl WorkerConfig {
                 .transpose()
                 .map_err(one)?,
             file_dir: file_dirs.first().cloned(),
-            access: Arc::new(Access::new(file_dirs, data_dirs.to_vec(), programs)),
+            access: Arc::new(
+                Access::new(file_dirs, data_dirs.to_vec(), programs)
+                    .with_machine_credentials(keys.odeon_connect_machine_credentials),
+            ),
             providers,
             properties,
             keys,

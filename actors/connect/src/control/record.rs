@@ -21,6 +21,8 @@ use odeon_connect_data::Properties;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::api::Report;
+
 use crate::User;
 use crate::plugin::PluginInfo;
 
@@ -144,7 +146,7 @@ pub(crate) struct TaskStatus {
 }
 
 /// What a task has done since it was assigned.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Counters {
     pub(crate) restarts: u64,
@@ -154,6 +156,8 @@ pub(crate) struct Counters {
     pub(crate) last_commit_ms: Option<i64>,
     /// What a source reports as still to be read.
     pub(crate) lag: Option<u64>,
+    #[serde(skip_serializing_if = "Report::is_empty")]
+    pub(crate) report: Report,
 }
 
 /// One record. `None` and `false` are tombstones.

@@ -74,7 +74,7 @@ fn task(
     }
     report.last_error.clone_from(&status.error);
     report.is_retrying = status.is_retrying;
-    report.counters = status.counters;
+    report.counters.clone_from(&status.counters);
     report
 }
 

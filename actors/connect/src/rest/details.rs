@@ -77,6 +77,8 @@ pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
             "records": report.counters.records,
             "skipped": report.counters.skipped,
             "last_commit_ms": report.counters.last_commit_ms,
+            "progress": report.counters.report.progress,
+            "counts": report.counters.report.counts,
         })
     });
     let state = worker.state.borrow();

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Response;
 use super::plugins::Known;
+use crate::TaskContext;
 use crate::authorization::Rights;
 use crate::config::ConnectorConfig;
 use crate::config::secrets::Secrets;
@@ -19,6 +20,8 @@ use crate::worker::Shared;
 
 /// How long plugins may take to validate a configuration.
 const PLUGIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same if the connector also checks its server.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 /// A class with this many blocked validations is not called again.
 const MAX_STUCK_THREADS: usize = 3;
 /// How long other nodes get to register after the control topic is created.
@@ -86,7 +89,11 @@ pub(super) async fn validate(
     let is_local = |class: &String| worker.catalog.infos().any(|info| info.class == *class);
     let runs_here = review.classes.iter().all(is_local) && !config.contains_key("odeon.host");
     if runs_here && review.errors.is_empty() && unresolved.is_empty() {
-        review.errors = run_plugins(worker, rights, &plugin.class, properties.clone()).await;
+        let connects = !is_stored(worker, config)
+            && (review.config.as_ref())
+                .is_some_and(|parsed| parsed.common.odeon_validate_connection);
+        review.errors =
+            run_plugins(worker, rights, &plugin.class, properties.clone(), connects).await;
     } else if runs_here || review.config.is_none() {
         review.errors.extend(unresolved);
     }
@@ -96,6 +103,14 @@ pub(super) async fn validate(
         error.message = secrets.mask(&error.message);
     }
     Ok((plugin.clone(), review, secrets))
+}
+
+/// Tools submit the stored configuration again and again, which must also succeed while the connector's server is down.
+fn is_stored(worker: &Shared, config: &Properties) -> bool {
+    let stored = config
+        .get("name")
+        .and_then(|name| super::connector(worker, name).ok());
+    stored.is_some_and(|stored| stored.config == *config)
 }
 
 /// Before the first connector, nodes have not published their plugins. If this one lacks a plugin that the
@@ -130,12 +145,14 @@ async fn discover(worker: &Shared, config: &Properties) -> Result<(), Response> 
     Ok(())
 }
 
-/// Runs the plugins' own validation, on a thread that may block or panic without harm.
+/// Runs the plugins' own validation, on a thread that may block or panic without harm. If it passes and
+/// `connects` is set, the connector also checks its server.
 async fn run_plugins(
     worker: &Arc<Shared>,
     rights: &Rights,
     class: &str,
     properties: Properties,
+    connects: bool,
 ) -> Vec<ConfigError> {
     let failed = |reason: String| {
         vec![ConfigError::new(
@@ -155,17 +172,29 @@ async fn run_plugins(
     }
     let ((reply, result), shared) = (oneshot::channel(), Arc::clone(worker));
     let access = rights.access(worker);
-    let work = async move {
-        drop(reply.send(
-            catch_panic(async { shared.check_plugins(&properties, &access).map(drop) }).await,
-        ))
+    let check = worker.catalog.connector(class).map(|one| one.check);
+    let validating = async move {
+        if let Err(errors) = shared.check_plugins(&properties, &access) {
+            return errors;
+        }
+        let Some(check) = check.filter(|_| connects) else {
+            return Vec::new();
+        };
+        let task = TaskContext::new(properties.get("name").map_or("", |name| name.trim()), 0, 1);
+        check(task.with_properties(properties).with_access(access)).await
+    };
+    let work = async move { drop(reply.send(catch_panic(validating).await)) };
+    let limit = if connects {
+        CHECK_TIMEOUT
+    } else {
+        PLUGIN_TIMEOUT
     };
     let mut thread = match Isolated::spawn("odeon-validate", worker.blocking, work) {
         Ok(thread) => thread,
         Err(error) => return failed(format!("could not be validated: {error}")),
     };
-    match clock::timeout(&*worker.clock, PLUGIN_TIMEOUT, result).await {
-        Ok(Ok(Ok(checked))) => checked.err().unwrap_or_default(),
+    match clock::timeout(&*worker.clock, limit, result).await {
+        Ok(Ok(Ok(checked))) => checked,
         Ok(Ok(Err(panic))) => failed(format!(
             "panicked while it validated the configuration: {panic}"
         )),
@@ -181,7 +210,7 @@ async fn run_plugins(
                 .push(thread);
             failed(format!(
                 "did not validate the configuration within {} s",
-                PLUGIN_TIMEOUT.as_secs()
+                limit.as_secs()
             ))
         }
     }

@@ -16,6 +16,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use super::failure::Failure;
 use super::health::{Health, Verdict};
 use super::run;
+use crate::api::Report;
 use crate::control::{ConnectorRecord, TaskId, TaskState, TaskStatus};
 use crate::limits::{MAX_TRACKED_TOPICS, STOP_TIMEOUT};
 use crate::worker::Shared;
@@ -32,6 +33,8 @@ pub(crate) struct Task {
     pub(super) record: Arc<ConnectorRecord>,
     pub(super) worker: Arc<Shared>,
     progress: Mutex<Progress>,
+    /// What the connector reports through its `TaskContext`.
+    pub(super) report: Arc<Mutex<Report>>,
     /// Tells `Membership` that the state has changed.
     notify: Box<dyn Fn() + Send + Sync>,
 }
@@ -64,6 +67,7 @@ impl Task {
             record,
             worker,
             progress,
+            report: Arc::default(),
             notify,
         })
     }
@@ -93,7 +97,12 @@ impl Task {
     }
 
     pub(crate) fn status(&self) -> TaskStatus {
-        self.progress().health.status().clone()
+        let mut status = self.progress().health.status().clone();
+        status
+            .counters
+            .report
+            .clone_from(&locks::lock(&self.report));
+        status
     }
 
     /// The topics that were used since the last call.

@@ -193,6 +193,7 @@ impl Run {
         TaskContext::new(&id.connector, id.index, record.tasks)
             .with_properties(self.properties.clone())
             .with_access(self.rights.access(worker))
+            .with_report(Arc::clone(&self.task.report))
     }
 }
 

@@ -58,18 +58,18 @@ pub(super) fn statuses(
                 },
                 error: stored.and_then(|stored| stored.error.clone()),
                 is_retrying: false,
-                counters: stored.map_or_else(Counters::default, |stored| stored.counters),
+                counters: stored.map_or_else(Counters::default, |stored| stored.counters.clone()),
             },
         };
         let is_same = |stored: &TaskStatus| {
             let counters = if with_counters {
-                actual.counters
+                &actual.counters
             } else {
-                stored.counters
+                &stored.counters
             };
             *stored
                 == TaskStatus {
-                    counters,
+                    counters: counters.clone(),
                     ..actual.clone()
                 }
         };

@@ -99,6 +99,17 @@ pub(super) fn connector(details: &Value) -> Result<(), Failure> {
             .collect()
     })?;
     for task in items(&details["tasks"]) {
+        if !task["progress"].is_null() {
+            output::line(&format!("task {}: {}", task["id"], text(&task["progress"])))?;
+        }
+        for (name, count) in entries(&task["counts"]) {
+            output::line(&format!(
+                "task {}, {}: {}",
+                task["id"],
+                printable(name),
+                text(count)
+            ))?;
+        }
         let (label, error) = match (&task["trace"], &task["last_error"]) {
             (Value::Null, Value::Null) => continue,
             (Value::Null, error) => ("last error", error),

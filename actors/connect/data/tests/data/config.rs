@@ -215,7 +215,9 @@ fn known_classes_that_are_not_implemented_have_a_reason() {
             "schema registry",
         ),
         ("io.confluent.connect.transforms.Drop$Key", "Confluent"),
-        ("io.debezium.transforms.outbox.EventRouter", "Debezium"),
+        ("io.debezium.transforms.outbox.EventRouter", "feature `sql`"),
+        ("io.confluent.connect.s3.S3SinkConnector", "feature `s3`"),
+        ("io.debezium.transforms.ContentBasedRouter", "Debezium"),
     ] {
         assert!(unsupported(class).unwrap().contains(word), "{class}");
     }

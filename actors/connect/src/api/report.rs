@@ -1,0 +1,59 @@
+//! What a connector reports about its own work, for its status.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The longest progress text, in bytes.
+const MAX_PROGRESS_BYTES: usize = 500;
+/// The most counters of one task.
+const MAX_COUNTS: usize = 32;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Report {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) progress: Option<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) counts: BTreeMap<String, u64>,
+}
+
+impl Report {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.progress.is_none() && self.counts.is_empty()
+    }
+
+    pub(super) fn set_progress(&mut self, mut text: String) {
+        text.truncate(text.floor_char_boundary(MAX_PROGRESS_BYTES));
+        self.progress = Some(text).filter(|text| !text.is_empty());
+    }
+
+    /// Returns the new total.
+    pub(super) fn count(&mut self, name: &str, amount: u64) -> u64 {
+        if let Some(total) = self.counts.get_mut(name) {
+            *total = total.saturating_add(amount);
+            return *total;
+        }
+        if self.counts.len() < MAX_COUNTS {
+            self.counts.insert(name.to_owned(), amount);
+        }
+        amount
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_and_counters_are_bounded() {
+        let mut report = Report::default();
+        report.set_progress("é".repeat(1_000));
+        (0..100).for_each(|index| _ = report.count(&format!("c{index}"), 2));
+        assert_eq!(report.count("c0", 3), 5);
+        assert_eq!(report.counts.len(), MAX_COUNTS);
+        assert_eq!(report.progress.as_ref().unwrap().len(), MAX_PROGRESS_BYTES);
+        report.set_progress(String::new());
+        assert_eq!(report.progress, None);
+    }
+}
