@@ -22,7 +22,6 @@ mod limits;
 mod plugin;
 mod positions;
 mod providers;
-#[cfg(test)]
 mod reference;
 mod rest;
 mod task;
@@ -44,6 +43,7 @@ pub use odeon_connect_data::{ConfigError, Data, Password, Properties, Record, Sc
 pub use plugin::Plugin;
 #[doc(hidden)]
 pub use providers::resolve_own_references;
+pub use reference::plugin_reference;
 pub use rest::{Request, Response};
 pub use serde_json::json;
 pub use worker::{Host, Worker};

@@ -1,26 +1,22 @@
-//! The reference page of the manual, generated from the configuration structs.
+//! Plugins and their keys as Markdown, for the manual's reference pages.
+
+#[cfg(test)]
+mod page;
 
 use std::fmt::Write;
 
 use odeon_connect_data::ConfigKey;
-use odeon_connect_data::config::definition;
 
-use crate::config::keys::{CommonKeys, SinkKeys, SourceKeys, StepKeys};
-use crate::config::{ConsumerKeys, ProducerKeys, SecurityKeys, WorkerKeys};
-use crate::plugin::{Catalog, PluginKind};
+use crate::plugin::{Plugin, PluginInfo, PluginKind};
 
-const INTRODUCTION: &str = "\
-# Connect reference
-
-This page is generated from the configuration structs; `ODEON_UPDATE_DOCS=1 cargo test -p odeon-connect reference` \
-rewrites it. `odeon connector plugins NAME` shows the same for any plugin of a running worker, including your own.
-";
-
-const WORKER: &str = "\
-In a node's configuration, write `odeon.connect.` before the keys that do not start with it. The worker also reads \
-`key.converter`, `value.converter` and `header.converter` with their keys as the connectors' defaults (JSON with \
-schemas, and `SimpleHeaderConverter`), `producer.*` and `consumer.*` as the clients' defaults, \
-[`config.providers`](running.md#secrets), and [`odeon.connect.programs.NAME`](singer.md).";
+/// Describes `described` as Markdown: a section for each plugin, with a table of its keys.
+pub fn plugin_reference(described: &[Plugin]) -> String {
+    let infos: Vec<_> = described.iter().map(PluginInfo::of).collect();
+    let mut page = String::new();
+    // Writing to a string cannot fail.
+    let _ = plugins(&mut page, &infos.iter().collect::<Vec<_>>());
+    page
+}
 
 fn section(page: &mut String, heading: &str, text: &str, keys: &[ConfigKey]) -> std::fmt::Result {
     write!(page, "\n{heading}\n\n{}\n", text.trim())?;
@@ -45,59 +41,19 @@ fn section(page: &mut String, heading: &str, text: &str, keys: &[ConfigKey]) -> 
     Ok(())
 }
 
-fn page() -> Result<String, std::fmt::Error> {
-    let mut page = INTRODUCTION.to_owned();
-    for (heading, text, keys) in [
-        ("## Worker", WORKER, definition::<WorkerKeys>()),
-        (
-            "### Connection to the cluster",
-            "For `odeon connect`.",
-            definition::<SecurityKeys>(),
-        ),
-        (
-            "## Every connector",
-            "Each connector has these keys and those of its class.",
-            definition::<CommonKeys>(),
-        ),
-        (
-            "### Sources",
-            "Each source also has these.",
-            definition::<SourceKeys>(),
-        ),
-        (
-            "### Sinks",
-            "Each sink also has these.",
-            definition::<SinkKeys>(),
-        ),
-        (
-            "### Producer",
-            "After `producer.override.`, or the worker's `producer.`.",
-            definition::<ProducerKeys>(),
-        ),
-        (
-            "### Consumer",
-            "After `consumer.override.`, or the worker's `consumer.`.",
-            definition::<ConsumerKeys>(),
-        ),
-        (
-            "### Every transform",
-            "After `transforms.NAME.`.",
-            definition::<StepKeys>(),
-        ),
-    ] {
-        section(&mut page, heading, text, &keys)?;
-    }
-    let catalog = Catalog::new(Vec::new());
+fn plugins(page: &mut String, infos: &[&PluginInfo]) -> std::fmt::Result {
     for (heading, kinds) in [
         ("Connectors", PluginKind::CONNECTORS),
         ("Converters", &[PluginKind::Converter]),
         ("Transforms", &[PluginKind::Transformation]),
         ("Predicates", &[PluginKind::Predicate]),
     ] {
-        write!(page, "\n## {heading}\n")?;
+        if infos.iter().any(|one| kinds.contains(&one.kind)) {
+            write!(page, "\n## {heading}\n")?;
+        }
         // The two forms of a transform have the same keys.
-        for plugin in catalog
-            .infos()
+        for plugin in infos
+            .iter()
             .filter(|one| kinds.contains(&one.kind) && !one.class.ends_with("$Key"))
         {
             let name = plugin
@@ -112,28 +68,8 @@ fn page() -> Result<String, std::fmt::Error> {
                 ""
             };
             let text = format!("Class `{}`{forms}. {}", plugin.class, plugin.documentation);
-            section(&mut page, &format!("### {name}"), &text, &plugin.keys)?;
+            section(page, &format!("### {name}"), &text, &plugin.keys)?;
         }
     }
-    Ok(page)
-}
-
-#[test]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the page is a file of the repository"
-)]
-fn the_reference_page_is_current() {
-    let path = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/connect/reference.md"
-    );
-    if std::env::var_os("ODEON_UPDATE_DOCS").is_some() {
-        std::fs::write(path, page().unwrap()).unwrap();
-    }
-    let stored = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(
-        stored == page().unwrap(),
-        "docs/connect/reference.md is stale: run this test with ODEON_UPDATE_DOCS=1"
-    );
+    Ok(())
 }

@@ -61,7 +61,7 @@ impl PluginInfo {
             .unwrap_or(simple)
     }
 
-    fn of(plugin: &Plugin) -> Self {
+    pub(crate) fn of(plugin: &Plugin) -> Self {
         let plain = |aliases: &[String], documentation: &str, keys| Self {
             class: plugin.class().to_owned(),
             aliases: aliases.to_vec(),
