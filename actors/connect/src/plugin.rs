@@ -110,10 +110,11 @@ impl Plugin {
             },
             check: |task| {
                 Box::pin(async move {
-                    match config::parse(task.properties()) {
-                        Ok(config) => S::check(config, &task).await,
-                        Err(errors) => errors,
-                    }
+                    let checking = match config::parse(task.properties()) {
+                        Ok(config) => S::check(config, &task),
+                        Err(errors) => return errors,
+                    };
+                    checking.await
                 })
             },
             ..Connector::new::<S::Config>(S::NAME, Role::Source(start))
@@ -132,10 +133,11 @@ impl Plugin {
             },
             check: |task| {
                 Box::pin(async move {
-                    match config::parse(task.properties()) {
-                        Ok(config) => S::check(config, &task).await,
-                        Err(errors) => errors,
-                    }
+                    let checking = match config::parse(task.properties()) {
+                        Ok(config) => S::check(config, &task),
+                        Err(errors) => return errors,
+                    };
+                    checking.await
                 })
             },
             ..Connector::new::<S::Config>(S::NAME, Role::Sink(start))

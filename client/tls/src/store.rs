@@ -197,7 +197,7 @@ impl TrustStore {
     }
 
     /// Returns the operating system's trust store, which is read once per process.
-    pub(crate) fn system() -> Self {
+    pub fn system() -> Self {
         static SYSTEM: OnceLock<TrustStore> = OnceLock::new();
         let load = || Self(rustls_native_certs::load_native_certs().certs.into());
         SYSTEM.get_or_init(load).clone()
