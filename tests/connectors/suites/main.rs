@@ -1,1 +1,9 @@
 //! The connectors against real servers. The tests are ignored by default: `cargo xtask connectors` runs them.
+//!
+//! Each module is a suite of that command, which installs the servers that the suite needs.
+// The tests work on real files, processes and clocks, and a failed step should panic.
+#![allow(clippy::disallowed_methods, clippy::unwrap_used)]
+
+mod harness;
+
+mod servers;

@@ -12,6 +12,7 @@ mod codegen;
 mod compat;
 mod connect;
 mod connect_data;
+mod connectors;
 mod counts;
 mod crash;
 mod failover;
@@ -57,6 +58,8 @@ enum Command {
     Acls(acls::Arguments),
     /// Test and measure Connect with real processes, Apache Kafka and a Singer tap
     Connect(connect::Arguments),
+    /// Test the connectors against real servers, which it installs
+    Connectors(connectors::Arguments),
     /// Take over directories that Apache Kafka wrote, cleanly stopped and killed
     Adopt,
     /// Kill a node with SIGKILL under load, again and again; librdkafka judges what is left
@@ -147,6 +150,7 @@ fn main() -> ExitCode {
         Command::ConnectData(arguments) => connect_data::run(&arguments),
         Command::Acls(arguments) => acls::run(&arguments),
         Command::Connect(arguments) => connect::run(&arguments),
+        Command::Connectors(arguments) => connectors::run(&arguments),
         Command::Adopt => adopt::run(),
         Command::Crash { kills, seed } => crash::kills(kills, seed),
         Command::Chaos { rounds, seed } => crash::chaos(rounds, seed),

@@ -1,0 +1,101 @@
+//! MinIO, an S3 server.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::path::Path;
+use object_store::signer::Signer;
+use object_store::{Certificate, ClientOptions, ObjectStore, ObjectStoreExt};
+
+use super::{Certificates, Process, Scratch, free_port, http_client, installed, wait_for};
+
+pub(crate) struct Minio {
+    pub(crate) process: Process,
+    pub(crate) port: u16,
+    /// The endpoint, for `store.url`.
+    pub(crate) url: String,
+    pub(crate) http: reqwest::Client,
+    options: ClientOptions,
+    pub(crate) directory: Scratch,
+}
+
+impl Minio {
+    pub(crate) const ACCESS_KEY: &str = "testkey";
+    pub(crate) const SECRET_KEY: &str = "testsecret";
+    pub(crate) const REGION: &str = "us-east-1";
+
+    pub(crate) async fn start() -> Self {
+        Self::start_with(&[], None).await
+    }
+
+    pub(crate) async fn start_with(args: &[&str], tls: Option<&Certificates>) -> Self {
+        let (directory, port) = (Scratch::new(), free_port());
+        directory.give_to_server();
+        let mut process = Process::server(&installed("minio/bin/minio"), &directory);
+        process.set_env("MINIO_ROOT_USER", Self::ACCESS_KEY);
+        process.set_env("MINIO_ROOT_PASSWORD", Self::SECRET_KEY);
+        process
+            .set_env("MINIO_UPDATE", "off")
+            .set_env("MINIO_BROWSER", "off");
+        let certificates = tls.map_or_else(|| directory.file("certs"), Certificates::directory);
+        process.add_args(["server", "--certs-dir", &certificates]);
+        process.add_args(["--address", &format!("127.0.0.1:{port}")]);
+        process.add_args(args).add_args([directory.file("data")]);
+        let mut options = ClientOptions::new().with_allow_http(true);
+        if let Some(tls) = tls {
+            let authority = Certificate::from_pem(&std::fs::read(&tls.ca).unwrap()).unwrap();
+            options = options.with_root_certificate(authority);
+        }
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let (url, http) = (format!("{scheme}://127.0.0.1:{port}"), http_client(tls));
+        let mut server = Self {
+            process,
+            port,
+            url,
+            http,
+            options,
+            directory,
+        };
+        server.restart().await;
+        server
+    }
+
+    /// Kills the server if it runs, starts it, and waits until it accepts writes.
+    pub(crate) async fn restart(&mut self) {
+        self.process.spawn();
+        let (http, url) = (&self.http, format!("{}/minio/health/cluster", self.url));
+        self.process
+            .wait_ready(async || http.get(&url).send().await?.error_for_status())
+            .await;
+    }
+
+    /// A client of one bucket.
+    pub(crate) fn store(&self, bucket: &str) -> AmazonS3 {
+        let builder = AmazonS3Builder::new().with_client_options(self.options.clone());
+        let builder = builder.with_endpoint(&self.url).with_region(Self::REGION);
+        let builder = builder.with_access_key_id(Self::ACCESS_KEY);
+        let builder = builder.with_secret_access_key(Self::SECRET_KEY);
+        builder.with_bucket_name(bucket).build().unwrap()
+    }
+
+    pub(crate) async fn create_bucket(&self, bucket: &str) {
+        let (store, root) = (self.store(bucket), Path::default());
+        let url = store.signed_url(reqwest::Method::PUT, &root, Duration::from_secs(600));
+        let url = url.await.unwrap();
+        let create = async || self.http.put(url.as_str()).send().await?.error_for_status();
+        wait_for("the bucket to be created", create).await;
+    }
+
+    /// Every object of a bucket, by its key.
+    pub(crate) async fn objects(&self, bucket: &str) -> BTreeMap<String, Bytes> {
+        let (store, mut objects) = (self.store(bucket), BTreeMap::new());
+        for object in store.list(None).try_collect::<Vec<_>>().await.unwrap() {
+            let content = store.get(&object.location).await.unwrap().bytes().await;
+            objects.insert(object.location.to_string(), content.unwrap());
+        }
+        objects
+    }
+}

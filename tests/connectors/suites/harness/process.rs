@@ -1,0 +1,252 @@
+//! A child process that can be stopped, killed and started again, and that never outlives the tests.
+
+use std::fmt::Debug;
+use std::fs::{self, File};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::{LazyLock, mpsc};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{Scratch, wait_for};
+
+/// The lines of a log that a failed test prints.
+const LOG_LINES: usize = 40;
+
+pub(super) fn is_root() -> bool {
+    rustix::process::geteuid().is_root()
+}
+
+pub(super) fn target_directory() -> PathBuf {
+    let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target");
+    std::env::var_os("CARGO_TARGET_DIR").map_or_else(default, PathBuf::from)
+}
+
+pub(super) fn servers_directory() -> PathBuf {
+    let default = || target_directory().join("servers");
+    std::env::var_os("ODEON_SERVERS_DIR").map_or_else(default, PathBuf::from)
+}
+
+/// The absolute path of something that `cargo xtask connectors` has installed, such as `postgresql/bin/psql`.
+pub(crate) fn installed(path: &str) -> String {
+    let path = servers_directory().join(path);
+    let hint = "is not installed; run the tests with `cargo xtask connectors`";
+    assert!(path.exists(), "{} {hint}", path.display());
+    path.to_str().unwrap().to_owned()
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+pub(crate) fn run(command: &mut Command) -> String {
+    let output = command.output();
+    let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let [out, errors] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
+    assert!(
+        output.status.success(),
+        "{command:?}: {}\n{out}{errors}",
+        output.status
+    );
+    out.into_owned()
+}
+
+/// Linux sends the parent-death signal when the spawning thread ends, so one lasting thread spawns every child.
+fn spawn_from_lasting_thread(command: Command) -> Child {
+    type Job = (Command, mpsc::Sender<std::io::Result<Child>>);
+    static JOBS: LazyLock<mpsc::Sender<Job>> = LazyLock::new(|| {
+        let (sender, jobs) = mpsc::channel::<Job>();
+        std::thread::spawn(move || {
+            for (mut command, reply) in jobs {
+                let _ = reply.send(command.spawn());
+            }
+        });
+        sender
+    });
+    let (reply, child) = mpsc::channel();
+    JOBS.send((command, reply)).unwrap();
+    child
+        .recv()
+        .unwrap()
+        .expect("failed to run setpriv, which is part of util-linux")
+}
+
+/// A program with its arguments, which may be running. Changes of the public fields apply at the next start.
+pub(crate) struct Process {
+    pub(crate) args: Vec<String>,
+    pub(crate) env: Vec<(String, String)>,
+    /// The signal for an orderly shutdown.
+    pub(super) stop_signal: Signal,
+    /// The signal that ends the process at the end of a test.
+    pub(super) drop_signal: Signal,
+    program: String,
+    directory: PathBuf,
+    is_unprivileged: bool,
+    child: Option<Child>,
+    logs: Scratch,
+}
+
+impl Process {
+    /// A program that runs in `directory` as the current user.
+    pub(crate) fn new(program: &str, directory: &Path) -> Self {
+        Self {
+            args: Vec::new(),
+            env: Vec::new(),
+            stop_signal: Signal::TERM,
+            drop_signal: Signal::KILL,
+            program: program.to_owned(),
+            directory: directory.to_owned(),
+            is_unprivileged: false,
+            child: None,
+            logs: Scratch::new(),
+        }
+    }
+
+    /// A program that runs as `nobody` if the tests run as root, which most servers reject.
+    pub(super) fn server(program: &str, directory: &Scratch) -> Self {
+        let mut process = Self::new(program, directory.path());
+        process.is_unprivileged = is_root();
+        process
+    }
+
+    pub(crate) fn add_args(&mut self, args: impl IntoIterator<Item = impl ToString>) -> &mut Self {
+        self.args
+            .extend(args.into_iter().map(|arg| arg.to_string()));
+        self
+    }
+
+    pub(crate) fn set_env(&mut self, name: &str, value: &str) -> &mut Self {
+        self.env.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new("setpriv");
+        if self.is_unprivileged {
+            command.args(["--reuid=nobody", "--regid=65534", "--clear-groups"]);
+            command.env("HOME", &self.directory);
+        }
+        let signal = if self.drop_signal == Signal::QUIT {
+            "QUIT"
+        } else {
+            "KILL"
+        };
+        command
+            .args(["--pdeathsig", signal, &self.program])
+            .args(&self.args);
+        command
+            .envs(self.env.iter().cloned())
+            .current_dir(&self.directory);
+        command
+    }
+
+    /// Starts the process, after killing it if it runs. Does not wait until it is ready.
+    pub(crate) fn spawn(&mut self) {
+        self.kill();
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.logs.file("log"))
+            .unwrap();
+        let mut command = self.command();
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
+        command.process_group(0);
+        self.child = Some(spawn_from_lasting_thread(command));
+    }
+
+    /// Waits until `probe` succeeds, and panics if the process exits first.
+    pub(super) async fn wait_ready<T, E: Debug>(
+        &mut self,
+        mut probe: impl AsyncFnMut() -> Result<T, E>,
+    ) {
+        wait_for(&format!("{} to start", self.program), async || {
+            assert!(self.is_running(), "{} exited while starting", self.program);
+            probe().await
+        })
+        .await;
+    }
+
+    pub(crate) fn is_running(&mut self) -> bool {
+        (self.child.as_mut()).is_some_and(|child| child.try_wait().unwrap().is_none())
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child
+            .as_ref()
+            .expect("the process is not running")
+            .id()
+    }
+
+    /// Shuts the process down in order, and waits until it has exited.
+    pub(crate) async fn stop(&mut self) {
+        self.signal(self.stop_signal);
+        let what = format!("{} to stop", self.program);
+        super::wait_until(&what, async || !self.is_running()).await;
+    }
+
+    /// Sends `SIGKILL` to the process and its children, and waits until it has exited.
+    pub(crate) fn kill(&mut self) {
+        if self.is_running() {
+            // A stopped process starts no more children, and does not release the ids of those that exit.
+            self.signal(Signal::STOP);
+            let children = self.proc_file(&format!("task/{}/children", self.pid()));
+            for child in children.split_whitespace() {
+                let _ = kill_process(Pid::from_raw(child.parse().unwrap()).unwrap(), Signal::KILL);
+            }
+        }
+        self.end(Signal::KILL);
+    }
+
+    /// Suspends the process with `SIGSTOP`.
+    pub(crate) fn freeze(&mut self) {
+        self.signal(Signal::STOP);
+    }
+
+    /// Resumes a frozen process.
+    pub(crate) fn thaw(&mut self) {
+        self.signal(Signal::CONT);
+    }
+
+    fn signal(&mut self, signal: Signal) {
+        if self.is_running() {
+            let _ = kill_process(Pid::from_child(self.child.as_ref().unwrap()), signal);
+        }
+    }
+
+    fn end(&mut self, signal: Signal) {
+        self.signal(signal);
+        self.thaw();
+        if let Some(mut child) = self.child.take() {
+            let _ = child.wait();
+        }
+    }
+
+    /// Everything that the process has printed, over all its starts.
+    pub(crate) fn log(&self) -> String {
+        String::from_utf8_lossy(&fs::read(self.logs.file("log")).unwrap_or_default()).into_owned()
+    }
+
+    fn proc_file(&self, name: &str) -> String {
+        fs::read_to_string(format!("/proc/{}/{name}", self.pid())).unwrap_or_default()
+    }
+
+    /// The largest resident memory since the last start, in KiB.
+    pub(crate) fn peak_memory_kib(&self) -> u64 {
+        let status = self.proc_file("status");
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+        line.unwrap().trim_end_matches("kB").trim().parse().unwrap()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let log = self.log();
+            let lines: Vec<_> = log.lines().collect();
+            let tail = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
+            eprintln!("--- end of the log of {} ---\n{tail}", self.program);
+        }
+        self.end(self.drop_signal);
+    }
+}

@@ -1,0 +1,155 @@
+//! A TCP proxy that injects faults between a connector and its server.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, JoinSet};
+
+use super::free_port;
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Faults {
+    /// Incremented to close the open connections.
+    generation: u64,
+    rejects: bool,
+    /// For requests and for responses, the number of forwarded bytes from which data is held.
+    limits: [Option<u64>; 2],
+}
+
+/// Forwards a loopback port to another. It runs on the test's runtime, so it stalls while the test blocks its thread.
+pub(crate) struct Proxy {
+    pub(crate) port: u16,
+    faults: watch::Sender<Faults>,
+    /// The bytes that were forwarded to the server, and to clients.
+    forwarded: Arc<[AtomicU64; 2]>,
+    task: JoinHandle<()>,
+}
+
+impl Proxy {
+    pub(crate) async fn to(server_port: u16) -> Self {
+        let port = free_port();
+        let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
+        let (faults, watched) = watch::channel(Faults::default());
+        let forwarded = Arc::<[AtomicU64; 2]>::default();
+        let counters = Arc::clone(&forwarded);
+        let task = tokio::spawn(async move {
+            let mut connections = JoinSet::new();
+            while let Ok((client, _)) = listener.accept().await {
+                connections.spawn(serve(
+                    client,
+                    server_port,
+                    watched.clone(),
+                    Arc::clone(&counters),
+                ));
+            }
+        });
+        Self {
+            port,
+            faults,
+            forwarded,
+            task,
+        }
+    }
+
+    /// Closes the open connections, and discards the data that they hold. New ones are not affected.
+    pub(crate) fn cut(&self) {
+        self.faults.send_modify(|faults| faults.generation += 1);
+    }
+
+    /// Closes the open connections, and every new one until [`heal`](Self::heal).
+    pub(crate) fn reject(&self) {
+        self.faults.send_modify(|faults| faults.rejects = true);
+    }
+
+    /// Keeps connections open but forwards nothing, like a network partition.
+    pub(crate) fn block(&self) {
+        self.faults
+            .send_modify(|faults| faults.limits = [Some(0); 2]);
+    }
+
+    /// Forwards requests but no responses, so that the server acts and the client does not learn of it.
+    pub(crate) fn block_responses(&self) {
+        self.block_responses_after(0);
+    }
+
+    /// Holds responses once [`response_bytes`](Self::response_bytes) has reached `total`.
+    pub(crate) fn block_responses_after(&self, total: u64) {
+        self.faults
+            .send_modify(|faults| faults.limits[1] = Some(total));
+    }
+
+    /// Ends all faults. Blocked connections continue where they stopped.
+    pub(crate) fn heal(&self) {
+        self.faults.send_modify(|faults| {
+            *faults = Faults {
+                generation: faults.generation,
+                ..Faults::default()
+            }
+        });
+    }
+
+    pub(crate) fn request_bytes(&self) -> u64 {
+        self.forwarded[0].load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn response_bytes(&self) -> u64 {
+        self.forwarded[1].load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn serve(
+    client: TcpStream,
+    port: u16,
+    faults: watch::Receiver<Faults>,
+    counters: Arc<[AtomicU64; 2]>,
+) {
+    let (mut closing, generation) = (faults.clone(), faults.borrow().generation);
+    let forward_both = async {
+        let server = TcpStream::connect(("127.0.0.1", port)).await?;
+        client.set_nodelay(true).and(server.set_nodelay(true))?;
+        let ((from_client, to_client), (from_server, to_server)) =
+            (client.into_split(), server.into_split());
+        tokio::try_join!(
+            forward(from_client, to_server, faults.clone(), 0, &counters[0]),
+            forward(from_server, to_client, faults.clone(), 1, &counters[1]),
+        )
+    };
+    tokio::select! {
+        biased;
+        _ = closing.wait_for(|faults| faults.rejects || faults.generation != generation) => {}
+        _ = forward_both => {}
+    }
+}
+
+async fn forward(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    mut faults: watch::Receiver<Faults>,
+    direction: usize,
+    counter: &AtomicU64,
+) -> std::io::Result<()> {
+    let mut buffer = vec![0; 16 * 1024];
+    loop {
+        let read = from.read(&mut buffer).await;
+        let is_below = |limit| counter.load(Ordering::Relaxed) < limit;
+        let _ = faults
+            .wait_for(|faults| faults.limits[direction].is_none_or(is_below))
+            .await;
+        let length = read?;
+        if length == 0 {
+            return Ok(());
+        }
+        to.write_all(&buffer[..length]).await?;
+        counter.fetch_add(length as u64, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,40 @@
+//! Waiting for a condition, with a timeout.
+
+use std::fmt::Debug;
+use std::time::{Duration, Instant};
+
+/// Generous, because debug builds and servers may share few cores.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(180);
+const LONGEST_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Calls `check` until it returns `Ok`. After the timeout, it panics with `what` and the last error.
+pub(crate) async fn wait_for<T, E: Debug>(
+    what: &str,
+    check: impl AsyncFnMut() -> Result<T, E>,
+) -> T {
+    wait_within(TIMEOUT, what, check).await
+}
+
+/// Calls `check` until it returns true.
+pub(crate) async fn wait_until(what: &str, mut check: impl AsyncFnMut() -> bool) {
+    wait_for(what, async || check().await.then_some(()).ok_or(false)).await;
+}
+
+/// [`wait_for`] with another timeout.
+pub(crate) async fn wait_within<T, E: Debug>(
+    timeout: Duration,
+    what: &str,
+    mut check: impl AsyncFnMut() -> Result<T, E>,
+) -> T {
+    let (start, mut interval) = (Instant::now(), Duration::from_millis(20));
+    loop {
+        match check().await {
+            Ok(value) => return value,
+            Err(last) if start.elapsed() > timeout => {
+                panic!("timed out after {timeout:?} waiting for {what}; last result: {last:?}")
+            }
+            Err(_) => tokio::time::sleep(interval).await,
+        }
+        interval = LONGEST_INTERVAL.min(interval * 2);
+    }
+}

@@ -1,0 +1,146 @@
+//! Installs servers into a directory, from conda-forge or from Debian's packages. Nothing is installed system-wide.
+
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use crate::sh::{self, Result};
+
+/// Marks a complete installation.
+const INSTALLED: &str = ".installed";
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Server {
+    Postgres,
+    MySql,
+    MariaDb,
+    Minio,
+    OpenSearch,
+    Mosquitto,
+    Sysbench,
+}
+
+type Installer = fn(&Path, &str) -> Result<()>;
+
+impl Server {
+    /// The server's directory, how it is installed, and its packages.
+    fn recipe(self) -> (&'static str, Installer, &'static str) {
+        match self {
+            Self::Postgres => ("postgresql", conda_forge, "postgresql=18"),
+            Self::MySql => ("mysql", conda_forge, "mysql-server=8.4 mysql-client=8.4"),
+            Self::Minio => ("minio", conda_forge, "minio-server"),
+            Self::OpenSearch => ("opensearch", opensearch, "opensearch=3"),
+            Self::Mosquitto => ("mosquitto", conda_forge, "mosquitto=2"),
+            Self::MariaDb => (
+                "mariadb",
+                debian,
+                "mariadb-server mariadb-server-core mariadb-client-core libmariadb3 libaio1 libnuma1 liburing2",
+            ),
+            Self::Sysbench => (
+                "sysbench",
+                debian,
+                "sysbench libluajit2-5.1-2 libluajit2-5.1-common libmariadb3 libpq5 libaio1",
+            ),
+        }
+    }
+
+    /// Installs the server below `servers`, unless it is there.
+    pub(super) fn install(self, servers: &Path) -> Result<()> {
+        let (name, installer, packages) = self.recipe();
+        let prefix = servers.join(name);
+        fs::create_dir_all(servers)?;
+        check_reachable(servers)?;
+        let lock = File::create(servers.join(format!("{name}.lock")))?;
+        lock.lock()?;
+        if prefix.join(INSTALLED).exists() {
+            return Ok(());
+        }
+        eprintln!("installing {packages} in {}", prefix.display());
+        installer(&prefix, packages)?;
+        Ok(fs::write(prefix.join(INSTALLED), packages)?)
+    }
+}
+
+/// The tests of root run the servers as `nobody`, who must be able to reach their files.
+fn check_reachable(servers: &Path) -> Result<()> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    for directory in servers.canonicalize()?.ancestors() {
+        if directory.metadata()?.permissions().mode() & 0o001 == 0 {
+            return Err(format!(
+                "the servers run as the user nobody, who cannot enter {}; set ODEON_SERVERS_DIR to another directory",
+                directory.display()
+            )
+            .into());
+        }
+    }
+    Ok(())
+}
+
+fn require(program: &str, advice: &str) -> Result<()> {
+    match Command::new(program).arg("--version").output() {
+        Ok(_) => Ok(()),
+        Err(error) => Err(format!("cannot run {program}: {error}. {advice}").into()),
+    }
+}
+
+fn conda_forge(prefix: &Path, packages: &str) -> Result<()> {
+    let advice = "It installs the servers from conda-forge. Put it on the PATH: see https://mamba.readthedocs.io";
+    require("micromamba", advice)?;
+    let mut micromamba = Command::new("micromamba");
+    micromamba.args([
+        "create",
+        "--yes",
+        "--quiet",
+        "--override-channels",
+        "--channel",
+        "conda-forge",
+    ]);
+    micromamba
+        .arg("--prefix")
+        .arg(prefix)
+        .args(packages.split(' '));
+    sh::run(micromamba.stdin(Stdio::null()))
+}
+
+fn opensearch(prefix: &Path, packages: &str) -> Result<()> {
+    conda_forge(prefix, packages)?;
+    // The package lacks these empty directories, and the server does not start without them.
+    for directory in ["plugins", "extensions"] {
+        fs::create_dir_all(prefix.join("libexec/opensearch").join(directory))?;
+    }
+    Ok(())
+}
+
+/// Unpacks the packages, because installing them would start a service.
+fn debian(prefix: &Path, packages: &str) -> Result<()> {
+    require(
+        "apt-get",
+        "MariaDB and sysbench come from the packages of Debian 12",
+    )?;
+    let downloads = prefix.join("downloads");
+    fs::create_dir_all(&downloads)?;
+    let download = || {
+        let mut apt = Command::new("apt-get");
+        sh::run(
+            apt.args(["download", "-qq"])
+                .args(packages.split(' '))
+                .current_dir(&downloads),
+        )
+    };
+    download().or_else(|_| {
+        sh::run(Command::new("apt-get").args(["update", "-qq"]))?;
+        download()
+    })?;
+    for package in fs::read_dir(&downloads)? {
+        sh::run(
+            Command::new("dpkg")
+                .arg("-x")
+                .arg(package?.path())
+                .arg(prefix),
+        )?;
+    }
+    Ok(fs::remove_dir_all(downloads)?)
+}
