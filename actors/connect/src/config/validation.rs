@@ -170,7 +170,7 @@ impl Review {
             PluginKind::Source => &["producer.override.", "topic.creation."],
             _ => &["producer.override.", "consumer.override."],
         };
-        if self.keys.iter().any(|(_, known)| known.is_named(key))
+        if self.keys.iter().any(|(_, known)| known.covers(key))
             || prefixes.iter().any(|prefix| key.starts_with(prefix))
         {
             return None;

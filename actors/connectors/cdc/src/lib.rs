@@ -1,4 +1,41 @@
 //! Debezium's change events and transforms for Odeon Connect.
+//!
+//! The crate holds what the change data capture (CDC) sources share. It does no I/O.
+//!
+//! | A source | uses |
+//! |---|---|
+//! | flattens the common keys into its configuration, and checks them | [`CommonConfig`], which gives [`Settings`] |
+//! | maps column types to schemas and values | [`logical`], [`temporal`], [`DecimalMode`], [`BinaryMode`] |
+//! | describes each captured table once | [`Emitter::table`] |
+//! | turns row changes into records | [`Emitter::emit`], into [`Events`] |
+//! | marks and resumes a snapshot | [`SnapshotMarker`], [`SnapshotPosition`] |
+//! | counts values that a default setting changes | [`Losses`] |
+
+mod config;
+mod emitter;
+mod filter;
+pub mod logical;
+mod losses;
+mod modes;
+mod names;
+mod settings;
+mod snapshot;
+mod table;
+pub mod temporal;
+#[cfg(test)]
+mod tests;
+mod transactions;
+mod unsupported;
+
+pub use config::{CommonConfig, OtherKeys, SnapshotMode};
+pub use emitter::{Change, Emitter, Events, Origin};
+pub use filter::NameFilter;
+pub use losses::{Loss, Losses};
+pub use modes::{BinaryMode, DecimalFormat, DecimalMode};
+pub use settings::{Flavor, Settings};
+pub use snapshot::{SnapshotMark, SnapshotMarker, SnapshotPosition};
+pub use table::{Column, Table};
+pub use unsupported::reject_unsupported;
 
 use odeon_connect::Plugin;
 

@@ -95,6 +95,13 @@ impl ConfigKey {
         self.name == name || self.aliases.iter().any(|alias| alias == name)
     }
 
+    /// Returns whether the key stands for `name`. A key that ends in `*` documents all that start like it, which a
+    /// configuration reads through a flattened map.
+    pub fn covers(&self, name: &str) -> bool {
+        let start = self.name.strip_suffix('*');
+        self.is_named(name) || start.is_some_and(|start| name.starts_with(start))
+    }
+
     /// Describes the allowed values, such as "an integer from 1 to 10".
     pub fn expected(&self) -> String {
         let kind = self.item_kind.unwrap_or(self.kind);

@@ -1,0 +1,105 @@
+//! Values that Debezium's default settings change. They are changed here too, but counted and reported.
+
+use odeon_connect::TaskContext;
+
+/// A way in which an event differs from the row in the database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Loss {
+    /// The value converter replaces a NULL with the column's default. The emitter counts these.
+    NullReplaced,
+    /// A `BIGINT UNSIGNED` of 2^63 or more became negative.
+    UnsignedWrapped,
+    /// A year below 100 was moved into 1970 to 2069.
+    YearAdjusted,
+    /// A decimal NaN or infinity, or a decimal with too many digits, became null.
+    DecimalDropped,
+    /// A date or time that its type cannot hold became null, or the epoch.
+    TimeDropped,
+    /// An array with several dimensions was flattened.
+    ArrayFlattened,
+    /// The log lacks a large value that did not change, and its type has no placeholder.
+    UnchangedDropped,
+    /// The log lacks a column of a deleted row's key.
+    KeyIncomplete,
+}
+
+impl Loss {
+    /// The name of the counter, what happens, and how to avoid it.
+    fn describe(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Self::NullReplaced => (
+                "nulls_replaced_by_default",
+                "the JSON converter writes the column's default for a NULL",
+                "set value.converter.replace.null.with.default=false",
+            ),
+            Self::UnsignedWrapped => (
+                "unsigned_values_wrapped",
+                "a BIGINT UNSIGNED value of 2^63 or more is written as a negative number",
+                "set bigint.unsigned.handling.mode=precise",
+            ),
+            Self::YearAdjusted => (
+                "years_adjusted",
+                "a year below 100 is written as a year from 1970 to 2069",
+                "set enable.time.adjuster=false",
+            ),
+            Self::DecimalDropped => (
+                "decimals_dropped",
+                "a decimal that is NaN, infinite or too long is written as null, or as zero in a required column",
+                "set decimal.handling.mode=string",
+            ),
+            Self::TimeDropped => (
+                "times_dropped",
+                "a date or time that its type cannot hold is written as null, or as the epoch in a required column",
+                "choose a time.precision.mode with a wider range",
+            ),
+            Self::ArrayFlattened => (
+                "arrays_flattened",
+                "an array with several dimensions is written with one",
+                "store it as JSON, or exclude the column",
+            ),
+            Self::UnchangedDropped => (
+                "unchanged_values_dropped",
+                "a large value that an update did not change is written as null, because its type has no placeholder",
+                "run ALTER TABLE ... REPLICA IDENTITY FULL",
+            ),
+            Self::KeyIncomplete => (
+                "incomplete_keys",
+                "a delete has a wrong key, because the key's columns are not in the table's replica identity",
+                "run ALTER TABLE ... REPLICA IDENTITY FULL",
+            ),
+        }
+    }
+}
+
+/// Counts each [`Loss`] in the task's status, and warns at the first of each kind. Clones share the counts.
+#[derive(Debug, Clone)]
+pub struct Losses {
+    task: TaskContext,
+}
+
+impl Losses {
+    /// Starts counting for a task.
+    pub fn new(task: &TaskContext) -> Self {
+        Self { task: task.clone() }
+    }
+
+    /// Counts one changed value.
+    pub fn count(&self, loss: Loss, table: &str, column: &str) {
+        let (counter, effect, remedy) = loss.describe();
+        if self.task.count_event(counter, 1) == 1 {
+            tracing::warn!(
+                connector = self.task.connector(),
+                table = ?table,
+                column = ?column,
+                counter,
+                "change events differ from the database: {effect}; to avoid it, {remedy}"
+            );
+        }
+    }
+
+    /// The number of values changed in this way so far.
+    pub fn total(&self, loss: Loss) -> u64 {
+        self.task.count_event(loss.describe().0, 0)
+    }
+}

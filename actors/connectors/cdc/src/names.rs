@@ -1,0 +1,49 @@
+//! The names of topics, schemas and fields.
+
+use crate::config::NameAdjustment;
+
+const MAX_TOPIC_BYTES: usize = 249;
+
+pub(crate) fn is_topic_character(character: char) -> bool {
+    character.is_ascii_alphanumeric() || matches!(character, '.' | '_' | '-')
+}
+
+/// Replaces what a topic's name cannot contain.
+pub(crate) fn topic(name: &str) -> String {
+    let mut topic = replace(name, is_topic_character);
+    topic.truncate(MAX_TOPIC_BYTES);
+    topic
+}
+
+/// Writes an underscore for each UTF-16 code unit of a character that is not allowed, as Java code does.
+fn replace(name: &str, is_allowed: impl Fn(char) -> bool) -> String {
+    let replaced = name.chars().flat_map(|character| {
+        let kept = if is_allowed(character) {
+            character
+        } else {
+            '_'
+        };
+        std::iter::repeat_n(kept, character.len_utf16())
+    });
+    replaced.collect()
+}
+
+impl NameAdjustment {
+    /// Adjusts a name without dots.
+    pub(crate) fn field(self, name: &str) -> String {
+        if self == Self::None {
+            return name.to_owned();
+        }
+        let adjusted = replace(name, |character| character.is_ascii_alphanumeric());
+        match adjusted.starts_with(|first: char| first.is_ascii_digit()) {
+            true => format!("_{adjusted}"),
+            false => adjusted,
+        }
+    }
+
+    /// Adjusts each part of a dotted name.
+    pub(crate) fn schema(self, name: &str) -> String {
+        let parts: Vec<_> = name.split('.').map(|part| self.field(part)).collect();
+        parts.join(".")
+    }
+}

@@ -1,0 +1,229 @@
+//! The common keys, checked and compiled.
+
+use std::time::Duration;
+
+use odeon_connect::{ConfigError, Properties, json};
+use serde_json::Value as Json;
+
+use crate::config::{NameAdjustment, Skipped};
+use crate::filter::Patterns;
+use crate::table::Mask;
+use crate::temporal::TimePrecision;
+use crate::{
+    BinaryMode, CommonConfig, DecimalMode, NameFilter, SnapshotMode, names, reject_unsupported,
+    unsupported,
+};
+
+/// The most asterisks that `column.mask.with.N.chars` writes.
+const MAX_MASK_LENGTH: usize = 1 << 16;
+
+/// The Debezium connector that a source stands in for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flavor {
+    /// `io.debezium.connector.postgresql`.
+    Postgres,
+    /// `io.debezium.connector.mysql`.
+    MySql,
+    /// `io.debezium.connector.mariadb`.
+    MariaDb,
+}
+
+impl Flavor {
+    /// The value of `source.connector`, and the last part of the Java package.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Postgres => "postgresql",
+            Self::MySql => "mysql",
+            Self::MariaDb => "mariadb",
+        }
+    }
+}
+
+/// The common settings of a source. A namespace is a schema in PostgreSQL and a database in MySQL.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// The connector that the source stands in for.
+    pub flavor: Flavor,
+    /// `topic.prefix`.
+    pub topic_prefix: String,
+    /// `snapshot.mode`, never one of the older names.
+    pub snapshot_mode: SnapshotMode,
+    /// `decimal.handling.mode`.
+    pub decimals: DecimalMode,
+    /// `time.precision.mode`.
+    pub times: TimePrecision,
+    /// `binary.handling.mode`.
+    pub binaries: BinaryMode,
+    pub(crate) delimiter: String,
+    tables: NameFilter,
+    snapshot_tables: NameFilter,
+    pub(crate) columns: NameFilter,
+    pub(crate) masks: Vec<(Patterns, Mask)>,
+    /// One expression for each column of `message.key.columns`, in order.
+    pub(crate) key_columns: Vec<Patterns>,
+    pub(crate) tombstones: bool,
+    pub(crate) skipped: Vec<Skipped>,
+    pub(crate) skips_unchanged: bool,
+    pub(crate) schema_names: NameAdjustment,
+    pub(crate) field_names: NameAdjustment,
+    pub(crate) heartbeat_interval: Duration,
+    pub(crate) heartbeat_topic: String,
+    pub(crate) context_headers: bool,
+}
+
+impl CommonConfig {
+    /// Checks the keys, and rejects those of Debezium's common keys that are not implemented.
+    ///
+    /// # Errors
+    /// The key that is wrong, and why.
+    pub fn settings(&self, flavor: Flavor) -> Result<Settings, ConfigError> {
+        let other_keys = &self.other_keys.0;
+        let (default_times, naming) = match flavor {
+            Flavor::Postgres => (
+                TimePrecision::Adaptive,
+                "io.debezium.schema.SchemaTopicNamingStrategy",
+            ),
+            Flavor::MySql | Flavor::MariaDb => (
+                TimePrecision::AdaptiveTimeMicroseconds,
+                "io.debezium.schema.DefaultTopicNamingStrategy",
+            ),
+        };
+        reject_unsupported(other_keys, unsupported::COMMON)?;
+        reject_unsupported(other_keys, &[("topic.naming.strategy", naming)])?;
+        let Some(prefix) = either(&self.topic_prefix, &self.database_server_name) else {
+            let message = "Missing required configuration \"topic.prefix\": expected the start of the topics' names";
+            return Err(ConfigError::new("topic.prefix", message));
+        };
+        let delimiter = topic_part("topic.delimiter", &self.topic_delimiter)?;
+        let heartbeats = either(&self.topic_heartbeat_prefix, &self.heartbeat_topics_prefix);
+        let heartbeats = heartbeats.unwrap_or("__debezium-heartbeat");
+        let heartbeats = topic_part("topic.heartbeat.prefix", heartbeats)?;
+        Ok(Settings {
+            flavor,
+            topic_prefix: topic_part("topic.prefix", prefix)?,
+            snapshot_mode: match self.snapshot_mode {
+                SnapshotMode::Never | SnapshotMode::SchemaOnly => SnapshotMode::NoData,
+                mode => mode,
+            },
+            decimals: self.decimal_handling_mode,
+            times: self.time_precision_mode.unwrap_or(default_times),
+            binaries: self.binary_handling_mode,
+            tables: NameFilter::new(
+                "table",
+                either(&self.table_include_list, &self.table_whitelist),
+                either(&self.table_exclude_list, &self.table_blacklist),
+            )?,
+            snapshot_tables: NameFilter::including(
+                "snapshot.include.collection.list",
+                self.snapshot_include_collection_list.as_deref(),
+            )?,
+            columns: NameFilter::new(
+                "column",
+                either(&self.column_include_list, &self.column_whitelist),
+                either(&self.column_exclude_list, &self.column_blacklist),
+            )?,
+            masks: masks(other_keys)?,
+            key_columns: key_columns(self.message_key_columns.as_deref().unwrap_or_default())?,
+            tombstones: self.tombstones_on_delete,
+            skipped: self.skipped_operations.clone(),
+            skips_unchanged: self.skip_messages_without_change,
+            schema_names: self.schema_name_adjustment_mode,
+            field_names: self.field_name_adjustment_mode,
+            heartbeat_interval: Duration::from_millis(self.heartbeat_interval_ms),
+            heartbeat_topic: match either(&self.topic_heartbeat_name, &None) {
+                Some(name) => topic_part("topic.heartbeat.name", name)?,
+                None => [&heartbeats, &delimiter, prefix].concat(),
+            },
+            delimiter,
+            context_headers: self.extended_headers_enabled,
+        })
+    }
+}
+
+impl Settings {
+    /// The source partition under which Debezium stores its position.
+    pub fn partition(&self) -> Json {
+        json!({"server": self.topic_prefix})
+    }
+
+    /// `heartbeat.interval.ms`, unless heartbeats are off.
+    pub fn heartbeat_interval(&self) -> Option<Duration> {
+        Some(self.heartbeat_interval).filter(|interval| !interval.is_zero())
+    }
+
+    /// Whether the table lists let a table through. The source checks its own lists of namespaces.
+    pub fn captures(&self, namespace: &str, table: &str) -> bool {
+        self.tables.accepts(&format!("{namespace}.{table}"))
+    }
+
+    /// Whether a snapshot reads a table that is captured.
+    pub fn snapshots(&self, namespace: &str, table: &str) -> bool {
+        self.snapshot_tables
+            .accepts(&format!("{namespace}.{table}"))
+    }
+
+    /// The topic whose name is `topic.prefix` and these parts.
+    pub fn topic(&self, parts: &[&str]) -> String {
+        names::topic(
+            &[&[&*self.topic_prefix], parts]
+                .concat()
+                .join(&self.delimiter),
+        )
+    }
+}
+
+/// The value of a key, or else of its older name. An empty value counts as unset.
+fn either<'a>(new: &'a Option<String>, old: &'a Option<String>) -> Option<&'a str> {
+    let mut values = [new, old].into_iter().flatten();
+    values.find(|value| !value.is_empty()).map(String::as_str)
+}
+
+fn topic_part(key: &str, value: &str) -> Result<String, ConfigError> {
+    if value.chars().all(names::is_topic_character) {
+        return Ok(value.to_owned());
+    }
+    let reason = "expected only letters, digits, dots, hyphens and underscores";
+    Err(ConfigError::invalid(key, value, reason))
+}
+
+fn masks(properties: &Properties) -> Result<Vec<(Patterns, Mask)>, ConfigError> {
+    let mut masks = Vec::new();
+    for (key, columns) in properties {
+        let masked = key.strip_prefix("column.mask.with.");
+        let Some(rest) = masked.or(key.strip_prefix("column.truncate.to.")) else {
+            continue;
+        };
+        let length = rest.strip_suffix(".chars").and_then(|n| n.parse().ok());
+        let mask = match (masked, length) {
+            (Some(_), Some(length @ ..=MAX_MASK_LENGTH)) => {
+                Mask::Replace("*".repeat(length).into())
+            }
+            (None, Some(length)) => Mask::Truncate(length),
+            _ => {
+                let message = format!(
+                    "{key} must end in a length and .chars; a mask has at most {MAX_MASK_LENGTH} characters"
+                );
+                return Err(ConfigError::new(key, message));
+            }
+        };
+        masks.push((Patterns::parse(key, columns)?, mask));
+    }
+    Ok(masks)
+}
+
+fn key_columns(text: &str) -> Result<Vec<Patterns>, ConfigError> {
+    const KEY: &str = "message.key.columns";
+    let mut patterns = Vec::new();
+    for entry in text.split(';').filter(|entry| !entry.trim().is_empty()) {
+        let invalid = || ConfigError::invalid(KEY, entry, "expected SCHEMA.TABLE:COLUMN,COLUMN");
+        let (table, columns) = entry.rsplit_once(':').ok_or_else(invalid)?;
+        for column in columns.split(',').map(str::trim) {
+            if column.is_empty() {
+                return Err(invalid());
+            }
+            let pattern = format!(r"(?:{})\.(?:{column})", table.trim());
+            patterns.push(Patterns::parse(KEY, &pattern)?);
+        }
+    }
+    Ok(patterns)
+}
