@@ -1,8 +1,43 @@
-//! Change data capture from PostgreSQL for Odeon Connect.
+//! Change data capture from PostgreSQL for Odeon Connect, with the configuration and events of Debezium's connector.
+//!
+//! | Part | Modules |
+//! |---|---|
+//! | The connector, and the background task that reads for it | `source`, `reader`, `snapshot`, `stream` |
+//! | The server's state | `catalog`, `publication`, `slot`, `check` |
+//! | The wire protocol, because `tokio-postgres` has no replication mode | `session` |
+//! | Pure decoding | `pgoutput`, `position`, `types`, `values`, `defaults`, `table` |
+//! | Connections for other connectors | [`connection`] |
+//!
+//! The slot is never told of a position that Kafka has not committed. A slot that is ahead of the stored position
+//! therefore proves that changes are missing.
+
+mod catalog;
+mod check;
+mod config;
+pub mod connection;
+mod defaults;
+mod fuzz;
+mod pgoutput;
+mod position;
+mod publication;
+mod reader;
+mod session;
+mod slot;
+mod snapshot;
+mod source;
+mod stream;
+mod table;
+#[cfg(test)]
+mod tests;
+mod types;
+mod values;
+
+#[doc(hidden)]
+pub use fuzz::decode_anything;
 
 use odeon_connect::Plugin;
 
 /// The plugins of this crate, to add to a worker.
 pub fn plugins() -> Vec<Plugin> {
-    Vec::new()
+    vec![Plugin::source::<source::PostgresSource>()]
 }

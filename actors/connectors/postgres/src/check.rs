@@ -1,0 +1,122 @@
+//! Validation against the server: what would keep the connector from working, and what fixes it.
+
+use odeon_connect::{ConfigError, ConnectError, Result, TaskContext};
+use odeon_connect_cdc::SnapshotMode;
+
+use crate::catalog::{self, Server, list};
+use crate::config::Options;
+use crate::connection::quote;
+use crate::publication::{self, Publication};
+use crate::session::{Mode, Session};
+use crate::slot::Slot;
+
+const OLDEST_VERSION: u32 = 130_000;
+const FAILOVER_VERSION: u32 = 170_000;
+
+/// Changes nothing on the server.
+pub(crate) async fn check(options: &Options, task: &TaskContext) -> Vec<ConfigError> {
+    let mut errors = Vec::new();
+    if let Err(error) = collect(options, task, &mut errors).await {
+        errors.push(connection_error(&error));
+    }
+    errors
+}
+
+/// The settings of the server that rule the connector out.
+pub(crate) fn server_errors(options: &Options, server: &Server) -> Vec<ConfigError> {
+    let mut errors = Vec::new();
+    let major = server.version / 10_000;
+    if server.version < OLDEST_VERSION {
+        let message =
+            format!("the server is PostgreSQL {major}, but the connector needs 13 or later");
+        errors.push(ConfigError::new("database.hostname", message));
+    }
+    if options.streams() && server.wal_level != "logical" {
+        let message = format!(
+            "the server's wal_level is {}, but change data capture needs logical; \
+             run ALTER SYSTEM SET wal_level = logical and restart the server",
+            server.wal_level
+        );
+        errors.push(ConfigError::new("database.hostname", message));
+    }
+    if options.slot_failover && server.version < FAILOVER_VERSION {
+        let message =
+            format!("slot.failover needs PostgreSQL 17 or later, but the server is {major}");
+        errors.push(ConfigError::new("slot.failover", message));
+    }
+    errors
+}
+
+async fn collect(
+    options: &Options,
+    task: &TaskContext,
+    errors: &mut Vec<ConfigError>,
+) -> Result<()> {
+    let connect =
+        |mode| Session::connect(&options.connection, task, mode, "odeon-connect validation");
+    let mut session = connect(Mode::Sql).await?;
+    let server = catalog::server(&mut session).await?;
+    errors.extend(server_errors(options, &server));
+    if server.version < OLDEST_VERSION {
+        return Ok(());
+    }
+    let user = quote(&options.connection.user);
+    let tables = catalog::tables(&mut session, None).await?;
+    let publication = Publication::read(&mut session, &options.publication).await?;
+    if options.streams() {
+        match connect(Mode::Replication).await {
+            Ok(replication) => replication.close().await,
+            Err(error) if error.to_string().contains("SQLSTATE 42501") => {
+                let message = format!(
+                    "user {user} may not use replication; run ALTER ROLE {user} REPLICATION"
+                );
+                errors.push(ConfigError::new("database.user", message));
+            }
+            Err(error) => errors.push(connection_error(&error)),
+        }
+        let problem = match Slot::read(&mut session, &options.slot).await? {
+            Some(slot) => slot.mismatch(options),
+            None => (server.free_slots <= 0).then(|| {
+                "the server has no free replication slot; drop an unused one with pg_drop_replication_slot, \
+                 or raise max_replication_slots and restart the server"
+                    .to_owned()
+            }),
+        };
+        errors.extend(problem.map(|message| ConfigError::new("slot.name", message)));
+        errors.extend(publication::plan(options, &server, publication.as_ref(), &tables).err());
+    }
+    if options.common.snapshot_mode != SnapshotMode::NoData {
+        let publication = publication.unwrap_or_default();
+        let read = crate::snapshot::select(options, &publication, &tables);
+        let unreadable: Vec<_> = read
+            .iter()
+            .filter(|(table, _)| !table.is_readable)
+            .map(|(table, _)| &table.name)
+            .collect();
+        if let Some(first) = unreadable.first() {
+            let message = format!(
+                "user {user} cannot read every table of the snapshot; run GRANT USAGE ON SCHEMA {} TO {user} \
+                 and GRANT SELECT ON {} TO {user}",
+                quote(&first.schema),
+                list(unreadable.iter().copied())
+            );
+            errors.push(ConfigError::new("database.user", message));
+        }
+    }
+    session.close().await;
+    Ok(())
+}
+
+/// Files an error under the key that most likely causes it.
+fn connection_error(error: &ConnectError) -> ConfigError {
+    let message = error.to_string();
+    let causes = [
+        ("SQLSTATE 28P01", "database.password"),
+        ("SQLSTATE 28000", "database.user"),
+        ("SQLSTATE 42501", "database.user"),
+        ("SQLSTATE 3D000", "database.dbname"),
+        ("TLS", "database.sslmode"),
+    ];
+    let cause = causes.into_iter().find(|(sign, _)| message.contains(sign));
+    ConfigError::new(cause.map_or("database.hostname", |(_, key)| key), message)
+}

@@ -1,0 +1,119 @@
+//! The stored position, in the form of Debezium's offsets.
+
+use std::fmt;
+
+use odeon_connect::{ConnectError, Result, json};
+use odeon_connect_cdc::SnapshotPosition;
+use serde::Deserialize;
+use serde_json::Value as Json;
+
+/// A position in the write-ahead log. It is displayed and deserialized in PostgreSQL's form, `16/B374D848`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Lsn(pub(crate) u64);
+
+impl fmt::Display for Lsn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:X}/{:X}", self.0 >> 32, self.0 as u32)
+    }
+}
+
+impl TryFrom<String> for Lsn {
+    type Error = ConnectError;
+
+    fn try_from(text: String) -> Result<Self> {
+        let half = |half| u32::from_str_radix(half, 16).ok().map(u64::from);
+        let halves = text.split_once('/');
+        let lsn = halves.and_then(|(high, low)| Some(Self(half(high)? << 32 | half(low)?)));
+        lsn.ok_or_else(|| ConnectError::fatal(format!("{text:?} is not a log sequence number")))
+    }
+}
+
+/// Names a change. The changes of a transaction are in the order of their LSNs, and a `COPY` gives many the same one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ChangeId {
+    pub(crate) xid: u32,
+    pub(crate) lsn: Lsn,
+    /// Its number among the changes at this LSN, from 1.
+    pub(crate) ordinal: u64,
+}
+
+impl ChangeId {
+    /// The id of the change that follows `previous`.
+    pub(crate) fn after(previous: Option<Self>, xid: u32, lsn: Lsn) -> Self {
+        let same = previous.filter(|previous| (previous.xid, previous.lsn) == (xid, lsn));
+        let ordinal = same.map_or(1, |previous| previous.ordinal + 1);
+        Self { xid, lsn, ordinal }
+    }
+
+    /// Whether `other` is this change or an earlier one of the same transaction.
+    pub(crate) fn covers(self, other: Self) -> bool {
+        self.xid == other.xid && (other.lsn, other.ordinal) <= (self.lsn, self.ordinal)
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Position {
+    /// Where streaming starts: every transaction that committed before it is complete in the topics.
+    pub(crate) commit: Lsn,
+    /// The last change that was written of the transaction after `commit`. The server sends that transaction again.
+    pub(crate) change: Option<ChangeId>,
+    pub(crate) snapshot: Option<SnapshotPosition>,
+    /// A random name that the connector's tasks share. It identifies their sessions on the server.
+    pub(crate) owner: Option<String>,
+}
+
+impl Position {
+    pub(crate) fn read(offset: &Json) -> Result<Self> {
+        // Java writes an LSN as a signed number.
+        let number = |key: &str| {
+            offset[key]
+                .as_u64()
+                .or(offset[key].as_i64().map(|n| n as u64))
+        };
+        let Some(lsn) = number("lsn").or(number("lsn_commit")).map(Lsn) else {
+            return Err(ConnectError::fatal(
+                "the stored position has no number under \"lsn\"; stop the connector and alter or reset its offsets",
+            ));
+        };
+        let is_change = match offset["messageType"].as_str() {
+            Some(kind) => matches!(kind, "INSERT" | "UPDATE" | "DELETE" | "TRUNCATE"),
+            None => number("lsn_proc").is_some(),
+        };
+        let change = |xid| ChangeId {
+            xid: xid as u32,
+            lsn,
+            ordinal: number("lsn_events_processed").unwrap_or(1),
+        };
+        Ok(Self {
+            commit: number("lsn_commit").map_or(lsn, Lsn),
+            change: number("txId").filter(|_| is_change).map(change),
+            snapshot: SnapshotPosition::read(offset),
+            owner: offset["owner"].as_str().map(str::to_owned),
+        })
+    }
+
+    pub(crate) fn offset(&self) -> Json {
+        let lsn = self.change.map_or(self.commit, |change| change.lsn).0;
+        let mut offset = json!({"lsn": lsn, "lsn_proc": lsn, "lsn_commit": self.commit.0, "messageType": "COMMIT"});
+        if let Some(change) = self.change {
+            // Debezium treats all kinds of change alike here.
+            offset["messageType"] = "UPDATE".into();
+            offset["txId"] = change.xid.into();
+            offset["lsn_events_processed"] = change.ordinal.into();
+        }
+        if let Some(snapshot) = &self.snapshot {
+            snapshot.write(&mut offset);
+        }
+        if let Some(owner) = &self.owner {
+            offset["owner"] = owner.as_str().into();
+        }
+        offset
+    }
+
+    /// The furthest that the slot can be without a gap. Debezium may confirm a change inside a transaction.
+    pub(crate) fn furthest(&self) -> Lsn {
+        self.change
+            .map_or(self.commit, |change| change.lsn.max(self.commit))
+    }
+}

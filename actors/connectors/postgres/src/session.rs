@@ -1,0 +1,191 @@
+//! A connection that speaks the simple query protocol and the replication protocol.
+//!
+//! Messages are slices of the read buffer, so a row's text reaches the converter without a copy.
+
+mod frames;
+mod login;
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use odeon_connect::{ConnectError, Result, TaskContext};
+use odeon_kernel::{SharedClock, clock};
+use postgres_protocol::message::frontend;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+pub(crate) use self::frames::{Frames, MAX_MESSAGE_BYTES, Message, Notice};
+use crate::connection::{self, Settings};
+use crate::pgoutput::{self, Cell};
+
+/// How long the server may be silent during a query of the catalog.
+pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_secs(60);
+
+trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket for S {}
+
+/// What a session can do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Sql,
+    /// SQL and replication commands.
+    Replication,
+}
+
+pub(crate) struct Session {
+    socket: Box<dyn Socket>,
+    frames: Frames,
+    clock: SharedClock,
+    /// How long [`Self::next`] and [`Self::send`] wait for the server.
+    pub(crate) timeout: Duration,
+}
+
+impl Session {
+    /// Connects, with `application` as the `application_name`.
+    pub(crate) async fn connect(
+        settings: &Settings,
+        task: &TaskContext,
+        mode: Mode,
+        application: &str,
+    ) -> Result<Self> {
+        let log_in = |socket| async move {
+            let mut session = Self {
+                socket: login::negotiate_tls(socket, settings).await?,
+                frames: Frames::default(),
+                clock: task.clock().clone(),
+                timeout: CATALOG_TIMEOUT,
+            };
+            login::log_in(&mut session, settings, mode, application).await?;
+            Ok(session)
+        };
+        settings.open(task, log_in).await
+    }
+
+    /// The next message, if it has been read already. An error response is returned as an error.
+    pub(crate) fn buffered(&mut self) -> Result<Option<Message>> {
+        match self.frames.next()? {
+            Some(message) if message.tag == b'E' => Err(Notice::parse(&message.body).into_error()),
+            other => Ok(other),
+        }
+    }
+
+    /// Reads more bytes, without a timeout. Cancel safe.
+    pub(crate) async fn fill(&mut self) -> Result<()> {
+        match self.socket.read_buf(self.frames.spare()).await {
+            Ok(0) => Err(ConnectError::retriable(
+                "the PostgreSQL server closed the connection",
+            )),
+            Ok(_) => Ok(()),
+            Err(error) => Err(lost(&error)),
+        }
+    }
+
+    pub(crate) async fn next(&mut self) -> Result<Message> {
+        loop {
+            if let Some(message) = self.buffered()? {
+                return Ok(message);
+            }
+            let (clock, limit) = (self.clock.clone(), self.timeout);
+            let filled = clock::timeout(&*clock, limit, self.fill()).await;
+            filled.map_err(|_| silent(limit))??;
+        }
+    }
+
+    /// Sends the message that `write` encodes.
+    pub(crate) async fn send(
+        &mut self,
+        write: impl FnOnce(&mut BytesMut) -> std::io::Result<()>,
+    ) -> Result<()> {
+        let mut message = BytesMut::new();
+        write(&mut message).map_err(ConnectError::fatal)?;
+        let socket = &mut self.socket;
+        let sending = async move {
+            socket.write_all(&message).await?;
+            socket.flush().await
+        };
+        let sent = clock::timeout(&*self.clock, self.timeout, sending).await;
+        sent.map_err(|_| silent(self.timeout))?
+            .map_err(|error| lost(&error))
+    }
+
+    /// Sends a query, whose rows [`Self::next_row`] then returns.
+    pub(crate) async fn start(&mut self, sql: &str) -> Result<()> {
+        self.send(|out| frontend::query(sql, out)).await
+    }
+
+    /// The next row of a query, or `None` at its end.
+    pub(crate) async fn next_row(&mut self) -> Result<Option<Message>> {
+        loop {
+            let message = self.next().await?;
+            match message.tag {
+                b'D' => return Ok(Some(message)),
+                b'Z' => return Ok(None),
+                _ => {}
+            }
+        }
+    }
+
+    /// Runs statements and returns their rows, with an empty string for a null. After an error, drop the session.
+    pub(crate) async fn query(&mut self, sql: &str) -> Result<Vec<Vec<String>>> {
+        self.start(sql).await?;
+        let mut rows = Vec::new();
+        while let Some(row) = self.next_row().await? {
+            let text = |cell: &Cell| {
+                String::from_utf8_lossy(cell.text().map_or(&[], Bytes::as_ref)).into_owned()
+            };
+            rows.push(pgoutput::data_row(row.body)?.iter().map(text).collect());
+        }
+        Ok(rows)
+    }
+
+    /// Runs a query, and reads each row into a struct by the names of its columns.
+    pub(crate) async fn select<T: DeserializeOwned>(&mut self, sql: &str) -> Result<Vec<T>> {
+        let rows = self
+            .query(&format!("SELECT to_json(selected) FROM ({sql}) selected"))
+            .await?;
+        let parsed = rows.iter().flatten().map(|row| serde_json::from_str(row));
+        parsed.collect::<Result<_, _>>().map_err(|error| {
+            ConnectError::fatal(format!(
+                "PostgreSQL's catalog has an unexpected form: {error}"
+            ))
+        })
+    }
+
+    /// As [`Self::select`], for a query that returns one row.
+    pub(crate) async fn select_one<T: DeserializeOwned>(&mut self, sql: &str) -> Result<T> {
+        let row = self.select(sql).await?.pop();
+        row.ok_or_else(|| {
+            ConnectError::retriable("a query of PostgreSQL's catalog returned no row")
+        })
+    }
+
+    /// Sends a command that starts replication, and waits until it has started.
+    pub(crate) async fn start_copy_both(&mut self, command: &str) -> Result<()> {
+        self.start(command).await?;
+        while self.next().await?.tag != b'W' {}
+        Ok(())
+    }
+
+    /// Logs out, so that the server does not log a lost connection.
+    pub(crate) async fn close(mut self) {
+        let terminate = |out: &mut BytesMut| {
+            frontend::terminate(out);
+            Ok(())
+        };
+        drop(self.send(terminate).await);
+    }
+}
+
+pub(crate) fn silent(limit: Duration) -> ConnectError {
+    ConnectError::retriable(format!(
+        "the PostgreSQL server did not respond within {limit:?}"
+    ))
+}
+
+fn lost(error: &std::io::Error) -> ConnectError {
+    connection::context(
+        "the connection to PostgreSQL failed",
+        &connection::io_error(error),
+    )
+}
