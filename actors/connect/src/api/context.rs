@@ -1,6 +1,7 @@
 //! What a task knows about itself when it opens.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use odeon_connect_data::Properties;
 use odeon_kernel::{Ambient, SharedClock, locks};
@@ -20,6 +21,8 @@ pub struct TaskContext {
     access: Arc<Access>,
     clock: SharedClock,
     report: Arc<Mutex<Report>>,
+    /// The monotonic time before which no call times out.
+    extended_until: Arc<Mutex<Duration>>,
 }
 
 impl TaskContext {
@@ -34,6 +37,7 @@ impl TaskContext {
             access: Arc::default(),
             clock: Ambient::current().clock,
             report: Arc::default(),
+            extended_until: Arc::default(),
         }
     }
 
@@ -75,6 +79,18 @@ impl TaskContext {
     /// about the first occurrence only. A task has at most 32 counters, which last until it is reassigned.
     pub fn count_event(&self, name: &'static str, amount: u64) -> u64 {
         locks::lock(&self.report).count(name, amount)
+    }
+
+    /// Keeps calls from timing out for at least `duration` from now. Call it before each step of long work that cannot
+    /// be split over several calls, such as an upload, and give that step a timeout of its own.
+    pub fn extend_call(&self, duration: Duration) {
+        let mut until = locks::lock(&self.extended_until);
+        *until = (*until).max(self.clock.monotonic().saturating_add(duration));
+    }
+
+    /// How much of the time that [`extend_call`](Self::extend_call) has granted is left.
+    pub(crate) fn extension(&self) -> Duration {
+        locks::lock(&self.extended_until).saturating_sub(self.clock.monotonic())
     }
 
     /// The connector's name.

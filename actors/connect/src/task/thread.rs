@@ -40,6 +40,7 @@ pub(super) struct PluginThread<M> {
     /// The calls that have not returned.
     pending: Arc<AtomicUsize>,
     task: Arc<Task>,
+    context: TaskContext,
     call_timeout: Duration,
 }
 
@@ -57,7 +58,7 @@ impl<M: Send + 'static> PluginThread<M> {
         let serving = serve(
             Arc::clone(task),
             Arc::clone(start),
-            context,
+            context.clone(),
             run.supervisor.clone(),
             queue,
         );
@@ -78,6 +79,7 @@ impl<M: Send + 'static> PluginThread<M> {
             thread: Some(thread.map_err(no_thread)?),
             pending: Arc::default(),
             task: Arc::clone(task),
+            context,
             call_timeout: run.config.call_timeout(),
         };
         thread.call("open", |_| Box::pin(async { Ok(()) })).await?;
@@ -108,20 +110,29 @@ impl<M: Send + 'static> PluginThread<M> {
             self.call_timeout,
             self.ended(),
         );
-        let deadline = clock.monotonic() + limit;
+        let (deadline, context) = (clock.monotonic() + limit, self.context.clone());
         Box::pin(async move {
-            let outcome = async {
+            let mut outcome = std::pin::pin!(async {
                 match result.await {
                     Ok(result) => result,
                     Err(_) => Err(ended.await),
                 }
-            };
-            let left = deadline.saturating_sub(clock.monotonic());
-            clock::timeout(&*clock, left, outcome).await.unwrap_or_else(|_| {
-                let ms = limit.as_millis();
-                let message = format!("the connector's {what} did not return within {ms} ms (odeon.call.timeout.ms)");
-                Err(Failure::new(Cause::Connector, message))
-            })
+            });
+            let mut left = deadline.saturating_sub(clock.monotonic());
+            loop {
+                if let Ok(outcome) = clock::timeout(&*clock, left, outcome.as_mut()).await {
+                    return outcome;
+                }
+                left = context.extension();
+                if left.is_zero() {
+                    break;
+                }
+            }
+            let ms = limit.as_millis();
+            let message = format!(
+                "the connector's {what} did not return within {ms} ms (odeon.call.timeout.ms)"
+            );
+            Err(Failure::new(Cause::Connector, message))
         })
     }
 
