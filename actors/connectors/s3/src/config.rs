@@ -1,0 +1,253 @@
+//! The sink's keys.
+
+#[cfg(test)]
+pub(crate) mod tests;
+mod unsupported;
+
+use jiff::tz::TimeZone;
+use odeon_connect::{ConfigError, Password, Properties};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Writes records to objects in Amazon S3 or a compatible store, exactly once.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct S3Config {
+    /// The bucket, which must exist.
+    pub(crate) s3_bucket_name: String,
+    /// The bucket's region.
+    #[serde(default = "region")]
+    pub(crate) s3_region: String,
+    /// The `http://` or `https://` endpoint of a store other than Amazon S3.
+    #[serde(default)]
+    pub(crate) store_url: String,
+    /// Whether the bucket is named in the path of a request. Otherwise it is named in the host.
+    #[serde(default = "enabled")]
+    pub(crate) s3_path_style_access_enabled: bool,
+    /// The access key. Without it the sink uses the credentials of the worker's machine, if the worker allows that.
+    #[serde(default)]
+    pub(crate) aws_access_key_id: String,
+    /// The secret of the access key.
+    pub(crate) aws_secret_access_key: Option<Password>,
+    /// The session token of temporary keys.
+    pub(crate) aws_session_token: Option<Password>,
+    /// A PEM, PKCS#12 or JKS file with the certificates to trust, instead of the system's.
+    #[serde(default)]
+    pub(crate) s3_ssl_truststore_location: String,
+    /// The password of the trust store.
+    pub(crate) s3_ssl_truststore_password: Option<Password>,
+
+    /// The format of values: `JsonFormat`, `ByteArrayFormat` or `ParquetFormat`, with or without the Java package.
+    pub(crate) format_class: String,
+    /// The compression of JSON and byte objects.
+    #[serde(default)]
+    pub(crate) s3_compression_type: Compression,
+    /// The gzip level. -1 is level 6.
+    #[serde(default = "unset")]
+    #[schemars(range(min = -1, max = 9))]
+    pub(crate) s3_compression_level: i64,
+    /// How `JsonFormat` writes decimals: the unscaled value in base64, or a JSON number.
+    #[serde(default)]
+    pub(crate) json_decimal_format: DecimalFormat,
+    /// The ending of the objects of `ByteArrayFormat`.
+    #[serde(default = "byte_extension")]
+    pub(crate) format_bytearray_extension: String,
+    /// What `ByteArrayFormat` writes after each record, with Java's escapes such as `\t` and `\u0000`.
+    #[serde(default = "newline")]
+    pub(crate) format_bytearray_separator: String,
+    /// The compression within Parquet objects.
+    #[serde(default)]
+    #[cfg_attr(not(feature = "parquet"), expect(dead_code))]
+    pub(crate) parquet_codec: ParquetCodec,
+    /// Whether each object has a second one with the keys of its records, in the same order.
+    #[serde(default)]
+    pub(crate) store_kafka_keys: bool,
+    /// The format of keys, as in `format.class`. It is required with `store.kafka.keys`.
+    #[serde(default)]
+    pub(crate) keys_format_class: String,
+    /// Whether each object has a second one with the headers of its records, in the same order.
+    #[serde(default)]
+    pub(crate) store_kafka_headers: bool,
+    /// The format of headers, which must be `JsonFormat`. It is required with `store.kafka.headers`.
+    #[serde(default)]
+    pub(crate) headers_format_class: String,
+    /// What a tombstone does: fail the task, nothing, or have its key written, which needs `store.kafka.keys`.
+    #[serde(default)]
+    pub(crate) behavior_on_null_values: OnNull,
+    /// The directory of tombstones, in place of the partitioner's.
+    #[serde(default = "tombstone")]
+    pub(crate) tombstone_encoded_partition: String,
+
+    /// The number of records of a Kafka partition after which its objects are written.
+    #[schemars(range(min = 1))]
+    pub(crate) flush_size: u32,
+    /// Objects are written this long after their first record arrived, or when the timestamps of a time-based
+    /// partitioner have advanced this far. -1 turns that off.
+    #[serde(default = "unset")]
+    #[schemars(range(min = -1))]
+    pub(crate) rotate_interval_ms: i64,
+    /// Objects are written at multiples of this interval after midnight in `timezone`. -1 turns that off.
+    #[serde(default = "unset")]
+    #[schemars(range(min = -1))]
+    pub(crate) rotate_schedule_interval_ms: i64,
+    /// The most bytes that a task keeps in its temporary file, before compression. At the limit, the partition with
+    /// the most bytes is written early.
+    #[serde(default = "spool_bytes")]
+    #[schemars(range(min = 1_048_576, max = 34_359_738_368_u64))]
+    pub(crate) s3_spool_max_bytes: u64,
+
+    /// The prefix of all objects. It may be empty.
+    #[serde(default = "topics")]
+    pub(crate) topics_dir: String,
+    /// The separator of topic, partition and offset in an object's name.
+    #[serde(default = "plus")]
+    pub(crate) file_delim: String,
+    /// The least number of digits of the offset in an object's name.
+    #[serde(default = "pad_width")]
+    #[schemars(range(max = 20))]
+    pub(crate) filename_offset_zero_pad_width: u8,
+    /// What chooses a record's directory: `DefaultPartitioner`, `FieldPartitioner`, `TimeBasedPartitioner`,
+    /// `HourlyPartitioner` or `DailyPartitioner`, with or without the Java package.
+    #[serde(default = "partitioner")]
+    pub(crate) partitioner_class: String,
+    /// The fields of the value that `FieldPartitioner` uses. A dot leads into a nested field.
+    #[serde(default)]
+    pub(crate) partition_field_name: Vec<String>,
+    /// The directory of `TimeBasedPartitioner` as a Joda-Time pattern, such as `'year'=YYYY/'month'=MM`.
+    #[serde(default)]
+    pub(crate) path_format: String,
+    /// `TimeBasedPartitioner` rounds local times down to a multiple of this.
+    #[serde(default = "unset")]
+    pub(crate) partition_duration_ms: i64,
+    /// The time zone of directories and of the rotation schedule, such as `Europe/Berlin` or `+05:30`. Empty is UTC.
+    #[serde(default)]
+    pub(crate) timezone: String,
+    /// The language of month and day names in `path.format`. Only English names are supported.
+    #[serde(default)]
+    pub(crate) locale: String,
+    /// The time that a time-based partitioner uses: `Record`, `RecordField`, or `Wallclock`, which makes delivery
+    /// at-least-once.
+    #[serde(default = "wallclock")]
+    pub(crate) timestamp_extractor: String,
+    /// The field for `RecordField`: a timestamp, a date, Unix milliseconds or ISO 8601 text. A dot leads into a nested
+    /// field.
+    #[serde(default = "timestamp")]
+    pub(crate) timestamp_field: String,
+
+    /// The size of each part of a multipart upload, in bytes. A task holds one part in memory.
+    #[serde(default = "part_size")]
+    #[schemars(range(min = 5_242_880, max = 2_147_483_647))]
+    pub(crate) s3_part_size: u32,
+    /// How often a request is retried, within 10 seconds, before the task restarts.
+    #[serde(default = "retries")]
+    pub(crate) s3_part_retries: u32,
+    /// The backoff before the first retry of a request.
+    #[serde(default = "backoff_ms")]
+    #[schemars(range(max = 10_000))]
+    pub(crate) s3_retry_backoff_ms: u32,
+    /// The server-side encryption of new objects: `AES256` or `aws:kms`. Empty leaves it to the bucket.
+    #[serde(default)]
+    pub(crate) s3_ssea_name: String,
+    /// The KMS key for `aws:kms`.
+    #[serde(default)]
+    pub(crate) s3_sse_kms_key_id: String,
+    /// The canned ACL of new objects, such as `bucket-owner-full-control`.
+    #[serde(default)]
+    pub(crate) s3_acl_canned: String,
+    /// Whether objects get the tags `startOffset`, `endOffset` and `recordCount`.
+    #[serde(default)]
+    pub(crate) s3_object_tagging: bool,
+
+    #[serde(flatten)]
+    others: Properties,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Compression {
+    #[default]
+    None,
+    Gzip,
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "UPPERCASE")]
+pub(crate) enum DecimalFormat {
+    #[default]
+    Base64,
+    Numeric,
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ParquetCodec {
+    None,
+    #[default]
+    Snappy,
+    Gzip,
+    Zstd,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum OnNull {
+    #[default]
+    Fail,
+    Ignore,
+    Write,
+}
+
+impl S3Config {
+    /// Rejects the keys of Confluent's sink whose effect is not implemented.
+    pub(crate) fn check_supported(&self) -> Result<(), ConfigError> {
+        unsupported::check(&self.others)
+    }
+
+    pub(crate) fn time_zone(&self) -> Result<TimeZone, ConfigError> {
+        let name = match self.timezone.as_str() {
+            "" => return Ok(TimeZone::UTC),
+            name => name,
+        };
+        let is_offset = name.starts_with(['+', '-']);
+        let zone = match is_offset {
+            true => jiff::fmt::temporal::DateTimeParser::new().parse_time_zone(name),
+            false => TimeZone::get(name),
+        };
+        let expected = "expected a time zone such as UTC, Europe/Berlin or +05:30";
+        zone.map_err(|_| ConfigError::invalid("timezone", name, expected))
+    }
+}
+
+/// The name of one of Confluent's classes without its package. Another class keeps its whole name.
+pub(crate) fn simple_name(class: &str) -> &str {
+    match class.strip_prefix("io.confluent.connect.") {
+        Some(rest) => rest.rsplit(['.', '$']).next().unwrap_or(rest),
+        None => class,
+    }
+}
+
+macro_rules! defaults {
+    ($($name:ident: $kind:ty = $value:expr;)*) => {$(
+        fn $name() -> $kind {
+            $value
+        }
+    )*};
+}
+
+defaults! {
+    enabled: bool = true;
+    unset: i64 = -1;
+    region: String = "us-west-2".into();
+    byte_extension: String = ".bin".into();
+    newline: String = "\\n".into();
+    tombstone: String = "tombstone".into();
+    spool_bytes: u64 = 1 << 30;
+    topics: String = "topics".into();
+    plus: String = "+".into();
+    pad_width: u8 = 10;
+    partitioner: String = "DefaultPartitioner".into();
+    wallclock: String = "Wallclock".into();
+    timestamp: String = "timestamp".into();
+    part_size: u32 = 25 << 20;
+    retries: u32 = 3;
+    backoff_ms: u32 = 200;
+}

@@ -1,0 +1,135 @@
+//! Turns a failed request into a message that names the cause and the setting that fixes it.
+
+use std::error::Error;
+
+use object_store::client::HttpError;
+use object_store::path::Path;
+use odeon_connect::ConfigError;
+
+use crate::config::S3Config;
+
+const BUCKET: &str = "s3.bucket.name";
+const KEY_ID: &str = "aws.access.key.id";
+
+pub(super) struct Explainer {
+    bucket: String,
+    url: String,
+}
+
+impl Explainer {
+    pub(super) fn new(config: &S3Config, url: &str) -> Self {
+        Self {
+            bucket: config.s3_bucket_name.clone(),
+            url: url.to_owned(),
+        }
+    }
+
+    /// `action` is the permission that the request needs.
+    pub(super) fn explain(
+        &self,
+        action: &str,
+        path: &Path,
+        error: &object_store::Error,
+    ) -> ConfigError {
+        let causes = || std::iter::successors(Some(error as &dyn Error), |cause| (*cause).source());
+        if causes().any(<dyn Error>::is::<HttpError>) {
+            return self.unreachable(&causes().last().map(ToString::to_string).unwrap_or_default());
+        }
+        // The library exposes the status and the body of a response only in its message.
+        let (text, bucket) = (error.to_string(), &self.bucket);
+        let element = |name| elements(&text, name).next().unwrap_or_default();
+        let is_denied = matches!(error, object_store::Error::PermissionDenied { .. });
+        let (key, fix) = match element("Code") {
+            "NoSuchBucket" => (
+                BUCKET,
+                format!("the bucket {bucket} does not exist; create it, or correct {BUCKET}"),
+            ),
+            "InvalidAccessKeyId" => (
+                KEY_ID,
+                format!("the store does not know the access key; correct {KEY_ID}"),
+            ),
+            "SignatureDoesNotMatch" => (
+                "aws.secret.access.key",
+                "the secret does not match the key; correct aws.secret.access.key".into(),
+            ),
+            "ExpiredToken" | "InvalidToken" | "InvalidTokenId" => (
+                "aws.session.token",
+                "the session token is invalid or has expired; renew aws.session.token".into(),
+            ),
+            "AuthorizationHeaderMalformed" | "InvalidRegion" => (
+                "s3.region",
+                "the bucket is in another region; correct s3.region".into(),
+            ),
+            "" if text.contains("redirect") || text.contains("status code: 30") => (
+                "s3.region",
+                "the store redirects the request; correct s3.region or store.url".into(),
+            ),
+            "RequestTimeTooSkewed" => (
+                "",
+                "the worker's clock differs too much from the store's".into(),
+            ),
+            "AccessDenied" | "" if is_denied => (
+                KEY_ID,
+                format!("access is denied; allow {action} on arn:aws:s3:::{bucket}/{path}"),
+            ),
+            "" => (
+                "store.url",
+                format!("the request for {path} failed; check that store.url is an S3 endpoint"),
+            ),
+            _ => ("", format!("the store rejected {action} for {path}")),
+        };
+        let status = text
+            .split_once("status code: ")
+            .and_then(|(_, rest)| rest.get(..3));
+        let details = [
+            status.unwrap_or_default(),
+            element("Code"),
+            element("Message"),
+        ];
+        let details = details
+            .into_iter()
+            .filter(|it| !it.is_empty())
+            .collect::<Vec<_>>()
+            .join(" ");
+        let details = if details.is_empty() { &text } else { &details };
+        ConfigError::new(
+            key,
+            format!("S3 at {}: {fix} ({})", self.url, printable(details)),
+        )
+    }
+
+    pub(super) fn unreachable(&self, reason: &str) -> ConfigError {
+        let (key, fix) = match reason.contains("certificate") {
+            true => (
+                "s3.ssl.truststore.location",
+                "check the host in store.url, and s3.ssl.truststore.location",
+            ),
+            false => (
+                "store.url",
+                "check that the store is running, and store.url or s3.region",
+            ),
+        };
+        ConfigError::new(
+            key,
+            format!(
+                "cannot reach S3 at {}: {}; {fix}",
+                self.url,
+                printable(reason)
+            ),
+        )
+    }
+}
+
+/// Shortens text from the server, and removes its control characters.
+fn printable(text: &str) -> String {
+    text.chars()
+        .filter(|it| !it.is_control())
+        .take(300)
+        .collect()
+}
+
+/// The text of each XML element with this name. It suits elements without children, attributes or entities.
+pub(super) fn elements<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
+    xml.split('<')
+        .filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('>'))
+}

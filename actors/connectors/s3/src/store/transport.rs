@@ -1,0 +1,98 @@
+//! The HTTP client below `object_store`: the worker's TLS rules, and limits on time and on the size of a response.
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::TryStreamExt;
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use odeon_connect::tls::rustls;
+use odeon_connect::{ConfigError, TaskContext};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A request may take this long, and one more second for each [`MIN_BYTES_PER_SECOND`] of its body.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+const MIN_BYTES_PER_SECOND: usize = 128 << 10;
+/// S3 may take minutes to join the parts of a large object.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(300);
+/// Covers the backoff before a retry, so that a request's own error is reported rather than the call's timeout.
+const CALL_MARGIN: Duration = Duration::from_secs(15);
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+
+#[derive(Debug, Clone)]
+pub(super) struct Transport {
+    client: reqwest::Client,
+    task: TaskContext,
+}
+
+impl Transport {
+    pub(super) fn new(tls: rustls::ClientConfig, task: &TaskContext) -> Result<Self, ConfigError> {
+        let client = reqwest::Client::builder()
+            .tls_backend_preconfigured(tls)
+            .http1_only()
+            .no_proxy()
+            .redirect(reqwest::redirect::Policy::none())
+            .connect_timeout(CONNECT_TIMEOUT)
+            // S3 closes idle connections after about 20 seconds.
+            .pool_idle_timeout(Duration::from_secs(15))
+            .user_agent(concat!("odeon-connect-s3/", env!("CARGO_PKG_VERSION")))
+            .build();
+        Ok(Self {
+            client: client.map_err(super::endpoint::unusable)?,
+            task: task.clone(),
+        })
+    }
+
+    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (head, body) = HttpService::call(&self.client, request).await?.into_parts();
+        let (mut chunks, mut bytes) = (body.bytes_stream(), Vec::new());
+        while let Some(chunk) = chunks.try_next().await? {
+            bytes.extend_from_slice(&chunk);
+            if bytes.len() > MAX_RESPONSE_BYTES {
+                let error = io::Error::other(format!(
+                    "the response has more than {MAX_RESPONSE_BYTES} bytes"
+                ));
+                return Err(HttpError::new(HttpErrorKind::Decode, error));
+            }
+        }
+        Ok(HttpResponse::from_parts(head, bytes.into()))
+    }
+}
+
+fn timeout(request: &HttpRequest) -> Duration {
+    let has_upload_id = request
+        .uri()
+        .query()
+        .is_some_and(|query| query.contains("uploadId="));
+    match has_upload_id && request.method() == reqwest::Method::POST {
+        true => COMPLETION_TIMEOUT,
+        false => {
+            REQUEST_TIMEOUT
+                + Duration::from_secs(
+                    (request.body().content_length() / MIN_BYTES_PER_SECOND) as u64,
+                )
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for Transport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let limit = timeout(&request);
+        self.task.extend_call(limit + CALL_MARGIN);
+        tokio::time::timeout(limit, self.exchange(request))
+            .await
+            .unwrap_or_else(|_| {
+                let error = io::Error::other(format!("no response within {} s", limit.as_secs()));
+                Err(HttpError::new(HttpErrorKind::Timeout, error))
+            })
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
