@@ -6,6 +6,14 @@
 mod apis;
 #[cfg(test)]
 mod commands;
+#[cfg(all(
+    test,
+    feature = "mqtt",
+    feature = "s3",
+    feature = "search",
+    feature = "sql"
+))]
+mod connectors;
 #[cfg(test)]
 mod links;
 #[cfg(test)]

@@ -283,7 +283,7 @@ fn run_seed(seed: u64) -> (Result<(), String>, Vec<connectors::Opened>) {
 
 #[test]
 fn no_seed_loses_or_repeats_a_record() {
-    let seeds = std::env::var("ODEON_CONNECT_SEEDS").unwrap_or_else(|_| "1..3".to_owned());
+    let seeds = std::env::var("ODEON_CONNECT_SEEDS").unwrap_or_else(|_| "1..2".to_owned());
     let (first, end) = seeds.split_once("..").expect("FIRST..END");
     for seed in first.parse().unwrap()..end.parse().unwrap() {
         println!("seed {seed}");

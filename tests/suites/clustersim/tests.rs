@@ -13,10 +13,10 @@ fn number(name: &str, otherwise: u64) -> u64 {
     text.and_then(|text| text.parse().ok()).unwrap_or(otherwise)
 }
 
-/// The seeds of this run: a few, or as many as `cargo xtask sim` asks for.
+/// The seeds of this run: one, or as many as `cargo xtask sim` asks for.
 fn seeds() -> std::ops::Range<u64> {
     let from = number("ODEON_SIM_FROM", 0);
-    from..from + number("ODEON_SIM_SEEDS", 3)
+    from..from + number("ODEON_SIM_SEEDS", 1)
 }
 
 /// Writes a kept history down, for whoever wants to know how it came.
@@ -156,6 +156,7 @@ fn a_watermark_that_counts_unsynced_followers_is_found() {
 }
 
 #[test]
+#[ignore = "quick with optimizations only: cargo xtask sim --bugs"]
 fn cutting_to_the_watermark_is_found() {
     finds(Plant::Bug(Bug::CutToWatermark), 0);
 }

@@ -164,6 +164,7 @@ pub(crate) fn odeon(profile: &str) -> Result<PathBuf> {
     // The tests' profile is built as the tests are, whose artefacts are there; its directory has another name.
     let (what, folder): (&[&str], _) = match profile {
         "dev" => (&["--workspace"], "debug"),
+        "dist" => (&["--package", "odeon", "--features", "parquet"], profile),
         _ => (&["--package", "odeon"], profile),
     };
     let mut cargo = Command::new("cargo");

@@ -73,6 +73,7 @@ fn compile(home: &Path, option: &str, path: &Path) -> Result<PathBuf> {
     let host = sh::rustc("host-tuple")?;
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--profile", "dist", "--package", "odeon"]);
+    cargo.args(["--features", "parquet"]);
     cargo.args(["--target", &host, "--target-dir"]).arg(home);
     cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     sh::run(cargo.current_dir(sh::root()))?;
