@@ -82,6 +82,29 @@ impl GroupMetadata {
     pub fn group_id(&self) -> &str {
         &self.coordinator.key
     }
+
+    /// Returns the group's committed offsets of these partitions, omitting those that have none. Waits for open
+    /// transactions that commit offsets of them.
+    ///
+    /// # Errors
+    /// The coordinator rejects the request or does not respond.
+    pub async fn committed(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, ClientError> {
+        fetch(&mut self.coordinator.clone(), Some(partitions)).await
+    }
+
+    /// Commits offsets with their metadata, outside a transaction.
+    ///
+    /// # Errors
+    /// The group has a newer generation, or the coordinator rejects the request or does not respond.
+    pub async fn commit(
+        &self,
+        offsets: &BTreeMap<TopicPartition, CommittedOffset>,
+    ) -> Result<(), ClientError> {
+        commit(&mut self.coordinator.clone(), &self.committer, offsets).await
+    }
 }
 
 /// The committed offsets of `partitions`, or of all that the group has any of. Partitions without

@@ -14,6 +14,7 @@ use crate::retry::{Deadline, Outage};
 use crate::{Client, ClientError, Cluster, OffsetSpec};
 
 pub(crate) mod assignor;
+mod batches;
 mod commits;
 mod config;
 mod fetch;
@@ -26,6 +27,7 @@ mod rebalancing;
 mod session;
 mod steering;
 
+pub use batches::FetchedBatches;
 pub use config::{ConsumedRecord, ConsumerConfig, Isolation, OffsetReset, Start};
 use fetch::{Fetched, Place, Wanted};
 use group::Group;
@@ -52,6 +54,7 @@ struct Position {
     /// Behind what was fetched and not polled yet: there the next fetch goes on.
     ahead: Option<Place>,
     high_watermark: Option<Offset>,
+    last_stable_offset: Option<Offset>,
     in_flight: bool,
     not_before: Duration,
     /// The user wants nothing of it for now.
@@ -72,6 +75,7 @@ impl Position {
             epoch: -1,
             ahead: None,
             high_watermark: None,
+            last_stable_offset: None,
             in_flight: false,
             not_before: Duration::ZERO,
             is_paused: false,

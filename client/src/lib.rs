@@ -23,6 +23,7 @@
 //! | Consume records | [`Consumer`]; [`Client::deliver`] sends them to an actor |
 //! | Manage topics, configs, groups, offsets, quotas and brokers | [`Admin`] |
 //! | Configure TLS, SASL and timeouts | [`ClientConfig`] |
+//! | Join a group with your own assignor | [`membership`] |
 //! | Choose partitions | [`partitioner`] |
 //! | Handle errors | [`ClientError`] |
 
@@ -35,6 +36,7 @@ mod consumer;
 mod coordinator;
 mod delivery;
 mod error;
+pub mod membership;
 mod metadata;
 mod offsets;
 pub mod partitioner;
@@ -57,8 +59,8 @@ pub use client::{Client, ClientConfig};
 pub use committed::{CommittedOffset, GroupMetadata};
 pub use connection::{Session, Transport, TypedRequest};
 pub use consumer::{
-    ConsumedRecord, Consumer, ConsumerConfig, ConsumerMetrics, GroupConfig, GroupProtocol,
-    Isolation, OffsetReset, Rebalance, RebalanceListener, Rebalanced, Start,
+    ConsumedRecord, Consumer, ConsumerConfig, ConsumerMetrics, FetchedBatches, GroupConfig,
+    GroupProtocol, Isolation, OffsetReset, Rebalance, RebalanceListener, Rebalanced, Start,
 };
 pub use delivery::{Batch, Delivered, DeliveryConfig, Recipient, Subscription};
 pub use error::ClientError;
@@ -72,12 +74,12 @@ pub use odeon_model::{
     ErrorCode, LeaderEpoch, NodeId, Offset, PartitionId, TopicId, TopicPartition,
 };
 pub use odeon_model::{PropertiesError, parse_properties};
-pub use odeon_records::{Codec, Compression, Limits, RecordHeader};
+pub use odeon_records::{Codec, Compression, Limits, RecordHeader, RecordView};
 pub use odeon_sasl::scram::ScramHash;
 pub use offsets::{FoundOffset, OffsetSpec};
 pub use producer::{
-    Acks, Delivery, Produce, Producer, ProducerActor, ProducerConfig, ProducerMetrics, Record,
-    RecordMetadata, Transaction, TransactionalConfig, TransactionalProducer,
+    Acks, Deliveries, Delivery, Produce, Producer, ProducerActor, ProducerConfig, ProducerMetrics,
+    Record, RecordMetadata, RecordRef, Transaction, TransactionalConfig, TransactionalProducer,
 };
 pub use security::{ClientCertificate, Sasl, TlsConfig};
 

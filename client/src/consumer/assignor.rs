@@ -23,7 +23,7 @@ pub(super) use sticky::assign_cooperatively;
 pub(super) const RANGE: &str = "range";
 pub(super) const COOPERATIVE: &str = "cooperative-sticky";
 /// The protocol type of consumer groups.
-pub(super) const PROTOCOL_TYPE: &str = "consumer";
+pub(crate) const PROTOCOL_TYPE: &str = "consumer";
 
 /// A member of a group and the topics it wants.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,7 +156,7 @@ pub(crate) fn decode_assignment(bytes: Bytes) -> Result<Vec<TopicPartition>, Dec
     Ok(partitions(topics).collect())
 }
 
-fn partitions(
+pub(crate) fn partitions(
     topics: impl Iterator<Item = (String, Vec<PartitionId>)>,
 ) -> impl Iterator<Item = TopicPartition> {
     topics.flat_map(|(name, partitions)| {
@@ -167,7 +167,7 @@ fn partitions(
 }
 
 /// The version stands before the message.
-fn encode<M: Message>(message: &M, version: i16) -> Result<Bytes, EncodeError> {
+pub(crate) fn encode<M: Message>(message: &M, version: i16) -> Result<Bytes, EncodeError> {
     let mut encoder = Encoder::new();
     encoder.i16(version);
     message.encode(&mut encoder, version)?;
@@ -180,7 +180,7 @@ fn encode<M: Message>(message: &M, version: i16) -> Result<Bytes, EncodeError> {
 }
 
 /// Reads a message of any version; one that is newer than ours begins like our newest.
-fn decode<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
+pub(crate) fn decode<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     let mut decoder = Decoder::new(bytes);
     let version = decoder.i16()?.min(M::MAX_VERSION);
     M::decode(&mut decoder, version)

@@ -90,6 +90,8 @@ pub(super) struct Fetched {
     pub(super) asked: Offset,
     pub(super) code: ErrorCode,
     pub(super) high_watermark: Offset,
+    /// Negative if the broker does not report it.
+    pub(super) last_stable_offset: Offset,
     pub(super) size_bytes: usize,
     pub(super) batches: Vec<Whole>,
     pub(super) aborted: Vec<AbortedTransaction>,
@@ -98,7 +100,7 @@ pub(super) struct Fetched {
 }
 
 /// A batch; or, as the last one, why there is none where one should be.
-type Whole = Result<(BatchHeader, Bytes), RecordsError>;
+pub(super) type Whole = Result<(BatchHeader, Bytes), RecordsError>;
 
 impl Fetched {
     /// The place behind the last batch.
@@ -149,6 +151,7 @@ pub(super) fn take_apart(
                 asked: asked.offset,
                 code: ErrorCode::from_code(answer.error_code),
                 high_watermark: answer.high_watermark,
+                last_stable_offset: answer.last_stable_offset,
                 size_bytes: records.len(),
                 batches: whole_batches(records),
                 aborted: answer.aborted_transactions.unwrap_or_default(),
@@ -197,7 +200,7 @@ fn read_batch(
     fetched: &Fetched,
     batch: &Whole,
     config: &ConsumerConfig,
-    transactions: &mut Transactions<'_>,
+    transactions: &mut Transactions,
     read: &mut Read,
 ) -> Result<(), RecordsError> {
     let (header, batch) = batch.as_ref().map_err(Clone::clone)?;
@@ -207,9 +210,7 @@ fn read_batch(
     if header.last_offset() < read.next {
         return Ok(());
     }
-    if header.is_control() {
-        transactions.end(header, batch, config.limits)?;
-    } else if !transactions.is_aborted(header) {
+    if transactions.is_visible(header, batch, config.limits)? {
         read_records(fetched, batch, config.limits, read)?;
     }
     read.next = header.next_offset();
@@ -244,22 +245,36 @@ fn read_records(
 }
 
 /// Which producers' transactions, at this place of the log, will turn out aborted.
-struct Transactions<'a> {
+#[derive(Debug)]
+pub(super) struct Transactions {
     /// By falling first offset, so that the next one is at the end.
-    to_come: Vec<&'a AbortedTransaction>,
+    to_come: Vec<AbortedTransaction>,
     aborted: HashSet<i64>,
 }
 
-impl<'a> Transactions<'a> {
-    fn new(fetched: &'a Fetched, isolation: Isolation) -> Self {
+impl Transactions {
+    pub(super) fn new(fetched: &Fetched, isolation: Isolation) -> Self {
         let mut to_come: Vec<_> = match isolation {
-            Isolation::ReadCommitted => fetched.aborted.iter().collect(),
+            Isolation::ReadCommitted => fetched.aborted.clone(),
             Isolation::ReadUncommitted => Vec::new(),
         };
         to_come.sort_by_key(|one| std::cmp::Reverse(one.first_offset));
         Self {
             to_come,
             aborted: HashSet::new(),
+        }
+    }
+
+    /// Takes the next batch into account. Returns whether its records are for the application.
+    pub(super) fn is_visible(
+        &mut self,
+        header: &BatchHeader,
+        batch: &Bytes,
+        limits: Limits,
+    ) -> Result<bool, RecordsError> {
+        match header.is_control() {
+            true => self.end(header, batch, limits).map(|()| false),
+            false => Ok(!self.is_aborted(header)),
         }
     }
 

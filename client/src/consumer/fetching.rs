@@ -203,6 +203,8 @@ impl Consumer {
                 position.ahead = position.ahead.map(|ahead| Place { epoch: -1, ..ahead });
             } else if fetched.code.is_none() {
                 position.high_watermark = Some(fetched.high_watermark);
+                position.last_stable_offset =
+                    Some(fetched.last_stable_offset).filter(|offset| *offset >= 0);
                 position.outage = None;
                 position.leader_check.fetched();
                 if !fetched.batches.is_empty() {

@@ -17,7 +17,7 @@ use odeon_records::HEADER_BYTES;
 
 use super::batch::{Batch, Identity, Order, Stamp};
 use super::metrics::ProducerMetrics;
-use super::record::{BatchWritten, Delivery, Fate, Outcome, Record};
+use super::record::{BatchWritten, Delivery, Fate, Outcome, Record, RecordRef};
 use super::transaction::Ongoing;
 use crate::ClientError;
 
@@ -118,13 +118,26 @@ impl Accumulator {
         timestamp_ms: i64,
         room: &mut Option<Room>,
     ) -> Result<Appended, ClientError> {
+        let borrowed = record.borrowed(timestamp_ms);
+        self.append_borrowed(&record.topic, partition, borrowed, rules, room)
+    }
+
+    /// As [`Accumulator::append`], for a record that does not own its bytes.
+    pub(super) fn append_borrowed(
+        &mut self,
+        topic: &Arc<str>,
+        partition: PartitionId,
+        record: RecordRef<'_>,
+        rules: &Rules,
+        room: &mut Option<Room>,
+    ) -> Result<Appended, ClientError> {
         if self.closed {
             return Err(ClientError::Closed);
         }
         if let Some(error) = self.transaction.as_ref().and_then(Ongoing::refusal) {
             return Err(error);
         }
-        let place = self.place(&record.topic, partition);
+        let place = self.place(topic, partition);
         let queue = &mut self.queues[place];
         let bytes = record.size_bytes();
         let limit = rules.batch_bytes.min(queue.most_bytes);
@@ -164,7 +177,7 @@ impl Accumulator {
             .batches
             .back_mut()
             .expect("a batch was just made sure of");
-        let delivery = last.push(record, timestamp_ms)?;
+        let delivery = last.push(record)?;
         if last.size_bytes() >= limit {
             last.seal();
             news = true;

@@ -10,7 +10,7 @@ use odeon_records::{
     BatchBuilder, BatchHeader, Codec, HEADER_BYTES, Limits, RecordsError, batch_crc, records,
 };
 
-use super::record::{Delivery, Fate, Outcome, Record};
+use super::record::{Delivery, Fate, Outcome, RecordRef};
 use crate::ClientError;
 
 /// Who writes, for a broker that tells doubles from new batches by it.
@@ -133,16 +133,12 @@ impl Batch {
             && (self.records == 0 || self.builder.size_bytes().saturating_add(bytes) <= limit)
     }
 
-    pub(super) fn push(
-        &mut self,
-        record: &Record,
-        timestamp_ms: i64,
-    ) -> Result<Delivery, RecordsError> {
+    pub(super) fn push(&mut self, record: RecordRef<'_>) -> Result<Delivery, RecordsError> {
         self.builder.push(
-            timestamp_ms,
-            record.key.as_deref(),
-            record.value.as_deref(),
-            &record.headers,
+            record.timestamp_ms,
+            record.key,
+            record.value,
+            record.headers,
         )?;
         let index = self.records;
         self.records += 1;

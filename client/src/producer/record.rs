@@ -89,13 +89,52 @@ impl Record {
 
     /// An upper bound of what the record adds to a batch, in bytes.
     pub(super) fn size_bytes(&self) -> usize {
-        let length = |bytes: Option<&Bytes>| bytes.map_or(0, Bytes::len) + 5;
+        self.borrowed(0).size_bytes()
+    }
+
+    pub(super) fn borrowed(&self, timestamp_ms: i64) -> RecordRef<'_> {
+        RecordRef::new(self.key.as_deref(), self.value.as_deref(), timestamp_ms)
+            .headers(&self.headers)
+    }
+}
+
+/// A record that borrows its bytes, for [`Producer::enqueue_all`](crate::Producer::enqueue_all).
+#[derive(Debug, Clone, Copy)]
+pub struct RecordRef<'a> {
+    pub(super) key: Option<&'a [u8]>,
+    pub(super) value: Option<&'a [u8]>,
+    pub(super) headers: &'a [RecordHeader],
+    pub(super) timestamp_ms: i64,
+}
+
+impl<'a> RecordRef<'a> {
+    /// Creates a record without headers. The timestamp is in milliseconds since the Unix epoch.
+    #[inline]
+    pub fn new(key: Option<&'a [u8]>, value: Option<&'a [u8]>, timestamp_ms: i64) -> Self {
+        Self {
+            key,
+            value,
+            headers: &[],
+            timestamp_ms,
+        }
+    }
+
+    /// Sets the headers.
+    #[inline]
+    #[must_use]
+    pub fn headers(self, headers: &'a [RecordHeader]) -> Self {
+        Self { headers, ..self }
+    }
+
+    /// An upper bound of what the record adds to a batch, in bytes.
+    pub(super) fn size_bytes(&self) -> usize {
+        let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len) + 5;
         let headers = self.headers.iter();
         let headers: usize = headers
-            .map(|header| length(Some(&header.key)) + length(header.value.as_ref()))
+            .map(|header| length(Some(&header.key)) + length(header.value.as_deref()))
             .sum();
         // Length, attributes, timestamp, offset, header count: at most 5 + 1 + 10 + 5 + 5.
-        length(self.key.as_ref()) + length(self.value.as_ref()) + headers + 26
+        length(self.key) + length(self.value) + headers + 26
     }
 }
 

@@ -26,6 +26,7 @@ use crate::committed::{CommittedOffset, Offsets};
 use crate::coordinator::{Coordinated, Coordinator};
 use crate::{Client, ClientError, GroupMetadata};
 
+mod bulk;
 mod ongoing;
 mod requests;
 
@@ -264,13 +265,19 @@ impl TransactionalProducer {
     async fn enqueue(&self, record: Record) -> Result<Delivery, ClientError> {
         let index = self.producer.place(&record).await?;
         let partition = TopicPartition::new(Arc::clone(&record.topic), index);
+        self.add_partition(partition).await?;
+        self.producer.append(index, &record).await
+    }
+
+    /// Registers a partition with the coordinator, unless the brokers do that themselves.
+    async fn add_partition(&self, partition: TopicPartition) -> Result<(), ClientError> {
         if self.ongoing(|transaction| transaction.must_add(&partition)) {
             self.ongoing(|transaction| transaction.is_begun = true);
             let mut coordinator = self.coordinator.clone();
             requests::add_partition(&mut coordinator, self.identity, &partition).await?;
             self.ongoing(|transaction| transaction.added.insert(partition));
         }
-        self.producer.append(index, &record).await
+        Ok(())
     }
 
     async fn send_offsets(

@@ -27,6 +27,7 @@ fn marker(base_offset: i64, producer_id: i64, commit: bool) -> Vec<u8> {
 fn fetched(asked: i64, parts: &[Vec<u8>], aborted: &[(i64, i64)]) -> Fetched {
     let records = Bytes::from(parts.concat());
     Fetched {
+        last_stable_offset: -1,
         partition: TopicPartition::new("t", 0),
         asked,
         code: ErrorCode::None,

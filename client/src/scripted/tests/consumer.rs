@@ -373,3 +373,30 @@ fn a_commit_that_timed_out_at_the_coordinator_is_retried() {
         );
     });
 }
+
+#[test]
+fn polled_batches_advance_the_position_and_lag_ends_at_the_last_stable_offset() {
+    scripted(|brokers| async move {
+        let mut response = record_at(3);
+        let data = &mut response.responses[0].partitions[0];
+        (data.high_watermark, data.last_stable_offset) = (9, 6);
+        brokers.respond::<FetchRequest>([response]);
+        let mut consumer = brokers.client().await.consumer(ConsumerConfig {
+            isolation: crate::Isolation::ReadCommitted,
+            ..Default::default()
+        });
+        consumer.add_partition(partition(), Start::At(3)).unwrap();
+        let mut batches = consumer.poll_batches(SECOND).await.unwrap().unwrap();
+        assert_eq!(consumer.position(&partition()), Some(4));
+        assert_eq!(consumer.readable_lag(&partition()), Some(2));
+
+        let mut offsets = Vec::new();
+        batches
+            .read_batch(|record| offsets.push(record.offset))
+            .unwrap();
+        assert_eq!((offsets, batches.position()), (vec![3], 4));
+        assert!(batches.is_exhausted());
+        consumer.remove_partition(&partition()).unwrap();
+        assert!(consumer.assignment().is_empty());
+    });
+}
