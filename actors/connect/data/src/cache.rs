@@ -9,7 +9,8 @@ use crate::{DataError, Schema, Type, Value};
 pub(crate) const MAX_CACHE_BYTES: usize = 16 << 20;
 
 /// Maps the address of a schema to a derived value. A full cache starts again empty.
-pub(crate) struct SchemaCache<V> {
+#[derive(Debug)]
+pub struct SchemaCache<V> {
     /// An entry keeps its schema alive, so that no other schema can get the same address.
     entries: Vec<(Arc<Schema>, V)>,
     positions: HashMap<usize, usize>,
@@ -35,7 +36,11 @@ impl<V> SchemaCache<V> {
         }
     }
 
-    pub(crate) fn get(
+    /// Returns the value for a schema, and derives it if the schema is new.
+    ///
+    /// # Errors
+    /// The error of `derive`, which is not cached.
+    pub fn get(
         &mut self,
         schema: &Arc<Schema>,
         derive: impl FnOnce() -> Result<V, DataError>,
@@ -87,13 +92,14 @@ pub(crate) fn size_bytes(schema: &Schema) -> usize {
 }
 
 /// Maps a topic name to the result of a regular expression. A full cache starts again empty.
-#[derive(Default)]
-pub(crate) struct TopicCache<V>(HashMap<Arc<str>, V>);
+#[derive(Debug, Default)]
+pub struct TopicCache<V>(HashMap<Arc<str>, V>);
 
 impl<V: Clone> TopicCache<V> {
     const CAPACITY: usize = 4096;
 
-    pub(crate) fn get(&mut self, topic: &Arc<str>, derive: impl FnOnce() -> V) -> V {
+    /// Returns the value for a topic, and derives it if the topic is new.
+    pub fn get(&mut self, topic: &Arc<str>, derive: impl FnOnce() -> V) -> V {
         if let Some(known) = self.0.get(topic) {
             return known.clone();
         } else if self.0.len() >= Self::CAPACITY {

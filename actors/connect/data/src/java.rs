@@ -7,5 +7,4 @@ pub(crate) mod text;
 
 pub(crate) use calendar::DAY_MS;
 pub(crate) use date_pattern::DatePattern;
-pub use regex::JavaRegex;
-pub(crate) use regex::Replacement;
+pub use regex::{JavaRegex, Replacement};

@@ -22,11 +22,12 @@ mod transform;
 mod value;
 
 pub use bytes::Bytes;
+pub use cache::{SchemaCache, TopicCache};
 pub use config::{Config, ConfigError, ConfigKey, KeyType, Password, Properties};
 pub use converter::converters;
 pub use decimal::Decimal;
 pub use error::DataError;
-pub use java::JavaRegex;
+pub use java::{JavaRegex, Replacement};
 pub use json::MAX_DEPTH;
 pub use plugin::{Converter, Factory, Predicate, Transform, unsupported};
 pub use predicate::predicates;

@@ -52,7 +52,7 @@ impl JavaRegex {
     }
 
     /// Replaces the first match. Java: `Matcher.replaceFirst`.
-    pub(crate) fn replace_first(&self, text: &str, replacement: &Replacement) -> String {
+    pub fn replace_first(&self, text: &str, replacement: &Replacement) -> String {
         self.anywhere.replace(text, &replacement.0).into_owned()
     }
 }
@@ -167,11 +167,14 @@ fn literal(character: char, out: &mut String) {
 
 /// A replacement string whose group references exist, in `regex-lite`'s syntax.
 #[derive(Debug, Clone)]
-pub(crate) struct Replacement(String);
+pub struct Replacement(String);
 
 impl Replacement {
-    /// Translates `$1`, `${name}` and backslash escapes; the error is the reason why the text is invalid.
-    pub(crate) fn new(text: &str, regex: &JavaRegex) -> Result<Self, String> {
+    /// Translates `$1`, `${name}` and backslash escapes.
+    ///
+    /// # Errors
+    /// The reason why the text is invalid.
+    pub fn new(text: &str, regex: &JavaRegex) -> Result<Self, String> {
         let groups = regex.anywhere.captures_len() - 1;
         let mut out = String::new();
         let mut rest = text.chars();
