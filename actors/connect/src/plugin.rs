@@ -30,6 +30,8 @@ pub(crate) type Start<M> = Arc<
 
 type Validate = fn(&Properties, &Access) -> Result<(), Vec<ConfigError>>;
 type Check = fn(TaskContext) -> BoxFuture<'static, Vec<ConfigError>>;
+type ForgetOffsets =
+    fn(TaskContext, Option<Vec<crate::TopicPartition>>) -> BoxFuture<'static, crate::Result<()>>;
 
 /// A connector, converter, transform or predicate to add to a worker.
 ///
@@ -53,11 +55,12 @@ pub(crate) struct Connector {
     max_tasks: u32,
     is_host_bound: bool,
     is_exactly_once: bool,
-    keys: fn() -> Vec<ConfigKey>,
+    pub(crate) keys: fn() -> Vec<ConfigKey>,
     /// The doc comment of the configuration struct.
     documentation: fn() -> String,
     pub(crate) validate: Validate,
     pub(crate) check: Check,
+    pub(crate) forget_offsets: Option<ForgetOffsets>,
     pub(crate) role: Role,
 }
 
@@ -80,6 +83,7 @@ impl Connector {
             documentation: documentation::<C>,
             validate: |properties, _| config::parse::<C>(properties).map(drop),
             check: |_| Box::pin(async { Vec::new() }),
+            forget_offsets: None,
             role,
         }
     }
@@ -140,6 +144,15 @@ impl Plugin {
                     checking.await
                 })
             },
+            forget_offsets: S::STORES_OFFSETS.then_some(|task, partitions| {
+                Box::pin(async move {
+                    let invalid = |errors: Vec<ConfigError>| crate::ConnectError::fatal(&errors[0]);
+                    let config = config::parse(task.properties()).map_err(invalid);
+                    let forgetting = config
+                        .map(|config| S::forget_offsets(config, &task, partitions.as_deref()));
+                    forgetting?.await
+                })
+            }),
             ..Connector::new::<S::Config>(S::NAME, Role::Sink(start))
         }))
     }

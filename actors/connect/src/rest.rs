@@ -27,6 +27,7 @@ mod offsets;
 mod permissions;
 mod plugins;
 mod queries;
+mod stored_offsets;
 mod validation;
 
 pub(crate) use credentials::Credentials;

@@ -30,6 +30,8 @@ pub trait Sink: Sized + Send + 'static {
     const MAX_TASKS: u32 = u32::MAX;
     /// Whether the connector uses local files, so that its tasks must stay on one host.
     const HOST_BOUND: bool = false;
+    /// Whether the target stores offsets, so that the offsets API calls [`forget_offsets`](Self::forget_offsets).
+    const STORES_OFFSETS: bool = false;
 
     /// The configuration: a struct that derives `Deserialize` and `JsonSchema`. The field `batch_size` has the key
     /// `batch.size`. Doc comments appear in validation responses and in `odeon connector plugins`.
@@ -83,6 +85,17 @@ pub trait Sink: Sized + Send + 'static {
     fn revoked(
         &mut self,
         _partitions: &[TopicPartition],
+    ) -> impl Future<Output = Result<()>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Deletes the offsets that the target stores for `partitions`, or for all if that is `None`, so that the sink
+    /// resumes at its group's offsets. The offsets API calls it while the connector is stopped, after it has changed
+    /// those. It must return within 20 seconds.
+    fn forget_offsets(
+        _config: Self::Config,
+        _task: &TaskContext,
+        _partitions: Option<&[TopicPartition]>,
     ) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }

@@ -1,13 +1,14 @@
 //! The routes that read, alter and reset a connector's offsets (KIP-875).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_client::{ClientError, ErrorCode, TopicPartition, TransactionalConfig};
 use odeon_kernel::clock;
 use serde_json::{Value as Json, json};
 
-use super::{Outcome, Request, Response, connector, ok};
+use super::{Outcome, Request, Response, connector, ok, stored_offsets};
 use crate::authorization::Rights;
 use crate::control::{ConnectorRecord, Target};
 use crate::positions::End;
@@ -85,7 +86,7 @@ async fn require_stopped(worker: &Shared, name: &str) -> Result<(), Response> {
     }
 }
 
-pub(super) async fn alter(worker: &Shared, name: &str, request: &Request) -> Outcome {
+pub(super) async fn alter(worker: &Arc<Shared>, name: &str, request: &Request) -> Outcome {
     let (record, caller) = (connector(worker, name)?, request.rights(worker));
     caller.check_state(worker, &record)?;
     let body = request.parse_body()?;
@@ -104,21 +105,25 @@ pub(super) async fn alter(worker: &Shared, name: &str, request: &Request) -> Out
         .ok_or_else(|| Response::error(400, shape))?;
     require_stopped(worker, name).await?;
     match &record.sink_group {
-        Some(group) => alter_group(worker, &caller, group, &changes).await?,
+        Some(group) => {
+            let changed = alter_group(worker, &caller, group, &changes).await?;
+            stored_offsets::forget(worker, name, &record, Some(changed)).await?;
+        }
         None => store(worker, name, &record, changes).await?,
     }
     tracing::info!(connector = name, "altered connector's offsets");
     ok(json!({"message": "The offsets for this connector have been altered successfully"}))
 }
 
-pub(super) async fn reset(worker: &Shared, name: &str, request: &Request) -> Outcome {
+pub(super) async fn reset(worker: &Arc<Shared>, name: &str, request: &Request) -> Outcome {
     let (record, caller) = (connector(worker, name)?, request.rights(worker));
     caller.check_state(worker, &record)?;
     require_stopped(worker, name).await?;
     match &record.sink_group {
         Some(group) => {
             caller.check_delete_group(group)?;
-            ignore_missing_group(worker.admin().await?.admin().delete_group(group).await)?
+            ignore_missing_group(worker.admin().await?.admin().delete_group(group).await)?;
+            stored_offsets::forget(worker, name, &record, None).await?;
         }
         None => {
             let mut positions = of_source(worker, name, &record, End::Confirmed).await?;
@@ -162,12 +167,13 @@ async fn store(
     transaction.commit().await
 }
 
+/// Returns the partitions that it has changed.
 async fn alter_group(
     worker: &Shared,
     caller: &Rights,
     group: &str,
     changes: &[Position],
-) -> Result<(), Response> {
+) -> Result<Vec<TopicPartition>, Response> {
     // Kafka accepts the numbers as strings too.
     let number = |value: &Json| {
         value
@@ -217,11 +223,12 @@ async fn alter_group(
     }
     admin.alter_group_offsets(group, &set).await?;
     let deleted: Vec<_> = changes
-        .into_keys()
+        .keys()
         .filter(|partition| !set.contains_key(partition))
+        .cloned()
         .collect();
     if !deleted.is_empty() {
         ignore_missing_group(admin.delete_group_offsets(group, &deleted).await)?;
     }
-    Ok(())
+    Ok(changes.into_keys().collect())
 }
