@@ -25,6 +25,7 @@ pub mod temporal;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod transforms;
 mod unsupported;
 
 pub use config::{CommonConfig, OtherKeys, SnapshotMode};
@@ -35,11 +36,5 @@ pub use modes::{BinaryMode, DecimalFormat, DecimalMode};
 pub use settings::{Flavor, Settings};
 pub use snapshot::{SnapshotMark, SnapshotMarker, SnapshotPosition};
 pub use table::{Column, Table};
+pub use transforms::{envelope_schema, plugins};
 pub use unsupported::reject_unsupported;
-
-use odeon_connect::Plugin;
-
-/// The plugins of this crate, to add to a worker.
-pub fn plugins() -> Vec<Plugin> {
-    Vec::new()
-}
