@@ -7,3 +7,4 @@
 mod harness;
 
 mod servers;
+mod sql;

@@ -6,3 +6,6 @@ use odeon_connect::Plugin;
 pub fn plugins() -> Vec<Plugin> {
     Vec::new()
 }
+
+#[allow(dead_code)]
+pub mod connection;

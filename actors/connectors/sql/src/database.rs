@@ -1,0 +1,252 @@
+//! One connection to PostgreSQL or MySQL, behind one interface.
+
+mod mysql;
+mod postgres;
+
+use odeon_connect::{ConfigError, ConnectError, TaskContext};
+
+use crate::dialect::{Dialect, Param};
+use crate::table::{Table, TableName};
+use crate::url::{Endpoint, URL_KEY};
+
+/// Why a statement failed, by what the caller should do about it.
+#[derive(Debug)]
+pub(crate) enum SqlError {
+    /// The database will never accept one of the values, or a name in DDL.
+    Data(String),
+    /// A table or column is not as the statement assumes.
+    Schema(String),
+    /// A deadlock or a serialization failure. The transaction can be repeated.
+    Contention(String),
+    Other(ConnectError),
+}
+
+pub(crate) type SqlResult<T> = Result<T, SqlError>;
+
+impl From<SqlError> for ConnectError {
+    fn from(error: SqlError) -> Self {
+        match error {
+            SqlError::Data(message) | SqlError::Schema(message) | SqlError::Contention(message) => {
+                Self::retriable(message)
+            }
+            SqlError::Other(error) => error,
+        }
+    }
+}
+
+impl SqlError {
+    pub(crate) fn for_key(self, key: &str) -> ConfigError {
+        ConfigError::new(key, ConnectError::from(self).to_string())
+    }
+}
+
+/// What a user may be allowed to do with a table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Privilege {
+    Create,
+    Insert,
+    Update,
+    Delete,
+}
+
+/// A table or view, as the source lists them.
+#[derive(Debug)]
+pub(crate) struct Listed {
+    pub(crate) name: TableName,
+    /// JDBC's name for its kind, such as `TABLE` or `VIEW`.
+    pub(crate) kind: String,
+}
+
+/// A column of a query's result.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct ResultColumn {
+    pub(crate) name: String,
+    pub(crate) kind: ResultType,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum ResultType {
+    Boolean,
+    /// An integer that needs this many bits.
+    Integer(u8),
+    /// MySQL's `BIT(1)`, which arrives as a raw byte.
+    Bit,
+    Float32,
+    Float64,
+    /// The precision and scale, if the type has them, and whether JDBC calls it `NUMERIC` rather than `DECIMAL`.
+    Decimal(Option<(i32, i32)>, bool),
+    Text,
+    Bytes,
+    /// PostgreSQL's `bytea`, as `\x` and hex digits.
+    HexBytes,
+    Date,
+    Year,
+    Time,
+    LocalTimestamp,
+    Instant,
+}
+
+/// The rows of a query, which arrive as they are read.
+pub(crate) enum Rows<'a> {
+    Postgres(postgres::Rows),
+    MySql(mysql::Rows<'a>),
+}
+
+/// A row in the database's text format.
+pub(crate) enum Row {
+    Postgres(tokio_postgres::SimpleQueryRow),
+    MySql(mysql_async::Row),
+}
+
+impl Rows<'_> {
+    pub(crate) async fn next(&mut self) -> SqlResult<Option<Row>> {
+        Ok(match self {
+            Self::Postgres(rows) => postgres::next(rows).await?.map(Row::Postgres),
+            Self::MySql(rows) => rows.next().await.map_err(mysql::error)?.map(Row::MySql),
+        })
+    }
+}
+
+impl Row {
+    pub(crate) fn get(&self, index: usize) -> Option<&[u8]> {
+        match self {
+            Self::Postgres(row) => row.try_get(index).ok()?.map(str::as_bytes),
+            Self::MySql(row) => match row.as_ref(index)? {
+                mysql_async::Value::Bytes(bytes) => Some(bytes),
+                _ => None,
+            },
+        }
+    }
+}
+
+pub(crate) enum Database {
+    Postgres(Box<postgres::Session>),
+    MySql(mysql::Session),
+}
+
+/// Calls the same method of either session.
+macro_rules! either {
+    ($database:expr, $session:ident => $call:expr) => {
+        match $database {
+            Database::Postgres($session) => $call,
+            Database::MySql($session) => $call,
+        }
+    };
+}
+
+impl Database {
+    /// Connects, and sets the session to UTC, to strict conversions and to a wait of at most 10 s for a lock.
+    pub(crate) async fn connect(
+        endpoint: &Endpoint,
+        task: &TaskContext,
+    ) -> Result<Self, ConnectError> {
+        Ok(match endpoint.dialect {
+            Dialect::Postgres => {
+                let session = Box::pin(postgres::Session::connect(endpoint, task)).await?;
+                Self::Postgres(Box::new(session))
+            }
+            Dialect::MySql => Self::MySql(Box::pin(mysql::Session::connect(endpoint, task)).await?),
+        })
+    }
+
+    /// Connects for a validation.
+    pub(crate) async fn connect_to_check(
+        endpoint: &Endpoint,
+        task: &TaskContext,
+    ) -> Result<Self, ConfigError> {
+        let database = Self::connect(endpoint, task).await;
+        database.map_err(|error| ConfigError::new(URL_KEY, error.to_string()))
+    }
+
+    pub(crate) fn dialect(&self) -> Dialect {
+        match self {
+            Self::Postgres(_) => Dialect::Postgres,
+            Self::MySql(_) => Dialect::MySql,
+        }
+    }
+
+    /// The size of the largest statement that the server accepts.
+    pub(crate) fn max_statement_bytes(&self) -> usize {
+        match self {
+            Self::Postgres(_) => 1 << 30,
+            Self::MySql(session) => session.max_packet_bytes,
+        }
+    }
+
+    /// Runs a statement without parameters or results.
+    pub(crate) async fn run(&mut self, sql: &str) -> SqlResult<()> {
+        either!(self, session => session.run(sql).await)
+    }
+
+    /// Runs a prepared statement, and returns the number of rows that it changed.
+    pub(crate) async fn execute(&mut self, sql: &str, params: &[&Param]) -> SqlResult<u64> {
+        either!(self, session => session.execute(sql, params).await)
+    }
+
+    /// Runs a prepared query whose columns are all text. A null becomes an empty string.
+    pub(crate) async fn query(
+        &mut self,
+        sql: &str,
+        params: &[&Param],
+    ) -> SqlResult<Vec<Vec<String>>> {
+        either!(self, session => session.query(sql, params).await)
+    }
+
+    /// Starts a query with a result of any size. In a transaction, its columns cannot change while it is started.
+    pub(crate) async fn read(&mut self, sql: &str) -> SqlResult<(Vec<ResultColumn>, Rows<'_>)> {
+        either!(self, session => session.read(sql).await)
+    }
+
+    /// Returns `None` if the table does not exist.
+    pub(crate) async fn describe(&mut self, name: &TableName) -> SqlResult<Option<Table>> {
+        either!(self, session => session.describe(name).await)
+    }
+
+    /// The tables and views in the schemas that match a `LIKE` pattern. Without one, MySQL has those of the URL's
+    /// database, and PostgreSQL all but its own.
+    pub(crate) async fn list(&mut self, pattern: Option<&str>) -> SqlResult<Vec<Listed>> {
+        let sql = match self {
+            Self::Postgres(_) => postgres::LIST,
+            Self::MySql(_) => mysql::LIST,
+        };
+        let pattern = pattern.map_or(Param::Null, Param::text);
+        let listed = |row: Vec<String>| {
+            let [schema, table, kind] = row.try_into().ok()?;
+            let schema = Some(schema);
+            let name = TableName { schema, table };
+            Some(Listed { name, kind })
+        };
+        let rows = self.query(sql, &[&pattern]).await?;
+        Ok(rows.into_iter().filter_map(listed).collect())
+    }
+
+    /// Returns the statement that grants a privilege if the user lacks it. `column` is one that the table has.
+    pub(crate) async fn missing_grant(
+        &mut self,
+        privilege: Privilege,
+        table: &TableName,
+        column: &str,
+    ) -> SqlResult<Option<String>> {
+        match self {
+            Self::Postgres(session) => session.missing_grant(privilege, table).await,
+            Self::MySql(session) => session.missing_grant(privilege, table, column).await,
+        }
+    }
+
+    /// Forgets the prepared statements, whose parameter types may be outdated. MySQL prepares them again by itself.
+    pub(crate) fn forget_statements(&mut self) {
+        if let Self::Postgres(session) = self {
+            session.statements.clear();
+        }
+    }
+}
+
+/// Groups rows of an index's name and a column's name, in which an empty column makes the index unusable.
+fn unique_keys(rows: Vec<Vec<String>>) -> Vec<Vec<String>> {
+    let columns = |rows: &[Vec<String>]| {
+        let names = rows.iter().map(|row| Some(row[1].clone()));
+        let names = names.map(|name| name.filter(|name| !name.is_empty()));
+        names.collect::<Option<_>>().unwrap_or_default()
+    };
+    rows.chunk_by(|a, b| a[0] == b[0]).map(columns).collect()
+}

@@ -1,0 +1,95 @@
+//! The sink's knowledge of its tables. It creates and extends them as records require.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use super::change::{Change, add_columns, create_table, missing_table};
+use super::config::Settings;
+use super::row::{Operation, Row};
+use crate::database::{Database, SqlError, SqlResult};
+use crate::table::{Table, TableName};
+
+/// The most tables that are remembered.
+const MAX_TABLES: usize = 1000;
+
+#[derive(Default)]
+pub(super) struct Tables {
+    known: HashMap<String, Option<Arc<Table>>>,
+    /// The tables that have been described for the current records.
+    fresh: HashSet<String>,
+}
+
+impl Tables {
+    /// From now on, a row that does not fit its table makes the sink describe the table again, once.
+    pub(super) fn age(&mut self) {
+        self.fresh.clear();
+        if self.known.len() > MAX_TABLES {
+            self.known.clear();
+        }
+    }
+
+    /// Returns `None` for a delete from a table that does not exist yet, and `SqlError::Data` for a bad row.
+    pub(super) async fn bind(
+        &mut self,
+        database: &mut Database,
+        row: &Row<'_>,
+        settings: &Settings,
+    ) -> SqlResult<Option<Change>> {
+        if let Some(Some(table)) = self.known.get(&row.table)
+            && let Ok(change) = Change::bind(row, table, settings)
+        {
+            return Ok(Some(change));
+        }
+        let name = table_name(&row.table, settings).map_err(SqlError::Data)?;
+        if self.fresh.insert(row.table.clone()) {
+            self.describe(database, &row.table, &name).await?;
+        }
+        let removes = matches!(row.operation, Operation::Delete | Operation::Truncate);
+        let ddl = match self.known.get(&row.table).and_then(Option::as_ref) {
+            None if settings.creates && removes => return Ok(None),
+            None if settings.creates => create_table(row, &name, settings).map(Some),
+            Some(table) if settings.evolves && !removes => add_columns(row, table, settings),
+            _ => Ok(None),
+        };
+        let mut failure = None;
+        if let Some(sql) = ddl.map_err(SqlError::Data)? {
+            // It may fail because another task has just done the same, so the table decides.
+            match database.run(&sql).await {
+                Ok(()) => {
+                    tracing::info!(table = ?row.table, statement = ?sql, "SQL sink created or extended a table")
+                }
+                Err(error) => failure = Some(error),
+            }
+            self.describe(database, &row.table, &name).await?;
+        }
+        let bound = match self.known.get(&row.table).and_then(Option::as_ref) {
+            Some(table) => Change::bind(row, table, settings),
+            None => Err(missing_table(&name, settings)),
+        };
+        bound
+            .map(Some)
+            .map_err(|reason| failure.unwrap_or(SqlError::Data(reason)))
+    }
+
+    async fn describe(
+        &mut self,
+        database: &mut Database,
+        key: &str,
+        name: &TableName,
+    ) -> SqlResult<()> {
+        let table = database.describe(name).await?;
+        database.forget_statements();
+        self.known.insert(key.into(), table.map(Arc::new));
+        Ok(())
+    }
+}
+
+/// The table that the result of the name format stands for. PostgreSQL's may begin with its database.
+pub(super) fn table_name(text: &str, settings: &Settings) -> Result<TableName, String> {
+    let (text, endpoint) = (settings.fold(text), &settings.endpoint);
+    let local = text.split_once('.').filter(|(database, rest)| {
+        rest.contains('.') && endpoint.database.as_deref() == Some(database)
+    });
+    let local = local.filter(|_| endpoint.dialect == crate::dialect::Dialect::Postgres);
+    TableName::parse(local.map_or(&text, |(_, rest)| rest), endpoint.dialect)
+}

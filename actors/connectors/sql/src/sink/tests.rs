@@ -1,0 +1,300 @@
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use odeon_connect::data::Struct;
+use odeon_connect::data::config::parse;
+use odeon_connect::{Record, Schema, SinkRecord, Value, json};
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use serde_json::Value as Json;
+
+use super::change::{Change, create_table};
+use super::config::{ConfluentConfig, DebeziumConfig, Settings, SinkConfig};
+use super::encode::Encoder;
+use super::plan;
+use super::row::{Operation, Row};
+use super::statements::Writer;
+use super::tables::table_name;
+use crate::dialect::{Dialect, Param};
+use crate::table::{Class, Column, Table, TableName};
+use crate::time;
+
+fn settings<C: SinkConfig>(scheme: &str, mut properties: Json) -> Result<Settings, String> {
+    properties["connection.url"] = format!("jdbc:{scheme}://h/db?user=u").into();
+    let config: C = parse(&serde_json::from_value(properties).unwrap()).unwrap();
+    config.settings().map_err(|error| error.key)
+}
+
+/// A table of integer columns, of which the first is the key.
+fn table(dialect: Dialect, names: &[&str], has_triggers: bool) -> Arc<Table> {
+    let column = |name: &&str| Column {
+        name: name.to_string(),
+        class: Class::Integer,
+        is_nullable: true,
+        is_generated: false,
+        is_auto_increment: false,
+        compares_exactly: true,
+    };
+    let name = TableName::parse("t", dialect).unwrap();
+    let mut table = Table::new(dialect, name, names.iter().map(column).collect());
+    table.unique_keys = vec![vec![names[0].into()]];
+    table.has_triggers = has_triggers;
+    table.into()
+}
+
+fn change(
+    table: &Arc<Table>,
+    operation: Operation,
+    columns: &[usize],
+    key: i64,
+    value: i64,
+) -> Change {
+    let mut params = vec![Param::Int(value); columns.len()];
+    params[0] = Param::Int(key);
+    let (table, columns) = (Arc::clone(table), columns.to_vec());
+    Change {
+        table,
+        operation,
+        columns,
+        key_length: 1,
+        params,
+    }
+}
+
+#[test]
+fn statements_quote_every_name_and_have_no_value() {
+    let names = ["i\"d`", "a; DROP TABLE t --"];
+    let upsert = |dialect| {
+        change(
+            &table(dialect, &names, false),
+            Operation::Upsert,
+            &[0, 1],
+            1,
+            2,
+        )
+    };
+    assert_eq!(
+        Writer::new(&upsert(Dialect::Postgres)).upsert(2),
+        r#"INSERT INTO "t" ("i""d`", "a; DROP TABLE t --") OVERRIDING SYSTEM VALUE VALUES ($1,$2),($3,$4) "#.to_owned()
+            + r#"ON CONFLICT ("i""d`") DO UPDATE SET "a; DROP TABLE t --" = EXCLUDED."a; DROP TABLE t --""#
+    );
+    assert_eq!(
+        Writer::new(&upsert(Dialect::MySql)).update(),
+        "UPDATE `t` SET `a; DROP TABLE t --` = ? WHERE `i\"d``` = ?"
+    );
+}
+
+#[test]
+fn a_table_is_created_with_its_key_first_and_its_defaults_as_data() {
+    let schema = Schema::structure([
+        ("Note", Schema::string().default_value(r"it's \")),
+        ("id", Schema::string()),
+        (
+            "at",
+            Schema::int64().named("io.debezium.time.MicroTimestamp"),
+        ),
+    ]);
+    let value = Struct::new(schema.into(), vec![Value::Null, "k".into(), 1i64.into()]).unwrap();
+    let record = SinkRecord::new(Record::to("shop.Orders").value(value));
+    let ddl = |scheme| {
+        let keys = json!({"primary.key.mode": "record_value", "primary.key.fields": "id"});
+        let settings = settings::<DebeziumConfig>(scheme, keys).unwrap();
+        let row = Row::read(&record, &settings).unwrap().unwrap();
+        create_table(&row, &table_name(&row.table, &settings).unwrap(), &settings).unwrap()
+    };
+    assert_eq!(
+        ddl("postgresql"),
+        r#"CREATE TABLE IF NOT EXISTS "shop_orders" ("id" text NOT NULL, "note" text DEFAULT E'it''s \\', "#.to_owned()
+            + r#""at" timestamp NOT NULL, PRIMARY KEY ("id"))"#
+    );
+    assert!(
+        ddl("mysql").contains("`Note` LONGTEXT CHARSET utf8mb4 DEFAULT (_utf8mb4 X'69742773205c')")
+    );
+}
+
+#[test]
+fn a_topics_dots_select_a_schema_only_in_confluents_sink() {
+    let settings = settings::<ConfluentConfig>("postgresql", json!({})).unwrap();
+    let name = |text: &str| table_name(text, &settings).map(|name| name.quoted(Dialect::Postgres));
+    assert_eq!(name("s.T").unwrap(), r#""s"."T""#);
+    assert_eq!(name("db.s.t").unwrap(), r#""s"."t""#);
+    assert!(name("shop.s.t").unwrap_err().contains("RegexRouter"));
+    assert!(name(&"é".repeat(32)).unwrap_err().contains("63 bytes"));
+}
+
+#[test]
+fn settings_that_contradict_each_other_name_their_key() {
+    let key = |properties| settings::<ConfluentConfig>("mysql", properties).unwrap_err();
+    assert_eq!(key(json!({"insert.mode": "upsert"})), "pk.mode");
+    assert_eq!(
+        key(json!({"delete.enabled": "true", "pk.mode": "record_value"})),
+        "delete.enabled"
+    );
+    assert_eq!(
+        key(json!({"pk.mode": "kafka", "pk.fields": "a"})),
+        "pk.fields"
+    );
+    assert_eq!(
+        key(json!({"table.name.format": "${partition}"})),
+        "table.name.format"
+    );
+}
+
+#[test]
+fn values_take_the_form_that_their_column_needs() {
+    let zone = time::zone("zone", "+02:00").unwrap();
+    let encoder = Encoder {
+        dialect: Dialect::Postgres,
+        zone: &zone,
+    };
+    let encode = |class: Class, name: &str, value: Value| {
+        let schema = Schema::int64().named(format!("io.debezium.{name}"));
+        match encoder.encode(&class, Some(&schema), &value) {
+            Ok(Param::Text(text)) => text.to_string(),
+            other => format!("{other:?}"),
+        }
+    };
+    let zoned = || Value::from("2024-02-28T23:30:00.5Z");
+    let array = Value::Array(vec![r#"a,"\"#.into(), Value::Null]);
+    for (class, name, value, expected) in [
+        (
+            Class::LocalTimestamp,
+            "time.MicroTimestamp",
+            (-1i64).into(),
+            "1969-12-31 23:59:59.999999",
+        ),
+        (
+            Class::Instant,
+            "time.Timestamp",
+            0i64.into(),
+            "1969-12-31 22:00:00",
+        ),
+        (
+            Class::Instant,
+            "time.ZonedTimestamp",
+            zoned(),
+            "2024-02-28 23:30:00.5",
+        ),
+        (Class::Date, "time.ZonedTimestamp", zoned(), "2024-02-29"),
+        (Class::Integer, "time.Date", 3.into(), "Ok(Int(3))"),
+        (
+            Class::Time,
+            "time.MicroTime",
+            (-3_020_399_000_000i64).into(),
+            "-838:59:59.000000",
+        ),
+        (
+            Class::Instant,
+            "time.Timestamp",
+            9_223_372_036_825_200_000i64.into(),
+            "infinity",
+        ),
+        (
+            Class::Date,
+            "",
+            20_240_101.into(),
+            "Err(\"a number without a time type\")",
+        ),
+        (Class::Text, "", 0.into(), "0"),
+        (
+            Class::Integer,
+            "",
+            "abc".into(),
+            "Err(\"not a 64-bit integer\")",
+        ),
+        (Class::Integer, "", 7.0.into(), "Ok(Int(7))"),
+        (
+            Class::Integer,
+            "",
+            7.5.into(),
+            "Err(\"not a 64-bit integer\")",
+        ),
+        (Class::Bits, "data.Bits", vec![3u8].into(), "00000011"),
+        (
+            Class::Array(Class::Text.into()),
+            "",
+            array,
+            r#"{"a,\"\\",NULL}"#,
+        ),
+    ] {
+        assert_eq!(encode(class, name, value), expected);
+    }
+}
+
+#[test]
+fn interleaved_changes_of_a_plain_table_need_few_statements() {
+    let table = table(Dialect::Postgres, &["id", "a"], false);
+    let round = |n: i64| {
+        let (hot, removed) = (change(&table, Operation::Upsert, &[0, 1], 0, n), n + 1);
+        let upsert = change(&table, Operation::Upsert, &[0, 1], removed, n);
+        [
+            hot,
+            change(&table, Operation::Delete, &[0], removed, 0),
+            upsert,
+        ]
+    };
+    let changes: Vec<_> = (0..300).flat_map(round).collect();
+    let groups = plan::group(&changes.iter().collect::<Vec<_>>());
+    assert_eq!(
+        groups.iter().map(Vec::len).collect::<Vec<_>>(),
+        [1, 300, 301]
+    );
+    assert_eq!(plan::statement_rows(&groups[2]), 256);
+    assert_eq!(plan::statement_rows(&groups[2][256..]), 32);
+}
+
+/// The rows after the changes, each with the values of its columns.
+fn apply(changes: &[&Change]) -> BTreeMap<String, BTreeMap<usize, String>> {
+    let mut rows: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+    for change in changes {
+        let key = format!("{:?}", change.key());
+        let values = change.params.iter().map(|param| format!("{param:?}"));
+        match change.operation {
+            Operation::Truncate => rows.clear(),
+            Operation::Delete => drop(rows.remove(&key)),
+            _ => rows
+                .entry(key)
+                .or_default()
+                .extend(change.columns.iter().copied().zip(values)),
+        }
+    }
+    rows
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_plan_has_the_result_of_its_changes_in_order(
+        script in prop::collection::vec((0..12, 0..4i64), 0..40),
+        has_triggers: bool,
+    ) {
+        let table = table(Dialect::Postgres, &["id", "a", "b"], has_triggers);
+        let step = |(&(kind, key), value): (&(i32, i64), i64)| match kind {
+            0 => Change {
+                columns: vec![],
+                params: vec![],
+                key_length: 0,
+                ..change(&table, Operation::Truncate, &[0], 0, 0)
+            },
+            1..=3 => change(&table, Operation::Delete, &[0], key, value),
+            4 => change(&table, Operation::Patch, &[0, 1], key, value),
+            5..=6 => change(&table, Operation::Upsert, &[0, 2], key, value),
+            _ => change(&table, Operation::Upsert, &[0, 1, 2], key, value),
+        };
+        let changes: Vec<_> = script.iter().zip(0..).map(step).collect();
+        let changes: Vec<_> = changes.iter().collect();
+        let groups = plan::group(&changes);
+        prop_assert_eq!(apply(&groups.concat()), apply(&changes));
+        for group in groups.iter().filter(|group| group[0].operation == Operation::Upsert) {
+            prop_assert_eq!(apply(group).len(), group.len(), "an upsert has a key twice");
+        }
+        if has_triggers {
+            let writes = |all: &[&Change]| -> Vec<_> {
+                let writes = all.iter().filter(|change| change.operation != Operation::Delete);
+                writes.map(|change| change.params.clone()).collect()
+            };
+            prop_assert_eq!(writes(&groups.concat()), writes(&changes));
+        }
+    }
+}

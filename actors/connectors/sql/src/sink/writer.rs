@@ -1,0 +1,276 @@
+//! Writes records in transactions, and finds the bad ones among them.
+
+use std::time::Duration;
+
+use odeon_connect::{ConnectError, Result, SinkRecord, TaskContext};
+
+use super::change::Change;
+use super::config::Settings;
+use super::offsets::{History, OffsetsTable};
+use super::plan;
+use super::row::{Operation, Row};
+use super::statements::Writer as Sql;
+use super::tables::Tables;
+use crate::database::{Database, SqlError, SqlResult};
+
+/// How often a transaction is repeated after a deadlock before the task restarts.
+const MAX_REPEATS: u32 = 5;
+const REPEAT_BACKOFF: Duration = Duration::from_millis(20);
+/// The least time that a statement gets. Many statements together may take longer than one call.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// What a statement needs beside its values.
+const STATEMENT_OVERHEAD_BYTES: usize = 1024;
+
+/// What is to be done about one record.
+enum Step {
+    Skip,
+    Write(Change),
+    Reject(String),
+}
+
+pub(super) struct Writer {
+    pub(super) settings: Settings,
+    pub(super) database: Database,
+    pub(super) offsets: Option<OffsetsTable>,
+    tables: Tables,
+    task: TaskContext,
+    /// Without `errors.tolerance=all`, nothing after a bad record is written.
+    tolerates: bool,
+}
+
+impl Writer {
+    pub(super) async fn open(settings: Settings, task: &TaskContext) -> Result<Self> {
+        let mut database = Database::connect(&settings.endpoint, task).await?;
+        if settings.endpoint.dialect == crate::dialect::Dialect::Postgres {
+            // A task that hangs in a transaction must not keep its locks from its successor.
+            database
+                .run("SET idle_in_transaction_session_timeout = '60s'")
+                .await?;
+        }
+        let offsets = settings.offsets_table.clone();
+        let offsets =
+            offsets.map(|name| OffsetsTable::new(name, database.dialect(), task.connector()));
+        if let Some(offsets) = &offsets {
+            offsets.create(&mut database).await?;
+        }
+        let tolerance = task.properties().get("errors.tolerance");
+        Ok(Self {
+            settings,
+            database,
+            offsets,
+            tables: Tables::default(),
+            task: task.clone(),
+            tolerates: tolerance.is_some_and(|value| value.trim().eq_ignore_ascii_case("all")),
+        })
+    }
+
+    pub(super) async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        self.tables.age();
+        let same_partition =
+            |a: &SinkRecord, b: &SinkRecord| a.original().partition == b.original().partition;
+        let size = self.settings.batch_size;
+        for records in records.chunk_by(same_partition) {
+            for batch in records.chunks(size) {
+                if !self.write(batch).await? {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Decides about each record, up to the first bad one unless those are tolerated.
+    async fn prepare(&mut self, records: &[SinkRecord]) -> Result<Vec<Step>> {
+        let mut steps = Vec::with_capacity(records.len());
+        for record in records {
+            let original = record.original();
+            let history = self
+                .offsets
+                .as_ref()
+                .map(|offsets| offsets.history(&original.partition, original.offset));
+            let step = match (
+                history.transpose()?.unwrap_or(History::New),
+                Row::read(record, &self.settings),
+            ) {
+                (_, Err(reason)) => Step::Reject(reason),
+                (History::Rejected, _) => {
+                    Step::Reject("the database rejected the record before a restart".into())
+                }
+                (History::Written, _) | (_, Ok(None)) => Step::Skip,
+                (History::New, Ok(Some(row))) => {
+                    let limit = self.database.max_statement_bytes();
+                    match self
+                        .tables
+                        .bind(&mut self.database, &row, &self.settings)
+                        .await
+                    {
+                        Ok(Some(change))
+                            if change.size_bytes() + STATEMENT_OVERHEAD_BYTES > limit =>
+                        {
+                            Step::Reject(format!(
+                                "the row is larger than the server's max_allowed_packet of {limit} bytes"
+                            ))
+                        }
+                        Ok(change) => change.map_or(Step::Skip, Step::Write),
+                        Err(SqlError::Data(reason)) => Step::Reject(reason),
+                        Err(error) => return Err(error.into()),
+                    }
+                }
+            };
+            let stops = matches!(step, Step::Reject(_)) && !self.tolerates;
+            steps.push(step);
+            if stops {
+                break;
+            }
+        }
+        Ok(steps)
+    }
+
+    /// Writes records of one partition in one transaction. If the database rejects a value, it halves the transaction
+    /// until that has only the bad record. Returns whether to continue with later records.
+    async fn write(&mut self, mut records: &[SinkRecord]) -> Result<bool> {
+        let mut steps = self.prepare(records).await?;
+        let (mut size, mut repeats, mut is_refreshed) = (records.len(), 0, false);
+        while let Some(first) = steps.first() {
+            let is_bad = |step: &Step| matches!(step, Step::Reject(_));
+            if let (Step::Reject(reason), false) = (first, self.tolerates) {
+                records[0].reject(reason);
+                return Ok(false);
+            }
+            let allowed = steps.iter().take(size);
+            let count = allowed
+                .take_while(|step| self.tolerates || !is_bad(step))
+                .count();
+            match self.commit(&records[..count], &steps[..count]).await {
+                Ok(()) => {
+                    // After a bad record the next one may be bad too.
+                    size = if is_bad(first) {
+                        size
+                    } else {
+                        size.saturating_mul(2)
+                    };
+                    for (record, step) in records.iter().zip(steps.drain(..count)) {
+                        if let Step::Reject(reason) = step {
+                            record.reject(reason);
+                        }
+                    }
+                    (records, repeats) = (&records[count..], 0);
+                }
+                Err(SqlError::Contention(_)) if repeats < MAX_REPEATS => {
+                    self.task.count_event("deadlocks", 1);
+                    self.task
+                        .clock()
+                        .sleep(REPEAT_BACKOFF * (1 << repeats))
+                        .await;
+                    repeats += 1;
+                }
+                // The table may have been altered or dropped since it was described.
+                Err(SqlError::Data(_) | SqlError::Schema(_)) if !is_refreshed => {
+                    (self.tables, is_refreshed) = (Tables::default(), true);
+                    steps = self.prepare(records).await?;
+                }
+                Err(SqlError::Data(reason)) if count == 1 && !is_bad(first) => {
+                    steps[0] = Step::Reject(reason)
+                }
+                Err(SqlError::Data(_)) if count > 1 => size = count / 2,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(true)
+    }
+
+    async fn commit(&mut self, records: &[SinkRecord], steps: &[Step]) -> SqlResult<()> {
+        let changes = steps.iter().filter_map(|step| match step {
+            Step::Write(change) => Some(change),
+            _ => None,
+        });
+        let changes: Vec<_> = changes.collect();
+        let (first, last) = (records[0].original(), records[records.len() - 1].original());
+        let is_new = |offsets: &&OffsetsTable| {
+            offsets.history(&last.partition, last.offset) == Ok(History::New)
+        };
+        let offsets = self.offsets.as_ref().filter(is_new);
+        // One statement is a transaction by itself.
+        if offsets.is_none() && changes.len() <= 1 {
+            return apply(&mut self.database, &changes, &self.task).await;
+        }
+        let rejected = records
+            .iter()
+            .zip(steps)
+            .filter(|(_, step)| matches!(step, Step::Reject(_)));
+        let rejected: Vec<_> = rejected
+            .map(|(record, _)| record.original().offset)
+            .collect();
+        let database = &mut self.database;
+        let transaction = async {
+            database.run("BEGIN").await?;
+            let mut row = None;
+            if let Some(offsets) = offsets {
+                let range = first.offset..last.offset + 1;
+                row = Some(
+                    offsets
+                        .advance(database, &last.partition, range, &rejected)
+                        .await?,
+                );
+            }
+            apply(database, &changes, &self.task).await?;
+            database.run("COMMIT").await.map(|()| row)
+        };
+        match (transaction.await, &mut self.offsets) {
+            (Ok(Some(row)), Some(offsets)) => offsets.committed(&last.partition, row),
+            (Ok(_), _) => {}
+            // The task restarts, and closing the connection rolls back.
+            (Err(error @ SqlError::Other(_)), _) => return Err(error),
+            (Err(error), _) => {
+                let rollback = self.database.run("ROLLBACK").await;
+                rollback.map_err(|error| SqlError::Other(ConnectError::from(error)))?;
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn apply(database: &mut Database, changes: &[&Change], task: &TaskContext) -> SqlResult<()> {
+    for group in plan::group(changes) {
+        let mut rest = &group[..];
+        while !rest.is_empty() {
+            let (rows, later) = rest.split_at(plan::statement_rows(rest));
+            task.extend_call(STATEMENT_TIMEOUT);
+            execute(database, rows).await?;
+            rest = later;
+        }
+    }
+    Ok(())
+}
+
+async fn execute(database: &mut Database, rows: &[&Change]) -> SqlResult<()> {
+    let change = rows[0];
+    let sql = match change.operation {
+        Operation::Insert => Sql::new(change).insert(rows.len()),
+        Operation::Upsert => Sql::new(change).upsert(rows.len()),
+        Operation::Delete | Operation::Truncate => Sql::new(change).delete(rows.len()),
+        Operation::Update | Operation::Patch => {
+            let (key, values) = change.params.split_at(change.key_length);
+            let params: Vec<_> = values.iter().chain(key).collect();
+            let is_updated = !values.is_empty()
+                && database
+                    .execute(&Sql::new(change).update(), &params)
+                    .await?
+                    > 0;
+            if is_updated || change.operation == Operation::Update {
+                return Ok(());
+            }
+            // MySQL does not count a row that has the values already.
+            let found = database
+                .query(&Sql::new(change).exists(), &params[values.len()..])
+                .await?;
+            if !found.is_empty() {
+                return Ok(());
+            }
+            Sql::new(change).upsert(1)
+        }
+    };
+    let params: Vec<_> = rows.iter().flat_map(|row| &row.params).collect();
+    database.execute(&sql, &params).await.map(drop)
+}

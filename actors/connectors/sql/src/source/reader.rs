@@ -1,0 +1,266 @@
+//! The loop that polls each input in turn, and streams its rows as batches.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::civil::DateTime;
+use odeon_connect::{ConnectError, Record, Result, Schema, SourceBatch, TaskContext, Value, json};
+use tokio::sync::mpsc;
+
+use super::config::{Mode, Settings};
+use super::cursor::{Cursor, Order};
+use super::input::{self, Input, Shape};
+use crate::database::{Database, Row, SqlError};
+use crate::dialect::Dialect;
+use crate::time;
+
+/// Beyond this size a batch ends even among rows with the same timestamp. A restart then repeats some of them.
+const MAX_TIED_BYTES: usize = 16 << 20;
+/// How often a reader that waits for the next poll shows that it is not blocked in a query.
+const IDLE_SIGNAL: Duration = Duration::from_secs(1);
+
+/// What a task remembers of an input between polls.
+struct Progress {
+    cursor: Cursor,
+    /// An equal schema is replaced by this one, so that the converter's cache finds it.
+    schema: Arc<Schema>,
+}
+
+pub(super) struct Reader {
+    settings: Settings,
+    database: Database,
+    task: TaskContext,
+    batches: mpsc::Sender<SourceBatch>,
+    /// By the input's first partition.
+    progress: HashMap<String, Progress>,
+}
+
+/// Connects with a session that cannot write.
+pub(super) async fn connect(settings: &Settings, task: &TaskContext) -> Result<Database> {
+    let mut database = Database::connect(&settings.endpoint, task).await?;
+    let read_only = match database.dialect() {
+        Dialect::Postgres => "SET default_transaction_read_only = on",
+        Dialect::MySql => "SET SESSION TRANSACTION READ ONLY",
+    };
+    database.run(read_only).await?;
+    Ok(database)
+}
+
+/// Whether this task reads an input. The result does not depend on which other tables exist.
+fn is_assigned(input: &Input, task: &TaskContext) -> bool {
+    let hash = input.topic.bytes().fold(0u32, |hash, byte| {
+        hash.wrapping_mul(31).wrapping_add(byte.into())
+    });
+    hash % task.count().max(1) == task.index()
+}
+
+impl Reader {
+    pub(super) async fn open(
+        settings: Settings,
+        task: &TaskContext,
+        batches: mpsc::Sender<SourceBatch>,
+    ) -> Result<Self> {
+        Ok(Self {
+            database: connect(&settings, task).await?,
+            settings,
+            task: task.clone(),
+            batches,
+            progress: HashMap::new(),
+        })
+    }
+
+    pub(super) async fn run(mut self) -> Result<Infallible> {
+        let clock = self.task.clock().clone();
+        let after = |ms: u32| clock.monotonic() + Duration::from_millis(ms.into());
+        let (mut inputs, mut next_listing) = (Vec::new(), Duration::ZERO);
+        loop {
+            if clock.monotonic() >= next_listing {
+                inputs = input::list(&mut self.database, &self.settings)
+                    .await?
+                    .map_err(ConnectError::fatal)?;
+                inputs.retain(|input| is_assigned(input, &self.task));
+                next_listing = after(self.settings.config.table_poll_interval_ms);
+            }
+            let next_poll = after(self.settings.config.poll_interval_ms.max(10));
+            for input in &inputs {
+                self.poll(input).await?;
+            }
+            while let Some(wait) = next_poll
+                .checked_sub(clock.monotonic())
+                .filter(|wait| !wait.is_zero())
+            {
+                clock.sleep(wait.min(IDLE_SIGNAL)).await;
+                self.batches.send(SourceBatch::new()).await?;
+            }
+        }
+    }
+
+    /// The server's time less the delay, in UTC. It is rounded down to a second: a column without a fraction gives the
+    /// rows of a whole second one timestamp, and they must all exist before any is read.
+    async fn end(&mut self) -> Result<DateTime> {
+        let sql = "SELECT concat(CURRENT_TIMESTAMP(6))";
+        let text = self.database.query(sql, &[]).await?.concat().concat();
+        let delay = i64::from(self.settings.config.timestamp_delay_interval_ms);
+        let end = |now| time::from_epoch((time::epoch_ms(now) - delay).div_euclid(1_000), 1);
+        let end = time::parse(&text).and_then(end);
+        end.ok_or_else(|| ConnectError::fatal(format!("the server's time {text:?} is not valid")))
+    }
+
+    /// Where an input starts: at its committed position, or at `timestamp.initial`.
+    async fn start(&mut self, input: &Input, order: &Order, end: DateTime) -> Result<Cursor> {
+        let mut positions = input
+            .partitions
+            .iter()
+            .filter_map(|partition| self.task.position(partition));
+        if let Some(offset) = positions.find(|offset| !offset.is_null()) {
+            return order.cursor(offset).map_err(ConnectError::fatal);
+        }
+        let initial = self
+            .settings
+            .config
+            .timestamp_initial
+            .filter(|_| !order.timestamps.is_empty());
+        // The rows at `end` itself are still to be read.
+        let initial = initial.map(|ms| if ms < 0 { time::epoch_ms(end) - 1 } else { ms });
+        let cursor = order
+            .cursor(&json!({"timestamp": initial}))
+            .map_err(ConnectError::fatal)?;
+        if initial.is_some() {
+            // Otherwise a restart would move "the current time" past rows that were not read.
+            let mut batch = SourceBatch::new();
+            batch.set_position(input.partitions[0].clone(), order.offset(cursor));
+            self.batches.send(batch).await?;
+        }
+        Ok(cursor)
+    }
+
+    async fn poll(&mut self, input: &Input) -> Result<()> {
+        // This precedes the transaction, whose snapshot then has every row that was committed by that time.
+        let end = self.end().await?;
+        self.database.run("BEGIN").await?;
+        let mut shape = match input.shape(&mut self.database, &self.settings).await {
+            Err(SqlError::Schema(reason)) if input.table.is_some() => {
+                tracing::warn!(topic = %input.topic, reason, "SQL source skipped a table that was dropped");
+                return Ok(self.database.run("ROLLBACK").await?);
+            }
+            shape => shape?.map_err(ConnectError::fatal)?,
+        };
+        let key = input.partitions[0].to_string();
+        let cursor = match self.progress.get(&key) {
+            Some(progress) => {
+                if progress.schema == shape.decoder.schema {
+                    shape.decoder.schema = Arc::clone(&progress.schema);
+                }
+                progress.cursor
+            }
+            None => self.start(input, &shape.order, end).await?,
+        };
+        let cursor = self.read(input, &shape, cursor, end).await?;
+        self.database.run("COMMIT").await?;
+        let schema = shape.decoder.schema;
+        self.progress.insert(key, Progress { cursor, schema });
+        Ok(())
+    }
+
+    /// Sends the rows after `cursor`, and returns the cursor after them.
+    async fn read(
+        &mut self,
+        input: &Input,
+        shape: &Shape,
+        mut cursor: Cursor,
+        end: DateTime,
+    ) -> Result<Cursor> {
+        let config = &self.settings.config;
+        let clauses = shape.order.clauses(self.database.dialect(), cursor, end);
+        let select = input.select(&self.settings, !clauses.is_empty());
+        let (columns, mut rows) = self
+            .database
+            .read(&format!("{select}{clauses} {}", config.query_suffix))
+            .await?;
+        let names = columns.iter().map(|column| &column.name);
+        if !names.eq(shape.columns.iter().map(|column| &column.name)) {
+            return Err(ConnectError::retriable(format!(
+                "the columns for the topic {} have changed",
+                input.topic
+            )));
+        }
+        let index = |name: &String| columns.iter().position(|column| column.name == *name);
+        let timestamps: Vec<_> = shape.order.timestamps.iter().filter_map(index).collect();
+        let incrementing = shape.order.incrementing.as_ref().and_then(index);
+        let finish = |mut batch: SourceBatch, cursor: Option<Cursor>| {
+            if let Some(cursor) = cursor.filter(|_| config.mode != Mode::Bulk) {
+                batch.set_position(input.partitions[0].clone(), shape.order.offset(cursor));
+            }
+            batch
+        };
+
+        let (mut batch, mut count, mut bytes, mut total) = (SourceBatch::new(), 0, 0, 0u64);
+        while let Some(row) = rows.next().await? {
+            let next = cursor_of(&row, &timestamps, incrementing).ok_or_else(|| {
+                let topic = &input.topic;
+                ConnectError::fatal(format!(
+                    "a row for the topic {topic} has a position that is out of range"
+                ))
+            })?;
+            let decoded = shape.decoder.decode(|index| row.get(index));
+            // A position means that all rows up to it are sent, so it is never among rows that share it.
+            let is_boundary = next != cursor || config.mode == Mode::Bulk;
+            let is_full = count >= config.batch_max_rows
+                || bytes >= SourceBatch::TARGET_BYTES
+                || decoded.is_err();
+            if count > 0 && ((is_full && is_boundary) || bytes >= MAX_TIED_BYTES) {
+                let full = finish(std::mem::take(&mut batch), is_boundary.then_some(cursor));
+                self.batches.send(full).await?;
+                self.task.set_progress(format!(
+                    "reading for the topic {}: {total} rows",
+                    input.topic
+                ));
+                (count, bytes) = (0, 0);
+            }
+            let record = Record::to(Arc::clone(&input.topic));
+            let (record, rejection) = match decoded {
+                Ok(value) => (record.value(value), None),
+                Err(reason) => (record.value(raw(&row, shape)), Some(reason)),
+            };
+            (cursor, count, bytes, total) =
+                (next, count + 1, bytes + record.size_bytes(), total + 1);
+            match rejection {
+                Some(reason) => batch.reject(record, reason),
+                None => batch.push(record),
+            }
+        }
+        self.task.set_progress("");
+        self.batches
+            .send(finish(batch, (count > 0).then_some(cursor)))
+            .await?;
+        Ok(cursor)
+    }
+}
+
+fn cursor_of(row: &Row, timestamps: &[usize], incrementing: Option<usize>) -> Option<Cursor> {
+    let text = |index: usize| std::str::from_utf8(row.get(index)?).ok();
+    let mut cursor = Cursor::default();
+    if !timestamps.is_empty() {
+        cursor.timestamp = Some(time::parse(timestamps.iter().copied().find_map(text)?)?);
+    }
+    if let Some(index) = incrementing {
+        cursor.incrementing = Some(text(index)?.parse().ok()?);
+    }
+    Some(cursor)
+}
+
+/// A row with the text of each column, for the dead letter queue.
+fn raw(row: &Row, shape: &Shape) -> Value {
+    let text = |index| {
+        row.get(index)
+            .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
+    };
+    let columns = shape.columns.iter().enumerate();
+    Value::Map(
+        columns
+            .map(|(index, column)| (column.name.as_str().into(), text(index).into()))
+            .collect(),
+    )
+}
