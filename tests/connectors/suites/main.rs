@@ -6,5 +6,6 @@
 
 mod harness;
 
+mod search;
 mod servers;
 mod sql;

@@ -1,0 +1,176 @@
+//! The server's errors, and what the result of each item of a bulk request means for its record.
+
+use std::collections::{BTreeMap, HashSet};
+
+use serde::Deserialize;
+
+use crate::action::{Action, Operation};
+
+/// Selects the fields of a bulk response that are read.
+pub(crate) const BULK_FIELDS: &str = "items.*.status,items.*.error.type,items.*.error.reason,\
+    items.*.error.caused_by.type,items.*.error.caused_by.reason";
+
+/// The longest text of the server that a message repeats.
+const MAX_QUOTED_CHARS: usize = 400;
+
+/// Errors with status 400 that are about the index or the cluster, by a part of their type or reason. Any other
+/// document would fail in the same way, so they must not send records to the dead letter queue.
+const NOT_THE_DOCUMENTS_FAULT: [&str; 5] = [
+    "index_closed_exception",
+    "maximum shards open",
+    "no write index is defined",
+    "op_type of create are allowed in data streams",
+    "pipeline with id [",
+];
+
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct ServerError {
+    #[serde(rename = "type", default)]
+    pub(crate) kind: String,
+    reason: Option<String>,
+    caused_by: Option<Box<ServerError>>,
+}
+
+impl ServerError {
+    /// The error in the body of a failed request. A proxy's body, which is not JSON, becomes the reason.
+    pub(crate) fn of_body(body: &[u8]) -> Self {
+        #[derive(Deserialize)]
+        struct Body {
+            error: ServerError,
+        }
+        let as_text = |_| Self {
+            reason: Some(String::from_utf8_lossy(body).into_owned()),
+            ..Self::default()
+        };
+        serde_json::from_slice(body).map_or_else(as_text, |body: Body| body.error)
+    }
+
+    /// One line of limited length. Without `shows_values`, it leaves out the parts that quote a field's value.
+    pub(crate) fn describe(&self, shows_values: bool) -> String {
+        let mut reason = self.reason.as_deref().unwrap_or_default();
+        if !shows_values {
+            reason = reason
+                .split_once(". Preview of field's value")
+                .map_or(reason, |(start, _)| start);
+        }
+        let mut parts = vec![&*self.kind, reason];
+        if let Some(cause) = &self.caused_by {
+            parts.push(&cause.kind);
+            parts.extend(cause.reason.as_deref().filter(|_| shows_values));
+        }
+        parts.retain(|part| !part.is_empty());
+        let parts = parts.into_iter().map(|part| {
+            let printable = part
+                .chars()
+                .map(|letter| if letter.is_control() { ' ' } else { letter });
+            printable.take(MAX_QUOTED_CHARS).collect::<String>()
+        });
+        parts.collect::<Vec<_>>().join(": ")
+    }
+
+    fn is_the_documents_fault(&self) -> bool {
+        // A parser's reason quotes the document, which must not decide the result.
+        let reason = self
+            .reason
+            .as_deref()
+            .filter(|_| !self.kind.contains("pars"))
+            .unwrap_or_default();
+        !NOT_THE_DOCUMENTS_FAULT
+            .iter()
+            .any(|text| self.kind == *text || reason.contains(text))
+    }
+}
+
+#[derive(Debug, Deserialize)]
+struct Item {
+    status: u16,
+    #[serde(default)]
+    error: ServerError,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Done,
+    /// The document has this version or a later one, as after a replay.
+    Conflict,
+    /// The server will never accept the document.
+    Malformed(String),
+    /// The action failed for a reason that may pass.
+    Retry(String),
+    /// The action succeeded, but must be applied again after an earlier one of its document that is retried.
+    Repeat,
+}
+
+/// Returns the outcome of each action of a request.
+pub(crate) fn outcomes(
+    actions: &[&Action],
+    body: &[u8],
+    shows_values: bool,
+) -> Result<Vec<Outcome>, String> {
+    #[derive(Deserialize)]
+    struct Body {
+        items: Vec<BTreeMap<String, Item>>,
+    }
+    let invalid = |reason: &dyn std::fmt::Display| {
+        format!("the response is not that of a bulk request: {reason}")
+    };
+    let body: Body = serde_json::from_slice(body).map_err(|error| {
+        invalid(&format_args!(
+            "{:?} error at column {}",
+            error.classify(),
+            error.column()
+        ))
+    })?;
+    let items: Vec<_> = body.items.iter().flat_map(BTreeMap::values).collect();
+    if items.len() != actions.len() {
+        return Err(invalid(&format_args!(
+            "it has {} items for {} actions",
+            items.len(),
+            actions.len()
+        )));
+    }
+    let outcomes = actions
+        .iter()
+        .zip(items)
+        .map(|(action, item)| classify(action, item, shows_values));
+    let mut outcomes: Vec<_> = outcomes.collect();
+    keep_key_order(actions, &mut outcomes);
+    Ok(outcomes)
+}
+
+fn classify(action: &Action, item: &Item, shows_values: bool) -> Outcome {
+    let reason = || {
+        format!(
+            "{} responded with {} {}",
+            action.index,
+            item.status,
+            item.error.describe(shows_values)
+        )
+    };
+    match (item.status, action.operation) {
+        (200..=299, _) | (404, Operation::Delete) => Outcome::Done,
+        (409, operation) if action.version.is_some() || operation == Operation::Create => {
+            Outcome::Conflict
+        }
+        (400, _) if item.error.is_the_documents_fault() => Outcome::Malformed(reason()),
+        _ => Outcome::Retry(reason()),
+    }
+}
+
+/// Versions order the actions of a document by themselves. Without them, a retried action would undo later ones.
+fn keep_key_order(actions: &[&Action], outcomes: &mut [Outcome]) {
+    let mut retried = HashSet::new();
+    for (action, outcome) in actions.iter().zip(outcomes) {
+        let (Some(id), None) = (&action.id, action.version) else {
+            continue;
+        };
+        // Two names may be aliases of one index, so only the id identifies a document.
+        match outcome {
+            Outcome::Retry(_) => _ = retried.insert(id),
+            Outcome::Done if action.operation != Operation::Create && retried.contains(id) => {
+                *outcome = Outcome::Repeat;
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! The sink: it buffers the actions of one bulk request, sends it, and retries the items that failed.
+
+use std::time::Duration;
+
+use odeon_connect::{
+    Access, ConfigError, ConnectError, Offsets, Result, Sink, SinkRecord, TaskContext,
+    TopicPartition,
+};
+use reqwest::StatusCode;
+
+use crate::action::{Action, Fault, Operation};
+use crate::check;
+use crate::client::Client;
+use crate::config::{OnMalformed, SearchConfig};
+use crate::indices::Indices;
+use crate::names::Names;
+use crate::response::{self, Outcome};
+
+/// An action that the server has not acknowledged, with its record in case that is rejected.
+struct Pending {
+    action: Action,
+    record: SinkRecord,
+}
+
+pub(crate) struct SearchSink {
+    config: SearchConfig,
+    task: TaskContext,
+    names: Names,
+    client: Client,
+    indices: Indices,
+    pending: Vec<Pending>,
+    /// The size of the pending actions' lines.
+    request_bytes: usize,
+    /// The size of the pending actions with their records.
+    held_bytes: usize,
+    /// The most actions in a request. It is halved when the server finds one too large.
+    request_limit: usize,
+}
+
+impl Sink for SearchSink {
+    const NAME: &str = "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector";
+    const ALIASES: &[&str] = &["OpenSearchSink"];
+    type Config = SearchConfig;
+
+    fn validate(config: &SearchConfig, access: &Access) -> Result<(), ConfigError> {
+        config.check_combinations()?;
+        config.tls(access)?;
+        Names::new(config).map(drop)
+    }
+
+    async fn check(config: SearchConfig, task: &TaskContext) -> Vec<ConfigError> {
+        check::run(&config, task)
+            .await
+            .unwrap_or_else(|error| vec![error])
+    }
+
+    async fn open(config: SearchConfig, task: &TaskContext) -> Result<Self> {
+        Ok(Self {
+            names: Names::new(&config).map_err(ConnectError::fatal)?,
+            client: check::connect(&config, task).await?,
+            task: task.clone(),
+            indices: Indices::default(),
+            pending: Vec::new(),
+            request_bytes: 0,
+            held_bytes: 0,
+            request_limit: config.bulk_records(),
+            config,
+        })
+    }
+
+    async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        for record in records {
+            match Action::new(record, &self.config, &self.names) {
+                Ok(Some(action)) => self.add(action, record).await?,
+                Ok(None) => _ = self.task.count_event("ignored_tombstones", 1),
+                Err(fault) => self.skip(record, fault),
+            }
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self, offsets: Offsets) -> Result<Offsets> {
+        self.send_pending().await.map(|()| offsets)
+    }
+
+    async fn revoked(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        self.pending
+            .retain(|pending| !partitions.contains(&pending.record.original().partition));
+        Ok(())
+    }
+}
+
+impl SearchSink {
+    async fn add(&mut self, action: Action, record: &SinkRecord) -> Result<()> {
+        let has_mapping =
+            action.operation != Operation::Delete && !self.config.ignores_schema(&record.topic);
+        let schema = record.value.schema.as_deref().filter(|_| has_mapping);
+        self.indices
+            .prepare(&self.client, &self.config, &action.index, schema)
+            .await?;
+        self.request_bytes += action.lines.len();
+        self.held_bytes += action.lines.len() + record.size_bytes();
+        self.held_bytes += record
+            .original()
+            .value
+            .as_ref()
+            .map_or(0, |bytes| bytes.len());
+        self.pending.push(Pending {
+            action,
+            record: record.clone(),
+        });
+        if self.pending.len() >= self.config.bulk_records()
+            || self.request_bytes >= self.config.bulk_bytes()
+            || self.held_bytes >= SearchConfig::MAX_BULK_BYTES
+        {
+            self.send_pending().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns when every pending action has been applied or rejected.
+    async fn send_pending(&mut self) -> Result<()> {
+        let clock = self.task.clock().clone();
+        let (start, mut retries) = (clock.monotonic(), 0);
+        while !self.pending.is_empty() {
+            let before = self.pending.len();
+            let Err(error) = self.send_once().await else {
+                continue;
+            };
+            if self.pending.len() < before {
+                retries = 0;
+            }
+            let backoff = Duration::from_millis(
+                self.config
+                    .retry_backoff_ms
+                    .saturating_mul(1 << retries.min(20)),
+            );
+            let waited = clock
+                .monotonic()
+                .saturating_sub(start)
+                .saturating_add(backoff);
+            if retries >= self.config.max_retries
+                || waited > Duration::from_millis(self.config.flush_timeout_ms)
+            {
+                return Err(ConnectError::retriable(format!(
+                    "failed to write {} records after {retries} retries: {error}",
+                    self.pending.len()
+                )));
+            }
+            retries += 1;
+            self.task.count_event("retried_requests", 1);
+            self.client.use_next_node();
+            clock.sleep(backoff).await;
+        }
+        (self.request_bytes, self.held_bytes) = (0, 0);
+        Ok(())
+    }
+
+    /// Sends the first pending actions, and removes those that are finished. Fails if one must be retried.
+    async fn send_once(&mut self) -> Result<()> {
+        let sent = self.pending.iter().take(self.request_limit);
+        let actions: Vec<_> = sent.map(|pending| &pending.action).collect();
+        let lines: Vec<_> = actions.iter().map(|action| &action.lines[..]).collect();
+        let response = self.client.bulk(lines.concat(), actions.len()).await?;
+        let outcomes = match response.status {
+            StatusCode::OK => {
+                response::outcomes(&actions, &response.body, self.config.log_sensitive_data)
+                    .map_err(ConnectError::retriable)?
+            }
+            StatusCode::PAYLOAD_TOO_LARGE if actions.len() > 1 => {
+                self.request_limit = actions.len() / 2;
+                return Ok(());
+            }
+            StatusCode::PAYLOAD_TOO_LARGE => {
+                let reason = "the document is larger than the server's http.max_content_length";
+                vec![Outcome::Malformed(reason.to_owned())]
+            }
+            _ => return Err(ConnectError::retriable(response.failure())),
+        };
+        self.request_limit = self
+            .request_limit
+            .saturating_add(1 + self.request_limit / 4);
+        let (mut outcomes, mut failure) = (outcomes.into_iter(), None);
+        let mut pending = std::mem::take(&mut self.pending);
+        pending.retain(|pending| {
+            match outcomes.next() {
+                None | Some(Outcome::Repeat) => return true,
+                Some(Outcome::Retry(reason)) => {
+                    failure.get_or_insert(reason);
+                    return true;
+                }
+                Some(Outcome::Done) => {}
+                Some(Outcome::Conflict) => self.count_conflict(pending),
+                Some(Outcome::Malformed(reason)) => {
+                    self.skip(&pending.record, Fault::Malformed(reason))
+                }
+            }
+            false
+        });
+        self.pending = pending;
+        failure.map_or(Ok(()), |reason| Err(ConnectError::retriable(reason)))
+    }
+
+    fn count_conflict(&self, Pending { action, record }: &Pending) {
+        let total = self.task.count_event("version_conflicts", 1);
+        if is_power_of_ten(total) {
+            tracing::warn!(
+                connector = self.task.connector(),
+                index = action.index,
+                partition = %record.original().partition,
+                offset = record.original().offset,
+                total,
+                "search sink skipped a record because its document has the same or a later version; this is harmless \
+                 after a restart, but loses updates if the topic was recreated or repartitioned"
+            );
+        }
+    }
+
+    /// Hands a record to the worker's error handling, or drops it if the configuration says so.
+    fn skip(&self, record: &SinkRecord, fault: Fault) {
+        let on_malformed = self.config.behavior_on_malformed_documents;
+        let (reason, counter, drops, warns) = match fault {
+            Fault::Invalid(reason) => (
+                reason,
+                "invalid_records",
+                self.config.drop_invalid_message,
+                true,
+            ),
+            Fault::Malformed(reason) => {
+                let drops = on_malformed != OnMalformed::Fail;
+                (
+                    reason,
+                    "malformed_documents",
+                    drops,
+                    on_malformed == OnMalformed::Warn,
+                )
+            }
+        };
+        let total = self.task.count_event(counter, 1);
+        // A worker that tolerates bad records skips this one too, and keeps it in the dead letter queue.
+        let tolerance = self.task.properties().get("errors.tolerance");
+        if !drops || tolerance.is_some_and(|tolerance| tolerance.trim().eq_ignore_ascii_case("all"))
+        {
+            record.reject(reason);
+        } else if warns && (total <= 100 || is_power_of_ten(total)) {
+            tracing::warn!(
+                connector = self.task.connector(),
+                partition = %record.original().partition,
+                offset = record.original().offset,
+                total,
+                reason,
+                "search sink dropped a record"
+            );
+        }
+    }
+}
+
+fn is_power_of_ten(number: u64) -> bool {
+    number
+        .checked_ilog10()
+        .is_some_and(|exponent| 10_u64.pow(exponent) == number)
+}
