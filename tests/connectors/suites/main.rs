@@ -6,6 +6,7 @@
 
 mod harness;
 
+mod mysql;
 mod search;
 mod servers;
 mod sql;

@@ -1,0 +1,8 @@
+//! The binlog's formats: events, table maps, rows and binary JSON.
+
+pub(crate) mod dump;
+pub(crate) mod event;
+pub(crate) mod json;
+mod json_diff;
+pub(crate) mod rows;
+pub(crate) mod table_map;

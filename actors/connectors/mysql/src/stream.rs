@@ -1,0 +1,327 @@
+//! Follows the binlog and turns its events into records.
+
+mod row_changes;
+mod statements;
+mod tracker;
+
+use std::collections::{BTreeSet, HashMap};
+use std::fmt;
+use std::time::Duration;
+
+use odeon_connect::data::Text;
+use odeon_connect::{ConnectError, Result};
+
+use crate::binlog::dump::Dump;
+use crate::binlog::event::{Event, RawEvent, TransactionStart};
+use crate::capture::Capture;
+use crate::captured::Origin;
+use crate::cell::MICROS;
+use crate::config::FailureMode;
+use crate::connection::in_context;
+use crate::position::Checkpoint;
+use crate::protocol::Client;
+use crate::reader::lossy;
+use crate::table::TableName;
+use row_changes::MappedTable;
+use tracker::Tracker;
+
+/// The server cannot send its binlog.
+const BINLOG_UNAVAILABLE: u16 = 1236;
+/// How long a batch waits for the next transaction, and how long it stays open while transactions keep coming.
+const LINGER: Duration = Duration::from_millis(2);
+const MAX_BATCH_AGE: Duration = Duration::from_millis(50);
+/// How often the position is stored while only other tables change.
+const POSITION_INTERVAL: Duration = Duration::from_secs(1);
+/// A batch keeps receive buffers alive, so it ends after this much of the binlog, however few records it has.
+const MAX_BATCH_INPUT: usize = 4 << 20;
+
+/// The server does not have the changes after the position, for this reason.
+#[derive(Debug)]
+pub(crate) struct Gap(pub(crate) String);
+
+/// Streams until an error occurs. It returns a [`Gap`] only before it has produced anything.
+pub(crate) async fn follow(
+    capture: &mut Capture,
+    mut client: Client,
+    start: &Checkpoint,
+) -> Result<Gap> {
+    let mut start = start.clone();
+    start
+        .position
+        .gtids
+        .take_if(|_| !capture.server.has_gtids());
+    if let Some(gap) = foreign_position(capture, &mut client, &start).await? {
+        return Ok(gap);
+    }
+    let (id, is_mariadb) = (capture.options.replica_id, capture.server.is_mariadb);
+    let mut dump = Dump::request(client, &start.position, id, is_mariadb).await?;
+    let mut event = match dump.next().await {
+        Err(failure) if failure.code == Some(BINLOG_UNAVAILABLE) => {
+            return Ok(Gap(failure.error.to_string()));
+        }
+        event => event?,
+    };
+    let mut stream = Stream::new(capture, &start);
+    loop {
+        if let Err(error) = stream.step(&event, &mut dump).await {
+            if error.is_fatal() {
+                // The changes before a bad event are still delivered.
+                stream.flush().await?;
+            }
+            let Origin { file, offset, .. } = &stream.origin;
+            return Err(in_context(
+                format_args!("failed to read the binlog at {file}:{offset}"),
+                &error,
+            ));
+        }
+        event = dump.next().await.map_err(|failure| {
+            let error = match failure.code {
+                // The restart finds out whether the binlog is gone. Another reader with the same id also causes this.
+                Some(BINLOG_UNAVAILABLE) => ConnectError::retriable(failure.error),
+                _ => failure.error,
+            };
+            in_context(
+                format_args!(
+                    "failed to read the binlog after {}",
+                    stream.tracker.position()
+                ),
+                &error,
+            )
+        })?;
+    }
+}
+
+/// Detects a position that the server would accept although it is not a point in its history.
+async fn foreign_position(
+    capture: &Capture,
+    client: &mut Client,
+    start: &Checkpoint,
+) -> Result<Option<Gap>> {
+    let server = &capture.server;
+    let Some(gtids) = &start.position.gtids else {
+        let other = start
+            .server
+            .as_ref()
+            .filter(|identity| *identity != server.identity());
+        return Ok(other.map(|other| {
+            Gap(format!(
+                "the position is from the server {other}, and has no GTIDs"
+            ))
+        }));
+    };
+    if server.is_mariadb {
+        return Ok(None);
+    }
+    // A transaction is sent to readers a moment before it counts as executed.
+    let mut executed = Default::default();
+    for _ in 0..10 {
+        executed = server.position(client).await?.gtids.unwrap_or_default();
+        if executed.includes(gtids) {
+            return Ok(None);
+        }
+        capture.task.clock().sleep(Duration::from_millis(300)).await;
+    }
+    Ok(Some(Gap(format!(
+        "it lacks transactions that the connector has read, and has only {executed}"
+    ))))
+}
+
+struct Stream<'a> {
+    capture: &'a mut Capture,
+    tracker: Tracker,
+    origin: Origin,
+    /// What the current transaction's GTID event says.
+    committed_us: Option<i64>,
+    is_tentative: bool,
+    /// The transaction's id, with `provide.transaction.metadata`.
+    reported_id: Option<Text>,
+    /// By the id that the server has given the table.
+    tables: HashMap<u64, MappedTable>,
+    /// The tables whose rows were decoded with a definition from a later point, without names to verify it by.
+    unverified: BTreeSet<TableName>,
+    /// Whether the checkpoint has moved since the last batch.
+    has_moved: bool,
+    input_bytes: usize,
+    flushed_at: Duration,
+}
+
+impl<'a> Stream<'a> {
+    fn new(capture: &'a mut Capture, start: &Checkpoint) -> Self {
+        Self {
+            tracker: Tracker::new(start, capture.server.identity()),
+            origin: Origin::default(),
+            committed_us: None,
+            is_tentative: false,
+            reported_id: None,
+            tables: HashMap::new(),
+            unverified: BTreeSet::new(),
+            has_moved: capture.definitions.has_changes(),
+            input_bytes: 0,
+            flushed_at: capture.task.clock().monotonic(),
+            capture,
+        }
+    }
+
+    async fn step(&mut self, raw: &RawEvent, dump: &mut Dump) -> Result<()> {
+        self.input_bytes += raw.body.len();
+        self.origin.offset = raw.start;
+        self.origin.server_id = raw.header.server_id;
+        if raw.header.seconds > 0 {
+            self.origin.time_us = self
+                .committed_us
+                .unwrap_or(i64::from(raw.header.seconds) * MICROS);
+        }
+        let event = match raw.parse() {
+            Ok(event) => event,
+            Err(error) => self
+                .tolerate(self.capture.options.on_bad_event, error)
+                .map(|()| Event::Other)?,
+        };
+        // Debezium counts the events that it receives, and asks for annotations only with `include.query`.
+        let is_counted = match event {
+            Event::RowsQuery {
+                is_annotation: true,
+                ..
+            } => self.capture.options.includes_query,
+            Event::Heartbeat | Event::Rotate(..) => false,
+            _ => true,
+        };
+        self.handle(event, raw).await?;
+        if is_counted {
+            self.tracker.next_event();
+        }
+        let events = &self.capture.events;
+        if events.is_full() || (self.input_bytes > MAX_BATCH_INPUT && events.has_records()) {
+            self.flush().await?;
+        } else if !self.tracker.is_in_transaction() {
+            self.between_transactions(dump).await?;
+        }
+        Ok(())
+    }
+
+    async fn handle(&mut self, event: Event, raw: &RawEvent) -> Result<()> {
+        match event {
+            Event::Rotate(file, offset) => {
+                self.has_moved |= self.tracker.rotate(&file, offset);
+                self.origin.file = file.into();
+            }
+            Event::Start(start) => self.open(start, raw),
+            Event::Query(query) => self.statement(&query, raw)?,
+            Event::TableMap(id) => self.map_table(id, raw).await?,
+            Event::Rows(id) => self.rows(id, raw).await?,
+            Event::RowsQuery { text, .. } if self.capture.options.includes_query => {
+                self.origin.query = Some(lossy(&text).into());
+            }
+            Event::Commit => self.commit(raw)?,
+            Event::Incident(message) => {
+                let error = ConnectError::fatal(format!(
+                    "the server reports that it has lost changes: {message}"
+                ));
+                self.tolerate(self.capture.options.on_bad_event, error)?;
+                self.commit(raw)?;
+            }
+            Event::RowsQuery { .. } | Event::Heartbeat | Event::Other => {}
+        }
+        Ok(())
+    }
+
+    fn open(&mut self, start: TransactionStart, raw: &RawEvent) {
+        self.origin.gtid = start.gtid.as_ref().map(|gtid| gtid.to_string().into());
+        (self.committed_us, self.is_tentative) = (start.committed_us, start.is_tentative);
+        self.tracker.open(raw.start, start.gtid);
+        if start.begins {
+            self.begin(raw);
+        }
+    }
+
+    fn begin(&mut self, raw: &RawEvent) {
+        self.tracker.begin(raw.start);
+        if self.capture.options.transaction_topic.is_some() {
+            let Origin {
+                gtid,
+                file,
+                offset,
+                time_us,
+                ..
+            } = &self.origin;
+            let id = gtid
+                .clone()
+                .unwrap_or_else(|| format!("file={file},pos={offset}").into());
+            self.capture.emitter.in_transaction(id.clone(), *time_us);
+            self.reported_id = Some(id);
+        }
+    }
+
+    fn commit(&mut self, raw: &RawEvent) -> Result<()> {
+        /// Ids change whenever the server opens a table again, so the map would grow without a limit.
+        const MAX_MAPPED_TABLES: usize = 4096;
+        self.tracker.commit(raw.end);
+        self.has_moved = true;
+        (self.origin.gtid, self.origin.thread, self.origin.query) = (None, None, None);
+        (self.committed_us, self.is_tentative) = (None, false);
+        if self.tables.len() > MAX_MAPPED_TABLES {
+            self.tables.clear();
+        }
+        let Capture {
+            emitter, events, ..
+        } = &mut *self.capture;
+        self.reported_id
+            .take()
+            .map_or(Ok(()), |id| emitter.end_transaction(&id, events))
+    }
+
+    /// Hands over the batch when it is due, and waits for the next event.
+    async fn between_transactions(&mut self, dump: &mut Dump) -> Result<()> {
+        /// More than the server's heartbeat period, so that the stream's own timeout detects a dead server.
+        const IDLE_STEPS: u32 = 30;
+        const IDLE_STEP: Duration = Duration::from_millis(100);
+        for _ in 0..IDLE_STEPS {
+            let capture = &mut *self.capture;
+            let age = capture
+                .task
+                .clock()
+                .monotonic()
+                .saturating_sub(self.flushed_at);
+            let has_heartbeat = capture.emitter.heartbeat(&mut capture.events)?;
+            let is_due = match capture.events.has_records() {
+                true => {
+                    has_heartbeat || age > MAX_BATCH_AGE || !dump.has_input_within(LINGER).await?
+                }
+                false => self.has_moved && age > POSITION_INTERVAL,
+            };
+            if is_due {
+                self.flush().await?;
+            }
+            if dump.has_input_within(IDLE_STEP).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        let clock = self.capture.task.clock();
+        (self.has_moved, self.input_bytes, self.flushed_at) = (false, 0, clock.monotonic());
+        self.capture
+            .flush(self.tracker.checkpoint().to_json())
+            .await
+    }
+
+    /// Fails with `error`, unless `mode` lets the task skip the event.
+    fn tolerate(&self, mode: FailureMode, error: ConnectError) -> Result<()> {
+        if mode == FailureMode::Fail || !error.is_fatal() {
+            return Err(error);
+        }
+        self.capture.task.count_event("events_skipped", 1);
+        if mode == FailureMode::Warn {
+            self.warn("skipped a binlog event; its changes are lost", &error);
+        }
+        Ok(())
+    }
+
+    fn warn(&self, event: &str, detail: &dyn fmt::Display) {
+        let (file, offset) = (&*self.origin.file, self.origin.offset);
+        let (connector, detail) = (self.capture.task.connector(), detail.to_string());
+        tracing::warn!(connector, file, offset, detail, "MySQL connector {event}");
+    }
+}

@@ -1,0 +1,235 @@
+//! Stored positions: outages, gaps, failover and migration.
+
+use super::*;
+
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int)";
+
+async fn ids(pipeline: &Pipeline) -> Vec<i64> {
+    pipeline
+        .rows("t")
+        .await
+        .iter()
+        .map(|row| row["id"].as_i64().unwrap())
+        .collect()
+}
+
+async fn binlog_file(db: &MySql) -> String {
+    db.sql("SHOW BINARY LOGS")
+        .await
+        .pop()
+        .unwrap()
+        .swap_remove(0)
+}
+
+/// Starts a new file, and deletes the others once nothing needs them.
+async fn purge(db: &MySql) {
+    db.sql("FLUSH BINARY LOGS").await;
+    let file = binlog_file(db).await;
+    wait_until("the old binlogs to be purged", async || {
+        db.sql(&format!("PURGE BINARY LOGS TO '{file}'; SHOW BINARY LOGS"))
+            .await
+            .len()
+            == 1
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn a_purged_binlog_fails_the_task_or_causes_a_snapshot_when_needed() {
+    for (flavor, args) in [
+        (Flavor::MySql, &[][..]),
+        (Flavor::MySql, &["--gtid-mode=OFF"]),
+        (Flavor::MariaDb, &[]),
+    ] {
+        let pipeline = Pipeline::start(flavor, args).await;
+        let (db, odeon) = (&pipeline.db, &pipeline.odeon);
+        db.sql(TABLE).await;
+        pipeline.capture(json!({})).await;
+
+        // The position follows the binlog while only other tables change, so this purge does no harm.
+        db.sql("CREATE DATABASE other; FLUSH BINARY LOGS; CREATE TABLE other.u (id int)")
+            .await;
+        let size = db.sql("SHOW BINARY LOGS").await.pop().unwrap();
+        wait_until("the position to move", async || {
+            let offset = pipeline.offset().await;
+            offset["file"] == *size[0] && offset["pos"].as_u64() > Some(400)
+        })
+        .await;
+        odeon.stop_connector(NAME).await;
+        db.sql(&format!(
+            "PURGE BINARY LOGS TO '{}'; INSERT INTO t VALUES (1, 0)",
+            size[0]
+        ))
+        .await;
+        odeon.resume_connector(NAME).await;
+        pipeline.catch_up().await;
+
+        odeon.stop_connector(NAME).await;
+        db.sql("INSERT INTO t VALUES (2, 0)").await;
+        // The server notices a closed dump only when it next writes to it.
+        purge(db).await;
+        odeon.resume_connector(NAME).await;
+        let (trace, offset) = (odeon.wait_fatal(NAME).await, pipeline.offset().await);
+        let position = format!("{}:{}", offset["file"].as_str().unwrap(), offset["pos"]);
+        assert!(
+            trace.contains(&position) && trace.contains("when_needed"),
+            "{trace}"
+        );
+
+        odeon
+            .create(
+                NAME,
+                pipeline.config(json!({"snapshot.mode": "when_needed"})),
+            )
+            .await;
+        odeon.consume("cdc.test.t", 3).await;
+        pipeline.catch_up().await;
+        assert_eq!(ids(&pipeline).await, [1, 1, 2]);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn with_gtids_the_task_resumes_on_a_promoted_replica() {
+    for flavor in FLAVORS {
+        let replica =
+            MySql::start_with(flavor, &["--log-slave-updates", "--relay-log=relay"], None).await;
+        let mut pipeline = Pipeline::start(flavor, &[]).await;
+        let port = pipeline.db.port;
+        let follow = match flavor {
+            Flavor::MySql => format!(
+                "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = {port}, SOURCE_USER = 'root', \
+                 SOURCE_AUTO_POSITION = 1"
+            ),
+            Flavor::MariaDb => format!(
+                "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = {port}, MASTER_USER = 'root', \
+                 MASTER_USE_GTID = slave_pos"
+            ),
+        };
+        // The replica's files and offsets differ from the primary's.
+        replica
+            .sql(&format!(
+                "FLUSH LOCAL BINARY LOGS; FLUSH LOCAL BINARY LOGS; {follow}; START REPLICA"
+            ))
+            .await;
+        pipeline
+            .db
+            .sql(&format!("{TABLE}; INSERT INTO t VALUES (1, 0)"))
+            .await;
+        pipeline.capture(json!({})).await;
+        pipeline.db.sql("INSERT INTO t VALUES (2, 0)").await;
+        pipeline.catch_up().await;
+        pipeline.odeon.stop_connector(NAME).await;
+        pipeline
+            .db
+            .sql("ALTER TABLE t ADD m int FIRST; INSERT INTO t (id) VALUES (3)")
+            .await;
+        let replicated = async || {
+            replica
+                .try_sql("SELECT id FROM t")
+                .await
+                .is_ok_and(|rows| rows.len() == 3)
+        };
+        wait_until("the replica to catch up", replicated).await;
+
+        pipeline.db.process.kill();
+        replica
+            .sql("STOP REPLICA; RESET REPLICA ALL; INSERT INTO t (id) VALUES (4)")
+            .await;
+        pipeline.db = replica;
+        pipeline
+            .odeon
+            .create(NAME, pipeline.config(json!({})))
+            .await;
+        pipeline.odeon.resume_connector(NAME).await;
+        pipeline.catch_up().await;
+        assert_eq!(ids(&pipeline).await, [1, 2, 3, 4], "{flavor:?}");
+
+        // A server that does not have the transactions that were read is a gap.
+        let unrelated = MySql::start(flavor).await;
+        unrelated.sql(TABLE).await;
+        pipeline
+            .odeon
+            .create(
+                NAME,
+                pipeline.config(json!({"database.port": unrelated.port})),
+            )
+            .await;
+        let trace = pipeline.odeon.wait_fatal(NAME).await;
+        assert!(trace.contains("cannot send the changes after"), "{trace}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn an_outage_is_shown_and_retried_without_a_gap_or_a_duplicate() {
+    for (flavor, args) in [
+        (Flavor::MySql, &["--gtid-mode=OFF"][..]),
+        (Flavor::MariaDb, &[]),
+    ] {
+        let mut pipeline = Pipeline::start(flavor, args).await;
+        pipeline.db.sql(TABLE).await;
+        pipeline.capture(json!({})).await;
+        pipeline.db.sql("INSERT INTO t VALUES (1, 0)").await;
+        pipeline.db.process.kill();
+        wait_for("the outage to be shown", async || {
+            let status = pipeline.running_status().await;
+            (status.contains("FAILED") && status.contains("failed to connect"))
+                .then_some(())
+                .ok_or(status)
+        })
+        .await;
+        pipeline.db.restart().await;
+        pipeline.db.sql("INSERT INTO t VALUES (2, 0)").await;
+        pipeline.catch_up().await;
+        assert_eq!(ids(&pipeline).await, [1, 2]);
+        pipeline.odeon.wait_state(NAME, "RUNNING").await;
+    }
+}
+
+/// Debezium's offset is that of its last record: the `BEGIN` of its transaction, and the events and rows to skip.
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn debeziums_position_inside_a_transaction_is_resumed_without_a_snapshot() {
+    for args in [&[][..], &["--gtid-mode=OFF"]] {
+        let pipeline = Pipeline::start(Flavor::MySql, args).await;
+        let (db, odeon) = (&pipeline.db, &pipeline.odeon);
+        db.sql(&format!("{TABLE}; INSERT INTO t VALUES (1, 0)"))
+            .await;
+        let status = db.sql("SHOW BINARY LOG STATUS").await.swap_remove(0);
+        db.sql("BEGIN; INSERT INTO t VALUES (2, 0); INSERT INTO t VALUES (3, 0), (4, 0); COMMIT")
+            .await;
+        // The catalog already has this change when the connector starts.
+        db.sql(
+            "CREATE TABLE u (id int); ALTER TABLE u ADD n int FIRST; INSERT INTO u VALUES (5, 6)",
+        )
+        .await;
+        let events = db
+            .sql(&format!(
+                "SHOW BINLOG EVENTS IN '{}' FROM {}",
+                status[0], status[1]
+            ))
+            .await;
+        let begin: u64 = events.iter().find(|event| event[5] == "BEGIN").unwrap()[1]
+            .parse()
+            .unwrap();
+        let offset = json!({"ts_sec": 1, "file": status[0], "pos": begin, "row": 1, "server_id": 1, "event": 4});
+        let offset = merged(
+            offset,
+            json!({"gtids": Some(&status[4]).filter(|gtids| !gtids.is_empty())}),
+        );
+
+        let connector =
+            json!({"name": NAME, "config": pipeline.config(json!({})), "initial_state": "STOPPED"});
+        odeon.expect("POST", "/connectors", Some(connector)).await;
+        let offsets = json!({"offsets": [{"partition": {"server": NAME}, "offset": offset}]});
+        odeon
+            .expect("PATCH", "/connectors/cdc/offsets", Some(offsets))
+            .await;
+        odeon.resume_connector(NAME).await;
+        pipeline.catch_up().await;
+        assert_eq!(ids(&pipeline).await, [4]);
+        assert_eq!(pipeline.rows("u").await, [json!({"n": 5, "id": 6})]);
+    }
+}

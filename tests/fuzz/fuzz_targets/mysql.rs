@@ -1,0 +1,9 @@
+//! Any bytes as MySQL's binlog events, and as DDL statements. Nothing may panic.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|data: &[u8]| {
+    odeon_connect_mysql::fuzz::binlog(data);
+    odeon_connect_mysql::fuzz::statements(data);
+});
