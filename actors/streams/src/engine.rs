@@ -9,7 +9,7 @@ pub(crate) mod program;
 pub(crate) mod source;
 mod stores;
 pub(crate) mod task;
-mod times;
+pub(crate) mod times;
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub use stores::{MemoryStores, Stores};
 
 use self::program::{Event, Program};
 use self::source::Source;
-use self::task::{Origin, Task, TaskState};
+use self::task::{Task, TaskState};
 use crate::time::millis;
 use crate::{Error, PartitionCounts, TaskId, Topology};
 
@@ -97,7 +97,9 @@ pub struct Engine {
 
 impl fmt::Debug for Engine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Engine").field("task", &self.state.id).finish_non_exhaustive()
+        f.debug_struct("Engine")
+            .field("task", &self.state.id)
+            .finish_non_exhaustive()
     }
 }
 
@@ -118,7 +120,11 @@ impl Engine {
         for text in metadata {
             times::restore(text, &program.clocks, &mut state.clocks);
         }
-        let sources = program.sources.iter().map(|spec| Source::new(spec, &state)).collect();
+        let sources = program
+            .sources
+            .iter()
+            .map(|spec| Source::new(spec, &state))
+            .collect();
         Self {
             program,
             sources,
@@ -146,7 +152,12 @@ impl Engine {
     ///
     /// # Errors
     /// If a store fails, or a record fails and the error handler does not skip it.
-    pub fn process(&mut self, stores: &dyn Stores, now: i64, limit: usize) -> Result<Progress, Error> {
+    pub fn process(
+        &mut self,
+        stores: &dyn Stores,
+        now: i64,
+        limit: usize,
+    ) -> Result<Progress, Error> {
         self.state.now = now;
         let task = &mut Task::new(&mut self.state, stores);
         if !std::mem::replace(&mut self.started, true) {
@@ -165,7 +176,8 @@ impl Engine {
             if task.calls.is_saturated() {
                 return Ok(Progress::Idle);
             }
-            let Some(next) = source::choose(&mut self.sources, &mut self.waiting_since, task) else {
+            let Some(next) = source::choose(&mut self.sources, &mut self.waiting_since, task)
+            else {
                 return self.idle(stores);
             };
             (self.moved, self.idle_since) = (true, None);
@@ -187,7 +199,11 @@ impl Engine {
                 }
             }
         }
-        Ok(if self.state.is_full() { Progress::Full } else { Progress::Idle })
+        Ok(if self.state.is_full() {
+            Progress::Full
+        } else {
+            Progress::Idle
+        })
     }
 
     /// Advances the time of the task and of all its operators, which closes windows and fires timers.
@@ -196,10 +212,11 @@ impl Engine {
     /// As for [`Engine::process`].
     pub fn advance_stream_time(&mut self, stores: &dyn Stores, time: i64) -> Result<(), Error> {
         let task = &mut Task::new(&mut self.state, stores);
-        self.program.notify(Event::Flush, task)?;
+        task.flush(&self.program)?;
         let time = time.min(crate::time::MAX_TIME);
         self.moved |= time > task.stream_time();
         task.observe(task::STREAM_TIME, time);
+        self.program.notify(Event::Expire, task)?;
         self.program.notify(Event::Advance(time), task)?;
         self.program.notify(Event::StreamTime, task)
     }
@@ -219,7 +236,7 @@ impl Engine {
             return Ok(Sealed::Calls);
         }
         task.limit_cache(&self.program)?;
-        (task.commit_requested, task.origin) = (false, Origin::default());
+        task.commit_requested = false;
         if !std::mem::take(&mut self.moved) && task.open.is_empty() {
             return Ok(Sealed::Empty);
         }
@@ -245,10 +262,19 @@ impl Engine {
     pub fn next_wakeup(&self) -> Option<i64> {
         let (config, now) = (&self.state.config, self.state.now);
         let waiting = self.waiting_since.zip(config.max_task_idle);
-        let waiting = waiting.map(|(since, idle)| since + millis(idle)).filter(|at| *at > now);
+        let waiting = waiting
+            .map(|(since, idle)| since + millis(idle))
+            .filter(|at| *at > now);
         let idle = self.idle_since.zip(config.advance_when_idle);
         let idle = idle.map(|((since, _), after)| (since + millis(after)).max(now + IDLE_STEP));
-        let timers = [waiting, idle, self.state.calls.next_deadline(), self.state.next_punctuation()];
+        let backlog = (self.state.backlog && !self.has_calls()).then_some(now);
+        let timers = [
+            waiting,
+            idle,
+            backlog,
+            self.state.calls.next_deadline(),
+            self.state.next_punctuation(),
+        ];
         timers.into_iter().flatten().min()
     }
 

@@ -3,7 +3,7 @@
 mod partitions;
 mod render;
 
-use std::any::TypeId;
+use std::any::{Any, TypeId};
 use std::fmt;
 use std::sync::Arc;
 
@@ -147,6 +147,8 @@ pub struct StoreInfo {
     pub retention_ms: Option<i64>,
     /// How a query reads it, with the key and value types.
     pub(crate) query: Option<(QueryKind, TypeId)>,
+    /// The `Topic` of a global table, whose format decodes its rows.
+    pub(crate) global: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 /// The layouts that queries can read.

@@ -132,6 +132,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("odeon-connector-tests", &[]),
+    ("odeon-streams-tests", &["streams", "client"]),
     ("xtask", &[]),
     ("base2histogram", &[]),
 ];

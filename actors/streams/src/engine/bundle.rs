@@ -27,9 +27,15 @@ impl Input {
     /// About how much memory the record holds, in bytes.
     pub fn weight(&self) -> usize {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        let header = |header: &RecordHeader| size_of::<RecordHeader>() + header.key.len() + length(&header.value);
-        size_of::<Self>() + length(&self.key) + length(&self.value) + self.headers.iter().map(header).sum::<usize>()
+        size_of::<Self>()
+            + length(&self.key)
+            + length(&self.value)
+            + self.headers.iter().map(header_weight).sum::<usize>()
     }
+}
+
+pub(super) fn header_weight(header: &RecordHeader) -> usize {
+    size_of::<RecordHeader>() + header.key.len() + header.value.as_ref().map_or(0, Bytes::len)
 }
 
 /// Everything that a task did between two seals. It is committed whole or not at all.

@@ -55,7 +55,9 @@ impl MemoryStores {
             for row in &changes.rows {
                 self.put(changes.store, &row.key, row.value.as_deref());
             }
-            if let (Some(time), Some(rows)) = (changes.expired_before, self.stores.get_mut(&changes.store)) {
+            if let (Some(time), Some(rows)) =
+                (changes.expired_before, self.stores.get_mut(&changes.store))
+            {
                 *rows = rows.split_off(&time.to_be_bytes()[..]);
             }
         }
@@ -69,7 +71,10 @@ impl MemoryStores {
 
 impl Stores for MemoryStores {
     fn get(&self, store: StoreId, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        Ok(self.stores.get(&store).and_then(|rows| rows.get(key).cloned()))
+        Ok(self
+            .stores
+            .get(&store)
+            .and_then(|rows| rows.get(key).cloned()))
     }
 
     fn scan(
@@ -84,6 +89,9 @@ impl Stores for MemoryStores {
         };
         let rows = rows.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
         let rows = rows.take_while(|(key, _)| to.is_none_or(|to| &key[..] < to));
-        Ok(rows.take(limit).map(|(key, value)| (key.clone(), value.clone())).collect())
+        Ok(rows
+            .take(limit)
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect())
     }
 }

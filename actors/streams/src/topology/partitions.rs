@@ -63,7 +63,9 @@ impl Topology {
         for group in &plan.copartition_groups {
             let stated = || group.iter().find_map(|id| plan.topics[*id].partitions);
             let count = group.iter().find_map(|id| counts[*id]).or_else(stated);
-            group.iter().for_each(|id| counts[*id] = counts[*id].or(count));
+            group
+                .iter()
+                .for_each(|id| counts[*id] = counts[*id].or(count));
         }
         for (count, topic) in counts.iter_mut().zip(&plan.topics) {
             *count = count.or(topic.partitions);
@@ -87,9 +89,13 @@ impl Topology {
 /// Resolves one repartition topic and its group, and returns whether there was one. It prefers a topic
 /// whose feeding sources are all resolved; in a cycle there may be none.
 fn resolve_next(plan: &Description, counts: &mut [Option<u32>]) -> bool {
-    let open = |id: &TopicId| plan.topics[*id].kind == TopicKind::Repartition && counts[*id].is_none();
+    let open =
+        |id: &TopicId| plan.topics[*id].kind == TopicKind::Repartition && counts[*id].is_none();
     let candidates = (0..counts.len()).filter(open).filter_map(|id| {
-        let group = plan.copartition_groups.iter().find(|group| group.contains(&id));
+        let group = plan
+            .copartition_groups
+            .iter()
+            .find(|group| group.contains(&id));
         let group = group.cloned().unwrap_or_else(|| vec![id]);
         let feeding: Vec<Option<u32>> = (plan.sub_topologies.iter())
             .filter(|sub| sub.sinks.iter().any(|sink| group.contains(sink)))

@@ -1,0 +1,304 @@
+//! The driver's stand-in for a broker and the runtime: topics in memory, and an engine for each task.
+
+use std::collections::BTreeMap;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+
+use crate::engine::{
+    Bundle, Counters, Engine, EngineConfig, Input, MemoryStores, Progress, Sealed, Stores,
+};
+use crate::{Error, PartitionCounts, StoreId, TaskId, TopicId, Topology};
+
+/// A task's stores and the global tables, as one.
+pub(super) struct View<'a> {
+    topology: &'a Topology,
+    own: &'a MemoryStores,
+    globals: &'a MemoryStores,
+}
+
+impl View<'_> {
+    fn of(&self, store: StoreId) -> &MemoryStores {
+        if self.topology.description.stores[store]
+            .sub_topology
+            .is_some()
+        {
+            self.own
+        } else {
+            self.globals
+        }
+    }
+}
+
+impl Stores for View<'_> {
+    fn get(&self, store: StoreId, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.of(store).get(store, key)
+    }
+
+    fn scan(
+        &self,
+        store: StoreId,
+        from: &[u8],
+        to: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, Error> {
+        self.of(store).scan(store, from, to, limit)
+    }
+}
+
+/// What survives a crash of a task.
+#[derive(Default)]
+struct Committed {
+    /// The compacted changelogs. Unlike the stores, they still have the rows that have expired.
+    changelogs: MemoryStores,
+    offsets: BTreeMap<TopicId, i64>,
+    metadata: String,
+}
+
+struct Running {
+    engine: Engine,
+    stores: MemoryStores,
+    /// For each source, the offset of the next record to give to the engine.
+    fed: Vec<usize>,
+}
+
+pub(super) struct Cluster {
+    topology: Topology,
+    pub(super) partitions: PartitionCounts,
+    config: EngineConfig,
+    /// The records of each topic and partition.
+    logs: Vec<Vec<Vec<Input>>>,
+    /// Each topic's partitions and offsets, in the order in which they were written.
+    pub(super) order: Vec<Vec<(usize, usize)>>,
+    globals: MemoryStores,
+    tasks: Vec<(TaskId, Committed, Running)>,
+    pub(super) counters: Counters,
+}
+
+impl Cluster {
+    pub(super) fn new(
+        topology: Topology,
+        partitions: PartitionCounts,
+        config: EngineConfig,
+    ) -> Self {
+        let topics = 0..topology.description.topics.len();
+        let mut cluster = Self {
+            logs: topics
+                .clone()
+                .map(|topic| vec![Vec::new(); partitions.of_topic(topic) as usize])
+                .collect(),
+            order: topics.map(|_| Vec::new()).collect(),
+            globals: MemoryStores::default(),
+            tasks: Vec::new(),
+            counters: Counters::default(),
+            topology,
+            partitions,
+            config,
+        };
+        let fresh = |id| {
+            (
+                id,
+                Committed::default(),
+                cluster.start(id, &Committed::default()),
+            )
+        };
+        cluster.tasks = cluster.partitions.tasks().map(fresh).collect();
+        cluster
+    }
+
+    fn start(&self, id: TaskId, committed: &Committed) -> Running {
+        let sources = &self.topology.description.sub_topologies[id.sub_topology].sources;
+        Running {
+            engine: Engine::new(
+                &self.topology,
+                id,
+                &self.partitions,
+                [&*committed.metadata],
+                self.config.clone(),
+            ),
+            stores: committed.changelogs.clone(),
+            fed: sources
+                .iter()
+                .map(|topic| {
+                    committed
+                        .offsets
+                        .get(topic)
+                        .map_or(0, |offset| *offset as usize)
+                })
+                .collect(),
+        }
+    }
+
+    pub(super) fn restart(&mut self) {
+        for index in 0..self.tasks.len() {
+            self.tasks[index].2 = self.start(self.tasks[index].0, &self.tasks[index].1);
+        }
+    }
+
+    pub(super) fn append(&mut self, topic: TopicId, partition: usize, mut record: Input) {
+        for (id, store) in self.topology.description.stores.iter().enumerate() {
+            if let Some(key) = record
+                .key
+                .as_ref()
+                .filter(|_| store.topic == topic && store.sub_topology.is_none())
+            {
+                self.globals.put(id, key, record.value.as_deref());
+            }
+        }
+        let log = &mut self.logs[topic][partition];
+        record.offset = log.len() as i64;
+        self.order[topic].push((partition, log.len()));
+        log.push(record);
+    }
+
+    pub(super) fn record(&self, topic: TopicId, (partition, offset): (usize, usize)) -> &Input {
+        &self.logs[topic][partition][offset]
+    }
+
+    /// The stores of the tasks that have a store, or of one task for a global table.
+    pub(super) fn views(&self, store: StoreId) -> impl Iterator<Item = View<'_>> {
+        let owner = self.topology.description.stores[store].sub_topology;
+        let tasks = self
+            .tasks
+            .iter()
+            .filter(move |(id, ..)| owner.is_none_or(|owner| owner == id.sub_topology));
+        let tasks = tasks.take(if owner.is_some() { usize::MAX } else { 1 });
+        tasks.map(|(.., task)| View {
+            topology: &self.topology,
+            own: &task.stores,
+            globals: &self.globals,
+        })
+    }
+
+    pub(super) fn has_calls(&self) -> bool {
+        self.tasks.iter().any(|(.., task)| task.engine.has_calls())
+    }
+
+    pub(super) fn poll_calls(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let ready = self
+            .tasks
+            .iter_mut()
+            .map(|(.., task)| task.engine.poll_calls(context).is_ready());
+        if ready.filter(|ready| *ready).count() > 0 {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    }
+
+    /// Runs the tasks until none has anything left to do. Without `commit`, each stops before its next commit.
+    pub(super) fn run(&mut self, now: i64, commit: bool) -> Result<(), Error> {
+        loop {
+            let mut busy = false;
+            for index in 0..self.tasks.len() {
+                busy |= self.step(index, now, commit)?;
+            }
+            if !busy {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Advances the time of each sub-topology in turn, so that results reach the next before its time advances.
+    pub(super) fn advance(&mut self, time: i64, now: i64) -> Result<(), Error> {
+        let plan = std::sync::Arc::clone(&self.topology.description);
+        let subs = &plan.sub_topologies;
+        let mut waiting: Vec<usize> = (0..subs.len()).collect();
+        while !waiting.is_empty() {
+            let feeds = |from: usize, to: usize| {
+                from != to
+                    && subs[from]
+                        .sinks
+                        .iter()
+                        .any(|sink| subs[to].sources.contains(sink))
+            };
+            let next = waiting
+                .iter()
+                .position(|to| !waiting.iter().any(|from| feeds(*from, *to)));
+            let next = waiting.remove(next.unwrap_or(0));
+            self.run(now, true)?;
+            for (_, _, task) in self
+                .tasks
+                .iter_mut()
+                .filter(|(id, ..)| id.sub_topology == next)
+            {
+                let view = View {
+                    topology: &self.topology,
+                    own: &task.stores,
+                    globals: &self.globals,
+                };
+                task.engine.advance_stream_time(&view, time)?;
+            }
+        }
+        self.run(now, true)
+    }
+
+    /// Gives a task its new input, runs it, and commits. Returns whether it may have more to do.
+    fn step(&mut self, index: usize, now: i64, commit: bool) -> Result<bool, Error> {
+        let (id, _, task) = &mut self.tasks[index];
+        let sources = &self.topology.description.sub_topologies[id.sub_topology].sources;
+        for (source, topic) in sources.iter().enumerate() {
+            if let Some(log) = self.logs[*topic].get(id.partition as usize) {
+                task.engine
+                    .push(source, log[task.fed[source]..].iter().cloned());
+                task.engine.set_position(source, log.len() as i64, true);
+                task.fed[source] = log.len();
+            }
+        }
+        let view = View {
+            topology: &self.topology,
+            own: &task.stores,
+            globals: &self.globals,
+        };
+        let poll = |engine: &mut Engine| {
+            engine
+                .poll_calls(&mut Context::from_waker(std::task::Waker::noop()))
+                .is_ready()
+        };
+        while task.engine.process(&view, now, usize::MAX)? != Progress::Full
+            && poll(&mut task.engine)
+        {}
+        if !commit {
+            return Ok(false);
+        }
+        loop {
+            match task.engine.seal(&view, now)? {
+                Sealed::Calls if poll(&mut task.engine) => {}
+                Sealed::Calls | Sealed::Empty => return Ok(false),
+                Sealed::Bundle(bundle) => {
+                    self.commit(index, &bundle);
+                    return Ok(true);
+                }
+            }
+        }
+    }
+
+    fn commit(&mut self, index: usize, bundle: &Bundle) {
+        let (_, committed, task) = &mut self.tasks[index];
+        task.stores.apply(bundle);
+        for changes in &bundle.changes {
+            changes.rows.iter().for_each(|row| {
+                committed
+                    .changelogs
+                    .put(changes.store, &row.key, row.value.as_deref())
+            });
+        }
+        committed.offsets.extend(bundle.offsets.iter().copied());
+        committed.metadata.clone_from(&bundle.metadata);
+        self.counters.add(&bundle.counters);
+        for output in bundle.outputs() {
+            let (key, value) = (
+                output.key.map(Bytes::copy_from_slice),
+                output.value.map(Bytes::copy_from_slice),
+            );
+            let record = Input {
+                offset: 0,
+                timestamp: output.timestamp,
+                key,
+                value,
+                headers: output.headers.to_vec(),
+            };
+            self.append(output.topic, output.partition as usize, record);
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Grouped streams that are split into windows, and the aggregation in tumbling and hopping windows.
+
+use super::graph::PortId;
+use super::grouped::{aggregating, counting, reducing};
+use super::sessions::fold_sessions;
+use super::sliding::fold_sliding;
+use super::window_keeper::{WindowInput, WindowKeeper, WindowSpec, aggregate_windows};
+use super::windows::Fixed;
+use crate::engine::task::Task;
+use crate::{
+    Data, FixedWindows, Grouped, Hopping, Key, Sessions, Stored, Stream, WindowedTable, Windows,
+};
+
+/// The most hopping windows that one record can be in.
+const MAX_OVERLAP: i64 = 10_000;
+
+/// A grouped stream that is ready to be aggregated in windows of the kind `W`. The handle is `Copy`.
+///
+/// Each aggregation keeps its rows in the store that it names, and has its own time: the highest of the records
+/// that it has seen. That time closes the windows of all keys in the partition.
+#[derive(Debug)]
+#[must_use = "a windowed stream does nothing until it is aggregated"]
+pub struct WindowedStream<'p, K, V, W> {
+    stream: Stream<'p, K, V>,
+    windows: W,
+    late: PortId,
+}
+
+impl<K, V, W: Copy> Clone for WindowedStream<'_, K, V, W> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<K, V, W: Copy> Copy for WindowedStream<'_, K, V, W> {}
+
+impl<'p, K: Key, V: Stored> Grouped<'p, K, V> {
+    /// Splits each group into windows.
+    pub fn windowed<W: Windows>(self, windows: W) -> WindowedStream<'p, K, V, W> {
+        WindowedStream {
+            stream: self.stream,
+            windows,
+            late: self.stream.plan.graph().port(false),
+        }
+    }
+}
+
+impl<'p, K: Key, V: Stored, W: Windows> WindowedStream<'p, K, V, W> {
+    /// The records that arrived after all their windows had closed. If this handle has several aggregations,
+    /// each reports its own.
+    pub fn late(self) -> Stream<'p, K, V> {
+        Stream::new(self.stream.plan, self.late)
+    }
+
+    fn input(self, name: &str) -> WindowInput<'p, K, V> {
+        (self.stream.keyed(name), Some(self.late))
+    }
+}
+
+impl<'p, K: Key, V: Stored, W: FixedWindows> WindowedStream<'p, K, V, W> {
+    /// Counts the records of each key and window.
+    pub fn count(self, name: &str) -> WindowedTable<'p, K, i64> {
+        self.fold(name, counting)
+    }
+
+    /// Combines the values of each key and window. The first value is the row, and the function adds each
+    /// later one.
+    pub fn reduce(
+        self,
+        name: &str,
+        reduce: impl Fn(&mut V, &V) + Send + Sync + 'static,
+    ) -> WindowedTable<'p, K, V> {
+        self.fold(name, reducing(reduce))
+    }
+
+    /// Adds the values of each key and window to a row that starts as `initial()`.
+    pub fn aggregate<A: Stored>(
+        self,
+        name: &str,
+        initial: impl Fn() -> A + Send + Sync + 'static,
+        add: impl Fn(&mut A, &V) + Send + Sync + 'static,
+    ) -> WindowedTable<'p, K, A> {
+        self.fold(name, aggregating(initial, add))
+    }
+
+    /// The most general aggregation: the function receives the key, the row if there is one, and the value, and
+    /// returns the new row.
+    pub fn fold<A: Stored>(
+        self,
+        name: &str,
+        fold: impl Fn(&K, Option<A>, &V) -> A + Send + Sync + 'static,
+    ) -> WindowedTable<'p, K, A> {
+        match self.windows.fixed() {
+            Fixed::Hopping(windows) => fold_hopping(self.input(name), name, windows, fold),
+            Fixed::Sliding(windows) => {
+                fold_sliding(self.input(name), name, windows, Box::new(fold))
+            }
+        }
+    }
+}
+
+/// A record that extends or connects sessions deletes their rows and creates one for the new session. Each
+/// aggregation also uses the store `NAME-index`.
+impl<'p, K: Key, V: Stored> WindowedStream<'p, K, V, Sessions> {
+    /// Counts the records of each session.
+    pub fn count(self, name: &str) -> WindowedTable<'p, K, i64> {
+        fold_sessions(
+            self.input(name),
+            name,
+            self.windows,
+            counting,
+            |count, other| *count += other,
+        )
+    }
+
+    /// Combines the values of each session. The function also merges the rows of two sessions.
+    pub fn reduce(
+        self,
+        name: &str,
+        reduce: impl Fn(&mut V, &V) + Send + Sync + 'static,
+    ) -> WindowedTable<'p, K, V> {
+        let reduce = std::sync::Arc::new(reduce);
+        let merge = std::sync::Arc::clone(&reduce);
+        let fold = reducing(move |row: &mut V, value: &V| reduce(row, value));
+        fold_sessions(
+            self.input(name),
+            name,
+            self.windows,
+            fold,
+            move |row, other| merge(row, &other),
+        )
+    }
+
+    /// Adds the values of each session to a row that starts as `initial()`. `merge` adds the row of a later
+    /// session to an earlier one's, when a record connects them.
+    pub fn aggregate<A: Stored>(
+        self,
+        name: &str,
+        initial: impl Fn() -> A + Send + Sync + 'static,
+        add: impl Fn(&mut A, &V) + Send + Sync + 'static,
+        merge: impl Fn(&mut A, A) + Send + Sync + 'static,
+    ) -> WindowedTable<'p, K, A> {
+        fold_sessions(
+            self.input(name),
+            name,
+            self.windows,
+            aggregating(initial, add),
+            merge,
+        )
+    }
+}
+
+pub(crate) fn fold_hopping<'p, K: Key, V: Data, A: Stored>(
+    input: WindowInput<'p, K, V>,
+    name: &str,
+    Hopping { span, advance }: Hopping,
+    fold: impl Fn(&K, Option<A>, &V) -> A + Send + Sync + 'static,
+) -> WindowedTable<'p, K, A> {
+    let size = span.length;
+    if advance < 1 || advance > size || size / advance > MAX_OVERLAP {
+        input.0.plan.graph().mistake(format!(
+            "the windows of {name} have a size of {size} ms and advance by {advance} ms; both must be at least 1 ms, \
+             and the size must be 1 to {MAX_OVERLAP} times the advance"
+        ));
+    }
+    let (kind, layout) = match advance == size {
+        true => ("tumbling", format!("tumbling(size={size})")),
+        false => ("hopping", format!("hopping(size={size},advance={advance})")),
+    };
+    let spec = WindowSpec {
+        kind,
+        layout,
+        delay: span.grace,
+        retain: span.retain,
+        reach: size,
+        helper: None,
+    };
+    aggregate_windows(input, name, spec, move |_| {
+        move |keeper: &WindowKeeper<K, A>,
+              (key, value, time): (&K, &V, i64),
+              now: i64,
+              task: &mut Task<'_>| {
+            let mut start = (time - size + advance).max(0) / advance * advance;
+            let mut counted = false;
+            while start <= time {
+                if keeper.is_open(start + size, now) {
+                    let index = keeper.load(key, (start, start + size), task)?;
+                    keeper
+                        .changes
+                        .rows
+                        .fold(index, time, task, |row| Some(fold(key, row, value)));
+                    counted = true;
+                }
+                start += advance;
+            }
+            Ok(counted)
+        }
+    })
+}

@@ -1,0 +1,438 @@
+//! Everything of a task that changes, as its operators see it.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use odeon_client::RecordHeader;
+
+use super::bundle::OutputEntry;
+use super::calls::CallQueues;
+use super::open::Open;
+use super::program::{Event, Fault, FaultKind, Flow, NodeId, Program, failed};
+use super::{Counters, DropReason, EngineConfig, Headers, Stores};
+use crate::state::cache::AnyCache;
+use crate::{
+    BoxError, Description, Error, Failure, OnError, PartitionCounts, RecordPosition, StoreId,
+    TaskId, TopicId, Topology,
+};
+
+/// The index of a committed time or counter. It starts at -1 and never decreases.
+pub(crate) type Clock = usize;
+pub(crate) const STREAM_TIME: Clock = 0;
+/// Numbers the rows that would otherwise have equal keys.
+const SEQUENCE: Clock = 1;
+/// The names of the clocks that every task has.
+pub(crate) const TASK_CLOCKS: [&str; 2] = ["task/stream-time", "task/sequence"];
+
+/// The longest error message in a dead letter, in bytes.
+const MAX_MESSAGE: usize = 4096;
+
+/// The input record that caused the work in progress.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Origin {
+    /// Its topic and offset. `None` for a timer.
+    pub(crate) at: Option<(TopicId, i64)>,
+    pub(crate) headers: Headers,
+}
+
+/// The bytes and the time of an input record, for its dead letter.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Raw {
+    pub(crate) key: Option<Bytes>,
+    pub(crate) value: Option<Bytes>,
+    pub(crate) timestamp: i64,
+}
+
+pub(crate) struct TaskState {
+    pub(crate) id: TaskId,
+    pub(crate) description: Arc<Description>,
+    program: Arc<Program>,
+    pub(crate) partitions: PartitionCounts,
+    pub(crate) config: EngineConfig,
+    /// The wall clock.
+    pub(crate) now: i64,
+    pub(crate) clocks: Vec<i64>,
+    pub(crate) open: Open,
+    pub(crate) counters: Counters,
+    pub(crate) origin: Origin,
+    /// Only while the input record itself is processed, or the result of its call.
+    pub(crate) raw: Option<Raw>,
+    pub(crate) calls: CallQueues,
+    /// The decoded rows of each store.
+    pub(crate) caches: Vec<Option<Box<dyn AnyCache>>>,
+    pub(crate) cache_used: usize,
+    /// For each store that holds results back, a lower bound of the time at which the first is due.
+    /// It is 0 until the store has been read, and `i64::MAX` if nothing is held.
+    pub(crate) first_due: Vec<i64>,
+    /// Whether an operator may have results that are due, because the bundle was full or the task has started.
+    pub(crate) backlog: bool,
+    pub(crate) commit_requested: bool,
+    /// Each processor, while it is not running.
+    pub(crate) processors: Vec<Option<Box<dyn Any + Send>>>,
+    /// The next wall-clock punctuation of each processor that has one.
+    pub(crate) punctuations: BTreeMap<NodeId, i64>,
+    buffers: Vec<Vec<u8>>,
+    failures: u64,
+}
+
+impl TaskState {
+    pub(super) fn new(
+        topology: &Topology,
+        id: TaskId,
+        partitions: PartitionCounts,
+        config: EngineConfig,
+    ) -> Self {
+        let program = Arc::clone(&topology.programs[id.sub_topology]);
+        let stores = topology.description.stores.len();
+        Self {
+            id,
+            description: Arc::clone(&topology.description),
+            partitions,
+            config,
+            now: 0,
+            clocks: vec![-1; program.clocks.len()],
+            open: Open::new(stores),
+            counters: Counters::default(),
+            origin: Origin::default(),
+            raw: None,
+            calls: CallQueues::default(),
+            caches: (0..stores).map(|_| None).collect(),
+            cache_used: 0,
+            first_due: vec![0; stores],
+            backlog: true,
+            commit_requested: false,
+            processors: program.names.iter().map(|_| None).collect(),
+            punctuations: BTreeMap::new(),
+            buffers: Vec::new(),
+            failures: 0,
+            program,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn stream_time(&self) -> i64 {
+        self.clocks[STREAM_TIME]
+    }
+
+    /// Raises a clock to `time`, and returns the clock.
+    #[inline]
+    pub(crate) fn observe(&mut self, clock: Clock, time: i64) -> i64 {
+        let clock = &mut self.clocks[clock];
+        *clock = time.max(*clock);
+        *clock
+    }
+
+    pub(crate) fn next_sequence(&mut self) -> i64 {
+        self.clocks[SEQUENCE] += 1;
+        self.clocks[SEQUENCE]
+    }
+
+    #[inline]
+    pub(crate) fn is_full(&self) -> bool {
+        let bytes = self.open.bytes();
+        bytes >= self.config.bundle_bytes && bytes > 0
+    }
+
+    /// Whether the task may continue after a record fails, so that the record must leave no half-updated row.
+    #[inline]
+    pub(crate) fn may_skip(&self) -> bool {
+        self.program.handler.is_some()
+    }
+
+    #[inline]
+    pub(crate) fn drop_record(&mut self, reason: DropReason) -> Flow {
+        self.counters.dropped[reason as usize] += 1;
+        Ok(())
+    }
+
+    /// An empty buffer. [`TaskState::recycle`] saves its allocation for the next use.
+    #[inline]
+    pub(crate) fn buffer(&mut self) -> Vec<u8> {
+        self.buffers.pop().unwrap_or_default()
+    }
+
+    #[inline]
+    pub(crate) fn recycle(&mut self, mut buffer: Vec<u8>) {
+        buffer.clear();
+        self.buffers.push(buffer);
+    }
+
+    pub(super) fn next_punctuation(&self) -> Option<i64> {
+        self.punctuations.values().min().copied()
+    }
+
+    pub(super) fn held_until(&self) -> Option<i64> {
+        self.first_due
+            .iter()
+            .copied()
+            .filter(|due| (1..i64::MAX).contains(due))
+            .min()
+    }
+
+    /// The fatal fault for a row that does not decode.
+    #[cold]
+    pub(crate) fn corrupt(&self, store: StoreId, error: BoxError) -> Fault {
+        crate::state::codec::undecodable(&self.description.stores[store].name, &error).into()
+    }
+
+    /// Adds an output with the current headers. `key` writes the key and returns the hash that places the
+    /// record, and `value` writes the value and returns whether there is one.
+    #[inline]
+    pub(crate) fn write(
+        &mut self,
+        (topic, timestamp): (TopicId, i64),
+        key: impl FnOnce(&mut Vec<u8>) -> Placement,
+        value: impl FnOnce(&mut Vec<u8>) -> Result<bool, BoxError>,
+    ) -> Flow {
+        let data = &mut self.open.data;
+        let start = data.len();
+        let Placement { has_key, hash } = key(data);
+        let middle = data.len();
+        let has_value = value(data).map_err(failed)?;
+        let entry = OutputEntry {
+            topic,
+            timestamp,
+            key: has_key.then_some(start..middle),
+            value: has_value.then_some(middle..data.len()),
+            partition: (hash.unwrap_or(self.id.partition.cast_unsigned())
+                % self.partitions.of_topic(topic))
+            .cast_signed(),
+            headers: self.origin.headers.clone(),
+        };
+        self.open.outputs.push(entry);
+        if let Some(headers) = &self.origin.headers {
+            self.open.other_bytes += headers
+                .iter()
+                .map(super::bundle::header_weight)
+                .sum::<usize>();
+        }
+        Ok(())
+    }
+
+    pub(crate) fn position(&self) -> Option<RecordPosition> {
+        self.origin.at.map(|(topic, offset)| RecordPosition {
+            topic: Arc::clone(&self.description.topics[topic].name),
+            partition: self.id.partition,
+            offset,
+        })
+    }
+
+    #[cold]
+    #[expect(
+        clippy::boxed_local,
+        reason = "keeps the unboxing out of each generic caller"
+    )]
+    pub(crate) fn handle(&mut self, node: NodeId, fault: Fault) -> Flow {
+        Ok(self.decide(node, *fault)?)
+    }
+
+    /// Gives a failed record to the error handler.
+    pub(crate) fn decide(&mut self, node: NodeId, fault: FaultKind) -> Result<(), Error> {
+        let failure = match fault {
+            FaultKind::Fatal(error) => return Err(error),
+            FaultKind::Record(stage, cause) => Failure {
+                stage,
+                operator: self.program.names[node].clone(),
+                position: self.position(),
+                cause: cause.into(),
+            },
+        };
+        let decision = self.program.handler.as_ref().map(|handler| {
+            super::program::catch(|| Ok(handler(&failure))).unwrap_or(OnError::Fail)
+        });
+        if decision != Some(OnError::Skip) {
+            return Err(Error::Record(Box::new(failure)));
+        }
+        self.counters.dropped[DropReason::Failed as usize] += 1;
+        self.failures += 1;
+        if self.failures <= 100 || self.failures.is_power_of_two() {
+            let (task, skipped, error) = (self.id, self.failures, failure.to_string());
+            tracing::warn!(%task, skipped, ?error, "stream task skipped a record that failed");
+        }
+        if let Some(topic) = self.description.dead_letters {
+            self.dead_letter(topic, &failure);
+        }
+        Ok(())
+    }
+
+    fn dead_letter(&mut self, topic: TopicId, failure: &Failure) {
+        let mut headers = self.origin.headers.as_deref().cloned().unwrap_or_default();
+        let mut add = |name: &str, mut value: String| {
+            value.truncate(value.floor_char_boundary(MAX_MESSAGE));
+            headers.push(RecordHeader::new(format!("__streams.errors.{name}"), value));
+        };
+        add("exception", failure.stage.name().to_owned());
+        add("message", failure.cause.to_string());
+        let causes = std::iter::successors(failure.cause.source(), |cause| cause.source()).take(16);
+        add(
+            "stacktrace",
+            causes.fold(failure.to_string(), |text, cause| {
+                format!("{text}\ncaused by: {cause}")
+            }),
+        );
+        if let Some(at) = &failure.position {
+            add("topic", at.topic.to_string());
+            add("partition", at.partition.to_string());
+            add("offset", at.offset.to_string());
+        }
+        let raw = self.raw.clone().unwrap_or(Raw {
+            timestamp: -1,
+            ..Raw::default()
+        });
+        let timestamp = if raw.timestamp < 0 {
+            self.now
+        } else {
+            raw.timestamp
+        };
+        let own = self.origin.headers.replace(Arc::new(headers));
+        let key = |data: &mut Vec<u8>| Placement::of_bytes(raw.key.as_deref(), data);
+        let value = |data: &mut Vec<u8>| {
+            Ok(raw
+                .value
+                .map(|value| data.extend_from_slice(&value))
+                .is_some())
+        };
+        _ = self.write((topic, timestamp), key, value);
+        self.origin.headers = own;
+        self.counters.dead_letters += 1;
+    }
+}
+
+/// Whether an output has a key, and the number that chooses its partition. Without a number the record goes
+/// to the task's own partition.
+pub(crate) struct Placement {
+    pub(crate) has_key: bool,
+    pub(crate) hash: Option<u32>,
+}
+
+impl Placement {
+    /// Writes a key that is already encoded.
+    pub(crate) fn of_bytes(key: Option<&[u8]>, data: &mut Vec<u8>) -> Self {
+        data.extend_from_slice(key.unwrap_or_default());
+        Self {
+            has_key: key.is_some(),
+            hash: key.map(key_hash),
+        }
+    }
+}
+
+/// The hash with which Java's producer places a key.
+#[inline]
+pub(crate) fn key_hash(key: &[u8]) -> u32 {
+    odeon_client::partitioner::murmur2(key).cast_unsigned() & 0x7fff_ffff
+}
+
+/// Receives a row's key and value, and returns whether to continue.
+type Visitor<'v> = &'v mut dyn FnMut(&mut Task<'_>, &[u8], &[u8]) -> Flow<bool>;
+
+/// A task's state together with its stores.
+pub(crate) struct Task<'a> {
+    state: &'a mut TaskState,
+    stores: &'a dyn Stores,
+}
+
+impl Deref for Task<'_> {
+    type Target = TaskState;
+
+    #[inline]
+    fn deref(&self) -> &TaskState {
+        self.state
+    }
+}
+
+impl DerefMut for Task<'_> {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut TaskState {
+        self.state
+    }
+}
+
+impl<'a> Task<'a> {
+    pub(super) fn new(state: &'a mut TaskState, stores: &'a dyn Stores) -> Self {
+        Self { state, stores }
+    }
+
+    pub(crate) fn reborrow(&mut self) -> Task<'_> {
+        Task::new(self.state, self.stores)
+    }
+
+    pub(crate) fn get(&self, store: StoreId, key: &[u8]) -> Flow<Option<Bytes>> {
+        Ok(self.open.get(self.stores, store, key)?)
+    }
+
+    /// The first `limit` rows with `from <= key < to`.
+    pub(crate) fn scan(
+        &mut self,
+        store: StoreId,
+        from: &[u8],
+        to: Option<&[u8]>,
+        limit: usize,
+    ) -> Flow<Vec<(Bytes, Bytes)>> {
+        Ok(self
+            .state
+            .open
+            .scan(self.stores, store, (from, to), limit)?)
+    }
+
+    /// Visits the rows with `from <= key < to` until `visit` returns false. It reads them in growing pages,
+    /// so `visit` may change the store.
+    pub(crate) fn for_each(
+        &mut self,
+        store: StoreId,
+        (from, to): (&[u8], Option<&[u8]>),
+        visit: Visitor<'_>,
+    ) -> Flow {
+        let mut limit = 4;
+        let mut rows = self.scan(store, from, to, limit)?;
+        loop {
+            for (key, value) in &rows {
+                if !visit(self, key, value)? {
+                    return Ok(());
+                }
+            }
+            let Some((last, _)) = rows.last().filter(|_| rows.len() == limit) else {
+                return Ok(());
+            };
+            limit = (limit * 4).min(1024);
+            rows = self.scan(store, &[&last[..], &[0]].concat(), to, limit)?;
+        }
+    }
+
+    /// Passes on every change that the cache holds back.
+    pub(super) fn flush(&mut self, program: &Program) -> Result<(), Error> {
+        (self.origin, self.raw) = (Origin::default(), None);
+        program.notify(Event::Flush, self)?;
+        // A store that processors share may have been written again after its own flush.
+        while self.caches.iter().flatten().any(|cache| cache.is_dirty()) {
+            program.notify(Event::Flush, self)?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(super) fn limit_cache(&mut self, program: &Program) -> Result<(), Error> {
+        if self.cache_used > self.config.cache_bytes {
+            self.evict(program)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Shrinks the caches to half of their limit, so that the cost of a sweep is spread over many records.
+    fn evict(&mut self, program: &Program) -> Result<(), Error> {
+        self.flush(program)?;
+        let state = &mut *self.state;
+        let keep = (state.config.cache_bytes / 2) as f64 / state.cache_used.max(1) as f64;
+        state.cache_used = 0;
+        for (store, cache) in state.caches.iter_mut().enumerate() {
+            if let Some(cache) = cache {
+                state.open.index(store);
+                state.cache_used += cache.shrink(keep);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,302 @@
+//! A store of typed rows behind the cache. A stored value is the row's time, then its MessagePack.
+
+use std::any::Any;
+use std::marker::PhantomData;
+
+use super::cache::{CLEAN, Cache, CacheKey, Dirty, Entry, weight};
+use super::codec::{put_time, put_value, timed_value};
+use crate::engine::program::{Flow, catch, failed};
+use crate::engine::task::{Task, TaskState};
+use crate::record::Change;
+use crate::{Error, StoreId, Stored};
+
+/// What a changed row adds to a bundle besides its key and value.
+const DIRTY_OVERHEAD: usize = 96;
+
+/// Receives each change that a flush writes: the row's key, the change and its time.
+pub(crate) type Emit<'a, V> = &'a mut dyn FnMut(&[u8], Change<V>, i64, &mut Task<'_>) -> Flow;
+
+pub(crate) struct Rows<V> {
+    pub(crate) store: StoreId,
+    /// Whether changes carry the old value, which costs a clone.
+    pub(crate) send_old: bool,
+    value: PhantomData<fn() -> V>,
+}
+
+impl<V> Clone for Rows<V> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<V> Copy for Rows<V> {}
+
+impl<V: Stored> Rows<V> {
+    pub(crate) fn new(store: StoreId) -> Self {
+        Self {
+            store,
+            send_old: false,
+            value: PhantomData,
+        }
+    }
+
+    #[inline]
+    fn cache(self, task: &mut TaskState) -> &mut Cache<V> {
+        let cache = task.caches[self.store].get_or_insert_with(|| Box::new(Cache::<V>::default()));
+        let cache: &mut dyn Any = &mut **cache;
+        cache.downcast_mut().expect("a store has one type of value")
+    }
+
+    /// Brings a row into the cache, and returns its index there, which is valid for the current input record.
+    #[inline]
+    pub(crate) fn load(self, key: &[u8], task: &mut Task<'_>) -> Flow<usize> {
+        if let Some((index, _, entry)) = self.cache(task).entries.get_full_mut(key) {
+            entry.used = true;
+            task.counters.cache_hits += 1;
+            return Ok(index);
+        }
+        self.load_from_store(key, task)
+    }
+
+    fn load_from_store(self, key: &[u8], task: &mut Task<'_>) -> Flow<usize> {
+        task.counters.cache_misses += 1;
+        let bytes = task.get(self.store, key)?;
+        let row = bytes.as_deref().map(timed_value).transpose();
+        let row = row.map_err(|error| task.corrupt(self.store, error))?;
+        Ok(self.insert(key, row, bytes.map_or(0, |bytes| bytes.len()), task))
+    }
+
+    /// Like [`Rows::load`] without reading the store, for a row that is about to be replaced. `may_exist` is
+    /// false if the store is known not to have it.
+    pub(crate) fn reserve(self, key: &[u8], may_exist: bool, task: &mut Task<'_>) -> usize {
+        self.cache(task)
+            .entries
+            .get_index_of(key)
+            .unwrap_or_else(|| {
+                let index = self.insert(key, None, 0, task);
+                self.cache(task).entries[index].stored = may_exist;
+                index
+            })
+    }
+
+    /// Like [`Rows::load`], for a key that is not encoded yet.
+    #[inline]
+    pub(crate) fn load_key(self, key: &impl crate::Key, task: &mut Task<'_>) -> Flow<usize> {
+        self.load_with(|buffer| key.encode(buffer), task)
+    }
+
+    #[inline]
+    pub(crate) fn load_with(
+        self,
+        write_key: impl FnOnce(&mut Vec<u8>),
+        task: &mut Task<'_>,
+    ) -> Flow<usize> {
+        let mut key = task.buffer();
+        write_key(&mut key);
+        let index = self.load(&key, task);
+        task.recycle(key);
+        index
+    }
+
+    fn insert(
+        self,
+        key: &[u8],
+        row: Option<(V, i64)>,
+        encoded: usize,
+        task: &mut TaskState,
+    ) -> usize {
+        let (value, timestamp) = row.unzip();
+        let weight = weight::<V>(key.len(), encoded);
+        task.cache_used += weight as usize;
+        let (stored, timestamp) = (value.is_some(), timestamp.unwrap_or(-1));
+        let entry = Entry {
+            value,
+            timestamp,
+            weight,
+            dirty: CLEAN,
+            stored,
+            used: false,
+        };
+        self.cache(task)
+            .entries
+            .insert_full(CacheKey::from_slice(key), entry)
+            .0
+    }
+
+    /// The value and the time of a loaded row.
+    #[inline]
+    pub(crate) fn at(self, index: usize, task: &mut TaskState) -> Option<(&V, i64)> {
+        let entry = &self.cache(task).entries[index];
+        entry.value.as_ref().map(|value| (value, entry.timestamp))
+    }
+
+    #[inline]
+    pub(crate) fn get<'t>(
+        self,
+        key: &impl crate::Key,
+        task: &'t mut Task<'_>,
+    ) -> Flow<Option<(&'t V, i64)>> {
+        let index = self.load_key(key, task)?;
+        Ok(self.at(index, task))
+    }
+
+    /// Marks a loaded row as changed by the record in progress, and returns it.
+    #[inline]
+    pub(crate) fn edit(self, index: usize, task: &mut TaskState) -> &mut Entry<V> {
+        let origin = task.origin.clone();
+        let cache = self.cache(task);
+        let (key, entry) = cache
+            .entries
+            .get_index_mut(index)
+            .expect("the row was loaded");
+        let mut added = 0;
+        if entry.dirty == CLEAN {
+            let old = if self.send_old {
+                entry.value.clone()
+            } else {
+                None
+            };
+            entry.dirty = cache.dirty.len() as u32;
+            cache.dirty.push(Dirty { index, old, origin });
+            added = DIRTY_OVERHEAD
+                + key.len()
+                + (entry.weight - weight::<V>(key.len(), 0)) as usize / 2;
+            cache.dirty_bytes += added;
+        } else {
+            cache.dirty[entry.dirty as usize].origin = origin;
+        }
+        task.open.dirty_bytes += added;
+        &mut self.cache(task).entries[index]
+    }
+
+    /// Replaces a loaded row.
+    #[inline]
+    pub(crate) fn set(self, index: usize, value: Option<V>, timestamp: i64, task: &mut TaskState) {
+        let entry = self.edit(index, task);
+        let was_absent = std::mem::replace(&mut entry.value, value).is_none();
+        entry.timestamp = timestamp;
+        if was_absent {
+            self.grow(index, task);
+        }
+    }
+
+    /// Guesses that a value has grown by the size of the input record. The next flush measures it.
+    #[inline]
+    fn grow(self, index: usize, task: &mut TaskState) {
+        if std::mem::needs_drop::<V>() {
+            let input = task.raw.as_ref().and_then(|raw| raw.value.as_ref());
+            let bytes = input.map_or(32, |value| value.len().min(1 << 20));
+            let cache = self.cache(task);
+            let entry = &mut cache.entries[index];
+            let before = entry.weight;
+            entry.weight = before.saturating_add(2 * bytes as u32);
+            let grown = (entry.weight - before) as usize;
+            cache.dirty_bytes += bytes;
+            task.cache_used += grown;
+            task.open.dirty_bytes += bytes;
+        }
+    }
+
+    /// Folds a record into a loaded row, which gets the larger of the two times. If `fold` panics and the task
+    /// continues, the row is unchanged.
+    #[inline]
+    pub(crate) fn fold(
+        self,
+        index: usize,
+        time: i64,
+        task: &mut TaskState,
+        fold: impl FnOnce(Option<V>) -> Option<V>,
+    ) {
+        if task.may_skip() {
+            let (value, before) = self
+                .at(index, task)
+                .map(|(value, time)| (value.clone(), time))
+                .unzip();
+            return self.set(index, fold(value), before.unwrap_or(time).max(time), task);
+        }
+        let entry = self.edit(index, task);
+        let value = entry.value.take();
+        let was_absent = value.is_none();
+        entry.timestamp = if was_absent {
+            time
+        } else {
+            entry.timestamp.max(time)
+        };
+        entry.value = fold(value);
+        if was_absent {
+            self.grow(index, task);
+        }
+    }
+
+    /// Writes the changed rows to the open bundle, and gives them to `emit` in the order of their times.
+    ///
+    /// With a cache, a row that was created and deleted since the last flush leaves no trace.
+    pub(crate) fn flush(self, task: &mut Task<'_>, mut emit: Option<Emit<'_, V>>) -> Flow {
+        let cache = self.cache(task);
+        if cache.dirty.is_empty() {
+            return Ok(());
+        }
+        let (mut dirty, bytes) = (
+            std::mem::take(&mut cache.dirty),
+            std::mem::take(&mut cache.dirty_bytes),
+        );
+        if emit.is_some() && dirty.len() > 1 {
+            dirty.sort_by_cached_key(|row| cache.entries[row.index].timestamp);
+        }
+        task.open.dirty_bytes -= bytes;
+        let (mut buffer, own, uncached) = (
+            task.buffer(),
+            task.origin.clone(),
+            task.config.cache_bytes == 0,
+        );
+        for Dirty { index, old, origin } in dirty.drain(..) {
+            let (key, entry) = self
+                .cache(task)
+                .entries
+                .get_index_mut(index)
+                .expect("dirty rows are not evicted");
+            entry.dirty = CLEAN;
+            let was_stored = std::mem::replace(&mut entry.stored, entry.value.is_some());
+            if !was_stored && !entry.stored && !uncached {
+                entry.used = false;
+                continue;
+            }
+            buffer.clear();
+            buffer.extend_from_slice(key);
+            let (length, timestamp, stored) = (key.len(), entry.timestamp, entry.stored);
+            let encoded = catch(|| {
+                put_time(&mut buffer, timestamp);
+                entry
+                    .value
+                    .iter()
+                    .try_for_each(|value| put_value(&mut buffer, value))
+                    .map_err(failed)?;
+                Ok(if emit.is_some() {
+                    entry.value.clone()
+                } else {
+                    None
+                })
+            });
+            let (key, value) = buffer.split_at(length);
+            let after = weight::<V>(length, value.len());
+            let before = std::mem::replace(&mut entry.weight, after);
+            task.cache_used = task.cache_used + after as usize - before as usize;
+            let new = encoded.map_err(|fault| Error::Store {
+                store: task.description.stores[self.store].name.clone(),
+                reason: format!("a row does not encode: {fault}"),
+            })?;
+            if stored || was_stored {
+                task.open
+                    .append(self.store, key, stored.then_some(value), timestamp);
+            }
+            if let Some(emit) = &mut emit {
+                task.origin = origin;
+                emit(key, Change::new(new, old), timestamp, task)?;
+            }
+        }
+        task.origin = own;
+        task.recycle(buffer);
+        self.cache(task).dirty = dirty;
+        Ok(())
+    }
+}
