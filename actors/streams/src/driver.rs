@@ -11,7 +11,7 @@ use bytes::Bytes;
 use odeon_client::RecordHeader;
 
 use self::cluster::Cluster;
-use crate::engine::task::key_hash;
+use crate::engine::output::key_hash;
 use crate::engine::{EngineConfig, Input};
 use crate::time::millis;
 use crate::{Error, Key, Record, Topic, TopicId, TopicKind, Topology};

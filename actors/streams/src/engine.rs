@@ -4,7 +4,9 @@
 
 mod bundle;
 pub(crate) mod calls;
+mod failures;
 pub(crate) mod open;
+pub(crate) mod output;
 pub(crate) mod program;
 pub(crate) mod source;
 mod stores;
@@ -43,6 +45,8 @@ pub struct EngineConfig {
     pub advance_when_idle: Option<Duration>,
     /// A record whose time is further ahead of the wall clock goes to the error handler. Default: one hour.
     pub max_future: Option<Duration>,
+    /// An output record that is larger goes to the error handler, in bytes. Default: 1 MiB.
+    pub max_record_bytes: usize,
 }
 
 impl Default for EngineConfig {
@@ -53,6 +57,7 @@ impl Default for EngineConfig {
             max_task_idle: Some(Duration::ZERO),
             advance_when_idle: None,
             max_future: Some(Duration::from_secs(3600)),
+            max_record_bytes: 1 << 20,
         }
     }
 }
@@ -189,7 +194,12 @@ impl Engine {
 
     fn idle(&mut self, stores: &dyn Stores) -> Result<Progress, Error> {
         let (now, stream_time) = (self.state.now, self.state.stream_time());
-        let after = self.state.config.advance_when_idle;
+        // Without hooks, no operator depends on time.
+        let after = self
+            .state
+            .config
+            .advance_when_idle
+            .filter(|_| !self.program.hooks.is_empty());
         match after.filter(|_| stream_time >= 0 && self.sources.iter().all(Source::is_idle)) {
             None => self.idle_since = None,
             Some(after) => {

@@ -25,6 +25,8 @@ mod dsl;
 pub mod engine;
 mod error;
 mod format;
+#[doc(hidden)]
+pub mod fuzz;
 mod key;
 mod query;
 mod record;

@@ -8,7 +8,7 @@ use std::ops::{Bound, RangeBounds};
 use bytes::Bytes;
 
 use crate::engine::Stores;
-use crate::engine::task::key_hash;
+use crate::engine::output::key_hash;
 use crate::key::encoded;
 use crate::state::codec::{Reader, timed_value, undecodable, window_key};
 use crate::state::versions::{version, versions_until};
@@ -77,7 +77,7 @@ macro_rules! query {
 
             /// The partition of the task that has a key.
             pub fn partition(&self, key: &K, partitions: &PartitionCounts) -> i32 {
-                (key_hash(K::partition_bytes(&encoded(key))) % partitions.of_topic(self.info.topic)).cast_signed()
+                (key_hash(K::partition_bytes(&encoded(key))) % partitions.of_topic(self.info.keyed_like)).cast_signed()
             }
 
             fn decoded<T>(&self, result: Result<T, BoxError>) -> Result<T, Error> {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::engine::output::{Placement, key_hash};
 use crate::engine::program::Flow;
-use crate::engine::task::{Placement, TaskState, key_hash};
+use crate::engine::task::TaskState;
 use crate::{BoxError, Format, Key, TopicId};
 
 type TimeFunction<V> = Arc<dyn Fn(Timing<'_, V>) -> i64 + Send + Sync>;

@@ -145,6 +145,8 @@ pub struct StoreInfo {
     /// Set if rows expire without tombstones. Each key then starts with a time (8 bytes, big-endian), and
     /// [`StoreChanges::expired_before`](crate::engine::StoreChanges::expired_before) reports which are dead.
     pub retention_ms: Option<i64>,
+    /// A source whose partitions its keys follow. A sub-topology can have more tasks than that has partitions.
+    pub(crate) keyed_like: TopicId,
     /// How a query reads it, with the key and value types.
     pub(crate) query: Option<(QueryKind, TypeId)>,
     /// The `Topic` of a global table, whose format decodes its rows.

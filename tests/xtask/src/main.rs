@@ -26,6 +26,7 @@ mod release;
 mod released;
 mod sh;
 mod sim;
+mod streams;
 mod tidy;
 mod upgrade;
 mod versus;
@@ -60,6 +61,15 @@ enum Command {
     Connect(connect::Arguments),
     /// Test the connectors against real servers, which it installs
     Connectors(connectors::Arguments),
+    /// Test and measure Streams with real processes
+    #[command(subcommand)]
+    Streams(streams::Suite),
+    /// Run the topologies that are compared with Kafka Streams, from standard input to standard output
+    StreamsTwin {
+        /// Crash and restore all tasks after every input
+        #[arg(long)]
+        crash: bool,
+    },
     /// Take over directories that Apache Kafka wrote, cleanly stopped and killed
     Adopt,
     /// Kill a node with SIGKILL under load, again and again; librdkafka judges what is left
@@ -151,6 +161,8 @@ fn main() -> ExitCode {
         Command::Acls(arguments) => acls::run(&arguments),
         Command::Connect(arguments) => connect::run(&arguments),
         Command::Connectors(arguments) => connectors::run(&arguments),
+        Command::Streams(suite) => streams::run(&suite),
+        Command::StreamsTwin { crash } => streams::twin(crash),
         Command::Adopt => adopt::run(),
         Command::Crash { kills, seed } => crash::kills(kills, seed),
         Command::Chaos { rounds, seed } => crash::chaos(rounds, seed),

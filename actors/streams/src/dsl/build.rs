@@ -171,7 +171,13 @@ fn describe(graph: &mut Graph, of_port: &[usize]) {
             .extend(node.sink.filter(|sink| !sub.sinks.contains(sink)));
         for store in &node.stores {
             if graph.description.stores[*store].global.is_none() && !sub.stores.contains(store) {
-                graph.description.stores[*store].sub_topology = Some(sub_topology);
+                let source = graph
+                    .sources(node.input.as_slice())
+                    .first()
+                    .and_then(|node| graph.nodes[*node].source);
+                let info = &mut graph.description.stores[*store];
+                (info.sub_topology, info.keyed_like) =
+                    (Some(sub_topology), source.unwrap_or(info.topic));
                 sub.stores.push(*store);
             }
         }

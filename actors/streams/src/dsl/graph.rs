@@ -209,6 +209,7 @@ impl Graph {
             sub_topology: None,
             layout,
             retention_ms,
+            keyed_like: topic,
             query: None,
             global: None,
         };

@@ -48,7 +48,7 @@ impl Plan {
     /// A plan reads each topic once; use the returned handle as often as you need.
     pub fn stream<K: Key, V: Data>(&self, topic: &Topic<K, V>) -> Stream<'_, K, V> {
         let id = self.graph().external_topic(&topic.name);
-        self.source(id, topic.clone(), |value| value)
+        self.source(id, topic.clone(), |value, _| value)
     }
 
     /// Reads a topic as a table, kept in the store `name`. A null value deletes the row.
@@ -72,7 +72,10 @@ impl Plan {
 
     fn changes<K: Key, V: Data>(&self, topic: &Topic<K, V>) -> Stream<'_, K, Option<V>> {
         let id = self.graph().external_topic(&topic.name);
-        self.source(id, topic.clone(), Some)
+        // A null deletes the row even if the format reads it as a value.
+        self.source(id, topic.clone(), |value, is_null| {
+            Some(value.filter(|_| !is_null))
+        })
     }
 
     /// Decides what happens to a record that cannot be decoded or processed. Default: the task stops.
@@ -185,15 +188,15 @@ impl Plan {
         let id = self.graph().repartition_topic(name, suffix);
         let topic = Topic::<K, V>::new(name, MessagePack);
         self.sink(input, (id, topic.clone()), |value: &V| Some(value));
-        (id, self.source(id, topic, |value| value))
+        (id, self.source(id, topic, |value, _| value))
     }
 
-    /// Adds a source. `wrap` turns a decoded value or a null into the stream's value.
+    /// Adds a source.
     fn source<K: Key, V: Data, W: Data>(
         &self,
         id: TopicId,
         topic: Topic<K, V>,
-        wrap: fn(Option<V>) -> Option<W>,
+        wrap: Wrap<V, W>,
     ) -> Stream<'_, K, W> {
         let mut graph = self.graph();
         let name = Arc::clone(&graph.description.topics[id].name);
@@ -239,9 +242,12 @@ impl Plan {
     }
 }
 
+/// Makes a stream's value of what the format has read, given whether the record's value is null.
+type Wrap<V, W> = fn(Option<V>, bool) -> Option<W>;
+
 struct TopicDecoder<K, V, W> {
     topic: Topic<K, V>,
-    wrap: fn(Option<V>) -> Option<W>,
+    wrap: Wrap<V, W>,
     out: Out<K, W>,
     /// The first record of the queue, unless it is a null that the stream drops.
     head: Option<(Option<K>, W)>,
@@ -263,7 +269,7 @@ impl<K: Key, V: Data, W: Data> Decoder for TopicDecoder<K, V, W> {
             }))
             .filter(|time| *time >= 0),
         };
-        self.head = (self.wrap)(value).map(|value| (key, value));
+        self.head = (self.wrap)(value, input.value.is_none()).map(|value| (key, value));
         Ok(time)
     }
 

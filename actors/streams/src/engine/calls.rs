@@ -12,6 +12,9 @@ use super::program::{FaultKind, Flow, NodeId, catch, panicked};
 use super::task::{Origin, Raw, Task};
 use crate::{Error, Stage};
 
+/// What a call adds to the bundle's size, so that an operator that releases many records at once pauses.
+const CALL_BYTES: usize = 256;
+
 /// Passes the result of a call to the next operators.
 pub(crate) type Delivery = Box<dyn FnOnce(&mut Task<'_>) -> Flow + Send>;
 
@@ -169,6 +172,7 @@ pub(crate) fn submit(
     queue.calls.push_back(call);
     let index = queue.calls.len() - 1;
     task.calls.count += 1;
+    task.open.other_bytes += CALL_BYTES;
     task.calls.start(node, index, now);
 }
 

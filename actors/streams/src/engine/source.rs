@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::output::key_hash;
 use super::program::{Event, Fault, FaultKind, Flow, NodeId, Program, catch};
-use super::task::{Clock, Origin, Raw, STREAM_TIME, Task, TaskState, key_hash};
+use super::task::{Clock, Origin, Raw, STREAM_TIME, Task, TaskState};
 use super::{DropReason, Input};
 use crate::time::{MAX_TIME, millis};
 use crate::{Error, Stage, TopicId, TopicKind};

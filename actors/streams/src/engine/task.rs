@@ -6,18 +6,13 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odeon_client::RecordHeader;
 
-use super::bundle::OutputEntry;
 use super::calls::CallQueues;
 use super::open::Open;
-use super::program::{Event, Fault, FaultKind, Flow, NodeId, Program, failed};
+use super::program::{Event, Fault, Flow, NodeId, Program};
 use super::{Counters, DropReason, EngineConfig, Headers, Stores};
 use crate::state::cache::AnyCache;
-use crate::{
-    BoxError, Description, Error, Failure, OnError, PartitionCounts, RecordPosition, StoreId,
-    TaskId, TopicId, Topology,
-};
+use crate::{BoxError, Description, Error, PartitionCounts, StoreId, TaskId, TopicId, Topology};
 
 /// The index of a committed time or counter. It starts at -1 and never decreases.
 pub(crate) type Clock = usize;
@@ -26,9 +21,6 @@ pub(crate) const STREAM_TIME: Clock = 0;
 const SEQUENCE: Clock = 1;
 /// The names of the clocks that every task has.
 pub(crate) const TASK_CLOCKS: [&str; 2] = ["task/stream-time", "task/sequence"];
-
-/// The longest error message in a dead letter, in bytes.
-const MAX_MESSAGE: usize = 4096;
 
 /// The input record that caused the work in progress.
 #[derive(Debug, Clone, Default)]
@@ -49,7 +41,7 @@ pub(crate) struct Raw {
 pub(crate) struct TaskState {
     pub(crate) id: TaskId,
     pub(crate) description: Arc<Description>,
-    program: Arc<Program>,
+    pub(super) program: Arc<Program>,
     pub(crate) partitions: PartitionCounts,
     pub(crate) config: EngineConfig,
     /// The wall clock.
@@ -75,7 +67,8 @@ pub(crate) struct TaskState {
     /// The next wall-clock punctuation of each processor that has one.
     pub(crate) punctuations: BTreeMap<NodeId, i64>,
     buffers: Vec<Vec<u8>>,
-    failures: u64,
+    /// How many records were skipped since the task started.
+    pub(super) failures: u64,
 }
 
 impl TaskState {
@@ -177,152 +170,6 @@ impl TaskState {
     pub(crate) fn corrupt(&self, store: StoreId, error: BoxError) -> Fault {
         crate::state::codec::undecodable(&self.description.stores[store].name, &error).into()
     }
-
-    /// Adds an output with the current headers. `key` writes the key and returns the hash that places the
-    /// record, and `value` writes the value and returns whether there is one.
-    #[inline]
-    pub(crate) fn write(
-        &mut self,
-        (topic, timestamp): (TopicId, i64),
-        key: impl FnOnce(&mut Vec<u8>) -> Placement,
-        value: impl FnOnce(&mut Vec<u8>) -> Result<bool, BoxError>,
-    ) -> Flow {
-        let data = &mut self.open.data;
-        let start = data.len();
-        let Placement { has_key, hash } = key(data);
-        let middle = data.len();
-        let has_value = value(data).map_err(failed)?;
-        let entry = OutputEntry {
-            topic,
-            timestamp,
-            key: has_key.then_some(start..middle),
-            value: has_value.then_some(middle..data.len()),
-            partition: (hash.unwrap_or(self.id.partition.cast_unsigned())
-                % self.partitions.of_topic(topic))
-            .cast_signed(),
-            headers: self.origin.headers.clone(),
-        };
-        self.open.outputs.push(entry);
-        if let Some(headers) = &self.origin.headers {
-            self.open.other_bytes += headers
-                .iter()
-                .map(super::bundle::header_weight)
-                .sum::<usize>();
-        }
-        Ok(())
-    }
-
-    pub(crate) fn position(&self) -> Option<RecordPosition> {
-        self.origin.at.map(|(topic, offset)| RecordPosition {
-            topic: Arc::clone(&self.description.topics[topic].name),
-            partition: self.id.partition,
-            offset,
-        })
-    }
-
-    #[cold]
-    #[expect(
-        clippy::boxed_local,
-        reason = "keeps the unboxing out of each generic caller"
-    )]
-    pub(crate) fn handle(&mut self, node: NodeId, fault: Fault) -> Flow {
-        Ok(self.decide(node, *fault)?)
-    }
-
-    /// Gives a failed record to the error handler.
-    pub(crate) fn decide(&mut self, node: NodeId, fault: FaultKind) -> Result<(), Error> {
-        let failure = match fault {
-            FaultKind::Fatal(error) => return Err(error),
-            FaultKind::Record(stage, cause) => Failure {
-                stage,
-                operator: self.program.names[node].clone(),
-                position: self.position(),
-                cause: cause.into(),
-            },
-        };
-        let decision = self.program.handler.as_ref().map(|handler| {
-            super::program::catch(|| Ok(handler(&failure))).unwrap_or(OnError::Fail)
-        });
-        if decision != Some(OnError::Skip) {
-            return Err(Error::Record(Box::new(failure)));
-        }
-        self.counters.dropped[DropReason::Failed as usize] += 1;
-        self.failures += 1;
-        if self.failures <= 100 || self.failures.is_power_of_two() {
-            let (task, skipped, error) = (self.id, self.failures, failure.to_string());
-            tracing::warn!(%task, skipped, ?error, "stream task skipped a record that failed");
-        }
-        if let Some(topic) = self.description.dead_letters {
-            self.dead_letter(topic, &failure);
-        }
-        Ok(())
-    }
-
-    fn dead_letter(&mut self, topic: TopicId, failure: &Failure) {
-        let mut headers = self.origin.headers.as_deref().cloned().unwrap_or_default();
-        let mut add = |name: &str, mut value: String| {
-            value.truncate(value.floor_char_boundary(MAX_MESSAGE));
-            headers.push(RecordHeader::new(format!("__streams.errors.{name}"), value));
-        };
-        add("exception", failure.stage.name().to_owned());
-        add("message", failure.cause.to_string());
-        let causes = std::iter::successors(failure.cause.source(), |cause| cause.source()).take(16);
-        add(
-            "stacktrace",
-            causes.fold(failure.to_string(), |text, cause| {
-                format!("{text}\ncaused by: {cause}")
-            }),
-        );
-        if let Some(at) = &failure.position {
-            add("topic", at.topic.to_string());
-            add("partition", at.partition.to_string());
-            add("offset", at.offset.to_string());
-        }
-        let raw = self.raw.clone().unwrap_or(Raw {
-            timestamp: -1,
-            ..Raw::default()
-        });
-        let timestamp = if raw.timestamp < 0 {
-            self.now
-        } else {
-            raw.timestamp
-        };
-        let own = self.origin.headers.replace(Arc::new(headers));
-        let key = |data: &mut Vec<u8>| Placement::of_bytes(raw.key.as_deref(), data);
-        let value = |data: &mut Vec<u8>| {
-            Ok(raw
-                .value
-                .map(|value| data.extend_from_slice(&value))
-                .is_some())
-        };
-        _ = self.write((topic, timestamp), key, value);
-        self.origin.headers = own;
-        self.counters.dead_letters += 1;
-    }
-}
-
-/// Whether an output has a key, and the number that chooses its partition. Without a number the record goes
-/// to the task's own partition.
-pub(crate) struct Placement {
-    pub(crate) has_key: bool,
-    pub(crate) hash: Option<u32>,
-}
-
-impl Placement {
-    /// Writes a key that is already encoded.
-    pub(crate) fn of_bytes(key: Option<&[u8]>, data: &mut Vec<u8>) -> Self {
-        data.extend_from_slice(key.unwrap_or_default());
-        Self {
-            has_key: key.is_some(),
-            hash: key.map(key_hash),
-        }
-    }
-}
-
-/// The hash with which Java's producer places a key.
-#[inline]
-pub(crate) fn key_hash(key: &[u8]) -> u32 {
-    odeon_client::partitioner::murmur2(key).cast_unsigned() & 0x7fff_ffff
 }
 
 /// Receives a row's key and value, and returns whether to continue.

@@ -21,7 +21,7 @@ pub(super) fn encode(names: &[u32], clocks: &[i64]) -> String {
 }
 
 /// Raises the clocks to those in `text`. Metadata that another program committed is ignored.
-pub(super) fn restore(text: &str, names: &[u32], clocks: &mut [i64]) {
+pub(crate) fn restore(text: &str, names: &[u32], clocks: &mut [i64]) {
     let mut words = text.split(' ');
     if words.next() != Some(VERSION) {
         return;

@@ -156,3 +156,29 @@ fn times_out_of_range_fail_and_a_negative_time_of_a_function_drops() {
         [3, 1, 1]
     );
 }
+
+#[test]
+fn an_output_that_is_too_large_fails_and_a_dead_letter_that_is_loses_its_bytes() {
+    let mut driver = driver(|plan| {
+        plan.dead_letters("dead");
+        plan.stream(&text("a"))
+            .map_values(|value| value.repeat(10))
+            .to(&text("out"));
+    })
+    .configure(|config| config.max_record_bytes = 5000);
+    [400, 500, 5000]
+        .iter()
+        .for_each(|length| send(&mut driver, "a", "k", &"x".repeat(*length), 0));
+    assert_eq!(driver.values(&text("out")).unwrap(), ["x".repeat(4000)]);
+    let letters = driver.read_raw("dead").unwrap();
+    let letters = letters.iter().map(|letter| {
+        (
+            letter.value.as_ref().map(Bytes::len),
+            letter.header("__streams.errors.offset"),
+        )
+    });
+    assert_eq!(
+        letters.collect::<Vec<_>>(),
+        [(Some(500), Some("1")), (None, Some("2"))]
+    );
+}

@@ -20,6 +20,7 @@ proptest! {
         prop_assert_eq!(Compound::decode(&bytes).unwrap(), key);
         let at = at.index(bytes.len());
         if cut { bytes.truncate(at) } else { bytes[at] = byte }
+        crate::fuzz::decode(&bytes);
         if let Ok(other) = Compound::decode(&bytes) {
             prop_assert_eq!(encoded(&other), bytes);
         }

@@ -265,3 +265,21 @@ fn a_query_with_the_wrong_name_or_types_says_so() {
         "store counts is of another kind: tumbling(size=10)"
     );
 }
+
+#[test]
+fn a_query_finds_its_partition_although_a_merge_adds_tasks() {
+    let topology = build(|plan| {
+        let few = plan.stream(&text("few"));
+        few.group_by_key().count("counts");
+        few.merge(plan.stream(&text("many"))).to(&text("out"));
+    })
+    .unwrap();
+    let partitions = topology
+        .partition_counts(&|name| Some(if name == "few" { 2 } else { 7 }))
+        .unwrap();
+    let query = topology.key_value_store::<String, i64>("counts").unwrap();
+    for key in ["a", "b", "c", "d"] {
+        let expected = odeon_client::partitioner::partition_for_key(key.as_bytes(), 2);
+        assert_eq!(query.partition(&key.to_owned(), &partitions), expected);
+    }
+}

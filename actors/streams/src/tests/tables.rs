@@ -37,6 +37,15 @@ fn rows_expire_by_stream_time_with_and_without_a_cache() {
     }
 }
 
+#[test]
+fn a_null_deletes_a_row_even_if_the_format_is_nullable() {
+    let topic = Topic::new("a", crate::Nullable(Text));
+    let mut driver = driver(|plan| _ = plan.table("rows", &topic));
+    driver.send(&topic, 1, Some("x".to_owned())).unwrap();
+    driver.send(&topic, 1, None).unwrap();
+    assert_eq!(driver.rows::<i32, Option<String>>("rows").unwrap(), []);
+}
+
 fn bounded(when_full: WhenFull) -> Driver {
     driver(|plan| {
         let settings = Suppress::for_time(ms(100)).max_keys(2, when_full);

@@ -1,0 +1,13 @@
+//! The entry point of the fuzz target.
+
+use crate::engine::times;
+use crate::state::codec::{KeyBytes, timed_value, window_key};
+use crate::{Key, Windowed};
+
+/// Reads bytes as keys, as a stored row, and as the metadata of an offset. Nothing may panic.
+pub fn decode(data: &[u8]) {
+    _ = Windowed::<(String, (i64, bool))>::decode(data);
+    _ = window_key::<(Vec<u8>, u16)>(data);
+    _ = timed_value::<(KeyBytes<String>, serde_json::Value)>(data);
+    times::restore(&String::from_utf8_lossy(data), &[0, 1], &mut [-1, -1]);
+}
