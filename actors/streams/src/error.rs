@@ -27,6 +27,20 @@ pub enum Error {
     /// A query or a call to the test driver names something that the topology does not have.
     #[error("{0}")]
     Usage(String),
+    /// The topology does not fit the state that the application has. The text lists the differences.
+    #[error(
+        "the topology does not fit the application's state: {0}; undo the change, or reset the application"
+    )]
+    Incompatible(String),
+    /// A request to the cluster failed.
+    #[error(transparent)]
+    Client(#[from] odeon_client::ClientError),
+    /// An output record or a state row cannot be written, and a retry would fail too.
+    #[error("a task's results were rejected: {0}")]
+    Rejected(odeon_client::ClientError),
+    /// The instance cannot use its state directory, or one of its actors has failed.
+    #[error("{0}")]
+    Runtime(String),
 }
 
 /// The step at which a record failed.

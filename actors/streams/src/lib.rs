@@ -30,6 +30,7 @@ pub mod fuzz;
 mod key;
 mod query;
 mod record;
+mod runtime;
 mod state;
 mod time;
 mod topic;
@@ -57,6 +58,10 @@ pub use key::{JsonKey, Key, Windowed};
 pub use odeon_client::{Client, RecordHeader};
 pub use query::{KeyValueQuery, VersionedQuery, WindowQuery};
 pub use record::{Data, Record, Stored};
+pub use runtime::{
+    Answer, Application, Config, Found, Guarantee, Phase, ResetPlan, ResetTo, StartFrom, Status,
+    StoreHandle, TaskStatus,
+};
 pub use time::{DAY, HOUR, MILLISECOND, MINUTE, SECOND};
 pub use topic::{Timing, Topic};
 pub use topology::{

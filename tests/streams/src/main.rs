@@ -6,7 +6,9 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
+mod large_state;
 mod twin;
+mod wordcount;
 
 type Result<T> = std::result::Result<T, odeon_streams::BoxError>;
 
@@ -20,11 +22,17 @@ struct Arguments {
 enum Command {
     /// Run the topologies that are compared with Kafka Streams, from standard input to standard output
     Twin(twin::Arguments),
+    /// One process of the word count with kills
+    Wordcount(wordcount::Arguments),
+    /// One process of the test with large state
+    LargeState(large_state::Arguments),
 }
 
 fn main() -> ExitCode {
     let done = match Arguments::parse().command {
         Command::Twin(arguments) => twin::run(&arguments),
+        Command::Wordcount(arguments) => wordcount::run(&arguments),
+        Command::LargeState(arguments) => large_state::run(&arguments),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

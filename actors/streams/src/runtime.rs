@@ -1,0 +1,38 @@
+//! Runs a topology against Kafka. `docs/internals/streams-runtime.md` explains how the parts work together.
+//!
+//! ```text
+//! Instance           rest_for_one
+//! |- Member          joins the group, assigns when it leads, and publishes the assignment
+//! |- Committer       the only producer: writes and commits sealed bundles
+//! |- Purger          deletes committed records from repartition topics
+//! |- Reader          fetches the inputs of active tasks
+//! |- Restorer        fetches changelogs and global tables
+//! |- Global          keeps the global tables up to date
+//! `- Tasks           one_for_one with backoff: an actor for each task of the application, idle unless assigned
+//! ```
+
+mod application;
+mod committer;
+mod config;
+mod directory;
+mod group;
+mod instance;
+mod layout;
+mod member;
+mod memory;
+mod metrics;
+mod purger;
+mod queries;
+mod reader;
+mod registry;
+mod reset;
+mod state;
+mod status;
+mod task;
+mod tree;
+
+pub use application::Application;
+pub use config::{Config, Guarantee, StartFrom};
+pub use queries::{Answer, Found, StoreHandle};
+pub use reset::{ResetPlan, ResetTo};
+pub use status::{Phase, Status, TaskStatus};

@@ -1,0 +1,218 @@
+//! The committer writes the bundles that tasks have sealed, and commits their offsets.
+//!
+//! - Supervised by: the instance. If it fails, the outcome of its last commit may be unknown, so all tasks restart
+//!   from what Kafka has.
+//! - Owns: the instance's only producer, and the bundles until their outcome is known.
+//! - Receives: [`Request`], only between commits.
+
+mod writer;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use odeon_client::{ClientError, ErrorCode, TopicPartition};
+use odeon_kernel::locks;
+use tokio::sync::{mpsc, oneshot};
+
+use self::writer::Writer;
+pub(super) use self::writer::fence;
+use super::instance::Instance;
+use crate::engine::Bundle;
+use crate::{Error, StoreId, TaskId, TopicKind};
+
+/// Tasks seal at the same moments. The committer waits this long for the others after the first.
+const LINGER: Duration = Duration::from_millis(2);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) enum Request {
+    Commit(Arc<Link>, Arc<Bundle>),
+    /// Gets a reply when no earlier run of the sender's task can commit any more.
+    Barrier(oneshot::Sender<()>),
+}
+
+/// The offset after a bundle's last record in each changelog, or why the bundle cannot be written.
+pub(super) type Outcome = Result<Vec<(StoreId, i64)>, ClientError>;
+
+/// One run of a task, from its restore to its stop or failure. Its bundles are committed in order and without gaps.
+#[derive(Debug)]
+pub(super) struct Link {
+    task: TaskId,
+    lease: u64,
+    outcomes: mpsc::UnboundedSender<Outcome>,
+    is_rejected: AtomicBool,
+}
+
+impl Link {
+    /// When the receiver is dropped, so are the bundles that are not being committed yet.
+    pub(super) fn new(task: TaskId, lease: u64) -> (Arc<Self>, mpsc::UnboundedReceiver<Outcome>) {
+        let (outcomes, receiver) = mpsc::unbounded_channel();
+        (
+            Arc::new(Self {
+                task,
+                lease,
+                outcomes,
+                is_rejected: false.into(),
+            }),
+            receiver,
+        )
+    }
+
+    fn is_open(&self) -> bool {
+        !self.outcomes.is_closed() && !self.is_rejected.load(Ordering::Relaxed)
+    }
+}
+
+#[derive(Debug)]
+struct Pending {
+    link: Arc<Link>,
+    bundle: Arc<Bundle>,
+    /// Without transactions: set once the records are written, so that a retry only commits the offsets.
+    written: Option<Vec<(StoreId, i64)>>,
+}
+
+pub(super) async fn run(instance: Arc<Instance>) -> Result<(), Error> {
+    let mut mailbox = instance.committer.receiver.lock().await;
+    let mut writer = Writer::start(&instance).await?;
+    let mut queue: VecDeque<Pending> = VecDeque::new();
+    // How many of the queued bundles are committed task by task, to find the one that Kafka rejects.
+    let mut suspects = 0_usize;
+    let mut backoff = Duration::ZERO;
+    loop {
+        if queue.is_empty() {
+            suspects = 0;
+            accept(mailbox.recv().await, &mut queue);
+            if !queue.is_empty() && instance.assignment.borrow().active.len() > 1 {
+                instance.sleep(LINGER).await;
+            }
+        }
+        while let Ok(request) = mailbox.try_recv() {
+            accept(Some(request), &mut queue);
+        }
+        let mut assignments = instance.assignment.subscribe();
+        let group = {
+            let assignment = assignments.borrow_and_update();
+            let holds_lease = |link: &Link| {
+                assignment
+                    .active
+                    .get(&link.task)
+                    .is_some_and(|one| one.number == link.lease)
+            };
+            queue.retain(|pending| pending.link.is_open() && holds_lease(&pending.link));
+            assignment.group.clone()
+        };
+        let (Some(group), Some(first)) = (group, queue.front().map(|pending| pending.link.task))
+        else {
+            continue;
+        };
+        let (mut round, rest): (Vec<_>, Vec<_>) = queue
+            .drain(..)
+            .partition(|one| suspects == 0 || one.link.task == first);
+        queue.extend(rest);
+        let Err(error) = Box::pin(writer.commit(&instance, &group, &mut round)).await? else {
+            (suspects, backoff) = (suspects.saturating_sub(round.len()), Duration::ZERO);
+            acknowledge(&instance, round);
+            continue;
+        };
+        instance
+            .totals
+            .failed_commits
+            .fetch_add(1, Ordering::Relaxed);
+        if !is_rejection(&error) {
+            log_retry(&instance, &error);
+            backoff = (backoff * 2).clamp(Duration::from_millis(20), MAX_BACKOFF);
+            instance.within(backoff, assignments.changed()).await;
+        } else if round.iter().all(|pending| pending.link.task == first) {
+            suspects = suspects.saturating_sub(round.len());
+            round[0].link.is_rejected.store(true, Ordering::Relaxed);
+            drop(round[0].link.outcomes.send(Err(error)));
+            continue;
+        } else {
+            suspects = round.len();
+        }
+        round
+            .into_iter()
+            .rev()
+            .for_each(|pending| queue.push_front(pending));
+    }
+}
+
+fn accept(request: Option<Request>, queue: &mut VecDeque<Pending>) {
+    match request {
+        Some(Request::Commit(link, bundle)) => queue.push_back(Pending {
+            link,
+            bundle,
+            written: None,
+        }),
+        Some(Request::Barrier(reply)) => reply.send(()).unwrap_or_default(),
+        None => {}
+    }
+}
+
+fn acknowledge(instance: &Instance, round: Vec<Pending>) {
+    let topics = &instance.context.topology.description().topics;
+    instance.totals.commits.fetch_add(1, Ordering::Relaxed);
+    for Pending {
+        link,
+        bundle,
+        written,
+    } in round
+    {
+        let records = bundle.outputs().len()
+            + bundle
+                .changes
+                .iter()
+                .map(|store| store.rows.len())
+                .sum::<usize>();
+        instance
+            .totals
+            .records_written
+            .fetch_add(records as u64, Ordering::Relaxed);
+        for (topic, offset) in &bundle.offsets {
+            if topics[*topic].kind == TopicKind::Repartition {
+                let partition =
+                    TopicPartition::new(Arc::clone(&topics[*topic].name), link.task.partition);
+                locks::lock(&instance.purgeable).insert(partition, *offset);
+            }
+        }
+        drop(link.outcomes.send(Ok(written.unwrap_or_default())));
+    }
+}
+
+/// Whether Kafka rejects something in the bundles, so that a retry would fail too.
+fn is_rejection(error: &ClientError) -> bool {
+    match error {
+        ClientError::TransactionAborted { cause: Some(cause) } => is_rejection(cause),
+        ClientError::RecordTooLarge { .. } | ClientError::Records(_) | ClientError::Encode(_) => {
+            true
+        }
+        _ => matches!(
+            error.code(),
+            Some(
+                ErrorCode::MessageTooLarge
+                    | ErrorCode::RecordListTooLarge
+                    | ErrorCode::InvalidRecord
+                    | ErrorCode::InvalidTimestamp
+                    | ErrorCode::OffsetMetadataTooLarge
+                    | ErrorCode::TopicAuthorizationFailed
+                    | ErrorCode::GroupAuthorizationFailed
+            )
+        ),
+    }
+}
+
+fn log_retry(instance: &Instance, error: &ClientError) {
+    let application = instance.application();
+    match error.code() {
+        Some(
+            ErrorCode::IllegalGeneration
+            | ErrorCode::RebalanceInProgress
+            | ErrorCode::UnknownMemberId,
+        ) => {
+            tracing::debug!(application, %error, "a rebalance interrupted a commit; retrying");
+        }
+        _ => tracing::warn!(application, %error, "a commit failed; retrying"),
+    }
+}

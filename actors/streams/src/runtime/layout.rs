@@ -1,0 +1,274 @@
+//! The topics of an application as the cluster has them: found, checked against the topology, and created.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use odeon_client::{
+    Client, ClientError, ErrorCode, Isolation, NewTopic, OffsetSpec, Topic, TopicPartition,
+};
+
+use super::group::{Shape, SubShape};
+use super::instance::Context;
+use super::registry::{self, Entry, Registry};
+use super::state::Log;
+use crate::{Error, PartitionCounts, TaskId, TopicKind, Topology};
+
+const DEFAULT_DELETE_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
+
+pub(super) type Topics = BTreeMap<Arc<str>, Arc<Topic>>;
+
+#[derive(Debug)]
+pub(super) struct Layout {
+    pub(super) counts: PartitionCounts,
+    pub(super) shape: Shape,
+    pub(super) found_at_ms: i64,
+    /// All topics of the topology.
+    topics: Topics,
+    delete_retentions_ms: BTreeMap<Arc<str>, i64>,
+}
+
+impl Layout {
+    /// Checks that the topology fits what the application has stored, and creates the internal topics that are new.
+    pub(super) async fn establish(context: &Context) -> Result<Self, Error> {
+        let (client, description) = (&context.client, context.topology.description());
+        let recorded = Registry::read(client, &description.application)
+            .await?
+            .unwrap_or_default();
+        let mut topics = describe(context).await?;
+        for topic in &description.topics {
+            // It should exist, so a broker that does not know it may only be behind.
+            let is_expected =
+                topic.kind == TopicKind::External || recorded.entries.contains_key(&*topic.name);
+            if is_expected && !topics.contains_key(&topic.name) {
+                topics.extend(
+                    find(client, &topic.name)
+                        .await?
+                        .map(|found| (Arc::clone(&topic.name), found)),
+                );
+            }
+        }
+        let counts = context
+            .topology
+            .partition_counts(&|name| topics.get(name).map(|topic| partitions(topic)))?;
+        let shape = shape(&context.topology, &counts);
+        shape.check().map_err(Error::Topology)?;
+        let removed = &context.config.removed;
+        registry::check(&recorded, description, &counts, &topics, removed)?;
+
+        let missing = description
+            .topics
+            .iter()
+            .enumerate()
+            .filter(|(_, topic)| !topics.contains_key(&topic.name));
+        let missing = missing.map(|(id, topic)| NewTopic {
+            partitions: Some(counts.of_topic(id).cast_signed()),
+            configs: topic.configs.clone(),
+            ..NewTopic::named(&*topic.name)
+        });
+        let missing: Vec<NewTopic> = missing.collect();
+        for created in create(context, missing).await? {
+            topics.insert(Arc::clone(&created.name), created);
+        }
+        // Another instance may have created them with other numbers.
+        registry::check(&recorded, description, &counts, &topics, removed)?;
+        let internal = description
+            .topics
+            .iter()
+            .enumerate()
+            .filter(|(_, topic)| topic.kind != TopicKind::External);
+        let entries = internal.map(|(id, topic)| {
+            (
+                topic.name.to_string(),
+                Entry::new(description, id, &topics[&topic.name]),
+            )
+        });
+        let entries: BTreeMap<String, Entry> = entries.collect();
+        recorded.update(context, entries).await?;
+
+        let mut delete_retentions_ms = BTreeMap::new();
+        for store in &description.stores {
+            let topic = &description.topics[store.topic].name;
+            // Without the right to describe configs, Kafka's default is assumed.
+            let configs = client
+                .admin()
+                .topic_configs(topic)
+                .await
+                .unwrap_or_default();
+            let value = configs
+                .into_iter()
+                .find(|entry| entry.name == "delete.retention.ms")
+                .and_then(|entry| entry.value);
+            delete_retentions_ms.extend(
+                value
+                    .and_then(|value| value.parse().ok())
+                    .map(|ms: i64| (Arc::clone(topic), ms)),
+            );
+        }
+        Ok(Self {
+            counts,
+            shape,
+            found_at_ms: context.seams.clock.now_ms(),
+            topics,
+            delete_retentions_ms,
+        })
+    }
+
+    /// Whether a topic has got more partitions, or was deleted.
+    pub(super) async fn is_outdated(&self, context: &Context) -> Result<bool, Error> {
+        let current = describe(context).await?;
+        for (name, known) in &self.topics {
+            let found = match current.get(name) {
+                Some(found) => Some(Arc::clone(found)),
+                None => find(&context.client, name).await?,
+            };
+            if found
+                .is_none_or(|found| found.id != known.id || partitions(&found) > partitions(known))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The changelog partitions of a task, or with `None` all partitions of the global tables.
+    pub(super) fn logs(&self, topology: &Topology, task: Option<TaskId>) -> Vec<Log> {
+        let description = topology.description();
+        let stores = description.stores.iter().enumerate();
+        let stores =
+            stores.filter(|(_, store)| store.sub_topology == task.map(|task| task.sub_topology));
+        let logs = stores.flat_map(|(id, store)| {
+            let topic = &self.topics[&description.topics[store.topic].name];
+            let all = 0..partitions(topic).cast_signed();
+            task.map_or(all, |task| task.partition..task.partition + 1)
+                .map(move |partition| Log {
+                    store: id,
+                    store_name: store.name.clone(),
+                    partition: TopicPartition::new(Arc::clone(&topic.name), partition),
+                    topic_id: topic.id.to_string(),
+                    retention_ms: store.retention_ms,
+                })
+        });
+        logs.collect()
+    }
+
+    /// How long a store's topic keeps tombstones.
+    pub(super) fn delete_retention_ms(&self, topic: &str) -> i64 {
+        self.delete_retentions_ms
+            .get(topic)
+            .copied()
+            .unwrap_or(DEFAULT_DELETE_RETENTION_MS)
+    }
+}
+
+pub(super) fn partitions(topic: &Topic) -> u32 {
+    topic.partitions.len() as u32
+}
+
+fn shape(topology: &Topology, counts: &PartitionCounts) -> Shape {
+    let description = topology.description();
+    let subs = description.sub_topologies.iter().map(|sub| SubShape {
+        sources: sub
+            .sources
+            .iter()
+            .map(|id| {
+                (
+                    description.topics[*id].name.to_string(),
+                    counts.of_topic(*id),
+                )
+            })
+            .collect(),
+        stores: sub
+            .stores
+            .iter()
+            .map(|id| description.stores[*id].name.clone())
+            .collect(),
+    });
+    Shape(subs.collect())
+}
+
+pub(super) fn unless_unknown<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match result {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Waits a few seconds for a topic before it concludes that there is none.
+async fn find(client: &Client, name: &str) -> Result<Option<Arc<Topic>>, ClientError> {
+    unless_unknown(client.topic(name, false).await)
+}
+
+/// Returns those of the named topics that exist.
+pub(super) async fn existing(client: &Client, names: &[&str]) -> Result<Topics, ClientError> {
+    let mut topics = Topics::new();
+    for (_, result) in client.admin().describe_topics(names).await? {
+        topics.extend(unless_unknown(result)?.map(|topic| (Arc::clone(&topic.name), topic)));
+    }
+    Ok(topics)
+}
+
+async fn describe(context: &Context) -> Result<Topics, ClientError> {
+    let names: Vec<&str> = context
+        .topology
+        .description()
+        .topics
+        .iter()
+        .map(|topic| &*topic.name)
+        .collect();
+    existing(&context.client, &names).await
+}
+
+/// Creates topics, unless another instance was faster, and waits until the client knows them.
+pub(super) async fn create(
+    context: &Context,
+    mut topics: Vec<NewTopic>,
+) -> Result<Vec<Arc<Topic>>, ClientError> {
+    let mut created = Vec::new();
+    if topics.is_empty() {
+        return Ok(created);
+    }
+    topics
+        .iter_mut()
+        .for_each(|topic| topic.replication_factor = context.config.replication_factor);
+    for (name, result) in context.client.admin().create_topics(&topics, false).await? {
+        match result {
+            Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => return Err(error),
+            _ => created.push(context.client.topic(&name, false).await?),
+        }
+    }
+    Ok(created)
+}
+
+/// The log start offset and the high watermark of each partition.
+pub(super) async fn log_ranges(
+    client: &Client,
+    partitions: &[TopicPartition],
+) -> Result<Vec<Range<i64>>, ClientError> {
+    if partitions.is_empty() {
+        return Ok(Vec::new());
+    }
+    let admin = client.admin();
+    let all = |spec| {
+        partitions
+            .iter()
+            .map(|partition| (partition.clone(), spec))
+            .collect::<BTreeMap<_, _>>()
+    };
+    let starts = admin
+        .list_offsets(&all(OffsetSpec::Earliest), Isolation::ReadUncommitted)
+        .await?;
+    let ends = admin
+        .list_offsets(&all(OffsetSpec::Latest), Isolation::ReadUncommitted)
+        .await?;
+    let range = |partition: &TopicPartition| {
+        let found = starts
+            .get(partition)
+            .and_then(Option::as_ref)
+            .zip(ends.get(partition).and_then(Option::as_ref));
+        found
+            .map(|(start, end)| start.offset..end.offset)
+            .ok_or_else(|| ClientError::NoLeader(partition.clone()))
+    };
+    partitions.iter().map(range).collect()
+}

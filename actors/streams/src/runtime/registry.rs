@@ -1,0 +1,245 @@
+//! The compacted topic `APPLICATION-topology`, which records the internal topics, and the check against it.
+//!
+//! The key of a record is an internal topic's name, and its value is an [`Entry`] as JSON.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use odeon_client::{
+    Client, ConsumerConfig, NewTopic, OffsetReset, Record, Start, Topic, TopicPartition,
+};
+use serde::{Deserialize, Serialize};
+
+use super::instance::Context;
+use super::layout::{self, Topics, partitions};
+use crate::{Description, Error, PartitionCounts, TopicId, TopicKind};
+
+const FORMAT: u32 = 1;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    format: u32,
+    /// The store of a changelog.
+    store: Option<String>,
+    /// The store's kind and windows, or `repartition`.
+    layout: String,
+    topic_id: String,
+}
+
+impl Entry {
+    pub(super) fn new(description: &Description, id: TopicId, topic: &Topic) -> Self {
+        let (store, layout) = identify(description, id);
+        Self {
+            format: FORMAT,
+            store,
+            layout,
+            topic_id: topic.id.to_string(),
+        }
+    }
+
+    fn parse(key: &str, value: &[u8]) -> Result<Self, Error> {
+        let entry = serde_json::from_slice(value)
+            .ok()
+            .filter(|entry: &Self| entry.format == FORMAT);
+        entry.ok_or_else(|| {
+            Error::Incompatible(format!(
+                "the record for {key:?} was not written by this version of the library"
+            ))
+        })
+    }
+}
+
+fn identify(description: &Description, id: TopicId) -> (Option<String>, String) {
+    match description.stores.iter().find(|store| store.topic == id) {
+        Some(store) => (Some(store.name.clone()), store.layout.clone()),
+        None => (None, "repartition".to_owned()),
+    }
+}
+
+pub(super) fn topic_name(application: &str) -> String {
+    format!("{application}-topology")
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Registry {
+    pub(super) entries: BTreeMap<String, Entry>,
+}
+
+impl Registry {
+    /// Returns `None` if the topic does not exist.
+    pub(super) async fn read(client: &Client, application: &str) -> Result<Option<Self>, Error> {
+        let name = topic_name(application);
+        if layout::existing(client, &[&name]).await?.is_empty() {
+            return Ok(None);
+        }
+        let partition = TopicPartition::new(name, 0);
+        let range = layout::log_ranges(client, std::slice::from_ref(&partition))
+            .await?
+            .remove(0);
+        let config = ConsumerConfig {
+            reset: OffsetReset::Earliest,
+            max_wait: Duration::from_millis(10),
+            ..Default::default()
+        };
+        let mut consumer = client.consumer(config);
+        consumer.assign([(partition.clone(), Start::At(range.start))]);
+        let (clock, mut entries) = (&client.config().clock, BTreeMap::new());
+        let deadline = clock.monotonic() + client.config().api_timeout;
+        while consumer.position(&partition) < Some(range.end) {
+            if clock.monotonic() > deadline {
+                return Err(odeon_client::ClientError::NoLeader(partition).into());
+            }
+            for record in consumer.poll(Duration::from_millis(100)).await? {
+                let key =
+                    String::from_utf8_lossy(record.key.as_deref().unwrap_or_default()).into_owned();
+                match record.value {
+                    Some(value) => entries.insert(key, value),
+                    None => entries.remove(&key),
+                };
+            }
+        }
+        let entries = entries
+            .into_iter()
+            .map(|(key, value)| Entry::parse(&key, &value).map(|entry| (key, entry)));
+        Ok(Some(Self {
+            entries: entries.collect::<Result<_, _>>()?,
+        }))
+    }
+
+    /// Makes the topic hold exactly these entries. An application without internal topics needs none.
+    pub(super) async fn update(
+        &self,
+        context: &Context,
+        entries: BTreeMap<String, Entry>,
+    ) -> Result<(), Error> {
+        if entries == self.entries {
+            return Ok(());
+        }
+        let name = topic_name(context.topology.application());
+        if self.entries.is_empty() {
+            let configs = vec![("cleanup.policy".to_owned(), "compact".to_owned())];
+            layout::create(
+                context,
+                vec![NewTopic {
+                    partitions: Some(1),
+                    configs,
+                    ..NewTopic::named(&name)
+                }],
+            )
+            .await?;
+        }
+        let producer = context.client.producer(Default::default())?;
+        let record = |key: &String| Record::to(&*name).partition(0).key(key.clone());
+        let mut records = Vec::from_iter(
+            self.entries
+                .keys()
+                .filter(|key| !entries.contains_key(*key))
+                .map(record),
+        );
+        for (key, entry) in entries
+            .iter()
+            .filter(|(key, _)| !self.entries.contains_key(*key))
+        {
+            records.push(
+                record(key).value(serde_json::to_vec(entry).expect("plain data can be encoded")),
+            );
+        }
+        let mut deliveries = Vec::new();
+        for record in records {
+            deliveries.push(producer.enqueue(record).await?);
+        }
+        producer.close().await;
+        for mut delivery in deliveries {
+            delivery.wait().await?;
+        }
+        Ok(())
+    }
+}
+
+/// Fails with every difference that would lose or corrupt state. `topics` has those that exist.
+pub(super) fn check(
+    recorded: &Registry,
+    description: &Description,
+    counts: &PartitionCounts,
+    topics: &Topics,
+    allowed_removals: &[String],
+) -> Result<(), Error> {
+    let mut problems = Vec::new();
+    for (id, topic) in description
+        .topics
+        .iter()
+        .enumerate()
+        .filter(|(_, topic)| topic.kind != TopicKind::External)
+    {
+        let (name, (store, layout)) = (&topic.name, identify(description, id));
+        let subject =
+            store.map_or_else(|| format!("topic {name}"), |store| format!("store {store}"));
+        let (entry, found, needed) = (
+            recorded.entries.get(&**name),
+            topics.get(name),
+            counts.of_topic(id),
+        );
+        problems.extend(match (entry, found) {
+            (Some(entry), _) if entry.layout != layout => Some(format!("{subject} was {} and is now {layout}", entry.layout)),
+            (Some(_), None) => Some(format!("internal topic {name} was deleted")),
+            (Some(entry), Some(found)) if entry.topic_id != found.id.to_string() => {
+                Some(format!("internal topic {name} was deleted and created again"))
+            }
+            (_, Some(found)) if partitions(found) != needed => Some(format!(
+                "{subject} is divided into {} partitions, but its input now has {needed}, which puts keys elsewhere",
+                partitions(found)
+            )),
+            _ => None,
+        });
+    }
+    for (topic, entry) in recorded
+        .entries
+        .iter()
+        .filter(|(topic, _)| description.topic(topic).is_none())
+    {
+        let (kind, name) = entry
+            .store
+            .as_ref()
+            .map_or(("topic", topic), |store| ("store", store));
+        if !allowed_removals.contains(name) {
+            problems.push(format!("{kind} {name} is gone from the topology (if that is intended, use Config::allow_removed({name:?}))"));
+        }
+    }
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::Incompatible(problems.join("; ")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_of_format_1_is_read_and_written_unchanged() {
+        let fixture = r#"{"format":1,"store":"counts","layout":"key-value","topic_id":"BwcHBwcHBwcHBwcHBwcHBw"}"#;
+        let entry = Entry::parse("app-counts-changelog", fixture.as_bytes()).unwrap();
+        assert_eq!(
+            (entry.store.as_deref(), &*entry.layout),
+            (Some("counts"), "key-value")
+        );
+        assert_eq!(serde_json::to_string(&entry).unwrap(), fixture);
+    }
+
+    #[test]
+    fn an_entry_of_another_format_stops_the_start() {
+        for value in [
+            r#"{"format":2,"store":null,"layout":"x","topic_id":"y"}"#,
+            "not JSON",
+        ] {
+            assert!(
+                matches!(
+                    Entry::parse("key", value.as_bytes()),
+                    Err(Error::Incompatible(_))
+                ),
+                "{value}"
+            );
+        }
+    }
+}

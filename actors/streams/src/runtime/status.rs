@@ -1,0 +1,97 @@
+//! What an instance and its tasks are doing.
+
+use std::collections::BTreeMap;
+
+use crate::engine::Counters;
+use crate::{Error, TaskId};
+
+/// What a task is doing on this instance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum Phase {
+    /// It is not assigned to this instance.
+    #[default]
+    Idle,
+    /// It follows its changelogs as a standby or warm-up copy.
+    Standby,
+    /// It is assigned, and is restoring its state or waiting to restart.
+    Restoring,
+    /// It is processing records.
+    Running,
+    /// It failed repeatedly, and waits for [`Application::retry_failed`](crate::Application::retry_failed).
+    Failed,
+}
+
+impl Phase {
+    /// The value of the metrics' `phase` label.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Idle => "idle",
+            Self::Standby => "standby",
+            Self::Restoring => "restoring",
+            Self::Running => "running",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+/// The status of a task on this instance.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct TaskStatus {
+    /// What it is doing.
+    pub phase: Phase,
+    /// The input offsets that a running task has not read yet, or the changelog offsets that a restoring task or a
+    /// standby lacks. `None` until that is known.
+    pub lag: Option<u64>,
+    /// What it has done and committed.
+    pub counters: Counters,
+    /// The changelog offsets that it has read.
+    pub restored: u64,
+    /// How often it has failed.
+    pub failures: u64,
+    /// Why it failed last. Cleared by the next commit.
+    pub error: Option<Error>,
+    /// The highest record time that it has processed, in milliseconds since the Unix epoch.
+    pub stream_time: Option<i64>,
+    /// The earliest stream time at which it may release a result that it holds back, if it holds any.
+    pub held_until: Option<i64>,
+}
+
+/// The status of an instance. Counts start again when the number of partitions of a topic changes.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Status {
+    /// The instance's `group.instance.id`.
+    pub instance_id: String,
+    /// The number of instances in the group, or 0 while this one is not a member.
+    pub instances: usize,
+    /// Whether the group has given every task to an instance.
+    pub is_assigned: bool,
+    /// Every task of the application.
+    pub tasks: BTreeMap<TaskId, TaskStatus>,
+    /// How many assignments the instance has received.
+    pub rebalances: u64,
+    /// How many commits have succeeded.
+    pub commits: u64,
+    /// How many commits have failed and were retried or given up.
+    pub failed_commits: u64,
+    /// How many records the commits have written, including changelog records.
+    pub records_written: u64,
+}
+
+impl Status {
+    /// The tasks in a phase.
+    pub fn tasks_in(&self, phase: Phase) -> Vec<TaskId> {
+        let tasks = self.tasks.iter().filter(|(_, task)| task.phase == phase);
+        tasks.map(|(id, _)| *id).collect()
+    }
+
+    /// The input records that this instance has processed and committed.
+    pub fn processed(&self) -> u64 {
+        self.tasks
+            .values()
+            .map(|task| task.counters.processed)
+            .sum()
+    }
+}

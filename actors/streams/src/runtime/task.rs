@@ -1,0 +1,226 @@
+//! The actor of a task. It follows the assignment: idle, a copy that follows the changelogs, or active.
+//!
+//! - Supervised by: `Tasks`, which restarts it alone and with a backoff. The group does not notice.
+//! - Owns: the task's state, and its engine while it is active.
+//! - Receives: the assignment, batches from the reader or the restorer, and the outcomes of its bundles.
+
+mod active;
+mod follower;
+mod processing;
+
+use std::sync::Arc;
+
+use odeon_kernel::locks;
+
+use self::follower::Follower;
+use super::Phase;
+use super::instance::{Assignment, Instance};
+use super::state::{StateSpec, TaskState};
+use crate::{Error, TaskId};
+
+/// After this many failures without a commit between them, a task stops restarting.
+const MAX_STRIKES: u32 = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Idle,
+    Copy,
+    /// With the number of its lease.
+    Active(u64),
+}
+
+fn role(assignment: &Assignment, id: TaskId) -> Role {
+    match assignment.active.get(&id) {
+        _ if assignment.is_stopping => Role::Idle,
+        Some(lease) if !lease.is_ending => Role::Active(lease.number),
+        _ if assignment.copies.contains(&id) => Role::Copy,
+        _ => Role::Idle,
+    }
+}
+
+/// A task's state, or the global tables, as async code uses it.
+struct Stored {
+    instance: Arc<Instance>,
+    /// `None` for the global tables.
+    task: Option<TaskId>,
+    spec: Arc<StateSpec>,
+}
+
+impl Stored {
+    /// Runs blocking work on the slot. If the caller is cancelled, the next work waits for this one.
+    async fn with_slot<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Option<TaskState>) -> T + Send + 'static,
+    ) -> T {
+        let mut slot = Arc::clone(&self.instance.slot(self.task).state)
+            .lock_owned()
+            .await;
+        self.instance
+            .context
+            .seams
+            .blocking
+            .run(move || work(&mut slot))
+            .await
+    }
+
+    /// Runs blocking work on the state, which it opens if necessary. The work also gets the time.
+    async fn with<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut TaskState, i64) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let (spec, now) = (Arc::clone(&self.spec), self.instance.now_ms());
+        let work = move |slot: &mut Option<TaskState>| match slot {
+            Some(state) => work(state, now),
+            None => work(
+                slot.insert(TaskState::open(StateSpec::clone(&spec), now)?),
+                now,
+            ),
+        };
+        self.with_slot(work).await
+    }
+
+    /// Closes the state without a checkpoint: after a failure, only the file is trusted.
+    async fn forget(&self) {
+        self.with_slot(|slot| *slot = None).await;
+    }
+
+    /// Writes a checkpoint and closes the state. Returns the positions of its file, if it has one.
+    async fn close(&self) -> Result<Vec<Option<i64>>, Error> {
+        let (spec, now) = (Arc::clone(&self.spec), self.instance.now_ms());
+        let work = move |slot: &mut Option<TaskState>| {
+            let mut state = match slot.take() {
+                Some(state) => state,
+                None if spec.has_file() => TaskState::open(StateSpec::clone(&spec), now)?,
+                None => return Ok(Vec::new()),
+            };
+            state.checkpoint(now)?;
+            Ok(state.positions().to_vec())
+        };
+        self.with_slot(work).await
+    }
+
+    fn set_readable(&self, is_readable: bool) {
+        let mut view = locks::write(&self.spec.view);
+        view.set_readable(is_readable);
+        view.set_input_offsets(&[]);
+    }
+
+    /// The memory for its changes, in bytes.
+    fn changes_limit(&self) -> usize {
+        self.instance
+            .budget
+            .changes(self.instance.local_stateful_tasks())
+    }
+}
+
+pub(super) async fn run(instance: Arc<Instance>, id: TaskId, spec: StateSpec) -> Result<(), Error> {
+    let stored = Stored {
+        instance: Arc::clone(&instance),
+        task: Some(id),
+        spec: Arc::new(spec),
+    };
+    stored.forget().await;
+    instance.report(id, |report| report.lease = None);
+    let outcome = follow_assignment(&stored, id).await;
+    if let Err(error) = &outcome {
+        stored.set_readable(false);
+        instance.report(id, |report| {
+            report.strikes += u32::from(!matches!(error, Error::Client(_) | Error::Runtime(_)));
+            report.status.failures += 1;
+            report.status.error = Some(error.clone());
+            report.stored.get_or_insert_default();
+            if report.lease.take().is_some() {
+                (report.status.phase, report.status.lag) = (Phase::Restoring, None);
+            }
+        });
+    }
+    outcome
+}
+
+async fn follow_assignment(stored: &Stored, id: TaskId) -> Result<(), Error> {
+    let instance = &stored.instance;
+    let enter = |phase, lease| {
+        instance.report(id, |report| {
+            (report.status.phase, report.status.lag, report.lease) = (phase, None, lease);
+            (report.status.stream_time, report.status.held_until) = (None, None);
+            report.stored.get_or_insert_default();
+        });
+    };
+    loop {
+        let current = role(&instance.assignment.borrow(), id);
+        let changed = instance.until_assignment(|assignment| role(assignment, id) != current);
+        let strikes = instance.reports.borrow()[&id].strikes;
+        match current {
+            Role::Idle => {
+                instance.report(id, |report| (report.lease, report.strikes) = (None, 0));
+                let positions = stored.close().await?;
+                let has_file = !positions.is_empty();
+                instance.report(id, |report| report.stored = Some(positions));
+                enter(Phase::Idle, None);
+                tokio::select! {
+                    biased;
+                    () = changed => {}
+                    () = instance.sleep(instance.config().cleanup_delay), if has_file => {
+                        let spec = Arc::clone(&stored.spec);
+                        stored.with_slot(move |_| spec.delete()).await?;
+                    }
+                }
+            }
+            Role::Copy => {
+                enter(Phase::Standby, None);
+                tokio::select! {
+                    biased;
+                    () = changed => {}
+                    outcome = Box::pin(follow(stored)) => outcome?,
+                }
+            }
+            Role::Active(_) if strikes >= MAX_STRIKES => {
+                let error = instance.reports.borrow()[&id]
+                    .status
+                    .error
+                    .as_ref()
+                    .map(Error::to_string);
+                let application = instance.application();
+                tracing::error!(application, task = %id, error, "a task keeps failing and has stopped; the others continue");
+                enter(Phase::Failed, None);
+                tokio::select! {
+                    biased;
+                    () = changed => {}
+                    () = instance.until_reports(|reports| reports[&id].strikes == 0) => {}
+                }
+            }
+            Role::Active(lease) => {
+                enter(Phase::Restoring, Some(lease));
+                Box::pin(active::run(stored, id, lease)).await?;
+            }
+        }
+    }
+}
+
+/// Keeps a copy of the state up to date. Returns only with an error.
+async fn follow(stored: &Stored) -> Result<(), Error> {
+    let mut follower = Follower::start(stored).await?;
+    follower.catch_up().await?;
+    stored.set_readable(true);
+    if stored.task.is_none() {
+        stored.instance.global_lag.send_replace(0);
+    }
+    loop {
+        follower.step().await?;
+    }
+}
+
+/// The actor that keeps the global tables up to date.
+pub(super) async fn run_global(instance: Arc<Instance>, spec: StateSpec) -> Result<(), Error> {
+    if spec.logs.is_empty() {
+        return Ok(());
+    }
+    instance.global_lag.send_replace(1);
+    let stored = Stored {
+        instance,
+        task: None,
+        spec: Arc::new(spec),
+    };
+    stored.forget().await;
+    follow(&stored).await
+}

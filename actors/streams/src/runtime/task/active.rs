@@ -1,0 +1,324 @@
+//! One run of an active task: it restores its state, processes until its role changes, and commits what is left.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_client::{Isolation, OffsetSpec, TopicPartition};
+use odeon_kernel::locks;
+use tokio::sync::{mpsc, oneshot};
+
+use super::follower::Follower;
+use super::processing::{Goal, Processing, Wait};
+use super::{Role, Stored, role};
+use crate::engine::Engine;
+use crate::runtime::committer::{Link, Outcome, Request};
+use crate::runtime::instance::{Instance, until};
+use crate::runtime::reader::{self, Feed};
+use crate::runtime::state::TaskState;
+use crate::runtime::{Phase, StartFrom};
+use crate::{Error, TaskId, TopicKind};
+
+struct Active<'a> {
+    stored: &'a Stored,
+    instance: &'a Arc<Instance>,
+    id: TaskId,
+    link: Arc<Link>,
+    outcomes: mpsc::UnboundedReceiver<Outcome>,
+    /// Outcomes that the next turn applies.
+    received: Vec<Outcome>,
+    /// Bundles whose outcome has not been received.
+    in_flight: usize,
+    feed: Feed,
+}
+
+pub(super) async fn run(stored: &Stored, id: TaskId, lease: u64) -> Result<(), Error> {
+    let instance = &stored.instance;
+    let (processing, feed) = tokio::select! {
+        biased;
+        () = instance.until_assignment(|assignment| role(assignment, id) != Role::Active(lease)) => return Ok(()),
+        started = Box::pin(start(stored, id)) => started?,
+    };
+    instance.report(id, |report| {
+        (report.status.phase, report.status.lag) = (Phase::Running, None)
+    });
+    let (link, outcomes) = Link::new(id, lease);
+    let mut active = Active {
+        stored,
+        instance,
+        id,
+        link,
+        outcomes,
+        received: Vec::new(),
+        in_flight: 0,
+        feed,
+    };
+    let is_lost = instance.until_assignment(|assignment| {
+        assignment
+            .active
+            .get(&id)
+            .is_none_or(|one| one.number != lease)
+    });
+    tokio::select! {
+        biased;
+        () = is_lost => Ok(()),
+        outcome = async {
+            let outcome = active.process(Box::new(processing), lease).await;
+            // What was sealed before a failure is good. It would be dropped if the task ended before its commit.
+            while active.in_flight > 0 && active.outcomes.recv().await.is_some_and(|outcome| outcome.is_ok()) {
+                active.in_flight -= 1;
+            }
+            outcome
+        } => outcome,
+    }
+}
+
+/// Restores the state and starts reading the inputs.
+///
+/// The order matters. Reading the committed offsets waits for a previous owner's open transaction, and that owner can
+/// commit no other, because the group has a new generation. So the changelogs' ends, read afterwards, are final.
+async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed), Error> {
+    let instance = &stored.instance;
+    let (topology, counts) = (&instance.context.topology, &instance.layout.counts);
+    let description = topology.description();
+    stored.set_readable(false);
+    let (reply, barrier) = oneshot::channel();
+    instance.committer.send(Request::Barrier(reply));
+    barrier
+        .await
+        .map_err(|_| Error::Runtime("the committer has stopped".to_owned()))?;
+
+    let sources = description.sub_topologies[id.sub_topology]
+        .sources
+        .iter()
+        .enumerate();
+    let sources =
+        sources.filter(|(_, topic)| id.partition.cast_unsigned() < counts.of_topic(**topic));
+    let partition = |topic: usize| {
+        TopicPartition::new(Arc::clone(&description.topics[topic].name), id.partition)
+    };
+    let sources: Vec<_> = sources
+        .map(|(index, topic)| (index, *topic, partition(*topic)))
+        .collect();
+    let partitions: Vec<_> = sources
+        .iter()
+        .map(|(_, _, partition)| partition.clone())
+        .collect();
+    let group = instance.assignment.borrow().group.clone();
+    let group =
+        group.ok_or_else(|| Error::Runtime("the instance is not in its group".to_owned()))?;
+    let committed = group.committed(&partitions).await?;
+
+    let unread = sources
+        .iter()
+        .filter(|(_, _, partition)| !committed.contains_key(partition));
+    let unread = unread.map(|(_, topic, partition)| {
+        match (
+            description.topics[*topic].kind,
+            instance.config().start_from,
+        ) {
+            (TopicKind::External, StartFrom::Latest) => (partition.clone(), OffsetSpec::Latest),
+            _ => (partition.clone(), OffsetSpec::Earliest),
+        }
+    });
+    let unread: BTreeMap<_, _> = unread.collect();
+    let first = match unread.is_empty() {
+        true => BTreeMap::new(),
+        false => {
+            instance
+                .context
+                .client
+                .admin()
+                .list_offsets(&unread, Isolation::ReadCommitted)
+                .await?
+        }
+    };
+    if instance.is_stateful(id) {
+        Follower::start(stored).await?.catch_up().await?;
+    }
+    until(&instance.global_lag, |lag| *lag == 0).await;
+
+    let mut positions = vec![None; description.sub_topologies[id.sub_topology].sources.len()];
+    let (mut wanted, mut offsets) = (Vec::new(), Vec::new());
+    for (index, topic, partition) in sources {
+        let first = || {
+            first
+                .get(&partition)
+                .and_then(Option::as_ref)
+                .map_or(0, |found| found.offset)
+        };
+        let offset = committed
+            .get(&partition)
+            .map_or_else(first, |committed| committed.offset);
+        positions[index] = Some(offset);
+        offsets.push((topic, offset));
+        wanted.push((index, partition, offset));
+    }
+    stored.set_readable(true);
+    locks::write(&stored.spec.view).set_input_offsets(&offsets);
+    let mut config = instance.config().engine.clone();
+    config.bundle_bytes = instance
+        .budget
+        .bundle(instance.assignment.borrow().active.len());
+    config.cache_bytes = cache_bytes(instance);
+    let engine = Engine::new(
+        topology,
+        id,
+        counts,
+        committed.values().map(|one| &*one.metadata),
+        config,
+    );
+    Ok((
+        Processing::new(engine, &positions),
+        reader::subscribe(&instance.reader, wanted),
+    ))
+}
+
+fn cache_bytes(instance: &Instance) -> usize {
+    if instance.config().cache {
+        instance.budget.cache(instance.local_stateful_tasks())
+    } else {
+        0
+    }
+}
+
+impl Active<'_> {
+    /// The next multiple of the commit interval. All tasks seal then, so that they share a transaction.
+    fn next_commit(&self) -> Duration {
+        let (now, interval) = (
+            self.now().as_nanos(),
+            self.instance.config().commit_interval.as_nanos(),
+        );
+        Duration::from_nanos(u64::try_from((now / interval + 1) * interval).unwrap_or(u64::MAX))
+    }
+
+    fn now(&self) -> Duration {
+        self.instance.context.seams.clock.monotonic()
+    }
+
+    async fn process(&mut self, mut processing: Box<Processing>, lease: u64) -> Result<(), Error> {
+        let (instance, id) = (self.instance, self.id);
+        let (mut commit_at, mut is_finishing) = (None, false);
+        loop {
+            is_finishing |= role(&instance.assignment.borrow(), id) != Role::Active(lease);
+            let goal = match commit_at {
+                _ if is_finishing => Goal::Finish,
+                Some(at) if at <= self.now() => Goal::Commit,
+                _ => Goal::Process,
+            };
+            while let Ok(updates) = self.feed.try_recv() {
+                processing.receive(updates);
+            }
+            let wait;
+            (processing, wait) = self.turn(processing, goal).await?;
+            commit_at = match commit_at {
+                _ if processing.is_clean() => None,
+                None => Some(self.next_commit()),
+                pending => pending,
+            };
+            if is_finishing && processing.is_clean() && processing.sealed.is_empty() {
+                return Ok(());
+            }
+            if wait == Wait::Nothing && !is_finishing {
+                continue;
+            }
+            let until_wakeup = processing
+                .engine
+                .next_wakeup()
+                .filter(|_| wait == Wait::Calls || wait == Wait::Input);
+            let until_wakeup = until_wakeup
+                .map(|at| Duration::from_millis((at - instance.now_ms()).max(1).cast_unsigned()));
+            // A commit that is overdue waits for an outcome or for calls, not for time.
+            let until_commit = commit_at
+                .filter(|_| goal == Goal::Process)
+                .map(|at| at.saturating_sub(self.now()));
+            let pause = [until_wakeup, until_commit]
+                .into_iter()
+                .flatten()
+                .fold(instance.config().checkpoint_interval, Duration::min);
+            let Processing { engine, .. } = &mut *processing;
+            let updates = tokio::select! {
+                biased;
+                Some(outcome) = self.outcomes.recv() => {
+                    self.note(outcome);
+                    None
+                }
+                updates = reader::next(&mut self.feed), if wait == Wait::Input => Some(updates?),
+                () = poll_fn(|context| engine.poll_calls(context)), if wait != Wait::Commit => None,
+                () = instance.until_assignment(|assignment| role(assignment, id) != Role::Active(lease)), if !is_finishing => None,
+                () = instance.sleep(pause) => None,
+            };
+            processing.receive(updates.unwrap_or_default());
+        }
+    }
+
+    fn note(&mut self, outcome: Outcome) {
+        // After a rejection, the committer drops the later bundles.
+        self.in_flight = if outcome.is_ok() {
+            self.in_flight - 1
+        } else {
+            0
+        };
+        self.received.push(outcome);
+    }
+
+    /// Applies the bundles that were committed, lets the engine work, and submits the bundle that it sealed.
+    async fn turn(
+        &mut self,
+        mut processing: Box<Processing>,
+        goal: Goal,
+    ) -> Result<(Box<Processing>, Wait), Error> {
+        while let Ok(outcome) = self.outcomes.try_recv() {
+            self.note(outcome);
+        }
+        let mut committed = Vec::new();
+        for outcome in self.received.drain(..) {
+            let ends = outcome.map_err(Error::Rejected)?;
+            committed.extend(processing.sealed.pop_front().map(|bundle| (bundle, ends)));
+        }
+        self.instance.report(self.id, |report| {
+            for (bundle, _) in &committed {
+                report.status.counters.add(&bundle.counters);
+                if bundle.counters.processed > 0 {
+                    (report.strikes, report.status.error) = (0, None);
+                }
+            }
+        });
+        processing
+            .engine
+            .set_cache_bytes(cache_bytes(self.instance));
+        let (instance, view, limit) = (
+            Arc::clone(self.instance),
+            Arc::clone(&self.stored.spec.view),
+            self.stored.changes_limit(),
+        );
+        let work = move |state: &mut TaskState, now| {
+            for (bundle, ends) in committed {
+                state.apply(&bundle, &ends);
+                state.mark_complete(now);
+            }
+            state.checkpoint_if_due(limit, instance.config().checkpoint_interval, now)?;
+            let turn = processing.turn(
+                goal,
+                &locks::read(&view),
+                &instance.global.view,
+                &instance.context.seams.clock,
+            )?;
+            Ok((processing, turn))
+        };
+        let (processing, (wait, bundle)) = self.stored.with(work).await?;
+        if let Some(bundle) = bundle {
+            self.in_flight += 1;
+            self.instance
+                .committer
+                .send(Request::Commit(Arc::clone(&self.link), bundle));
+        }
+        self.instance.report(self.id, |report| {
+            report.status.lag = processing.lag();
+            report.status.stream_time = processing.engine.stream_time();
+            report.status.held_until = processing.engine.held_until();
+        });
+        Ok((processing, wait))
+    }
+}
