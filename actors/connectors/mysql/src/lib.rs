@@ -41,4 +41,3 @@ pub fn plugins() -> Vec<Plugin> {
 }
 
 #[allow(dead_code)]
-pub mod connection;
