@@ -35,8 +35,8 @@ pub(crate) struct Encoded<'a> {
     pub(crate) pieces: &'a [Piece],
     /// The timestamp that chose the directory.
     pub(crate) timestamp_ms: Option<i64>,
-    /// Whether the clock chose the directory.
-    pub(crate) is_by_clock: bool,
+    /// The part of the directory that the clock chose, if it did.
+    pub(crate) clock_path: Option<&'a str>,
 }
 
 pub(crate) struct Encoder {
@@ -119,6 +119,7 @@ impl Encoder {
         let is_tombstone = record.value.value.is_null();
         self.directory.clear();
         self.naming.push_topic(&mut self.directory, &record.topic);
+        let path_start = self.directory.len();
         let timestamp_ms = match is_tombstone {
             true => {
                 self.directory.push_str(&self.tombstone_directory);
@@ -136,7 +137,7 @@ impl Encoder {
             directory: &self.directory,
             pieces,
             timestamp_ms,
-            is_by_clock,
+            clock_path: is_by_clock.then(|| &self.directory[path_start..]),
         })
     }
 }

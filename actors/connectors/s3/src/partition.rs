@@ -46,8 +46,8 @@ pub(crate) struct Partition {
     pub(crate) ledger: Ledger<Vec<Spooled>>,
     pub(crate) usage: Usage,
     deadlines: Option<Deadlines>,
-    /// The directory that the clock chose last.
-    clock_directory: String,
+    /// The path that the clock chose last.
+    clock_path: String,
 }
 
 impl Partition {
@@ -56,7 +56,7 @@ impl Partition {
             ledger: Ledger::new(),
             usage: Usage::default(),
             deadlines: None,
-            clock_directory: String::new(),
+            clock_path: String::new(),
         }
     }
 
@@ -75,8 +75,10 @@ impl Partition {
             !chain.covers(offset)
                 && pairs.any(|(spooled, piece)| !is_same(&spooled.schema, &piece.schema))
         };
-        // An object then has all records of its range, so a replay loses none even if the clock goes back.
-        let has_clock_moved = record.is_by_clock && self.clock_directory != record.directory;
+        // An object then has all of its topic's records in its range, so a replay loses none even if the clock goes back.
+        let has_clock_moved = record
+            .clock_path
+            .is_some_and(|path| path != self.clock_path);
         self.is_due(now_ms, record.timestamp_ms)
             || has_clock_moved
             || self
@@ -121,8 +123,8 @@ impl Partition {
         }
         chain.push(offset, checksum(source));
         self.ledger.advance(offset + 1);
-        if record.is_by_clock {
-            record.directory.clone_into(&mut self.clock_directory);
+        if let Some(path) = record.clock_path {
+            path.clone_into(&mut self.clock_path);
         }
         if !is_covered {
             (added.records, added.bytes) = (1, spooled_bytes(record));
@@ -180,4 +182,42 @@ fn checksum(record: &SinkRecord) -> u32 {
     crc.update(original.key.as_deref().unwrap_or_default());
     crc.update(original.value.as_deref().unwrap_or_default());
     crc.sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use odeon_connect::Record;
+
+    use super::*;
+    use crate::config::tests::config;
+    use crate::encoder::Encoder;
+
+    #[test]
+    fn a_partition_rotates_when_the_clock_chooses_another_path() {
+        let config = config(&[("partitioner.class", "HourlyPartitioner")]);
+        let (mut encoder, rotation) = (
+            Encoder::new(&config).unwrap(),
+            Rotation::new(&config).unwrap(),
+        );
+        let (mut partition, spool) = (Partition::new(), Spool::create().unwrap());
+        let mut rotates = |topic, offset, now_ms| {
+            let source = SinkRecord::new(Record::to(topic).value(1).offset(offset));
+            let record = encoder.encode(&source, now_ms).unwrap();
+            let rotates = partition.rotates_before(&record, offset, now_ms);
+            partition
+                .add(&source, &record, (&spool, &rotation), now_ms)
+                .unwrap();
+            rotates
+        };
+        rotates("a", 0, 0);
+        assert!(!rotates("b", 1, 3_599_999));
+        assert!(rotates("a", 2, 3_600_000));
+        assert!(rotates("a", 3, 3_599_999));
+    }
+
+    #[test]
+    fn the_stored_checksum_is_the_crc32_of_timestamp_key_and_value() {
+        let record = SinkRecord::new(Record::to("t").timestamp_ms(0));
+        assert_eq!(checksum(&record), 0x6522_df69);
+    }
 }

@@ -44,7 +44,8 @@ fn nested_values_survive_several_row_groups_whose_bytes_are_taken_away() {
     let reader = SerializedFileReader::new(Bytes::from(file)).unwrap();
     assert_eq!(reader.num_row_groups(), 4);
     let read: Vec<_> = reader
-        .into_iter()
+        .get_row_iter(None)
+        .unwrap()
         .map(|row| row.unwrap().to_string())
         .collect();
     let expected = [
