@@ -6,7 +6,9 @@
 
 mod harness;
 
+mod mqtt;
 mod mysql;
+mod s3;
 mod search;
 mod servers;
 mod sql;

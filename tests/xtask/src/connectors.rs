@@ -61,7 +61,7 @@ impl Suite {
             Self::Mysql => &[MySql, MariaDb],
             Self::Sql => &[Postgres, MySql, MariaDb],
             Self::Search => &[OpenSearch],
-            Self::S3 => &[Minio],
+            Self::S3 => &[Minio, Server::Pyarrow],
             Self::Mqtt => &[Mosquitto],
             Self::Servers => &[Postgres, MySql, MariaDb, Minio, Mosquitto],
             Self::Chaos => &[Postgres, MySql, Sysbench, OpenSearch, Minio],
@@ -86,7 +86,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     for server in suites.iter().flat_map(|suite| suite.servers()) {
         server.install(&servers)?;
     }
-    let (tests, odeon) = build()?;
+    let (tests, odeon) = build(suites.contains(&Suite::S3))?;
 
     // The test runner's own filter matches anywhere in a name, so `sql::` would select `mysql::` too.
     let listed = sh::output(Command::new(&tests).args(["--list", "--ignored", "--format=terse"]))?;
@@ -125,13 +125,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 }
 
 /// Builds the tests, and `odeon` unless `ODEON_BINARY` names it. Returns the paths of both.
-fn build() -> Result<(PathBuf, PathBuf)> {
+fn build(has_parquet: bool) -> Result<(PathBuf, PathBuf)> {
     let given = compat::given_odeon();
     let mut cargo = Command::new("cargo");
     // `--workspace` selects the same features as `cargo test --workspace`, so that their artefacts are shared.
     cargo.args(["build", "--quiet", "--workspace", "--test", "connectors"]);
     if given.is_none() {
         cargo.args(["--bin", "odeon"]);
+        cargo.args(has_parquet.then_some("--features=odeon/parquet"));
     }
     cargo.arg("--message-format=json-render-diagnostics");
     let messages = String::from_utf8(sh::output(cargo.current_dir(sh::root()))?)?;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredential};
+use object_store::client::{HttpRequest, HttpService};
 use object_store::path::Path;
 use object_store::signer::Signer;
 use object_store::{Certificate, ClientOptions, ObjectStore, ObjectStoreExt};
@@ -87,6 +88,33 @@ impl Minio {
         let url = url.await.unwrap();
         let create = async || self.http.put(url.as_str()).send().await?.error_for_status();
         wait_for("the bucket to be created", create).await;
+    }
+
+    /// Sends a signed request that must succeed, for what the client has no method. `service` is `s3` or `sts`.
+    pub(crate) async fn request(
+        &self,
+        service: &str,
+        method: &str,
+        path: &str,
+        form: &str,
+    ) -> String {
+        let mut request = HttpRequest::new(form.to_owned().into());
+        *request.method_mut() = method.parse().unwrap();
+        *request.uri_mut() = format!("{}{path}", self.url).parse().unwrap();
+        let kind = "application/x-www-form-urlencoded".parse().unwrap();
+        request.headers_mut().insert("content-type", kind);
+        let keys = AwsCredential {
+            key_id: Self::ACCESS_KEY.into(),
+            secret_key: Self::SECRET_KEY.into(),
+            token: None,
+        };
+        AwsAuthorizer::new(&keys, service, Self::REGION)
+            .try_authorize(&mut request, None)
+            .unwrap();
+        let (head, body) = self.http.call(request).await.unwrap().into_parts();
+        let text = String::from_utf8(body.bytes().await.unwrap().into()).unwrap();
+        assert!(head.status.is_success(), "{method} {path}: {text}");
+        text
     }
 
     /// Every object of a bucket, by its key.

@@ -31,8 +31,13 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     pub(crate) async fn to(server_port: u16) -> Self {
+        Self::at("127.0.0.1", server_port).await
+    }
+
+    /// Listens on another loopback address, such as one that the server's certificate does not name.
+    pub(crate) async fn at(host: &str, server_port: u16) -> Self {
         let port = free_port();
-        let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
+        let listener = TcpListener::bind((host, port)).await.unwrap();
         let (faults, watched) = watch::channel(Faults::default());
         let forwarded = Arc::<[AtomicU64; 2]>::default();
         let counters = Arc::clone(&forwarded);
@@ -80,6 +85,12 @@ impl Proxy {
     pub(crate) fn block_responses_after(&self, total: u64) {
         self.faults
             .send_modify(|faults| faults.limits[1] = Some(total));
+    }
+
+    /// Holds requests once [`request_bytes`](Self::request_bytes) has reached `total`.
+    pub(crate) fn block_requests_after(&self, total: u64) {
+        self.faults
+            .send_modify(|faults| faults.limits[0] = Some(total));
     }
 
     /// Ends all faults. Blocked connections continue where they stopped.

@@ -19,6 +19,8 @@ pub(super) enum Server {
     OpenSearch,
     Mosquitto,
     Sysbench,
+    /// Not a server: it reads the S3 sink's Parquet objects.
+    Pyarrow,
 }
 
 type Installer = fn(&Path, &str) -> Result<()>;
@@ -32,6 +34,7 @@ impl Server {
             Self::Minio => ("minio", conda_forge, "minio-server"),
             Self::OpenSearch => ("opensearch", opensearch, "opensearch=3"),
             Self::Mosquitto => ("mosquitto", conda_forge, "mosquitto=2"),
+            Self::Pyarrow => ("pyarrow", pypi, "pyarrow==21.0.0"),
             Self::MariaDb => (
                 "mariadb",
                 debian,
@@ -103,6 +106,14 @@ fn conda_forge(prefix: &Path, packages: &str) -> Result<()> {
         .arg(prefix)
         .args(packages.split(' '));
     sh::run(micromamba.stdin(Stdio::null()))
+}
+
+fn pypi(prefix: &Path, packages: &str) -> Result<()> {
+    require("python3", "The tests read Parquet files with pyarrow")?;
+    sh::run(Command::new("python3").args(["-m", "venv"]).arg(prefix))?;
+    let mut pip = Command::new(prefix.join("bin/pip"));
+    pip.args(["install", "--quiet", "--disable-pip-version-check"]);
+    sh::run(pip.args(packages.split(' ')))
 }
 
 fn opensearch(prefix: &Path, packages: &str) -> Result<()> {
