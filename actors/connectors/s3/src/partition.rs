@@ -75,7 +75,7 @@ impl Partition {
             !chain.covers(offset)
                 && pairs.any(|(spooled, piece)| !is_same(&spooled.schema, &piece.schema))
         };
-        // An object then has all of its topic's records in its range, so a replay loses none even if the clock goes back.
+        // An object then has every record in its range, so a replay loses none even if the clock goes back.
         let has_clock_moved = record
             .clock_path
             .is_some_and(|path| path != self.clock_path);
