@@ -6,9 +6,15 @@
 
 mod harness;
 
+<<<<<<< HEAD
 mod mqtt;
 mod mysql;
 mod s3;
+=======
+mod chaos;
+mod mysql;
+mod quick;
+>>>>>>> e407d12 (Test whole pipelines, and add a tutorial for one)
 mod search;
 mod servers;
 mod sql;

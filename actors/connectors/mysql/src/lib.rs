@@ -39,5 +39,3 @@ pub fn plugins() -> Vec<Plugin> {
         Plugin::source::<BinlogSource<true>>(),
     ]
 }
-
-#[allow(dead_code)]

@@ -195,7 +195,7 @@ fn add_common_args(process: &mut Process, flavor: Flavor, directory: &Scratch) {
 
 fn setup_script(directory: &Scratch, first: &str) -> String {
     let script = format!(
-        "{first}CREATE DATABASE {USER};\nCREATE USER {USER} IDENTIFIED BY '{PASSWORD}';\n\
+        "{first}CREATE DATABASE {USER} CHARACTER SET utf8mb4;\nCREATE USER {USER} IDENTIFIED BY '{PASSWORD}';\n\
          GRANT ALL ON *.* TO {USER} WITH GRANT OPTION;\n"
     );
     directory.write("setup.sql", script)

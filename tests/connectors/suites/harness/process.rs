@@ -6,13 +6,16 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{LazyLock, mpsc};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Scratch, wait_for};
+use super::{Scratch, wait_within};
 
 /// The lines of a log that a failed test prints.
 const LOG_LINES: usize = 40;
+/// A JVM on a busy machine takes minutes to start.
+const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
@@ -160,7 +163,8 @@ impl Process {
         &mut self,
         mut probe: impl AsyncFnMut() -> Result<T, E>,
     ) {
-        wait_for(&format!("{} to start", self.program), async || {
+        let what = format!("{} to start", self.program);
+        wait_within(START_TIMEOUT, &what, async || {
             assert!(self.is_running(), "{} exited while starting", self.program);
             probe().await
         })
