@@ -6,15 +6,11 @@
 
 mod harness;
 
-<<<<<<< HEAD
+mod chaos;
 mod mqtt;
 mod mysql;
-mod s3;
-=======
-mod chaos;
-mod mysql;
 mod quick;
->>>>>>> e407d12 (Test whole pipelines, and add a tutorial for one)
+mod s3;
 mod search;
 mod servers;
 mod sql;
