@@ -5,7 +5,7 @@ use odeon_connect_cdc::SnapshotMode;
 
 use crate::catalog::{self, Server, list};
 use crate::config::Options;
-use crate::connection::quote;
+use crate::connection::{has_code, quote};
 use crate::publication::{self, Publication};
 use crate::session::{Mode, Session};
 use crate::slot::Slot;
@@ -66,7 +66,7 @@ async fn collect(
     if options.streams() {
         match connect(Mode::Replication).await {
             Ok(replication) => replication.close().await,
-            Err(error) if error.to_string().contains("SQLSTATE 42501") => {
+            Err(error) if has_code(&error, "42501") => {
                 let message = format!(
                     "user {user} may not use replication; run ALTER ROLE {user} REPLICATION"
                 );

@@ -175,12 +175,17 @@ pub(crate) fn server_error(code: &str, message: &str, hint: Option<&str>) -> Con
     match (code, code.get(..2).unwrap_or_default()) {
         // A WAL segment that was removed.
         ("58P01", _) => ConnectError::fatal(text),
-        // A read-only server during a failover, an object in use, a lock timeout.
-        ("25006" | "55006" | "55P03", _) => ConnectError::retriable(text),
+        // A read-only server during a failover, an object in use, and timeouts of transactions and locks.
+        ("25006" | "25P04" | "55006" | "55P03", _) => ConnectError::retriable(text),
         // Connections, rolled-back transactions, resources, shutdowns and cancellations, I/O, internal errors.
         (_, "08" | "40" | "53" | "57" | "58" | "XX") => ConnectError::retriable(text),
         _ => ConnectError::fatal(text),
     }
+}
+
+/// Whether an error came from [`server_error`] with this SQLSTATE.
+pub(crate) fn has_code(error: &ConnectError, code: &str) -> bool {
+    error.to_string().contains(&format!("(SQLSTATE {code})"))
 }
 
 pub(crate) fn io_error(error: &std::io::Error) -> ConnectError {

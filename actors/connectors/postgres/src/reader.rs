@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use crate::catalog::{self, ColumnInfo, Server, TableName};
 use crate::config::Options;
-use crate::connection::{context, quote};
+use crate::connection::{context, has_code, quote};
 use crate::position::{Lsn, Position};
 use crate::publication::{self, Publication};
 use crate::session::{MAX_MESSAGE_BYTES, Mode, Session};
@@ -43,7 +43,7 @@ pub(crate) struct Reader {
     pub(crate) batches: mpsc::Sender<SourceBatch>,
     /// The last position that the worker has committed in this run.
     pub(crate) commits: watch::Receiver<Option<Lsn>>,
-    pub(crate) owner: String,
+    owner: String,
     database: Text,
 }
 
@@ -83,7 +83,7 @@ impl Reader {
         } else {
             Mode::Sql
         };
-        let application = slot::application_prefix(&owner) + task.connector();
+        let application = slot::application_name(&owner, task.connector());
         let mut session = Session::connect(&options.connection, task, mode, &application).await?;
         let server = catalog::server(&mut session).await?;
         if let Some(error) = check::server_errors(&options, &server).pop() {
@@ -147,7 +147,15 @@ impl Reader {
         if let Some(statement) = plan.map_err(|error| ConnectError::fatal(error.message))? {
             tracing::info!(connector, ?statement, "setting up the publication");
             let result = session.query(&statement).await;
-            result.map_err(|error| context("failed to set up the publication", &error))?;
+            let result =
+                result.map_err(|error| context("failed to set up the publication", &error));
+            // Another connector may have created the same publication at the same time.
+            result.map_err(|error| {
+                match ["42710", "23505"].iter().any(|code| has_code(&error, code)) {
+                    true => ConnectError::retriable(error),
+                    false => error,
+                }
+            })?;
         }
         let current = Publication::read(session, &options.publication).await?;
         let missing = current.unwrap_or_default().missing(options, &tables);
@@ -208,10 +216,10 @@ impl Reader {
             snapshot::run(&mut self, &mut session).await?;
             session.query("COMMIT").await?;
         }
-        if options.streams() {
-            return stream::run(self, session).await;
-        }
         session.close().await;
+        if options.streams() {
+            return stream::run(self).await;
+        }
         self.task.set_progress(
             "the snapshot is complete, and snapshot.mode=initial_only streams no changes",
         );
@@ -243,6 +251,12 @@ impl Reader {
         };
         self.task.set_progress("");
         Ok(lsn)
+    }
+
+    /// Opens another session under the task's name.
+    pub(crate) async fn connect(&self, mode: Mode) -> Result<Session> {
+        let application = slot::application_name(&self.owner, self.task.connector());
+        Session::connect(&self.options.connection, &self.task, mode, &application).await
     }
 
     /// Takes the batch, with the position after it.

@@ -28,9 +28,9 @@ pub(crate) struct Slot {
     application: Option<String>,
 }
 
-/// The start of the `application_name` of the sessions that share a position.
-pub(crate) fn application_prefix(owner: &str) -> String {
-    format!("odeon-connect {owner} ")
+/// The `application_name` of a task's sessions. The server may shorten it, so the owner comes first.
+pub(crate) fn application_name(owner: &str, connector: &str) -> String {
+    format!("odeon-connect {owner} {connector}")
 }
 
 impl Slot {
@@ -134,7 +134,7 @@ pub(crate) async fn take_over(
                  stop that client, or choose another slot.name"
             )));
         }
-        if application.starts_with(&application_prefix(owner)) {
+        if application.starts_with(&application_name(owner, "")) {
             tracing::info!(
                 connector = task.connector(),
                 slot = name,

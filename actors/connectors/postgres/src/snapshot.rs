@@ -187,6 +187,7 @@ impl Snapshot<'_> {
                     .await?;
                 continue;
             }
+            self.reader.events.add_bytes(message.body.len());
             let cells = pgoutput::data_row(message.body)?;
             captured.allow_nulls(&self.reader.emitter, &cells)?;
             let key = key_cells

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use odeon_connect::{ConnectError, Result};
 use odeon_connect_cdc::{Change, Events, SnapshotMark};
+use odeon_kernel::clock;
 
 use crate::catalog::{self, TableName};
 use crate::connection::{context, quote};
@@ -20,10 +21,11 @@ use crate::table::{CapturedTable, relation_columns};
 
 /// How often a position is committed while no captured table changes.
 const POSITION_INTERVAL: Duration = Duration::from_secs(1);
-/// How often the lag is measured while the connector is behind.
-const LAG_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the lag is measured while the connector is behind, and how long that may take.
+const LAG_INTERVAL: Duration = Duration::from_secs(5);
+const LAG_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the second connection, for the catalog, stays open without use.
-const CATALOG_IDLE: Duration = Duration::from_secs(5);
+const CATALOG_IDLE: Duration = Duration::from_secs(10);
 /// The shortest silence that counts as a lost connection.
 const MIN_SILENCE: Duration = Duration::from_secs(5);
 
@@ -42,7 +44,7 @@ struct Stream {
     last_commit: Option<Lsn>,
     /// Whether the position has changed since the last batch.
     has_moved: bool,
-    /// What Kafka has committed: the only position that the slot is ever told.
+    /// The slot's position. It advances only to what Kafka has committed.
     confirmed: Lsn,
     lag: u64,
     due: Due,
@@ -57,7 +59,10 @@ struct Due {
 }
 
 /// Returns only with an error.
-pub(crate) async fn run(reader: Reader, mut session: Session) -> Result<()> {
+pub(crate) async fn run(reader: Reader) -> Result<()> {
+    // This session must run no SQL. A query caches the present definitions of the tables that it touches, and the
+    // server would then decode older changes with those, and put values into the wrong columns.
+    let mut session = reader.connect(Mode::Replication).await?;
     // A busy server sends a keepalive at least every half of its own timeout.
     session.timeout = match reader.server.sender_timeout_ms {
         0 => CATALOG_TIMEOUT,
@@ -110,6 +115,15 @@ impl Stream {
         }
         started.map_err(|error| context("failed to start replication", &error))?;
         let connector = self.reader.task.connector();
+        self.confirmed = slot.and_then(|slot| slot.confirmed).unwrap_or_default();
+        if self.confirmed > position.furthest() {
+            tracing::warn!(
+                connector,
+                stored = %position.commit,
+                slot = %self.confirmed,
+                "continuing from a slot that is ahead of the stored position; the changes between them are skipped"
+            );
+        }
         tracing::info!(connector, slot = options.slot, lsn = %position.commit, "streaming changes");
         Ok(())
     }
@@ -186,14 +200,22 @@ impl Stream {
             self.catalog = Some((catalog, now));
         }
         if self.reader.events.is_full() && now >= self.due.lag {
-            let mut catalog = self.catalog().await?;
-            let end = catalog::server(&mut catalog).await?.lsn;
-            self.lag = end.0.saturating_sub(self.reader.position.furthest().0);
-            (self.catalog, self.due.lag) = (Some((catalog, now)), now + LAG_INTERVAL);
+            // The lag is not worth stopping for.
+            let clock = self.reader.task.clock().clone();
+            drop(clock::timeout(&*clock, LAG_TIMEOUT, Box::pin(self.measure_lag())).await);
+            self.due.lag = self.now() + LAG_INTERVAL;
         }
         if let Some((catalog, _)) = self.catalog.take_if(|(_, used)| now > *used + CATALOG_IDLE) {
             catalog.close().await;
         }
+        Ok(())
+    }
+
+    async fn measure_lag(&mut self) -> Result<()> {
+        let mut catalog = self.catalog().await?;
+        let end = catalog::server(&mut catalog).await?.lsn;
+        self.lag = end.0.saturating_sub(self.reader.position.furthest().0);
+        self.catalog = Some((catalog, self.now()));
         Ok(())
     }
 
@@ -209,18 +231,10 @@ impl Stream {
 
     /// Takes the connection for the catalog, or opens one. The caller puts it back unless a query failed.
     async fn catalog(&mut self) -> Result<Session> {
-        if let Some((session, _)) = self.catalog.take() {
-            return Ok(session);
+        match self.catalog.take() {
+            Some((session, _)) => Ok(session),
+            None => self.reader.connect(Mode::Sql).await,
         }
-        let reader = &self.reader;
-        let application = slot::application_prefix(&reader.owner) + reader.task.connector();
-        Session::connect(
-            &reader.options.connection,
-            &reader.task,
-            Mode::Sql,
-            &application,
-        )
-        .await
     }
 
     async fn handle(&mut self, message: Message) -> Result<()> {
