@@ -6,9 +6,11 @@
 
 mod harness;
 
+mod bench;
 mod chaos;
 mod mqtt;
 mod mysql;
+mod postgres;
 mod quick;
 mod s3;
 mod search;

@@ -16,7 +16,7 @@ use crate::sh::{self, Result};
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// The suite to run [default: all but `chaos`]
+    /// The suite to run [default: all but `chaos` and `bench`]
     suite: Option<Suite>,
     /// Run only the tests whose names, without the suite's, contain this text
     filter: Option<String>,
@@ -26,6 +26,12 @@ pub(crate) struct Arguments {
     /// The rows in the largest table of `chaos` when its snapshot starts
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(2_000..=100_000))]
     rows: u32,
+    /// The rows in the snapshot of `bench`
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(2_000..))]
+    bench_rows: u32,
+    /// Whether the records of `bench` carry their JSON schemas
+    #[arg(long)]
+    schemas: bool,
     /// Chooses what `chaos` kills, and when
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -51,6 +57,8 @@ enum Suite {
     Servers,
     /// Whole pipelines under pgbench and sysbench, while workers, brokers and the database are killed
     Chaos,
+    /// CPU time and memory of change data capture beside Debezium; set ODEON_BINARY to a release build
+    Bench,
 }
 
 impl Suite {
@@ -64,6 +72,7 @@ impl Suite {
             Self::S3 => &[Minio, Server::Pyarrow],
             Self::Mqtt => &[Mosquitto],
             Self::Servers => &[Postgres, MySql, MariaDb, Minio, Mosquitto],
+            Self::Bench => &[Postgres, Server::Debezium],
             Self::Chaos => &[Postgres, MySql, Sysbench, OpenSearch, Minio],
         }
     }
@@ -78,7 +87,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let all = Suite::value_variants().iter().copied();
     let suites: Vec<_> = match arguments.suite {
         Some(suite) => vec![suite],
-        None => all.filter(|suite| *suite != Suite::Chaos).collect(),
+        None => all
+            .filter(|suite| !matches!(suite, Suite::Chaos | Suite::Bench))
+            .collect(),
     };
     let default = || sh::target().join("servers");
     let servers = std::env::var_os("ODEON_SERVERS_DIR").map_or_else(default, PathBuf::from);
@@ -108,7 +119,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
     let mut command = Command::new(tests);
     command.args(["--ignored", "--exact"]).args(names);
-    if arguments.suite == Some(Suite::Chaos) {
+    if matches!(arguments.suite, Some(Suite::Chaos | Suite::Bench)) {
         command.args(["--nocapture", "--test-threads=1"]);
     }
     command.current_dir(sh::root().join("tests/connectors"));
@@ -117,6 +128,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         .env("ODEON_SERVERS_DIR", servers);
     command.env("ODEON_KILLS", arguments.kills.to_string());
     command.env("ODEON_ROWS", arguments.rows.to_string());
+    command.env("ODEON_BENCH_ROWS", arguments.bench_rows.to_string());
+    command.env("ODEON_SCHEMAS", arguments.schemas.to_string());
     command.env("ODEON_SEED", arguments.seed.to_string());
     match command.status()?.success() {
         true => Ok(()),

@@ -21,6 +21,8 @@ pub(super) enum Server {
     Sysbench,
     /// Not a server: it reads the S3 sink's Parquet objects.
     Pyarrow,
+    /// The jars of Kafka Connect and Debezium.
+    Debezium,
 }
 
 type Installer = fn(&Path, &str) -> Result<()>;
@@ -31,6 +33,11 @@ impl Server {
         match self {
             Self::Postgres => ("postgresql", conda_forge, "postgresql=18"),
             Self::MySql => ("mysql", conda_forge, "mysql-server=8.4 mysql-client=8.4"),
+            Self::Debezium => (
+                "debezium",
+                maven,
+                "tests/connectors/fixtures/debezium-pom.xml",
+            ),
             Self::Minio => ("minio", conda_forge, "minio-server"),
             Self::OpenSearch => ("opensearch", opensearch, "opensearch=3"),
             Self::Mosquitto => ("mosquitto", conda_forge, "mosquitto=2"),
@@ -114,6 +121,20 @@ fn pypi(prefix: &Path, packages: &str) -> Result<()> {
     let mut pip = Command::new(prefix.join("bin/pip"));
     pip.args(["install", "--quiet", "--disable-pip-version-check"]);
     sh::run(pip.args(packages.split(' ')))
+}
+
+fn maven(prefix: &Path, pom: &str) -> Result<()> {
+    require("mvn", "It fetches Debezium, which also needs Java 17")?;
+    let mut maven = Command::new("mvn");
+    maven.args([
+        "-q",
+        "-B",
+        "dependency:copy-dependencies",
+        "-DincludeScope=runtime",
+        "-f",
+    ]);
+    maven.arg(sh::root().join(pom));
+    sh::run(maven.arg(format!("-DoutputDirectory={}", prefix.display())))
 }
 
 fn opensearch(prefix: &Path, packages: &str) -> Result<()> {

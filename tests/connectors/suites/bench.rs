@@ -1,0 +1,205 @@
+//! CPU time and memory of change data capture, beside Debezium on the same database and broker.
+//!
+//! Each run has a worker process of its own. `ODEON_BENCH_ROWS` is the size of the snapshot, and `ODEON_SCHEMAS` sets
+//! `schemas.enable` on both sides. CPU time is the worker's, from the creation of the connector on.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use crate::harness::*;
+
+const RUN_TIMEOUT: Duration = Duration::from_secs(1_800);
+const ROWS_PER_TRANSACTION: u64 = 100;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Worker {
+    Odeon,
+    Debezium,
+}
+
+struct Bench {
+    database: Postgres,
+    broker: Odeon,
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn odeon_alone() {
+    let bench = Bench::start().await;
+    bench.run(Worker::Odeon, rows()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn beside_debezium() {
+    let bench = Bench::start().await;
+    bench.run(Worker::Odeon, rows() / 10).await;
+    bench.run(Worker::Odeon, rows()).await;
+    bench.run(Worker::Debezium, rows()).await;
+}
+
+fn rows() -> u64 {
+    std::env::var("ODEON_BENCH_ROWS").map_or(1_000_000, |rows| rows.parse().unwrap())
+}
+
+/// Inserts the rows with ids in a range, whose ends are SQL expressions.
+fn insert(table: &str, first: &str, last: &str) -> String {
+    format!(
+        "insert into {table} select i, md5(i::text), i % 10000 / 100.0, '2024-01-01Z'::timestamptz + i * interval '1 s',
+            i % 2 = 0 from generate_series({first}, {last}) i"
+    )
+}
+
+/// The user and system time of a process, in seconds.
+fn cpu_seconds(process: &Process) -> f64 {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", process.pid())).unwrap();
+    let fields = stat.rsplit_once(") ").unwrap().1.split(' ');
+    fields
+        .skip(11)
+        .take(2)
+        .map(|ticks| ticks.parse::<f64>().unwrap() / 100.0)
+        .sum()
+}
+
+impl Bench {
+    async fn start() -> Self {
+        let (database, broker) = tokio::join!(Postgres::start(), Odeon::start());
+        println!(
+            "\n| Worker | Phase | Rows | Seconds | CPU seconds | Rows per CPU-second | Peak memory so far, MB |"
+        );
+        Self { database, broker }
+    }
+
+    async fn start_worker(&self, kind: Worker, name: &str, url: &str) -> Process {
+        let mut properties = format!(
+            "bootstrap.servers={}\nlisteners={url}\ngroup.id={name}\noffset.storage.topic={name}-offsets\n",
+            self.broker.bootstrap
+        );
+        let directory = &self.broker.directory;
+        let mut worker;
+        if kind == Worker::Odeon {
+            worker = Process::new(&Odeon::binary(), directory.path());
+            worker.add_args(["connect", "--config"]);
+        } else {
+            properties += "plugin.discovery=service_load\noffset.storage.replication.factor=1\n";
+            for part in ["config", "status"] {
+                properties += &format!(
+                    "{part}.storage.topic={name}-{part}\n{part}.storage.replication.factor=1\n"
+                );
+            }
+            for part in ["key", "value"] {
+                properties +=
+                    &format!("{part}.converter=org.apache.kafka.connect.json.JsonConverter\n");
+            }
+            // The heap is the one that Kafka's start script gives a worker.
+            worker = Process::new("java", directory.path());
+            worker.add_args([
+                "-Xms256M",
+                "-Xmx2G",
+                "-cp",
+                &format!("{}/*", installed("debezium")),
+            ]);
+            worker.add_args(["org.apache.kafka.connect.cli.ConnectDistributed"]);
+        }
+        worker
+            .add_args([directory.write("worker.properties", properties)])
+            .spawn();
+        wait_within(RUN_TIMEOUT, "the worker to start", async || {
+            assert!(worker.is_running());
+            http_client(None)
+                .get(format!("{url}/health"))
+                .send()
+                .await?
+                .error_for_status()
+        })
+        .await;
+        worker
+    }
+
+    async fn run(&self, kind: Worker, rows: u64) {
+        let name = format!("{kind:?}_{rows}").to_lowercase();
+        let (table, database) = (format!("{name}.items"), &self.database);
+        // The one row of `marker` is read after those of `items`.
+        let setup = format!(
+            "create schema {name};
+            create table {table} (id bigint primary key, name text, price numeric(10, 2), at timestamptz, paid boolean);
+            create table {name}.marker (id serial primary key);
+            insert into {name}.marker default values; {}",
+            insert(&table, "1", &rows.to_string())
+        );
+        database.sql(&setup).await;
+        let url = format!("http://127.0.0.1:{}", free_port());
+        let worker = self.start_worker(kind, &name, &url).await;
+        let schemas = std::env::var("ODEON_SCHEMAS").unwrap_or_else(|_| "false".to_owned());
+        let own = json!({
+            "schema.include.list": name, "slot.name": name, "errors.retry.delay.max.ms": null,
+            "key.converter.schemas.enable": schemas, "value.converter.schemas.enable": schemas,
+        });
+        let (config, http) = (
+            crate::postgres::config(database.port, own),
+            http_client(None),
+        );
+
+        let (mut markers, mut total) = (0, 0);
+        let mut measure = async |phase: &str, rows: u64, writes: Option<String>| {
+            let (start, cpu) = (Instant::now(), cpu_seconds(&worker));
+            if let Some(writes) = writes {
+                database.sql(&writes).await;
+                database
+                    .sql(&format!("insert into {name}.marker default values"))
+                    .await;
+            } else {
+                let path = format!("{url}/connectors/{name}/config");
+                let (status, body) = request_json(&http, "PUT", &path, Some(&config))
+                    .await
+                    .unwrap();
+                assert_eq!(status, 201, "{body}");
+            }
+            (markers, total) = (markers + 1, total + rows);
+            self.wait_for_records(&format!("pg.{table}"), total).await;
+            self.broker
+                .consume(&format!("pg.{name}.marker"), markers)
+                .await;
+            let (seconds, cpu) = (start.elapsed().as_secs_f64(), cpu_seconds(&worker) - cpu);
+            let (rate, memory) = (
+                rows as f64 / cpu,
+                worker.peak_memory_kib() * 1024 / 1_000_000,
+            );
+            println!(
+                "| {kind:?} | {phase} | {rows} | {seconds:.1} | {cpu:.2} | {rate:.0} | {memory} |"
+            );
+        };
+        measure("snapshot", rows, None).await;
+        let streamed = rows / 2 / ROWS_PER_TRANSACTION * ROWS_PER_TRANSACTION;
+        let small = format!(
+            "do $$ begin for n in {rows}..{} by {ROWS_PER_TRANSACTION} loop {}; commit; end loop; end $$",
+            rows + streamed - 1,
+            insert(&table, "n + 1", &format!("n + {ROWS_PER_TRANSACTION}"))
+        );
+        measure("streaming", streamed, Some(small)).await;
+        if kind == Worker::Odeon {
+            let large = insert(&table, &format!("-{rows}"), "-1");
+            measure("one transaction", rows, Some(large)).await;
+        }
+        drop(worker);
+        let cleanup =
+            format!("select pg_drop_replication_slot('{name}'); drop schema {name} cascade");
+        wait_for("the slot to be dropped", async || {
+            database.try_sql(&cleanup).await
+        })
+        .await;
+    }
+
+    /// Waits until a topic has about this many records. Its offsets also count the markers of transactions.
+    async fn wait_for_records(&self, topic: &str, count: u64) {
+        let consumer = self.broker.consumer(topic).await;
+        wait_within(RUN_TIMEOUT, topic, async || {
+            let ends = consumer.end_offsets().await.unwrap();
+            let end: i64 = ends.iter().map(|(_, end)| *end).sum();
+            (end as u64 >= count).then_some(()).ok_or(end)
+        })
+        .await;
+    }
+}

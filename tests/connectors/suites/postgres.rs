@@ -1,0 +1,117 @@
+//! Change data capture from PostgreSQL.
+
+mod events;
+mod setup;
+mod slots;
+mod snapshots;
+mod streaming;
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::harness::*;
+
+/// A connector with the prefix `pg` and plain JSON, with `changes` applied.
+pub(crate) fn config(port: u16, changes: Value) -> Value {
+    let base = json!({
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        "database.hostname": "127.0.0.1",
+        "database.port": port,
+        "database.user": USER,
+        "database.password": PASSWORD,
+        "database.dbname": "test",
+        "topic.prefix": "pg",
+        "plugin.name": "pgoutput",
+        "key.converter": "org.apache.kafka.connect.json.JsonConverter",
+        "key.converter.schemas.enable": "false",
+        "value.converter": "org.apache.kafka.connect.json.JsonConverter",
+        "value.converter.schemas.enable": "false",
+        "errors.retry.delay.max.ms": "500",
+    });
+    merged(base, changes)
+}
+
+/// A server that has run `setup`, and a node.
+async fn start(setup: &str) -> (Postgres, Odeon) {
+    let (database, odeon) = tokio::join!(Postgres::start(), Odeon::start());
+    database.sql(setup).await;
+    (database, odeon)
+}
+
+/// Waits until `count` connectors stream.
+async fn wait_streaming(database: &Postgres, count: usize) {
+    let query = "select count(*) from pg_stat_replication where state in ('catchup', 'streaming')";
+    wait_until("streaming to start", async || {
+        database.value(query).await == count.to_string()
+    })
+    .await;
+}
+
+/// Stops the connector `pg`, and waits until the server has released its slot.
+async fn stop(database: &Postgres, odeon: &Odeon) {
+    odeon.stop_connector("pg").await;
+    let query = "select count(*) from pg_replication_slots where active";
+    wait_until("the slot to be released", async || {
+        database.value(query).await == "0"
+    })
+    .await;
+}
+
+/// The stored offset of the connector `pg`, or null.
+async fn offset(odeon: &Odeon) -> Value {
+    let offsets = odeon.offsets("pg").await;
+    offsets
+        .first()
+        .map_or(Value::Null, |one| one["offset"].clone())
+}
+
+/// The value of an expression of the type `pg_lsn`.
+async fn lsn(database: &Postgres, query: &str) -> u64 {
+    let number = database.value(&format!("select ({query}) - '0/0'")).await;
+    number.parse().unwrap()
+}
+
+/// Each event as its operation and its `after` (of a delete: its key), without quotes.
+fn summary(events: &[Event]) -> Vec<String> {
+    let line = |event: &Event| match event.value["op"].as_str() {
+        None => "tombstone".to_owned(),
+        Some("d") => format!("d {}", event.key),
+        Some(op) => format!("{op} {}", event.value["after"]),
+    };
+    events
+        .iter()
+        .map(|event| line(event).replace('"', ""))
+        .collect()
+}
+
+/// The rows that a consumer has after these events, by key.
+fn replay(events: &[Event]) -> BTreeMap<String, Value> {
+    let latest = events
+        .iter()
+        .map(|event| (event.key.to_string(), event.value["after"].clone()));
+    let mut rows: BTreeMap<_, _> = latest.collect();
+    rows.retain(|_, row| !row.is_null());
+    rows
+}
+
+/// The rows of a table whose columns are integers and text, in the form of [`replay`].
+async fn table(database: &Postgres, name: &str, key: &[&str]) -> BTreeMap<String, Value> {
+    let rows = database
+        .sql(&format!("select to_json(t) from {name} t"))
+        .await;
+    let entry = |row: &Vec<String>| {
+        let row: Value = serde_json::from_str(&row[0]).unwrap();
+        let key: Value = key
+            .iter()
+            .map(|column| (*column, row[column].clone()))
+            .collect();
+        (key.to_string(), row)
+    };
+    rows.iter().map(entry).collect()
+}
+
+#[track_caller]
+fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in {text:?}");
+}
