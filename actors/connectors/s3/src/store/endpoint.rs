@@ -229,3 +229,34 @@ pub(super) fn object_headers(config: &S3Config) -> Result<HeaderMap, ConfigError
 pub(super) fn unusable(error: impl std::fmt::Display) -> ConfigError {
     ConfigError::new("", format!("failed to create the S3 client: {error}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::tests::config;
+
+    #[test]
+    fn the_bucket_is_named_in_the_path_or_in_the_host() {
+        for (endpoint, is_in_path, expected) in [
+            ("", "true", "https://s3.us-west-2.amazonaws.com/lake"),
+            ("", "false", "https://lake.s3.us-west-2.amazonaws.com"),
+            (
+                "store.example:9000/",
+                "false",
+                "https://lake.store.example:9000",
+            ),
+            (
+                "HTTP://store.example/s3/",
+                "true",
+                "http://store.example/s3/lake",
+            ),
+            ("http://[::1]:9000", "false", "http://[::1]:9000/lake"),
+        ] {
+            let config = config(&[
+                ("store.url", endpoint),
+                ("s3.path.style.access.enabled", is_in_path),
+            ]);
+            assert_eq!(bucket_url(&config).unwrap(), expected);
+        }
+    }
+}

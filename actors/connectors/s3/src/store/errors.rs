@@ -64,6 +64,10 @@ impl Explainer {
                 "s3.region",
                 "the store redirects the request; correct s3.region or store.url".into(),
             ),
+            code if code.starts_with("KMS") || element("Message").contains("KMS") => (
+                "s3.ssea.name",
+                "the store cannot encrypt the object; check s3.ssea.name, the KMS key and its policy".into(),
+            ),
             "RequestTimeTooSkewed" => (
                 "",
                 "the worker's clock differs too much from the store's".into(),
