@@ -19,7 +19,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 pub(crate) use bundle::Headers;
-pub use bundle::{Bundle, Counters, DropReason, Input, Output, RowChange, StoreChanges};
+pub use bundle::{
+    Bundle, Counters, DropReason, Input, Output, RowChange, StoreChanges, expiry_notice,
+};
 pub use stores::{MemoryStores, Stores};
 
 use self::program::{Event, Program};
@@ -251,6 +253,18 @@ impl Engine {
             return Ok(Sealed::Empty);
         }
         let mut bundle = task.open.seal();
+        for changes in &mut bundle.changes {
+            // Retention deletes by timestamp, so with their own times the open windows of old input would be lost.
+            if task.description.stores[changes.store]
+                .retention_ms
+                .is_some()
+            {
+                changes
+                    .rows
+                    .iter_mut()
+                    .for_each(|row| row.timestamp = row.timestamp.max(now));
+            }
+        }
         bundle.offsets = self.sources.iter().filter_map(Source::position).collect();
         bundle.metadata = times::encode(&self.program.clocks, &task.clocks);
         bundle.counters = std::mem::take(&mut task.counters);

@@ -41,6 +41,17 @@ pub trait Key: Data {
     }
 }
 
+/// Holds if `Self` is `K`. As a bound it gives a clearer error for a join than equal types would.
+#[diagnostic::on_unimplemented(
+    message = "cannot join keys of type `{K}` with keys of type `{Self}`",
+    label = "has keys of type `{Self}`",
+    note = "change the keys of a stream with `select_key`, or join tables by a foreign key with `join_by`"
+)]
+pub trait SameKey<K> {}
+
+#[diagnostic::do_not_recommend]
+impl<K> SameKey<K> for K {}
+
 pub(crate) fn encoded(key: &impl Key) -> Vec<u8> {
     let mut buffer = Vec::new();
     key.encode(&mut buffer);

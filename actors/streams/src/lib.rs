@@ -69,5 +69,7 @@ pub use topology::{
     TopicInfo, TopicKind, Topology,
 };
 
+#[cfg(doctest)]
+mod manual;
 #[cfg(test)]
 mod tests;

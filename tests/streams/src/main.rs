@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
+mod bench;
 mod large_state;
 mod twin;
 mod wordcount;
@@ -22,6 +23,10 @@ struct Arguments {
 enum Command {
     /// Run the topologies that are compared with Kafka Streams, from standard input to standard output
     Twin(twin::Arguments),
+    /// Measure applications beside Kafka Streams
+    Bench(bench::Arguments),
+    /// Run one application of the benchmark
+    BenchApplication(bench::Application),
     /// One process of the word count with kills
     Wordcount(wordcount::Arguments),
     /// One process of the test with large state
@@ -31,6 +36,8 @@ enum Command {
 fn main() -> ExitCode {
     let done = match Arguments::parse().command {
         Command::Twin(arguments) => twin::run(&arguments),
+        Command::Bench(arguments) => bench::run(&arguments),
+        Command::BenchApplication(arguments) => bench::run_application(&arguments),
         Command::Wordcount(arguments) => wordcount::run(&arguments),
         Command::LargeState(arguments) => large_state::run(&arguments),
     };

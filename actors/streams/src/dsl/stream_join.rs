@@ -6,6 +6,7 @@ use super::build::push;
 use super::graph::PortId;
 use crate::engine::program::{Event, Flow, Out, catch, failed};
 use crate::engine::task::{Clock, Task};
+use crate::key::SameKey;
 use crate::state::codec::{Reader, put_sized, put_time, put_value};
 use crate::state::due_queue::DueQueue;
 use crate::state::timeline::Timeline;
@@ -22,13 +23,13 @@ impl<'p, K: Key, L: Stored> Stream<'p, K, L> {
     pub fn join<R: Stored, W: Data>(
         self,
         name: &str,
-        right: Stream<'p, K, R>,
+        right: Stream<'p, impl SameKey<K>, R>,
         window: JoinWindow,
         join: impl Fn(&L, &R) -> W + Send + Sync + 'static,
     ) -> Stream<'p, K, W> {
         self.join_streams(
             name,
-            right,
+            Stream::new(right.plan, right.port),
             window,
             [false, false],
             Arc::new(move |left, right| Some(join(left?, right?))),
@@ -40,13 +41,13 @@ impl<'p, K: Key, L: Stored> Stream<'p, K, L> {
     pub fn left_join<R: Stored, W: Data>(
         self,
         name: &str,
-        right: Stream<'p, K, R>,
+        right: Stream<'p, impl SameKey<K>, R>,
         window: JoinWindow,
         join: impl Fn(&L, Option<&R>) -> W + Send + Sync + 'static,
     ) -> Stream<'p, K, W> {
         self.join_streams(
             name,
-            right,
+            Stream::new(right.plan, right.port),
             window,
             [true, false],
             Arc::new(move |left, right| Some(join(left?, right))),
@@ -57,13 +58,13 @@ impl<'p, K: Key, L: Stored> Stream<'p, K, L> {
     pub fn outer_join<R: Stored, W: Data>(
         self,
         name: &str,
-        right: Stream<'p, K, R>,
+        right: Stream<'p, impl SameKey<K>, R>,
         window: JoinWindow,
         join: impl Fn(Option<&L>, Option<&R>) -> W + Send + Sync + 'static,
     ) -> Stream<'p, K, W> {
         self.join_streams(
             name,
-            right,
+            Stream::new(right.plan, right.port),
             window,
             [true, true],
             Arc::new(move |left, right| Some(join(left, right))),

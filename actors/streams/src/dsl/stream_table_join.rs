@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::build::push;
 use crate::engine::program::FaultKind;
+use crate::key::SameKey;
 use crate::topology::QueryKind;
 use crate::{Data, DropReason, Key, Plan, Record, Stage, StoreId, Stored, Stream, Table, Topic};
 
@@ -49,27 +50,31 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     /// If the stream's keys may have changed, it is repartitioned under the name `TABLE-join`.
     pub fn join_table<R: Data, W: Data>(
         self,
-        table: Table<'p, K, R>,
+        table: Table<'p, impl SameKey<K>, R>,
         join: impl Fn(&V, &R) -> W + Send + Sync + 'static,
     ) -> Stream<'p, K, W>
     where
         K: Key,
         V: Stored,
     {
-        self.look_up(table, false, move |value, row| Some(join(value, row?)))
+        self.look_up(table.with_same_key(), false, move |value, row| {
+            Some(join(value, row?))
+        })
     }
 
     /// Like [`Stream::join_table`], but a record without a key or a row is joined with `None`.
     pub fn left_join_table<R: Data, W: Data>(
         self,
-        table: Table<'p, K, R>,
+        table: Table<'p, impl SameKey<K>, R>,
         join: impl Fn(&V, Option<&R>) -> W + Send + Sync + 'static,
     ) -> Stream<'p, K, W>
     where
         K: Key,
         V: Stored,
     {
-        self.look_up(table, true, move |value, row| Some(join(value, row)))
+        self.look_up(table.with_same_key(), true, move |value, row| {
+            Some(join(value, row))
+        })
     }
 
     fn look_up<R: Data, W: Data>(

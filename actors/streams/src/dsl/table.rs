@@ -9,6 +9,7 @@ use super::graph::{PortId, TablePort};
 use super::keeper::Keeper;
 use crate::engine::program::Flow;
 use crate::engine::task::Task;
+use crate::key::SameKey;
 use crate::record::Change;
 use crate::state::due_queue::DueQueue;
 use crate::state::rows::Rows;
@@ -67,6 +68,19 @@ pub struct Table<'p, K, V> {
 }
 
 super::handle!(Table<'p, K, V>);
+
+impl<'p, K, V> Table<'p, K, V> {
+    pub(crate) fn with_same_key<L>(self) -> Table<'p, L, V>
+    where
+        K: SameKey<L>,
+    {
+        Table {
+            plan: self.plan,
+            port: self.port,
+            types: PhantomData,
+        }
+    }
+}
 
 impl<'p, K: Key, V: Data> Table<'p, K, V> {
     /// A table with a new port, to which the caller attaches the operators that produce its changes.

@@ -6,6 +6,7 @@ use super::build::push;
 use super::graph::PortId;
 use super::stream_join::Joiner;
 use super::table::{Lookup, NEWEST};
+use crate::key::SameKey;
 use crate::record::Change;
 use crate::{Data, Key, Record, Table};
 
@@ -16,11 +17,11 @@ impl<'p, K: Key, L: Data> Table<'p, K, L> {
     #[must_use]
     pub fn join<R: Data, W: Data>(
         self,
-        right: Table<'p, K, R>,
+        right: Table<'p, impl SameKey<K>, R>,
         join: impl Fn(&L, &R) -> W + Send + Sync + 'static,
     ) -> Table<'p, K, W> {
         self.join_tables(
-            right,
+            right.with_same_key(),
             [false, false],
             Arc::new(move |left, right| Some(join(left?, right?))),
         )
@@ -30,11 +31,11 @@ impl<'p, K: Key, L: Data> Table<'p, K, L> {
     #[must_use]
     pub fn left_join<R: Data, W: Data>(
         self,
-        right: Table<'p, K, R>,
+        right: Table<'p, impl SameKey<K>, R>,
         join: impl Fn(&L, Option<&R>) -> W + Send + Sync + 'static,
     ) -> Table<'p, K, W> {
         self.join_tables(
-            right,
+            right.with_same_key(),
             [true, false],
             Arc::new(move |left, right| Some(join(left?, right))),
         )
@@ -44,13 +45,13 @@ impl<'p, K: Key, L: Data> Table<'p, K, L> {
     #[must_use]
     pub fn outer_join<R: Data, W: Data>(
         self,
-        right: Table<'p, K, R>,
+        right: Table<'p, impl SameKey<K>, R>,
         join: impl Fn(Option<&L>, Option<&R>) -> W + Send + Sync + 'static,
     ) -> Table<'p, K, W> {
         let join: Joiner<L, R, W> = Arc::new(move |left, right| {
             (left.is_some() || right.is_some()).then(|| join(left, right))
         });
-        self.join_tables(right, [true, true], join)
+        self.join_tables(right.with_same_key(), [true, true], join)
     }
 
     fn join_tables<R: Data, W: Data>(

@@ -108,7 +108,7 @@ pub struct Output<'a> {
 pub struct StoreChanges {
     /// The store.
     pub store: StoreId,
-    /// The changed rows in ascending order of their keys, each key once.
+    /// The changed rows in ascending order of their keys, each key once. The first may be an [`expiry_notice`].
     pub rows: Vec<RowChange>,
     /// Rows whose keys start with a lower time than this are never read again, and can be dropped.
     pub expired_before: Option<i64>,
@@ -123,6 +123,13 @@ pub struct RowChange {
     pub value: Option<Bytes>,
     /// The timestamp of the changelog record. It is never negative, and restoring does not need it.
     pub timestamp: i64,
+}
+
+/// For a changelog record of a store whose rows expire: the time below which rows are dead, if the record is
+/// such a notice rather than a row. A notice has an empty key. It lets a restore or a standby drop dead rows.
+pub fn expiry_notice(key: &[u8], value: Option<&[u8]>) -> Option<i64> {
+    let time = value.filter(|_| key.is_empty())?.try_into().ok()?;
+    Some(i64::from_be_bytes(time))
 }
 
 /// Why a record was dropped.

@@ -1,6 +1,6 @@
 //! The open bundle: the outputs and the changed rows since the last seal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use bytes::{Bytes, BytesMut};
@@ -13,13 +13,20 @@ const BUFFER_BYTES: usize = 32 << 10;
 /// The memory of a changed row besides its key and value.
 const ROW_OVERHEAD: usize = size_of::<RowChange>();
 
+/// An expiry notice has the time of this many bundles ago. Without transactions, a changelog can be ahead of the
+/// committed offsets by the bundles in flight, and a replay of their input needs the rows that they expired.
+const NOTICE_LAG: usize = 8;
+
 #[derive(Default)]
 struct OpenStore {
     rows: BTreeMap<Bytes, (Option<Bytes>, i64)>,
     /// Rows that the cache wrote and still holds, so that nothing reads them here. See [`Open::append`].
     appended: Vec<RowChange>,
     expired_before: i64,
-    reported: i64,
+    /// The `expired_before` of the last bundles, oldest first.
+    reported: VecDeque<i64>,
+    /// The time of the last expiry notice.
+    noticed: i64,
 }
 
 impl OpenStore {
@@ -27,6 +34,35 @@ impl OpenStore {
         let rows = self.appended.drain(..);
         self.rows
             .extend(rows.map(|row| (row.key, (row.value, row.timestamp))));
+    }
+
+    /// Returns the changes for a bundle, if there are any.
+    fn seal(&mut self, store: StoreId) -> Option<StoreChanges> {
+        let mut rows = self.take_sorted();
+        let before = self.reported.back().copied().unwrap_or(0);
+        let expired_before = Some(self.expired_before).filter(|time| *time > before);
+        self.reported.push_back(self.expired_before);
+        if self.reported.len() > NOTICE_LAG
+            && let Some(time) = self.reported.pop_front()
+            && time > self.noticed
+            && !rows.is_empty()
+        {
+            self.noticed = time;
+            let value = Some(Bytes::copy_from_slice(&time.to_be_bytes()));
+            rows.insert(
+                0,
+                RowChange {
+                    key: Bytes::new(),
+                    value,
+                    timestamp: 0,
+                },
+            );
+        }
+        (!rows.is_empty() || expired_before.is_some()).then_some(StoreChanges {
+            store,
+            rows,
+            expired_before,
+        })
     }
 
     fn take_sorted(&mut self) -> Vec<RowChange> {
@@ -213,19 +249,8 @@ impl Open {
 
     pub(super) fn seal(&mut self) -> Bundle {
         let bytes = self.bytes();
-        let mut changes = Vec::new();
-        for (id, store) in self.stores.iter_mut().enumerate() {
-            let rows = store.take_sorted();
-            let expired_before = Some(store.expired_before).filter(|time| *time > store.reported);
-            store.reported = store.expired_before;
-            if !rows.is_empty() || expired_before.is_some() {
-                changes.push(StoreChanges {
-                    store: id,
-                    rows,
-                    expired_before,
-                });
-            }
-        }
+        let stores = self.stores.iter_mut().enumerate();
+        let changes = stores.filter_map(|(id, store)| store.seal(id)).collect();
         self.other_bytes = 0;
         // The next bundle is probably of a similar size.
         let (data, outputs) = (

@@ -22,7 +22,7 @@ pub(super) use self::committed::{Committed, Layers};
 use self::file::{Checkpoint, Position, StateFile};
 use self::runs::Runs;
 use super::directory::StateDirectory;
-use crate::engine::Bundle;
+use crate::engine::{Bundle, expiry_notice};
 use crate::{Error, StoreId};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
@@ -227,18 +227,12 @@ impl TaskState {
         batches.read_batch(|record| records.push(record))?;
         let mut view = locks::write(&self.spec.view);
         for record in &records {
-            if let Some(key) = &record.key {
-                self.changed_bytes += view.put(log.store, key, record.value.as_deref());
+            let Some(key) = &record.key else { continue };
+            let value = record.value.as_deref();
+            match log.retention_ms.and_then(|_| expiry_notice(key, value)) {
+                Some(time) => view.expire(log.store, time),
+                None => self.changed_bytes += view.put(log.store, key, value),
             }
-        }
-        // No engine reports expiry here, so rows are kept as long as the changelog keeps them.
-        if let Some((retention, last)) = log.retention_ms.zip(records.last()) {
-            view.expire(
-                log.store,
-                last.timestamp
-                    .saturating_sub(retention)
-                    .saturating_sub(DAY_MS),
-            );
         }
         self.positions[index] = Some(batches.position());
         Ok(())

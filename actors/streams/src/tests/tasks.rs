@@ -64,7 +64,11 @@ impl Harness {
     }
 
     fn seal(&mut self) -> Bundle {
-        let Sealed::Bundle(bundle) = self.engine.seal(&self.stores, 0).unwrap() else {
+        self.seal_at(0)
+    }
+
+    fn seal_at(&mut self, now: i64) -> Bundle {
+        let Sealed::Bundle(bundle) = self.engine.seal(&self.stores, now).unwrap() else {
             return Bundle::default();
         };
         self.stores.apply(&bundle);
@@ -239,5 +243,34 @@ fn old_versions_are_deleted_and_the_others_can_be_queried() {
     assert_eq!(
         (task.stores.rows(0), found(59), found(60)),
         (4, false, true)
+    );
+}
+
+#[test]
+fn a_window_changelog_of_old_input_outlives_retention_and_says_what_has_expired() {
+    const NOW: i64 = 1_700_000_000_000;
+    let mut task = Harness::new(EngineConfig::default(), |plan| {
+        plan.stream(&text("a"))
+            .group_by_key()
+            .windowed(Tumbling::of(ms(10)))
+            .count("counts");
+    });
+    let (mut expired, mut notices) = (Vec::new(), Vec::new());
+    for offset in 0..11 {
+        task.push(0, offset, "k", 100 + offset * 10);
+        task.process(NOW);
+        let changes = task.seal_at(NOW).changes.remove(0);
+        assert!(changes.rows.iter().all(|row| row.timestamp == NOW));
+        expired.extend(changes.expired_before);
+        notices.extend(
+            changes
+                .rows
+                .iter()
+                .filter_map(|row| crate::engine::expiry_notice(&row.key, row.value.as_deref())),
+        );
+    }
+    assert_eq!(
+        (&expired[..3], &notices[..]),
+        (&[91, 101, 111][..], &[91, 101, 111][..])
     );
 }

@@ -1,0 +1,16 @@
+//! Compiles and runs the examples of the guide.
+
+#[doc = include_str!("../../../docs/streams/getting-started.md")]
+struct GettingStarted;
+
+#[doc = include_str!("../../../docs/streams/operators.md")]
+struct Operators;
+
+#[doc = include_str!("../../../docs/streams/windows.md")]
+struct Windows;
+
+#[doc = include_str!("../../../docs/streams/joins.md")]
+struct Joins;
+
+#[doc = include_str!("../../../docs/streams/testing.md")]
+struct Testing;
