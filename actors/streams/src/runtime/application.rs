@@ -124,8 +124,8 @@ impl Application {
             .for_each(|task| instance.report(*task, |report| report.strikes = 0));
     }
 
-    /// Waits until the instance has ended: it was stopped, it had all tasks and all have failed, or it hit an error that no
-    /// restart can fix, such as a missing right. Cancel safe.
+    /// Waits until the instance has ended: it was stopped, it had all tasks and all have failed, or it hit an error
+    /// that no restart can fix, such as a missing right. Cancel safe.
     ///
     /// # Errors
     /// That error, or the error of a task that had failed when the instance stopped.
@@ -308,7 +308,8 @@ async fn shut_down(instance: &Instance, root: RootSupervisor, end: &End) {
                 .map_or(Ok(()), |mut state| state.checkpoint(now))
         };
         if let Err(error) = instance.context.seams.blocking.run(close).await {
-            tracing::warn!(application = instance.application(), %error, "failed to write a checkpoint; the next start restores more");
+            let application = instance.application();
+            tracing::warn!(application, %error, "failed to write a checkpoint; the next start restores more");
         }
     }
 }

@@ -60,11 +60,10 @@ impl StateDirectory {
             _ => {
                 let id = format!("{:016x}", seams.rng.next_u64());
                 disk.write_atomic(&id_path, format!("{id}\n").as_bytes())?;
+                // Some may be unreadable. A directory that a power loss removes only costs a restore.
                 parent
                     .ancestors()
-                    .take(2)
-                    .filter(|dir| disk.exists(dir))
-                    .try_for_each(|dir| disk.sync_dir(dir))?;
+                    .for_each(|ancestor| drop(disk.sync_dir(ancestor)));
                 id
             }
         };

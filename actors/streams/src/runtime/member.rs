@@ -26,6 +26,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const LAG_TIMEOUT: Duration = Duration::from_secs(2);
 /// The least time between two rebalances that this member requests for its warm-up copies.
 const WARMUP_PAUSE: Duration = Duration::from_secs(1);
+/// How long tasks may be without an owner before this member requests a rebalance.
+const UNASSIGNED_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Member {
     instance: Arc<Instance>,
@@ -83,7 +85,8 @@ impl Member {
                 Ok(true) => self.stay().await,
                 Ok(false) => {}
                 Err(Error::Client(error)) if error.is_retriable() => {
-                    tracing::warn!(application = self.instance.application(), %error, "failed to join the group; retrying");
+                    let application = self.instance.application();
+                    tracing::warn!(application, %error, "failed to join the group; retrying");
                     self.instance.sleep(HEARTBEAT_INTERVAL).await;
                 }
                 Err(error) => return Err(error),
@@ -114,11 +117,11 @@ impl Member {
             return Ok(false);
         };
         let mut grant: Grant = group::decode(&assignment.user_data).unwrap_or_default();
+        if grant.nonce != report.nonce && !assignment.user_data.is_empty() && !grant.suits(&report)
+        {
+            return Ok(false);
+        }
         if grant.shape != report.shape {
-            if grant.nonce != report.nonce && !assignment.user_data.is_empty() {
-                // It is the grant of this instance's previous run, for another topology or other partitions.
-                return Ok(false);
-            }
             let application = self.instance.application();
             tracing::info!(
                 application,
@@ -372,13 +375,14 @@ impl Member {
         tokio::select! {
             biased;
             interruption = self.membership.interrupted() => if interruption == Interruption::Lost {
-                tracing::warn!(application = instance.application(), "the instance was dropped from its group and has lost its tasks");
+                let application = instance.application();
+                tracing::warn!(application, "the instance was dropped from its group and has lost its tasks");
                 self.lose_tasks();
             },
             () = instance.rebalance.notified() => {}
             () = has_warmed_up => {}
             // Normally a task's last owner asks for the next rebalance. After conflicting claims there is none.
-            () = instance.sleep(instance.config().stop_timeout.max(WARMUP_PAUSE)), if unassigned && !self.grant.shape.0.is_empty() => {}
+            () = instance.sleep(UNASSIGNED_TIMEOUT), if unassigned && !self.grant.shape.0.is_empty() => {}
         }
     }
 }

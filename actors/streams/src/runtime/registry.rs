@@ -180,13 +180,16 @@ pub(super) fn check(
             counts.of_topic(id),
         );
         problems.extend(match (entry, found) {
-            (Some(entry), _) if entry.layout != layout => Some(format!("{subject} was {} and is now {layout}", entry.layout)),
+            (Some(entry), _) if entry.layout != layout => Some(format!(
+                "{subject} was {} and is now {layout}",
+                entry.layout
+            )),
             (Some(_), None) => Some(format!("internal topic {name} was deleted")),
-            (Some(entry), Some(found)) if entry.topic_id != found.id.to_string() => {
-                Some(format!("internal topic {name} was deleted and created again"))
-            }
+            (Some(entry), Some(found)) if entry.topic_id != found.id.to_string() => Some(format!(
+                "internal topic {name} was deleted and created again"
+            )),
             (_, Some(found)) if partitions(found) != needed => Some(format!(
-                "{subject} is divided into {} partitions, but its input now has {needed}, which puts keys elsewhere",
+                "{subject} is divided into {} partitions, but its input now has {needed}",
                 partitions(found)
             )),
             _ => None,
@@ -202,7 +205,8 @@ pub(super) fn check(
             .as_ref()
             .map_or(("topic", topic), |store| ("store", store));
         if !allowed_removals.contains(name) {
-            problems.push(format!("{kind} {name} is gone from the topology (if that is intended, use Config::allow_removed({name:?}))"));
+            let hint = format!("if that is intended, use Config::allow_removed({name:?})");
+            problems.push(format!("{kind} {name} is gone from the topology ({hint})"));
         }
     }
     if problems.is_empty() {

@@ -181,7 +181,7 @@ async fn follow_assignment(stored: &Stored, id: TaskId) -> Result<(), Error> {
                     .as_ref()
                     .map(Error::to_string);
                 let application = instance.application();
-                tracing::error!(application, task = %id, error, "a task keeps failing and has stopped; the others continue");
+                tracing::error!(application, task = %id, error, "a task failed repeatedly and has stopped");
                 enter(Phase::Failed, None);
                 tokio::select! {
                     biased;

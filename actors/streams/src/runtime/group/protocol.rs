@@ -107,6 +107,16 @@ pub(in crate::runtime) struct Grant {
     pub(in crate::runtime) peers: Vec<Peer>,
 }
 
+impl Grant {
+    /// Whether a restarted member can continue with its predecessor's grant, without a rebalance. A predecessor without
+    /// tasks may have had an outdated shape.
+    pub(in crate::runtime) fn suits(&self, report: &Report) -> bool {
+        let is_member =
+            |peer: &Peer| peer.instance == report.instance && peer.address == report.address;
+        self.shape == report.shape && !self.active.is_empty() && self.peers.iter().any(is_member)
+    }
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::runtime) struct Peer {

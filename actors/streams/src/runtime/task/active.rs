@@ -237,6 +237,8 @@ impl Active<'_> {
                 .into_iter()
                 .flatten()
                 .fold(instance.config().checkpoint_interval, Duration::min);
+            let role_changed =
+                instance.until_assignment(|assignment| role(assignment, id) != Role::Active(lease));
             let Processing { engine, .. } = &mut *processing;
             let updates = tokio::select! {
                 biased;
@@ -246,7 +248,7 @@ impl Active<'_> {
                 }
                 updates = reader::next(&mut self.feed), if wait == Wait::Input => Some(updates?),
                 () = poll_fn(|context| engine.poll_calls(context)), if wait != Wait::Commit => None,
-                () = instance.until_assignment(|assignment| role(assignment, id) != Role::Active(lease)), if !is_finishing => None,
+                () = role_changed, if !is_finishing => None,
                 () = instance.sleep(pause) => None,
             };
             processing.receive(updates.unwrap_or_default());
