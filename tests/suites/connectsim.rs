@@ -17,7 +17,9 @@ mod connectors;
 mod process;
 
 use connectors::{INPUTS, TOPIC, World};
-use process::{Mode, Process};
+use process::Process;
+
+use crate::client_machine::{Mode, observer};
 
 /// How long anything may take once all faults have ended.
 const RECOVERY: Duration = Duration::from_secs(120);
@@ -49,9 +51,7 @@ fn simulate<T: Send + 'static, F: Future<Output = T> + Send>(
     let shared_rng = Arc::clone(&rng);
     sim::run(&clock, &rng, async move {
         let cluster = builder.start().await;
-        let client = Client::with_config(process::observer(&cluster))
-            .await
-            .unwrap();
+        let client = Client::with_config(observer(&cluster)).await.unwrap();
         let topic = NewTopic {
             partitions: Some(INPUTS as i32),
             ..NewTopic::named(TOPIC)

@@ -5,7 +5,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use odeon_tests::process::example;
@@ -76,8 +76,8 @@ fn connector_actor_prints_what_it_says() {
     check("connector_actor");
 }
 
-/// The body of an HTTP answer.
-fn ask(address: &str, what: &str, body: &str) -> String {
+/// The head and the body of an HTTP response.
+fn request(address: &str, what: &str, body: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     let length = body.len();
     let request = format!(
@@ -87,13 +87,19 @@ fn ask(address: &str, what: &str, body: &str) -> String {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    assert!(head.starts_with("HTTP/1.1 200"), "{answer}");
-    body.to_owned()
+    (head.to_owned(), body.to_owned())
 }
 
-#[test]
-fn the_web_service_answers_as_it_says() {
-    let mut service = Command::new(example("web_service"))
+/// The body of a successful HTTP response.
+fn ask(address: &str, what: &str, body: &str) -> String {
+    let (head, body) = request(address, what, body);
+    assert!(head.starts_with("HTTP/1.1 20"), "{head}");
+    body
+}
+
+/// Starts a web service on a free port, and returns it with its address.
+fn serve(command: &mut Command) -> (Child, String) {
+    let mut service = command
         .env("PORT", "0")
         .stdout(Stdio::piped())
         .spawn()
@@ -101,7 +107,36 @@ fn the_web_service_answers_as_it_says() {
     let mut line = String::new();
     let mut output = BufReader::new(service.stdout.take().unwrap());
     output.read_line(&mut line).unwrap();
-    let address = line.trim().trim_start_matches("listening on http://");
+    (
+        service,
+        line.trim()
+            .trim_start_matches("listening on http://")
+            .to_owned(),
+    )
+}
+
+#[test]
+fn the_streams_service_counts_words_as_it_says() {
+    let state = tempfile::tempdir().unwrap();
+    let (mut service, address) =
+        serve(Command::new(example("streams_service")).env("TMPDIR", state.path()));
+    ask(&address, "POST /lines", "to be or not to be");
+    let expected = promised("streams_service", "curl http://127.0.0.1:8080/words/be");
+    while request(&address, "GET /words/be", "").1 != expected {
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    assert!(
+        ask(&address, "GET /metrics", "")
+            .contains("odeon_streams_instances{application=\"word-service\"} 1")
+    );
+    service.kill().unwrap();
+    service.wait().unwrap();
+}
+
+#[test]
+fn the_web_service_answers_as_it_says() {
+    let (mut service, address) = serve(&mut Command::new(example("web_service")));
+    let address = &address;
     let shown = "http://127.0.0.1:8080";
     let command = format!("curl -d apples {shown}/orders");
     assert_eq!(

@@ -11,6 +11,8 @@
     reason = "nothing is reached from outside a test binary"
 )]
 
+mod client_machine;
 mod clustersim;
 mod connectsim;
 mod counted;
+mod streamsim;

@@ -14,3 +14,6 @@ struct Joins;
 
 #[doc = include_str!("../../../docs/streams/testing.md")]
 struct Testing;
+
+#[doc = include_str!("../../../docs/streams/running.md")]
+struct Running;

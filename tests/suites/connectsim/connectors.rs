@@ -10,7 +10,7 @@ use odeon_connect::{
 use odeon_kernel::{Rng, SharedClock, watch};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use super::process::Mode;
+use crate::client_machine::Mode;
 
 pub const TOPIC: &str = "numbers";
 /// The source's inputs, which its tasks divide. Each goes to the partition of its number.

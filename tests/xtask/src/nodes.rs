@@ -174,6 +174,8 @@ fn replicas(count: usize) -> String {
     format!(
         "default.replication.factor={count}\n\
          offsets.topic.replication.factor={count}\n\
+         transaction.state.log.replication.factor={count}\n\
+         transaction.state.log.min.isr={in_sync}\n\
          min.insync.replicas={in_sync}\n"
     )
 }

@@ -13,10 +13,37 @@ use crate::compat::broker::{fresh, kafka_jars};
 use crate::compat::odeon;
 use crate::sh::{self, Result};
 
+mod large_state;
+mod wordcount;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Suite {
     /// Measure records per CPU-second and peak memory beside Kafka Streams, and compare the results
     Bench(Bench),
+    /// Count real text with three instances while they and the brokers are killed, and compare with `sort | uniq -c`
+    Wordcount(wordcount::Arguments),
+    /// Measure memory, restarts and a restore with state of ten times the memory budget
+    LargeState(large_state::Arguments),
+}
+
+/// A child process that is killed when this is dropped.
+struct Process(Child);
+
+impl Process {
+    fn spawn(command: &mut Command) -> Result<Self> {
+        Ok(Self(command.spawn()?))
+    }
+
+    fn kill(&mut self) {
+        // It may have ended already.
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill();
+    }
 }
 
 #[derive(Debug, Args)]
@@ -62,6 +89,12 @@ pub(crate) fn twin(crash: bool) -> Result<()> {
 pub(crate) fn run(suite: &Suite) -> Result<()> {
     match suite {
         Suite::Bench(arguments) => bench(arguments),
+        Suite::Wordcount(arguments) => {
+            wordcount::run(arguments, &streams("release")?.canonicalize()?)
+        }
+        Suite::LargeState(arguments) => {
+            large_state::run(arguments, &streams("release")?.canonicalize()?)
+        }
     }
 }
 

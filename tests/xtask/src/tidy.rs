@@ -116,6 +116,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "gateway",
             "connect",
             "connect-data",
+            "streams",
             "client",
             "actors",
             "security",
