@@ -7,7 +7,7 @@ use odeon_connect::{ConfigError, ConnectError, TaskContext};
 
 use crate::dialect::{Dialect, Param};
 use crate::table::{Table, TableName};
-use crate::url::{Endpoint, URL_KEY};
+use crate::url::Endpoint;
 
 /// Why a statement failed, by what the caller should do about it.
 #[derive(Debug)]
@@ -147,15 +147,6 @@ impl Database {
             }
             Dialect::MySql => Self::MySql(Box::pin(mysql::Session::connect(endpoint, task)).await?),
         })
-    }
-
-    /// Connects for a validation.
-    pub(crate) async fn connect_to_check(
-        endpoint: &Endpoint,
-        task: &TaskContext,
-    ) -> Result<Self, ConfigError> {
-        let database = Self::connect(endpoint, task).await;
-        database.map_err(|error| ConfigError::new(URL_KEY, error.to_string()))
     }
 
     pub(crate) fn dialect(&self) -> Dialect {

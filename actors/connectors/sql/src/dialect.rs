@@ -112,7 +112,7 @@ impl Dialect {
 
     /// A literal for DDL, which has no parameters. It means the same whatever the session's rules for backslashes.
     pub(crate) fn literal(self, value: &Param) -> Result<String, String> {
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || " .-_:".contains(c);
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || " .+-_:".contains(c);
         Ok(match (self, value) {
             (_, Param::Null) => "NULL".into(),
             (_, Param::Int(number)) => format!("'{number}'"),
@@ -124,7 +124,10 @@ impl Dialect {
                 format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"))
             }
             (Self::Postgres, Param::Bytes(bytes)) => format!(r"E'\\x{}'", hex(bytes)),
-            (Self::MySql, Param::Text(text)) => format!("_utf8mb4 X'{}'", hex(text.as_bytes())),
+            // MariaDB stores `_utf8mb4 X'..'` as text without escapes, and then parses that.
+            (Self::MySql, Param::Text(text)) => {
+                format!("(CONVERT(X'{}' USING utf8mb4))", hex(text.as_bytes()))
+            }
             (Self::MySql, Param::Bytes(bytes)) => format!("X'{}'", hex(bytes)),
         })
     }

@@ -81,6 +81,8 @@ impl<C: SinkConfig> Sink for SqlSink<C> {
     }
 
     async fn assigned(&mut self, partitions: &[TopicPartition]) -> Result<Offsets> {
+        // Their last task may have added columns.
+        self.writer.tables = Default::default();
         match &mut self.writer.offsets {
             Some(table) => table.load(&mut self.writer.database, partitions).await,
             None => Ok(Offsets::new()),

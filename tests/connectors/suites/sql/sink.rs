@@ -12,6 +12,7 @@ on_each_database!(
     debeziums_time_types_reach_their_columns,
     debeziums_sink_creates_and_extends_tables_from_change_events,
     names_and_values_stay_data,
+    tasks_that_extend_one_table_together_reject_nothing,
 );
 
 fn schemas() -> Value {
@@ -360,4 +361,31 @@ async fn names_and_values_stay_data(kind: Kind) {
         "{events:?}"
     );
     assert_eq!(setup.sql("SELECT * FROM kept").await, [["1"]]);
+}
+
+async fn tasks_that_extend_one_table_together_reject_nothing(kind: Kind) {
+    let setup = Setup::start(kind).await;
+    // Both add the column `shared_N` at about the same time, each with another one of its own.
+    for topic in ["a", "b"] {
+        let row = |n| {
+            (
+                Value::Null,
+                json!({format!("shared_{n}"): 1, format!("{topic}_{n}"): 1}),
+            )
+        };
+        setup.odeon.produce(topic, (0..15).map(row)).await;
+    }
+    let keys = json!({
+        "table.name.format": "t", "pk.mode": "kafka", "pk.fields": "",
+        "auto.create": "true", "auto.evolve": "true",
+    });
+    let sink = |topic| {
+        setup.odeon.create(
+            topic,
+            setup.sink(merged(keys.clone(), json!({"topics": topic}))),
+        )
+    };
+    tokio::join!(sink("a"), sink("b"));
+    let query = "SELECT count(*), sum(shared_14), sum(b_14), max(__connect_offset) FROM t";
+    setup.wait_rows(query, &["30|2|1|14"]).await;
 }

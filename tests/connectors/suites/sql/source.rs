@@ -125,9 +125,10 @@ async fn rows_have_confluents_schema_and_position(kind: Kind) {
         '2024-02-29 01:02:03.456', '2024-02-29 05:00:00'";
     let insert = |id, values| format!("INSERT INTO t VALUES ({id}, {values});");
     let bad = values.replace("01:02:03',", "24:00:00',");
+    let charset = setup.pick("", "CHARSET utf8mb4");
     setup
         .sql(&format!(
-            "CREATE TABLE t ({columns}); {}{}{}",
+            "CREATE TABLE t ({columns}) {charset}; {}{}{}",
             insert(1, values),
             insert(2, &bad),
             insert(3, values)

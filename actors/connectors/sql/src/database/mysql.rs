@@ -34,8 +34,8 @@ pub(super) fn error(error: mysql_async::Error) -> SqlError {
     let message = format!("{} (error {})", cause.message, cause.code);
     match cause.code {
         1213 => SqlError::Contention(message),
-        // A missing table or column, one that exists already, or a value for a generated column.
-        1146 | 1054 | 1050 | 1060 | 3105 | 1906 => SqlError::Schema(message),
+        // A missing database, table or column, one that exists already, or a value for a generated column.
+        1049 | 1146 | 1054 | 1050 | 1060 | 3105 | 1906 => SqlError::Schema(message),
         // Truncation, a missing value, invalid text, a check of a view or a table, too deep JSON.
         1265 | 1364 | 1366 | 1300 | 1369 | 3819 | 3988 | 3854 | 3157 | 1411 => {
             SqlError::Data(message)

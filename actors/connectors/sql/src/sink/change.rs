@@ -121,7 +121,7 @@ impl RowField<'_> {
         if is_new_table && (is_key || (is_required && default.is_none())) {
             sql.push_str(" NOT NULL");
         }
-        // Debezium gives a serial key the default 0, and a column with `DEFAULT now()` the epoch.
+        // A key gets no default: Debezium reports 0 for a serial one.
         if let Some(default) = default.filter(|_| !is_key) {
             let encoded =
                 Encoder { dialect, zone }.encode(&Class::of_new(&kind), self.schema, default);

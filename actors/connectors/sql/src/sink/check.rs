@@ -16,7 +16,8 @@ pub(super) async fn check(
     settings: &Settings,
     task: &TaskContext,
 ) -> Result<Vec<ConfigError>, ConfigError> {
-    let mut database = Database::connect_to_check(&settings.endpoint, task).await?;
+    let database = Database::connect(&settings.endpoint, task).await;
+    let mut database = database.map_err(|error| ConfigError::new(URL_KEY, error.to_string()))?;
     let mut errors = Vec::new();
     let key = settings.vendor.name_format;
     for text in known_tables(settings, task) {
@@ -24,7 +25,7 @@ pub(super) async fn check(
             Ok(name) => check_table(&mut database, &name, settings).await,
             Err(reason) => Ok(vec![reason]),
         };
-        let problems = problems.map_err(|error| error.for_key(URL_KEY))?;
+        let problems = problems.map_err(|error| error.for_key(key))?;
         errors.extend(
             problems
                 .into_iter()

@@ -12,6 +12,9 @@ use crate::time;
 
 /// PostgreSQL's `-infinity` and `infinity` in Debezium's timestamps, in any unit.
 const INFINITIES: (i64, i64) = (-9_223_372_036_832_400_000, 9_223_372_036_825_200_000);
+/// The same in its dates.
+const DATE_INFINITY: i64 = 2_146_033_979;
+const NEGATIVE_DATE_INFINITY: i64 = -2_147_472_691;
 
 /// The error is what the value is, such as "a timestamp that is out of range".
 type Encoded = Result<Param, &'static str>;
@@ -36,6 +39,8 @@ impl Encoder<'_> {
             (_, Some(count), _) if matches!(class, Class::Integer | Class::Number) => {
                 Ok(Param::Int(count))
             }
+            (Kind::Date, Some(DATE_INFINITY), _) => Ok(Param::text("infinity")),
+            (Kind::Date, Some(NEGATIVE_DATE_INFINITY), _) => Ok(Param::text("-infinity")),
             (Kind::Date, Some(days), _) => {
                 let date = time::from_epoch(days.saturating_mul(86_400), 1);
                 let date = date.ok_or("a date that is out of range")?;

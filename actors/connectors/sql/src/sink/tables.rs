@@ -45,30 +45,36 @@ impl Tables {
             self.describe(database, &row.table, &name).await?;
         }
         let removes = matches!(row.operation, Operation::Delete | Operation::Truncate);
-        let ddl = match self.known.get(&row.table).and_then(Option::as_ref) {
-            None if settings.creates && removes => return Ok(None),
-            None if settings.creates => create_table(row, &name, settings).map(Some),
-            Some(table) if settings.evolves && !removes => add_columns(row, table, settings),
-            _ => Ok(None),
-        };
-        let mut failure = None;
-        if let Some(sql) = ddl.map_err(SqlError::Data)? {
-            // It may fail because another task has just done the same, so the table decides.
-            match database.run(&sql).await {
-                Ok(()) => {
-                    tracing::info!(table = ?row.table, statement = ?sql, "SQL sink created or extended a table")
+        // Another task may be changing the same table, so a statement's failure counts only if it is still needed.
+        let (mut last, mut failure) = (None, None);
+        loop {
+            let table = self.known.get(&row.table).and_then(Option::as_ref);
+            let ddl = match table {
+                None if settings.creates && removes => return Ok(None),
+                None if settings.creates => create_table(row, &name, settings).map(Some),
+                Some(table) if settings.evolves && !removes => add_columns(row, table, settings),
+                _ => Ok(None),
+            };
+            let ddl = ddl.map_err(SqlError::Data)?;
+            let is_repeated = ddl.is_some() && ddl == last;
+            match (ddl, failure.take().filter(|_| is_repeated)) {
+                (_, Some(SqlError::Schema(reason))) => return Err(SqlError::Data(reason)),
+                (_, Some(error)) => return Err(error),
+                (Some(sql), None) if !is_repeated => {
+                    failure = database.run(&sql).await.err();
+                    if failure.is_none() {
+                        tracing::info!(statement = ?sql, "SQL sink created or extended a table");
+                    }
+                    self.describe(database, &row.table, &name).await?;
+                    last = Some(sql);
                 }
-                Err(error) => failure = Some(error),
+                _ => {
+                    let table = table.ok_or_else(|| missing_table(&name, settings));
+                    let bound = table.and_then(|table| Change::bind(row, table, settings));
+                    return bound.map(Some).map_err(SqlError::Data);
+                }
             }
-            self.describe(database, &row.table, &name).await?;
         }
-        let bound = match self.known.get(&row.table).and_then(Option::as_ref) {
-            Some(table) => Change::bind(row, table, settings),
-            None => Err(missing_table(&name, settings)),
-        };
-        bound
-            .map(Some)
-            .map_err(|reason| failure.unwrap_or(SqlError::Data(reason)))
     }
 
     async fn describe(

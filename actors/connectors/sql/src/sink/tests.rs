@@ -108,7 +108,8 @@ fn a_table_is_created_with_its_key_first_and_its_defaults_as_data() {
             + r#""at" timestamp NOT NULL, PRIMARY KEY ("id"))"#
     );
     assert!(
-        ddl("mysql").contains("`Note` LONGTEXT CHARSET utf8mb4 DEFAULT (_utf8mb4 X'69742773205c')")
+        ddl("mysql")
+            .contains("`Note` LONGTEXT CHARSET utf8mb4 DEFAULT ((CONVERT(X'69742773205c' USING")
     );
 }
 

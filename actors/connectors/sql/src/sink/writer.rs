@@ -32,7 +32,7 @@ pub(super) struct Writer {
     pub(super) settings: Settings,
     pub(super) database: Database,
     pub(super) offsets: Option<OffsetsTable>,
-    tables: Tables,
+    pub(super) tables: Tables,
     task: TaskContext,
     /// Without `errors.tolerance=all`, nothing after a bad record is written.
     tolerates: bool,
