@@ -39,19 +39,7 @@ impl Pipeline {
     }
 
     fn config(&self, changes: Value) -> Value {
-        let class = match self.db.flavor {
-            Flavor::MySql => "io.debezium.connector.mysql.MySqlConnector",
-            Flavor::MariaDb => "io.debezium.connector.mariadb.MariaDbConnector",
-        };
-        let base = json!({
-            "connector.class": class, "topic.prefix": NAME, "database.include.list": "test",
-            "database.hostname": "127.0.0.1", "database.port": self.db.port,
-            "database.user": USER, "database.password": PASSWORD, "database.server.id": 1,
-            "schema.history.internal.kafka.topic": "unused",
-            "key.converter": "JsonConverter", "key.converter.schemas.enable": false,
-            "value.converter": "JsonConverter", "value.converter.schemas.enable": false,
-        });
-        merged(base, changes)
+        config(&self.db, changes)
     }
 
     /// Creates the connector, and waits until it streams.
@@ -153,6 +141,23 @@ impl Pipeline {
     async fn count(&self, counter: &str) -> Value {
         self.odeon.describe(NAME).await["tasks"][0]["counts"][counter].take()
     }
+}
+
+/// A connector's configuration with `changes`. It captures the database `test`, and writes JSON without schemas.
+pub(crate) fn config(db: &MySql, changes: Value) -> Value {
+    let class = match db.flavor {
+        Flavor::MySql => "io.debezium.connector.mysql.MySqlConnector",
+        Flavor::MariaDb => "io.debezium.connector.mariadb.MariaDbConnector",
+    };
+    let base = json!({
+        "connector.class": class, "topic.prefix": NAME, "database.include.list": "test",
+        "database.hostname": "127.0.0.1", "database.port": db.port,
+        "database.user": USER, "database.password": PASSWORD, "database.server.id": 1,
+        "schema.history.internal.kafka.topic": "unused",
+        "key.converter": "JsonConverter", "key.converter.schemas.enable": false,
+        "value.converter": "JsonConverter", "value.converter.schemas.enable": false,
+    });
+    merged(base, changes)
 }
 
 fn payload(value: &Value) -> &Value {

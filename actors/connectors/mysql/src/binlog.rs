@@ -6,3 +6,5 @@ pub(crate) mod json;
 mod json_diff;
 pub(crate) mod rows;
 pub(crate) mod table_map;
+#[cfg(test)]
+mod tests;

@@ -64,8 +64,12 @@ impl Capture {
                 None => snapshot::take(&mut self, &mut client).await?,
                 Some(offset) => {
                     let checkpoint = Checkpoint::read(&offset)?;
-                    self.complete_definitions(&mut client, has_definitions(&offset))
-                        .await?;
+                    if has_definitions(&offset) {
+                        self.definitions
+                            .retain(|database| self.options.tracks(database));
+                    } else {
+                        self.read_definitions(&mut client).await?;
+                    }
                     if let Some(unfinished) = unfinished.filter(|_| mode != SnapshotMode::NoData) {
                         snapshot::resume(&mut self, &mut client, &checkpoint, unfinished).await?;
                     }
@@ -110,17 +114,11 @@ impl Capture {
         Client::connect(&self.options.connection, &self.task).await
     }
 
-    /// Reads the definitions of the databases that have none stored: all of them at a position that Debezium or an
-    /// operator has set, and otherwise those that were added to the configuration.
-    async fn complete_definitions(&mut self, client: &mut Client, are_stored: bool) -> Result<()> {
+    /// Replaces the definitions by the server's current ones, for a position that Debezium or an operator has set.
+    async fn read_definitions(&mut self, client: &mut Client) -> Result<()> {
         let options = &self.options;
-        self.definitions
-            .retain(|database| are_stored && options.tracks(database));
-        let catalog =
-            Server::catalog(client, options, |name| !self.definitions.has_database(name)).await?;
-        if catalog.databases.is_empty() {
-            return Ok(());
-        }
+        self.definitions.retain(|_| false);
+        let catalog = Server::catalog(client, options).await?;
         let tables = self.server.definitions(client, &catalog, options).await?;
         let read_at = self.server.position(client).await?;
         for (name, (charset, _)) in catalog.databases {

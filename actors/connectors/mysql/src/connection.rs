@@ -6,7 +6,6 @@ use std::time::Duration;
 use mysql_async::{ClientIdentity, Conn, DriverError, Error, IoError, OptsBuilder, SslOpts};
 use odeon_connect::tls::{TlsOptions, Verification, rustls};
 use odeon_connect::{ConnectError, Password, Result, TaskContext};
-use odeon_kernel::clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -99,12 +98,12 @@ impl Settings {
         connecting: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let limit = self.connect_timeout;
-        let timed_out = |_| {
+        let timed_out = || {
             Err(ConnectError::retriable(format!(
                 "no response within {limit:?}"
             )))
         };
-        let result = clock::timeout(&**task.clock(), limit, Box::pin(connecting)).await;
+        let result = within(task, limit, Box::pin(connecting)).await;
         let context = format_args!("failed to connect to MySQL at {}:{}", self.host, self.port);
         (result.unwrap_or_else(timed_out)).map_err(|error| in_context(context, &error))
     }
@@ -171,10 +170,26 @@ pub fn quote(identifier: &str) -> String {
     format!("`{}`", identifier.replace('`', "``"))
 }
 
+/// The output of `work`, unless `limit` passes first. No timer is created for work that is ready.
+pub(crate) async fn within<T>(
+    task: &TaskContext,
+    limit: Duration,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    tokio::select! {
+        biased;
+        output = work => Some(output),
+        () = async { task.clock().sleep(limit).await } => None,
+    }
+}
+
 pub(crate) fn io_error(error: &std::io::Error) -> ConnectError {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(_)) => {
             ConnectError::fatal(format!("the server's TLS certificate is rejected: {error}"))
+        }
+        _ if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+            ConnectError::retriable("the server closed the connection")
         }
         _ => ConnectError::retriable(error),
     }

@@ -141,10 +141,6 @@ impl Definitions {
         self.tables.get(name)?.read_at.as_ref()
     }
 
-    pub(crate) fn has_database(&self, name: &str) -> bool {
-        self.databases.contains_key(name)
-    }
-
     pub(crate) fn set_table(
         &mut self,
         name: &TableName,
@@ -234,7 +230,7 @@ impl Definitions {
             Statement::CreateDatabase {
                 if_not_exists: true,
                 ..
-            } if self.has_database(name) => return,
+            } if self.databases.contains_key(name) => return,
             Statement::AlterDatabase { charset: None, .. } => return,
             Statement::CreateDatabase { charset, .. }
             | Statement::AlterDatabase { charset, .. } => {
@@ -269,8 +265,9 @@ impl Definitions {
         self.table(name).filter(|_| !self.is_ahead(name, at))
     }
 
+    /// A definition from a later point gives way only to one that the statements themselves provide.
     fn replace(&mut self, name: &TableName, table: Option<Table>, at: &Circumstances<'_>) {
-        if (at.tracks)(&name.database) && !self.is_ahead(name, at) {
+        if (at.tracks)(&name.database) && (table.is_some() || !self.is_ahead(name, at)) {
             self.set_table(name, table, None);
         }
     }

@@ -1,17 +1,24 @@
 //! Entry points for fuzzing the parsers. They must not panic, whatever their input.
 
-use bytes::Bytes;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 
-use crate::binlog::dump::FileState;
-use crate::binlog::event::{Change, Event, Header};
+use odeon_connect::{Password, TaskContext};
+
+use crate::binlog::dump::Dump;
+use crate::binlog::event::{Change, Event, HEADER_BYTES, Header};
 use crate::binlog::json;
 use crate::binlog::rows::{self, Layout};
 use crate::binlog::table_map::{self, TableMap};
 use crate::cell::Cell;
 use crate::charset::Collations;
+use crate::connection::{Settings, SslMode};
 use crate::ddl::{self, Session};
 use crate::definitions::{Circumstances, Definitions};
+use crate::gtid::GtidSet;
+use crate::protocol::Client;
 use crate::reader::Reader;
+use crate::table::Kind;
 
 /// Applies statements, which are separated by semicolons, to an empty catalog.
 pub fn statements(input: &[u8]) {
@@ -31,14 +38,70 @@ pub fn statements(input: &[u8]) {
     }
 }
 
-/// Decodes consecutive binlog events without checksums, and returns the number of row images in them.
-pub fn binlog(mut input: &[u8]) -> usize {
-    let (mut file, mut layout, mut images) = (FileState::default(), Vec::new(), 0);
+/// A client to which the server sends these messages, numbered from `sequence` in steps of `step`.
+fn client<'a>(messages: impl Iterator<Item = &'a [u8]>, mut sequence: u8, step: u8) -> Client {
+    let mut bytes = Vec::new();
+    for message in messages {
+        bytes.extend(&(message.len() as u32).to_le_bytes()[..3]);
+        bytes.push(sequence);
+        bytes.extend(message);
+        sequence = sequence.wrapping_add(step);
+    }
+    let stream = tokio::io::join(std::io::Cursor::new(bytes), tokio::io::sink());
+    Client::over(stream, TaskContext::new("fuzz", 0, 1))
+}
+
+/// Runs a future that never has to wait.
+fn finish<T>(future: impl Future<Output = T>) -> Option<T> {
+    match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(output) => Some(output),
+        Poll::Pending => None,
+    }
+}
+
+/// Takes messages, which are separated by line feeds, as a login, as a query's result and as values.
+pub fn responses(input: &[u8]) {
+    let messages = || input.split(|byte| *byte == b'\n');
+    let mut settings = Settings::new("unused", 0);
+    settings.password = Some(Password::new("password"));
+    if let Ok(settings) = settings.with_tls(SslMode::Disabled, Ok::<_, ()>) {
+        finish(client(messages(), 0, 2).log_in(&settings));
+    }
+    finish(client(messages(), 1, 1).query(""));
+    for text in messages() {
+        for kind in [Kind::Integer(8), Kind::Decimal, Kind::Time, Kind::Timestamp] {
+            Cell::parse(kind, text);
+        }
+        drop(
+            String::from_utf8_lossy(text)
+                .parse()
+                .map(|set: GtidSet| set.encode()),
+        );
+    }
+}
+
+/// Receives consecutive binlog events, and returns the number of row images in them and the error at their end.
+pub fn binlog(mut input: &[u8]) -> (usize, String) {
+    let mut events = Vec::new();
     while let Ok(header) = Header::read(input)
-        && let Some((bytes, rest)) = input.split_at_checked(header.size as usize)
-        && let Ok(raw) = file.event(header, Bytes::copy_from_slice(bytes))
+        && let Some(event) = input.split_off(..(header.size as usize).max(HEADER_BYTES))
     {
-        input = rest;
+        events.push([&[0], event].concat());
+    }
+    let mut dump = Dump::new(client(events.iter().map(Vec::as_slice), 0, 1));
+    let (mut layout, mut images) = (Vec::new(), 0);
+    loop {
+        let raw = match finish(dump.next()) {
+            Some(Ok(raw)) => raw,
+            other => {
+                return (
+                    images,
+                    other
+                        .and_then(Result::err)
+                        .map_or_else(String::new, |end| end.error.to_string()),
+                );
+            }
+        };
         match raw.parse() {
             Ok(Event::TableMap(_)) => {
                 let map = table_map::name(&raw.body)
@@ -60,7 +123,6 @@ pub fn binlog(mut input: &[u8]) -> usize {
             _ => {}
         }
     }
-    images
 }
 
 fn count_images(bytes: &[u8], change: Change, layout: &[Layout]) -> usize {

@@ -1,8 +1,8 @@
 //! Change data capture from MySQL and MariaDB for Odeon Connect, with Debezium's configuration and events.
 //!
 //! `source` adapts `capture` to the worker. A capture takes a `snapshot` and then runs the `stream`, which follows the
-//! `binlog` and keeps the `definitions` of tables up to date with the `ddl` in it. Both decode values to a `cell`, which
-//! `columns` converts. [`connection`] is also for other connectors.
+//! `binlog` and keeps the `definitions` of tables up to date with the `ddl` in it. Both decode values to a `cell`,
+//! which `columns` converts. [`connection`] is also for other connectors.
 
 mod binlog;
 mod capture;

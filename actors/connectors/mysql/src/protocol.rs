@@ -8,11 +8,12 @@ mod packets;
 
 use bytes::Bytes;
 use odeon_connect::{ConnectError, Result, TaskContext};
+use tokio::net::TcpStream;
 
 use crate::connection::{Settings, server_error};
 use crate::reader::{Reader, lossy, malformed};
-use packets::Packets;
 pub(crate) use packets::{Chunk, DEFAULT_TIMEOUT, MAX_MESSAGE_BYTES};
+use packets::{Packets, Stream};
 
 const OK: u8 = 0x00;
 const NULL: u8 = 0xfb;
@@ -86,12 +87,25 @@ impl Client {
             sql_quote_show_create = 1, sql_select_limit = 18446744073709551615, autocommit = 1, \
             net_write_timeout = 86400, wait_timeout = 86400";
         let connecting = async {
-            let packets = handshake::connect(settings, task.clock().clone()).await?;
-            let mut client = Self { packets };
+            let socket = TcpStream::connect((settings.host.as_str(), settings.port)).await?;
+            socket.set_nodelay(true)?;
+            let mut client = Self::over(socket, task.clone()).log_in(settings).await?;
             client.query(SETUP).await?;
             Ok(client)
         };
         settings.attempt(task, connecting).await
+    }
+
+    /// A client that has not logged in.
+    pub(crate) fn over(stream: impl Stream + 'static, task: TaskContext) -> Self {
+        Self {
+            packets: Packets::new(Box::new(stream), task),
+        }
+    }
+
+    pub(crate) async fn log_in(self, settings: &Settings) -> Result<Self> {
+        let packets = handshake::log_in(self.packets, settings).await?;
+        Ok(Self { packets })
     }
 
     /// Sets how long the server may stay silent while a response is expected.

@@ -19,7 +19,7 @@ const MAX_CHECKED_TABLES: usize = 500;
 pub(crate) fn of_settings(server: &Server, options: &Options) -> Vec<ConfigError> {
     let mut problems = Vec::new();
     if server.variable("log_bin") != "ON" {
-        let message = "the server writes no binlog: add log_bin to its option file, remove skip-log-bin, and restart it";
+        let message = "the server writes no binlog: set log_bin in its options, remove skip-log-bin, and restart it";
         problems.push(ConfigError::new(HOST, message));
     }
     if options.common.snapshot_mode == SnapshotMode::InitialOnly {
@@ -89,7 +89,7 @@ async fn collect(
         )
     };
 
-    let catalog = Server::catalog(&mut client, options, |_| true).await?;
+    let catalog = Server::catalog(&mut client, options).await?;
     let captured: Vec<_> = catalog
         .tables
         .keys()

@@ -171,17 +171,13 @@ impl Server {
         })
     }
 
-    /// Lists the databases that `wanted` accepts.
-    pub(crate) async fn catalog(
-        client: &mut Client,
-        options: &Options,
-        wanted: impl Fn(&str) -> bool,
-    ) -> Result<Catalog> {
-        const DATABASES: &str = "SELECT SCHEMA_NAME, DEFAULT_CHARACTER_SET_NAME, DEFAULT_COLLATION_NAME FROM information_schema.SCHEMATA";
+    pub(crate) async fn catalog(client: &mut Client, options: &Options) -> Result<Catalog> {
+        const DATABASES: &str = "SELECT SCHEMA_NAME, DEFAULT_CHARACTER_SET_NAME, DEFAULT_COLLATION_NAME \
+            FROM information_schema.SCHEMATA";
         let mut catalog = Catalog::default();
         for row in client.query(DATABASES).await? {
             let database = row.get(0);
-            if !(options.tracks(database) && wanted(database)) {
+            if !options.tracks(database) {
                 continue;
             }
             catalog.databases.insert(

@@ -49,7 +49,7 @@ pub(crate) async fn resume(
     checkpoint: &Checkpoint,
     position: SnapshotPosition,
 ) -> Result<()> {
-    let catalog = Server::catalog(client, &capture.options, |_| true).await?;
+    let catalog = Server::catalog(client, &capture.options).await?;
     start::transaction(client, &capture.server).await?;
     Box::pin(copy(capture, client, checkpoint, &catalog, position)).await
 }
@@ -182,6 +182,8 @@ impl Copy<'_> {
             Some(table.table.clone()),
         )?;
         self.position.rows += 1;
+        // A truncated value still keeps its whole row alive.
+        events.add_bytes(bytes.len());
         emitter.emit(
             &table.events,
             Change::Read(query.values(bytes)?),

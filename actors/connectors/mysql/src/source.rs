@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use odeon_connect::{Access, ConfigError, ConnectError, Result, Source, SourceBatch, TaskContext};
 use odeon_connect_cdc::Flavor;
-use odeon_kernel::SharedClock;
 use tokio::sync::mpsc;
 
 use crate::capture::Capture;
@@ -26,7 +25,7 @@ pub(crate) struct BinlogSource<const MARIADB: bool> {
     /// How the capture has ended, if it has.
     outcome: Option<Result<()>>,
     batches: mpsc::Receiver<SourceBatch>,
-    clock: SharedClock,
+    task: TaskContext,
 }
 
 impl<const MARIADB: bool> BinlogSource<MARIADB> {
@@ -76,7 +75,7 @@ impl<const MARIADB: bool> Source for BinlogSource<MARIADB> {
             capture: Box::pin(Capture::new(options, server, task, sender).run(client)),
             outcome: None,
             batches,
-            clock: task.clock().clone(),
+            task: task.clone(),
         })
     }
 
@@ -86,7 +85,7 @@ impl<const MARIADB: bool> Source for BinlogSource<MARIADB> {
                 biased;
                 Some(batch) = self.batches.recv() => return Ok(batch),
                 outcome = &mut self.capture => self.outcome = Some(outcome),
-                () = self.clock.sleep(POLL_WAIT) => {}
+                () = self.task.clock().sleep(POLL_WAIT) => {}
             }
         }
         // What was read before an error is still written.

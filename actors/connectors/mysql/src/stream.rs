@@ -133,6 +133,8 @@ struct Stream<'a> {
     /// What the current transaction's GTID event says.
     committed_us: Option<i64>,
     is_tentative: bool,
+    /// Whether the transaction has changed a captured table.
+    has_rows: bool,
     /// The transaction's id, with `provide.transaction.metadata`.
     reported_id: Option<Text>,
     /// By the id that the server has given the table.
@@ -152,6 +154,7 @@ impl<'a> Stream<'a> {
             origin: Origin::default(),
             committed_us: None,
             is_tentative: false,
+            has_rows: false,
             reported_id: None,
             tables: HashMap::new(),
             unverified: BTreeSet::new(),
@@ -258,7 +261,7 @@ impl<'a> Stream<'a> {
         self.tracker.commit(raw.end);
         self.has_moved = true;
         (self.origin.gtid, self.origin.thread, self.origin.query) = (None, None, None);
-        (self.committed_us, self.is_tentative) = (None, false);
+        (self.committed_us, self.is_tentative, self.has_rows) = (None, false, false);
         if self.tables.len() > MAX_MAPPED_TABLES {
             self.tables.clear();
         }

@@ -19,7 +19,10 @@ async fn a_large_transaction_resumes_in_its_middle_whether_compressed_or_not() {
     ] {
         let mut pipeline = Pipeline::start(flavor, args).await;
         let proxy = Proxy::to(pipeline.db.port).await;
-        pipeline.capture(json!({"database.port": proxy.port, "provide.transaction.metadata": flavor == Flavor::MariaDb})).await;
+        let has_metadata = flavor == Flavor::MariaDb;
+        let config =
+            json!({"database.port": proxy.port, "provide.transaction.metadata": has_metadata});
+        pipeline.capture(config).await;
         pipeline
             .db
             .sql("CREATE TABLE t (id int PRIMARY KEY, n int, pad text)")
@@ -45,7 +48,7 @@ async fn a_large_transaction_resumes_in_its_middle_whether_compressed_or_not() {
         pipeline.catch_up().await;
         let events = pipeline.assert_converged("t").await;
         assert_eq!(events.len() as u32, ROWS, "{args:?}");
-        if flavor == Flavor::MariaDb {
+        if has_metadata {
             let block = &events.last().unwrap().value["transaction"];
             let marks = pipeline.odeon.consume_all("cdc.transaction").await;
             let marks = marks.iter().filter(|mark| mark.value["id"] == block["id"]);

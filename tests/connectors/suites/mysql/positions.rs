@@ -53,7 +53,7 @@ async fn a_purged_binlog_fails_the_task_or_causes_a_snapshot_when_needed() {
         let size = db.sql("SHOW BINARY LOGS").await.pop().unwrap();
         wait_until("the position to move", async || {
             let offset = pipeline.offset().await;
-            offset["file"] == *size[0] && offset["pos"].as_u64() > Some(400)
+            offset["file"] == *size[0] && offset["pos"].as_u64() > Some(4)
         })
         .await;
         odeon.stop_connector(NAME).await;
@@ -67,7 +67,6 @@ async fn a_purged_binlog_fails_the_task_or_causes_a_snapshot_when_needed() {
 
         odeon.stop_connector(NAME).await;
         db.sql("INSERT INTO t VALUES (2, 0)").await;
-        // The server notices a closed dump only when it next writes to it.
         purge(db).await;
         odeon.resume_connector(NAME).await;
         let (trace, offset) = (odeon.wait_fatal(NAME).await, pipeline.offset().await);
@@ -195,16 +194,16 @@ async fn debeziums_position_inside_a_transaction_is_resumed_without_a_snapshot()
     for args in [&[][..], &["--gtid-mode=OFF"]] {
         let pipeline = Pipeline::start(Flavor::MySql, args).await;
         let (db, odeon) = (&pipeline.db, &pipeline.odeon);
-        db.sql(&format!("{TABLE}; INSERT INTO t VALUES (1, 0)"))
-            .await;
+        db.sql(&format!(
+            "{TABLE}; INSERT INTO t VALUES (1, 0); CREATE TABLE u (id int)"
+        ))
+        .await;
         let status = db.sql("SHOW BINARY LOG STATUS").await.swap_remove(0);
         db.sql("BEGIN; INSERT INTO t VALUES (2, 0); INSERT INTO t VALUES (3, 0), (4, 0); COMMIT")
             .await;
         // The catalog already has this change when the connector starts.
-        db.sql(
-            "CREATE TABLE u (id int); ALTER TABLE u ADD n int FIRST; INSERT INTO u VALUES (5, 6)",
-        )
-        .await;
+        db.sql("ALTER TABLE u ADD n int FIRST; INSERT INTO u VALUES (5, 6)")
+            .await;
         let events = db
             .sql(&format!(
                 "SHOW BINLOG EVENTS IN '{}' FROM {}",

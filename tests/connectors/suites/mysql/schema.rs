@@ -21,13 +21,16 @@ async fn values_land_in_the_right_columns_after_alters_and_an_online_schema_chan
     for flavor in FLAVORS {
         let pipeline = Pipeline::start(flavor, &[]).await;
         let (db, odeon) = (&pipeline.db, &pipeline.odeon);
-        db.sql("CREATE TABLE t (id int PRIMARY KEY, a int, b int)")
-            .await;
+        let create = "CREATE TABLE t (id int PRIMARY KEY, a int, b int)";
+        db.sql(create).await;
         pipeline
-            .capture(json!({"table.include.list": "test.t,test.zz_marks"}))
+            .capture(json!({"database.include.list": "test,new", "table.include.list": "test.t,test.zz_marks,new.t"}))
             .await;
         odeon.stop_connector(NAME).await;
-        db.sql(TWO_ALTERS).await;
+        db.sql(&format!(
+            "{TWO_ALTERS}; CREATE DATABASE new; USE new; {create}; {TWO_ALTERS}"
+        ))
+        .await;
         db.sql(
             "CREATE TABLE odd (id int, t text CHARSET dec8) PARTITION BY HASH (id) PARTITIONS 3; \
              INSERT INTO odd VALUES (1, 'x'); ALTER TABLE odd COALESCE PARTITION 1",
@@ -60,6 +63,13 @@ async fn values_land_in_the_right_columns_after_alters_and_an_online_schema_chan
             [&rows_of_two_alters()[..], &later].concat(),
             "{flavor:?}"
         );
+        let events = odeon.consume_all("cdc.new.t").await;
+        assert!(
+            events
+                .iter()
+                .map(|event| &event.value["after"])
+                .eq(&rows_of_two_alters())
+        );
         assert_eq!(pipeline.count("definitions_read_again").await, Value::Null);
     }
 }
@@ -82,14 +92,17 @@ async fn unknown_columns_come_from_full_row_metadata_or_else_fail_the_task() {
         db.sql(
             "CREATE TABLE other.m (y year, u tinyint unsigned PRIMARY KEY, g point, l char(2) CHARSET latin1, \
              b binary(2), e enum('é', 'f') CHARSET latin1, s set('x', 'y'), t text, i tinyint); \
-             RENAME TABLE other.m TO m; INSERT INTO m VALUES (2001, 255, NULL, 'é', 'a', 'é', 'y', 'ü', -1); DROP TABLE m",
+             RENAME TABLE other.m TO m; \
+             INSERT INTO m VALUES (2001, 255, NULL, 'é', 'a', 'é', 'y', 'ü', -1); DROP TABLE m",
         )
         .await;
         odeon.resume_connector(NAME).await;
         pipeline.catch_up().await;
         assert_eq!(pipeline.rows("t").await, rows_of_two_alters(), "{flavor:?}");
         let described = pipeline.events("m").await.swap_remove(0);
-        let row = json!({"y": 2001, "u": 255, "g": null, "l": "é", "b": "YQA=", "e": "é", "s": "y", "t": "ü", "i": -1});
+        let row = json!({
+            "y": 2001, "u": 255, "g": null, "l": "é", "b": "YQA=", "e": "é", "s": "y", "t": "ü", "i": -1,
+        });
         assert_eq!(
             (&described.key, &described.value["after"]),
             (&json!({"u": 255}), &row),
@@ -165,7 +178,9 @@ async fn the_schema_change_topic_has_debeziums_records() {
          "autoIncremented": false, "generated": false, "comment": null, "defaultValueExpression": "a",
          "enumValues": ["'a'"]},
     ]);
-    let table = json!({"defaultCharsetName": "utf8mb4", "primaryKeyColumnNames": ["id"], "columns": columns, "comment": null});
+    let table = json!({
+        "defaultCharsetName": "utf8mb4", "primaryKeyColumnNames": ["id"], "columns": columns, "comment": null,
+    });
     assert_eq!(events[6].key, json!({"databaseName": "test"}));
     assert_eq!(
         events[6].value["tableChanges"],

@@ -100,7 +100,11 @@ async fn tls_modes_verify_what_they_promise() {
         let pipeline =
             Pipeline::on(MySql::start_with(flavor, &[], Some(&certificates)).await).await;
         pipeline.db.sql("ALTER USER test REQUIRE SSL").await;
-        let config = |mode: &str, host: &str, ca: &str| json!({"database.ssl.mode": mode, "database.hostname": host, "database.ssl.truststore": ca});
+        let config = |mode: &str, host: &str, ca: &str| {
+            json!({
+                "database.ssl.mode": mode, "database.hostname": host, "database.ssl.truststore": ca,
+            })
+        };
         for (mode, host, ca, problem) in [
             ("disabled", "127.0.0.1", "", "Access denied"),
             ("preferred", "127.0.0.1", "", ""),

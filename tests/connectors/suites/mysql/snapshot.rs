@@ -75,8 +75,8 @@ async fn a_killed_snapshot_shows_its_progress_and_resumes_after_its_last_key() {
         let mut pipeline = Pipeline::start(flavor, &[]).await;
         // The key sorts differently from its bytes, its labels and its value as a signed number.
         let create = format!(
-            "CREATE TABLE t (e enum('z', 'a'), s varchar(9) CHARSET latin1, u bigint unsigned, id int, n int, pad text, \
-             PRIMARY KEY (e, s, u)); INSERT INTO t SELECT 1 + i % 2, ELT(1 + i % 3, 'é', 'F', 'a''\\\\'), \
+            "CREATE TABLE t (e enum('z', 'a'), s varchar(9) CHARSET latin1, u bigint unsigned, id int, n int, \
+             pad text, PRIMARY KEY (e, s, u)); INSERT INTO t SELECT 1 + i % 2, ELT(1 + i % 3, 'é', 'F', 'a''\\\\'), \
              18446744073709551615 - i, i, 0, REPEAT('x', 500) FROM {}",
             numbers(ROWS)
         );

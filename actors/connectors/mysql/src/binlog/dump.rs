@@ -72,13 +72,18 @@ impl Dump {
             let request = [&offset.to_le_bytes()[..], &flags, &id, file.as_bytes()].concat();
             client.send(COM_BINLOG_DUMP, &request).await?;
         }
+        Ok(Self::new(client))
+    }
+
+    /// Reads a dump that has been requested.
+    pub(crate) fn new(mut client: Client) -> Self {
         client.set_timeout(SILENCE_TIMEOUT);
-        Ok(Self {
+        Self {
             client,
             file: FileState::default(),
             payload: None,
             decoder: None,
-        })
+        }
     }
 
     /// Whether the next event has begun to arrive, or does so within `limit`. Cancel safe.
@@ -152,7 +157,7 @@ fn is_too_large(header: &Header) -> bool {
 
 /// The position in the current file, and whether its events have checksums.
 #[derive(Debug, Default)]
-pub(crate) struct FileState {
+pub(super) struct FileState {
     offset: u64,
     has_checksums: bool,
 }
@@ -173,7 +178,7 @@ impl FileState {
     }
 
     /// Verifies an event, which is `bytes` with its header and checksum.
-    pub(crate) fn event(&mut self, header: Header, mut bytes: Bytes) -> Result<RawEvent> {
+    pub(super) fn event(&mut self, header: Header, mut bytes: Bytes) -> Result<RawEvent> {
         let is_truncated = is_too_large(&header);
         if bytes.len() < HEADER_BYTES || (!is_truncated && bytes.len() != header.size as usize) {
             return Err(malformed("an event does not have the size in its header"));

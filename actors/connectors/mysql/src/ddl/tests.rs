@@ -239,7 +239,7 @@ fn a_change_in_statement_format_names_the_tables_that_it_may_change() {
 }
 
 #[test]
-fn a_definition_from_a_later_position_ignores_earlier_statements() {
+fn a_definition_from_a_later_position_ignores_earlier_statements_until_one_creates_the_table() {
     let (mut definitions, name) = (Definitions::default(), TableName::new("d", "t"));
     apply(&mut definitions, &SESSION, CREATE);
     let (expected, table) = (summary(&definitions), definitions.table(&name).cloned());
@@ -251,6 +251,12 @@ fn a_definition_from_a_later_position_ignores_earlier_statements() {
     );
     assert_eq!(summary(&definitions), expected);
     assert_eq!(definitions.table(&TableName::new("d", "u")), None);
+    apply(
+        &mut definitions,
+        &SESSION,
+        "CREATE TABLE t (x int);; ALTER TABLE t ADD y int",
+    );
+    assert_eq!(summary(&definitions), "x INT, y INT");
 }
 
 /// The text pins the stored format.
@@ -300,13 +306,15 @@ fn deep_nesting_is_not_recursed_into() {
     );
 }
 
+const SYNTAX: &[u8] = b"(),'`\\ /*.a0\xc3";
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 500, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn mutated_statements_never_panic(
         (clauses, _) in prop::sample::select(ALTERATIONS),
-        edits in prop::collection::vec((any::<prop::sample::Index>(), prop::sample::select(&b"(),'`\\ /*.a0\xc3"[..])), 1..5),
+        edits in prop::collection::vec((any::<prop::sample::Index>(), prop::sample::select(SYNTAX)), 1..5),
     ) {
         let mut script = format!("{CREATE}; ALTER TABLE t {clauses}").into_bytes();
         for (at, byte) in edits {

@@ -5,8 +5,6 @@ use aws_lc_rs::rsa::{OAEP_SHA1_MGF1SHA1, OaepPublicEncryptingKey, PublicEncrypti
 use odeon_connect::tls::rustls::pki_types::pem::PemObject;
 use odeon_connect::tls::rustls::pki_types::{ServerName, SubjectPublicKeyInfoDer};
 use odeon_connect::{ConnectError, Password, Result};
-use odeon_kernel::SharedClock;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::packets::Packets;
@@ -29,10 +27,7 @@ struct Challenge {
     nonce: Vec<u8>,
 }
 
-pub(super) async fn connect(settings: &Settings, clock: SharedClock) -> Result<Packets> {
-    let socket = TcpStream::connect((settings.host.as_str(), settings.port)).await?;
-    socket.set_nodelay(true)?;
-    let mut packets = Packets::new(Box::new(socket), clock);
+pub(super) async fn log_in(mut packets: Packets, settings: &Settings) -> Result<Packets> {
     let (offered, challenge) = greeting(&packets.message().await?)?;
     let (mode, tls) = settings.tls();
     let is_secure = match mode {

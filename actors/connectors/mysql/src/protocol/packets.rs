@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use odeon_connect::{ConnectError, Result};
-use odeon_kernel::{SharedClock, clock};
+use odeon_connect::{ConnectError, Result, TaskContext};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::connection::io_error;
+use crate::connection::{io_error, within};
 use crate::reader::malformed;
 
 /// The largest row or event that is held in memory.
@@ -17,7 +16,7 @@ const FULL_PACKET: usize = 0xff_ffff;
 const READ_BYTES: usize = 128 << 10;
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
@@ -36,19 +35,19 @@ pub(super) struct Packets {
     unread: usize,
     /// Whether another packet of the same message follows the current one.
     is_continued: bool,
-    clock: SharedClock,
+    task: TaskContext,
     pub(super) timeout: Duration,
 }
 
 impl Packets {
-    pub(super) fn new(stream: Box<dyn Stream>, clock: SharedClock) -> Self {
+    pub(super) fn new(stream: Box<dyn Stream>, task: TaskContext) -> Self {
         Self {
             stream,
             buffer: BytesMut::new(),
             sequence: 0,
             unread: 0,
             is_continued: false,
-            clock,
+            task,
             timeout: DEFAULT_TIMEOUT,
         }
     }
@@ -83,9 +82,9 @@ impl Packets {
             self.stream.write_all(&[&header, message].concat()).await?;
             self.stream.flush().await
         };
-        match clock::timeout(&*self.clock, self.timeout, writing).await {
-            Ok(written) => written.map_err(|error| io_error(&error)),
-            Err(clock::Elapsed) => Err(self.silence()),
+        match within(&self.task, self.timeout, writing).await {
+            Some(written) => written.map_err(|error| io_error(&error)),
+            None => Err(self.silence()),
         }
     }
 
@@ -149,11 +148,11 @@ impl Packets {
         if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 8 {
             self.buffer.reserve(READ_BYTES);
         }
-        match clock::timeout(&*self.clock, limit, self.stream.read_buf(&mut self.buffer)).await {
-            Ok(Ok(0)) => Err(ConnectError::retriable("the server closed the connection")),
-            Ok(Ok(_)) => Ok(true),
-            Ok(Err(error)) => Err(io_error(&error)),
-            Err(clock::Elapsed) => Ok(false),
+        match within(&self.task, limit, self.stream.read_buf(&mut self.buffer)).await {
+            Some(Ok(0)) => Err(ConnectError::retriable("the server closed the connection")),
+            Some(Ok(_)) => Ok(true),
+            Some(Err(error)) => Err(io_error(&error)),
+            None => Ok(false),
         }
     }
 

@@ -29,10 +29,10 @@ pub(super) async fn at_current_position(
         server, options, ..
     } = &*capture;
     // The definitions are read before and after instead of under the lock, which keeps the lock short.
-    let catalog = Server::catalog(client, options, |_| true).await?;
+    let catalog = Server::catalog(client, options).await?;
     let before = server.definitions(client, &catalog, options).await?;
     let position = open(capture, client).await?;
-    let catalog = Server::catalog(client, options, |_| true).await?;
+    let catalog = Server::catalog(client, options).await?;
     let mut tables = server.definitions(client, &catalog, options).await?;
     let is_stable = |name: &TableName| {
         before.get(name).map(|one| &one.table) == tables.get(name).map(|one| &one.table)

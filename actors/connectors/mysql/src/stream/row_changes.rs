@@ -182,7 +182,7 @@ impl Stream<'_> {
             Reader::new(&rows.images),
             Default::default(),
         );
-        self.origin.row = 0;
+        (self.origin.row, self.has_rows) = (0, true);
         while !reader.is_empty() {
             let change = decoder.change(&rows, &mut reader, &mut cells)?;
             let (capture, mut written) = (&mut *self.capture, Events::default());

@@ -21,9 +21,11 @@ impl Stream<'_> {
             self.begin(raw);
             return Ok(());
         }
-        if sql.starts_with(b"XA ROLLBACK") {
-            self.capture.task.count_event("xa_rollbacks", 1);
-            let event = "read the rollback of a prepared XA transaction; any events for its changes remain in the topics";
+        // The server logs rows that it rolls back if the transaction has also changed a table that cannot roll back.
+        if sql.starts_with(b"XA ROLLBACK") || (sql.starts_with(b"ROLLBACK") && self.has_rows) {
+            self.capture.task.count_event("rollbacks_after_events", 1);
+            let event =
+                "read a rollback of changes that the binlog has; their events remain in the topics";
             self.warn(event, &String::from_utf8_lossy(sql));
         }
         let ends = sql == b"COMMIT"
