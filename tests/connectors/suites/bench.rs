@@ -3,12 +3,15 @@
 //! Each run has a worker process of its own. `ODEON_BENCH_ROWS` is the size of the snapshot, and `ODEON_SCHEMAS` sets
 //! `schemas.enable` on both sides. CPU time is the worker's, from the creation of the connector on.
 
+mod database;
+
 use std::fs;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
 use crate::harness::*;
+use database::Database;
 
 const RUN_TIMEOUT: Duration = Duration::from_secs(1_800);
 const ROWS_PER_TRANSACTION: u64 = 100;
@@ -20,36 +23,38 @@ enum Worker {
 }
 
 struct Bench {
-    database: Postgres,
+    database: Database,
     broker: Odeon,
 }
 
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn odeon_alone() {
-    let bench = Bench::start().await;
-    bench.run(Worker::Odeon, rows()).await;
+    for database in [Database::postgres().await, Database::mysql().await] {
+        Bench::start(database)
+            .await
+            .run(Worker::Odeon, rows())
+            .await;
+    }
 }
 
 #[tokio::test]
 #[ignore = "needs servers"]
-async fn beside_debezium() {
-    let bench = Bench::start().await;
-    bench.run(Worker::Odeon, rows() / 10).await;
-    bench.run(Worker::Odeon, rows()).await;
-    bench.run(Worker::Debezium, rows()).await;
+async fn postgres_beside_debezium() {
+    Bench::start(Database::postgres().await)
+        .await
+        .compare()
+        .await;
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn mysql_beside_debezium() {
+    Bench::start(Database::mysql().await).await.compare().await;
 }
 
 fn rows() -> u64 {
     std::env::var("ODEON_BENCH_ROWS").map_or(1_000_000, |rows| rows.parse().unwrap())
-}
-
-/// Inserts the rows with ids in a range, whose ends are SQL expressions.
-fn insert(table: &str, first: &str, last: &str) -> String {
-    format!(
-        "insert into {table} select i, md5(i::text), i % 10000 / 100.0, '2024-01-01Z'::timestamptz + i * interval '1 s',
-            i % 2 = 0 from generate_series({first}, {last}) i"
-    )
 }
 
 /// The user and system time of a process, in seconds.
@@ -64,12 +69,18 @@ fn cpu_seconds(process: &Process) -> f64 {
 }
 
 impl Bench {
-    async fn start() -> Self {
-        let (database, broker) = tokio::join!(Postgres::start(), Odeon::start());
+    async fn start(database: Database) -> Self {
+        let broker = Odeon::start().await;
         println!(
             "\n| Worker | Phase | Rows | Seconds | CPU seconds | Rows per CPU-second | Peak memory so far, MB |"
         );
         Self { database, broker }
+    }
+
+    async fn compare(&self) {
+        self.run(Worker::Odeon, rows() / 10).await;
+        self.run(Worker::Odeon, rows()).await;
+        self.run(Worker::Debezium, rows()).await;
     }
 
     async fn start_worker(&self, kind: Worker, name: &str, url: &str) -> Process {
@@ -122,25 +133,13 @@ impl Bench {
         let name = format!("{kind:?}_{rows}").to_lowercase();
         let (table, database) = (format!("{name}.items"), &self.database);
         // The one row of `marker` is read after those of `items`.
-        let setup = format!(
-            "create schema {name};
-            create table {table} (id bigint primary key, name text, price numeric(10, 2), at timestamptz, paid boolean);
-            create table {name}.marker (id serial primary key);
-            insert into {name}.marker default values; {}",
-            insert(&table, "1", &rows.to_string())
-        );
-        database.sql(&setup).await;
+        database.create(&name, rows).await;
         let url = format!("http://127.0.0.1:{}", free_port());
         let worker = self.start_worker(kind, &name, &url).await;
         let schemas = std::env::var("ODEON_SCHEMAS").unwrap_or_else(|_| "false".to_owned());
-        let own = json!({
-            "schema.include.list": name, "slot.name": name, "errors.retry.delay.max.ms": null,
-            "key.converter.schemas.enable": schemas, "value.converter.schemas.enable": schemas,
-        });
-        let (config, http) = (
-            crate::postgres::config(database.port, own),
-            http_client(None),
-        );
+        let own = json!({"key.converter.schemas.enable": schemas, "value.converter.schemas.enable": schemas});
+        let config = merged(database.config(&name, &self.broker.bootstrap), own);
+        let (prefix, http) = (config["topic.prefix"].as_str().unwrap(), http_client(None));
 
         let (mut markers, mut total) = (0, 0);
         let mut measure = async |phase: &str, rows: u64, writes: Option<String>| {
@@ -148,7 +147,7 @@ impl Bench {
             if let Some(writes) = writes {
                 database.sql(&writes).await;
                 database
-                    .sql(&format!("insert into {name}.marker default values"))
+                    .sql(&format!("insert into {name}.marker values (default)"))
                     .await;
             } else {
                 let path = format!("{url}/connectors/{name}/config");
@@ -158,9 +157,10 @@ impl Bench {
                 assert_eq!(status, 201, "{body}");
             }
             (markers, total) = (markers + 1, total + rows);
-            self.wait_for_records(&format!("pg.{table}"), total).await;
+            self.wait_for_records(&format!("{prefix}.{table}"), total)
+                .await;
             self.broker
-                .consume(&format!("pg.{name}.marker"), markers)
+                .consume(&format!("{prefix}.{name}.marker"), markers)
                 .await;
             let (seconds, cpu) = (start.elapsed().as_secs_f64(), cpu_seconds(&worker) - cpu);
             let (rate, memory) = (
@@ -173,23 +173,14 @@ impl Bench {
         };
         measure("snapshot", rows, None).await;
         let streamed = rows / 2 / ROWS_PER_TRANSACTION * ROWS_PER_TRANSACTION;
-        let small = format!(
-            "do $$ begin for n in {rows}..{} by {ROWS_PER_TRANSACTION} loop {}; commit; end loop; end $$",
-            rows + streamed - 1,
-            insert(&table, "n + 1", &format!("n + {ROWS_PER_TRANSACTION}"))
-        );
+        let small = database.small_transactions(&table, rows, streamed);
         measure("streaming", streamed, Some(small)).await;
         if kind == Worker::Odeon {
-            let large = insert(&table, &format!("-{rows}"), "-1");
+            let large = database.insert(&table, &format!("-{rows}"), rows);
             measure("one transaction", rows, Some(large)).await;
         }
         drop(worker);
-        let cleanup =
-            format!("select pg_drop_replication_slot('{name}'); drop schema {name} cascade");
-        wait_for("the slot to be dropped", async || {
-            database.try_sql(&cleanup).await
-        })
-        .await;
+        database.remove(&name).await;
     }
 
     /// Waits until a topic has about this many records. Its offsets also count the markers of transactions.

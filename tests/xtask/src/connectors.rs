@@ -72,7 +72,7 @@ impl Suite {
             Self::S3 => &[Minio, Server::Pyarrow],
             Self::Mqtt => &[Mosquitto],
             Self::Servers => &[Postgres, MySql, MariaDb, Minio, Mosquitto],
-            Self::Bench => &[Postgres, Server::Debezium],
+            Self::Bench => &[Postgres, MySql, Server::Debezium],
             Self::Chaos => &[Postgres, MySql, Sysbench, OpenSearch, Minio],
         }
     }
