@@ -295,3 +295,29 @@ async fn an_oversized_message_fails_the_task_or_becomes_a_dead_letter() {
     assert_eq!(odeon.consume("dead", 1).await[0].key, "sensors/large");
     wait_logged(&broker, "Received PUBACK from", 2).await;
 }
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn a_lost_session_does_not_stop_a_task_that_only_warns_or_has_a_clean_session() {
+    let (mut broker, odeon) = start(&[]).await;
+    subscribe(
+        &odeon,
+        config(
+            broker.port,
+            json!({"mqtt.behavior.on.lost.session": "warn"}),
+        ),
+    )
+    .await;
+    let clean = json!({"mqtt.clean.session.enabled": "true", "kafka.topic": "clean"});
+    odeon.create("clean", config(broker.port, clean)).await;
+    wait_until("the clean subscription", async || {
+        !odeon.offsets("clean").await.is_empty()
+    })
+    .await;
+    broker.restart().await;
+    // A retained message reaches the tasks whenever they subscribe again.
+    publish_with(&broker, "sensors/a", "0\n", &["-q", "1", "-r"]);
+    wait_all_below(&odeon, 1).await;
+    assert_eq!(numbers(&odeon.consume("clean", 1).await), [0]);
+    assert_eq!(odeon.log().matches("lost the source's session").count(), 1);
+}

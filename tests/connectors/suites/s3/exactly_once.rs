@@ -180,3 +180,29 @@ async fn an_object_with_other_records_fails_the_task_and_is_kept() {
     );
     assert_eq!(stored_ids(&minio).await, [0, 1, 2, 77]);
 }
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn open_objects_are_written_once_after_their_partitions_move() {
+    let (minio, odeon) = start().await;
+    odeon.create_topic("t", 4).await;
+    let record = |(index, (key, value)): (i32, (Value, Value))| {
+        Record::to("t")
+            .partition(index % 4)
+            .key(key.to_string())
+            .value(value.to_string())
+    };
+    // Each partition commits 10 records, and then has 5 in open objects.
+    odeon
+        .produce_records((0..).zip(numbered(0..60)).map(record))
+        .await;
+    let sink = |tasks| by_group(&minio.url, json!({"flush.size": "10", "tasks.max": tasks}));
+    odeon.create("sink", sink("1")).await;
+    wait_committed(&odeon, "sink", 40).await;
+    odeon.create("sink", sink("3")).await;
+    odeon
+        .produce_records((0..).zip(numbered(60..80)).map(record))
+        .await;
+    wait_committed(&odeon, "sink", 80).await;
+    assert_stored_once(&minio, 0..80).await;
+}

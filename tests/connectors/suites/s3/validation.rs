@@ -69,6 +69,8 @@ async fn validation_names_what_is_wrong() {
             "format.class",
             "Avro",
         ),
+        // MinIO has no key service, so this shows that it gets the header.
+        (json!({"s3.ssea.name": "AES256"}), "s3.ssea.name", "KMS"),
         (
             json!({"schema.compatibility": "FULL"}),
             "schema.compatibility",

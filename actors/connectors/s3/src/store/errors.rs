@@ -137,3 +137,45 @@ pub(super) fn elements<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = 
     xml.split('<')
         .filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('>'))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::tests::config;
+
+    #[test]
+    fn a_response_is_attributed_to_a_key_and_its_text_is_shortened() {
+        let explainer = Explainer::new(&config(&[]), "http://store/lake");
+        let long = "\u{1b}[2J".repeat(1_000);
+        for (code, message, key) in [
+            (
+                "NotImplemented",
+                "Server side encryption specified but KMS is not configured",
+                "s3.ssea.name",
+            ),
+            (
+                "AuthorizationHeaderMalformed",
+                "the region is wrong",
+                "s3.region",
+            ),
+            ("SlowDown", &long, ""),
+        ] {
+            let source = format!(
+                "status code: 400: <Error><Code>{code}</Code><Message>{message}</Message></Error>"
+            );
+            let error = object_store::Error::Generic {
+                store: "S3",
+                source: source.into(),
+            };
+            let explained = explainer.explain("s3:PutObject", &Path::from("a"), &error);
+            assert_eq!(explained.key, key);
+            let text = explained.message;
+            assert!(
+                text.contains(&format!("(400 {code} "))
+                    && text.len() < 500
+                    && !text.contains('\u{1b}'),
+                "{text}"
+            );
+        }
+    }
+}
