@@ -6,6 +6,7 @@ use crate::{Key, Windowed};
 
 /// Reads bytes as keys, as a stored row, and as the metadata of an offset. Nothing may panic.
 pub fn decode(data: &[u8]) {
+    crate::runtime::fuzz_group(data);
     _ = Windowed::<(String, (i64, bool))>::decode(data);
     _ = window_key::<(Vec<u8>, u16)>(data);
     _ = timed_value::<(KeyBytes<String>, serde_json::Value)>(data);

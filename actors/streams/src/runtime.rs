@@ -33,6 +33,7 @@ mod tree;
 
 pub use application::Application;
 pub use config::{Config, Guarantee, StartFrom};
+pub(crate) use group::fuzz as fuzz_group;
 pub use queries::{Answer, Found, StoreHandle};
 pub use reset::{ResetPlan, ResetTo};
 pub use status::{Phase, Status, TaskStatus};

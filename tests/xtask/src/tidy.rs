@@ -61,7 +61,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("odeon-connect-search", &["connect"]),
     ("odeon-connect-s3", &["connect"]),
     ("odeon-connect-mqtt", &["connect"]),
-    ("odeon-streams", &["client", "kernel", "model"]),
+    ("odeon-streams", &["client", "kernel"]),
     (
         "odeon-gateway",
         &[

@@ -31,6 +31,17 @@ impl Plan {
         let mut graph = self.graph();
         graph.check_name("the name", name);
         let id = graph.external_topic(&topic.name);
+        if graph
+            .description
+            .stores
+            .iter()
+            .any(|store| store.topic == id)
+        {
+            let topic = &topic.name;
+            graph.mistake(format!(
+                "topic {topic} has two global tables; define one and use the handle twice"
+            ));
+        }
         let store = graph.add_store(name, id, "global".to_owned(), None);
         graph.expose::<K, V>(store, QueryKind::KeyValue);
         graph.description.stores[store].global = Some(Arc::new(topic.clone()));

@@ -16,7 +16,7 @@ use super::layout::Layout;
 use super::memory::Budget;
 use super::reader::Subscribe;
 use super::state::{Committed, StateSpec, TaskState};
-use super::{Config, Phase, Status, TaskStatus};
+use super::{Config, Status, TaskStatus};
 use crate::{Error, TaskId, Topology};
 
 /// What does not depend on the topics.
@@ -256,8 +256,7 @@ impl Instance {
     pub(super) fn report(&self, task: TaskId, change: impl FnOnce(&mut TaskReport)) {
         let acceptable = self.config().acceptable_lag;
         let summary = |report: &TaskReport| {
-            let is_warm = report.status.phase == Phase::Standby
-                && report.status.lag.is_some_and(|lag| lag <= acceptable);
+            let is_warm = report.status.is_warm(acceptable);
             (
                 report.status.phase,
                 report.lease,

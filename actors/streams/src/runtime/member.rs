@@ -338,7 +338,7 @@ impl Member {
             .sum::<usize>()
             < instance.slots.len();
         if !self.grant.release.is_empty() {
-            let ending = instance
+            let ending: Vec<TaskId> = instance
                 .assignment
                 .borrow()
                 .active
@@ -346,7 +346,7 @@ impl Member {
                 .filter(|one| one.1.is_ending)
                 .map(|one| *one.0)
                 .collect();
-            let ending: Vec<TaskId> = ending;
+
             let released = instance
                 .until_reports(|reports| ending.iter().all(|id| reports[id].lease.is_none()));
             instance
@@ -360,15 +360,13 @@ impl Member {
         let has_warmed_up = async {
             instance.sleep(WARMUP_PAUSE).await;
             let acceptable = instance.config().acceptable_lag;
-            let is_warm = |status: &super::TaskStatus| {
-                status.phase == Phase::Standby && status.lag.is_some_and(|lag| lag <= acceptable)
-            };
+
             instance
                 .until_reports(|reports| {
                     warmups
                         .iter()
                         .filter_map(|id| reports.get(id))
-                        .any(|one| is_warm(&one.status))
+                        .any(|one| one.status.is_warm(acceptable))
                 })
                 .await;
         };

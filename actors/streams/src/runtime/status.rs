@@ -58,6 +58,13 @@ pub struct TaskStatus {
     pub held_until: Option<i64>,
 }
 
+impl TaskStatus {
+    /// Whether it is a copy that lags little enough to take the task over.
+    pub(super) fn is_warm(&self, acceptable_lag: u64) -> bool {
+        self.phase == Phase::Standby && self.lag.is_some_and(|lag| lag <= acceptable_lag)
+    }
+}
+
 /// The status of an instance. Counts start again when the number of partitions of a topic changes.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]

@@ -10,7 +10,7 @@ use odeon_kernel::locks;
 use redb::ReadableTable;
 
 use super::changes::{Changes, ROW_BYTES, SmallBytes};
-use super::file::{FileError, Snapshot, guarded};
+use super::file::{FileError, Snapshot, Table, guarded};
 use crate::engine::{Bundle, RowChange, Stores};
 use crate::{Error, StoreId, TopicId};
 
@@ -110,7 +110,7 @@ impl Committed {
     fn read<T>(
         &self,
         store: StoreId,
-        read: impl FnOnce(&super::file::Table) -> Result<T, FileError>,
+        read: impl FnOnce(&Table) -> Result<T, FileError>,
     ) -> Result<T, Error> {
         let Some((name, table)) = self.snapshot.get(&store) else {
             return Err(Error::Runtime(
@@ -155,7 +155,7 @@ impl Committed {
                     rows.map(|(key, value)| Ok((copy(key), value.as_deref().map(copy)))),
                 ));
             }
-            if let Some(table) = table {
+            if let Some(table) = table.reaching(from) {
                 layers.push(Box::new(table.range(range)?.map(|row| {
                     let (key, value) = row?;
                     Ok((copy(key.value()), Some(copy(value.value()))))
@@ -209,7 +209,7 @@ impl Stores for Committed {
         {
             return Ok(value.as_deref().map(copy));
         }
-        self.read(store, |table| match table {
+        self.read(store, |table| match table.reaching(key) {
             Some(table) => Ok(table.get(key)?.map(|value| copy(value.value()))),
             None => Ok(None),
         })

@@ -21,8 +21,22 @@ const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const CHECKPOINT: &str = "checkpoint";
 
 type Raw = &'static [u8];
-/// A store's rows as of the last checkpoint. `None` if it has none.
-pub(super) type Table = Option<ReadOnlyTable<Raw, Raw>>;
+
+/// A store's rows as of the last checkpoint.
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    /// With the last key. `None` if there are no rows.
+    rows: Option<(ReadOnlyTable<Raw, Raw>, Vec<u8>)>,
+}
+
+impl Table {
+    /// Returns the rows unless all of them are before `key`. Windows and joins mostly read recent times, which are.
+    pub(super) fn reaching(&self, key: &[u8]) -> Option<&ReadOnlyTable<Raw, Raw>> {
+        let (rows, last) = self.rows.as_ref()?;
+        (key <= &last[..]).then_some(rows)
+    }
+}
+
 /// The name and the rows of each store.
 pub(super) type Snapshot = BTreeMap<StoreId, (String, Table)>;
 
@@ -163,9 +177,17 @@ impl StateFile {
             let transaction = self.database.begin_read()?;
             let mut snapshot = Snapshot::new();
             for (store, name) in stores(logs) {
-                let table = match transaction.open_table(TableDefinition::new(&table_name(name))) {
-                    Err(TableError::TableDoesNotExist(_)) => None,
-                    table => Some(table?),
+                let table = match transaction
+                    .open_table(TableDefinition::<Raw, Raw>::new(&table_name(name)))
+                {
+                    Err(TableError::TableDoesNotExist(_)) => Table::default(),
+                    rows => {
+                        let rows = rows?;
+                        let last = rows.last()?.map(|(key, _)| key.value().to_vec());
+                        Table {
+                            rows: last.map(|last| (rows, last)),
+                        }
+                    }
                 };
                 snapshot.insert(store, (name.to_owned(), table));
             }
