@@ -116,9 +116,13 @@ fn build(target: &str) -> Result<()> {
     cargo.current_dir(folder(""));
     cargo.env("RUSTFLAGS", COVERAGE.join(" "));
     cargo.args(["build", "--release", "--target", &host()?, "--bin", target]);
-    if target == "connection" {
-        cargo.args(["--features", "node"]);
-    }
+    let features = match target {
+        "connection" => "node",
+        "jdbc_url" | "mqtt_frames" | "mysql" | "postgres" | "s3_path_format" => "connectors",
+        "streams" => "streams",
+        _ => "",
+    };
+    cargo.args(["--features", features]);
     cargo.arg("--target-dir").arg(sh::target().join("fuzz"));
     sh::run(&mut cargo)
 }
