@@ -280,7 +280,8 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
         let mut graph = self.plan.graph();
         let Some(store) = store else {
             graph.mistake(format!(
-                "`expire_after` needs a table with a key-value store; call `materialize` on the table derived from {name}"
+                "`expire_after` needs a table with a key-value store; call `materialize` \
+                 on the table derived from {name}"
             ));
             return self;
         };
