@@ -203,6 +203,10 @@ impl Snapshot<'_> {
                 self.write(row, mark).await?;
             }
         }
+        // If the first table is empty, Debezium marks no row as the first.
+        if number == 1 && starts_table {
+            self.marker = SnapshotMarker::new(true);
+        }
         Ok(())
     }
 

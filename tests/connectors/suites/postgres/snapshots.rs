@@ -201,3 +201,15 @@ async fn a_snapshot_honours_the_publications_columns_and_row_filter() {
         ["r {id:20,shown:2}", "c {id:21,shown:4}"]
     );
 }
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn no_row_is_marked_as_the_first_if_the_first_table_is_empty() {
+    let setup = "create table a (id int primary key); create table b (like a including all);
+        create table c (like a including all); insert into b values (1), (2)";
+    let (database, odeon) = start(setup).await;
+    odeon.create("pg", config(database.port, json!({}))).await;
+    let events = odeon.consume("pg.public.b", 2).await;
+    let marks = [0, 1].map(|index| &events[index].value["source"]["snapshot"]);
+    assert_eq!(marks, ["first_in_data_collection", "last"]);
+}
