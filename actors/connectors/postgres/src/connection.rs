@@ -5,13 +5,18 @@ use std::time::Duration;
 
 use odeon_connect::tls::{TlsOptions, Verification, rustls};
 use odeon_connect::{ConnectError, Password, Result, TaskContext};
-use odeon_kernel::clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{Client, config};
 use tokio_postgres_rustls::MakeRustlsConnect;
+
+use crate::timeout::within;
+
+/// How long a connection is idle before TCP probes it, which also keeps firewalls from forgetting it.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 
 /// Whether a connection uses TLS, and what it verifies: libpq's `sslmode`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -107,14 +112,15 @@ impl Settings {
         let connecting = async {
             let socket = TcpStream::connect((&*self.host, self.port)).await?;
             socket.set_nodelay(true)?;
-            odeon_kernel::socket::keep_alive(&socket)?;
+            SockRef::from(&socket)
+                .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE))?;
             log_in(socket).await
         };
         let limit = self.connect_timeout;
-        let result = clock::timeout(&**task.clock(), limit, Box::pin(connecting)).await;
+        let result = within(task, limit, Box::pin(connecting)).await;
         let timed_out = || ConnectError::retriable(format!("no response within {limit:?}"));
         let (host, port) = (&self.host, self.port);
-        let result = result.unwrap_or_else(|_| Err(timed_out()));
+        let result = result.unwrap_or_else(|| Err(timed_out()));
         result.map_err(|error| {
             context(
                 &format!("failed to connect to PostgreSQL at {host}:{port}"),
@@ -146,7 +152,11 @@ pub async fn connect(settings: &Settings, task: &TaskContext) -> Result<Client> 
     };
     let (client, connection) = settings.open(task, log_in).await?;
     // An error of the connection also reaches the client's calls.
-    odeon_kernel::spawn(async move { drop(connection.await) });
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a connector has its own runtime, which ends with its task"
+    )]
+    tokio::spawn(connection);
     Ok(client)
 }
 

@@ -29,6 +29,7 @@ mod stream;
 mod table;
 #[cfg(test)]
 mod tests;
+mod timeout;
 mod types;
 mod values;
 

@@ -154,7 +154,8 @@ pub(crate) fn plan(
         (Autocreate::Disabled, None) => {
             let tables = list(tops.iter().map(|table| &table.name));
             let message = format!(
-                "publication {name} does not exist and {MODE_KEY} is disabled; run CREATE PUBLICATION {name} FOR TABLE {tables}"
+                "publication {name} does not exist and {MODE_KEY} is disabled; \
+                 run CREATE PUBLICATION {name} FOR TABLE {tables}"
             );
             return Err(ConfigError::new("publication.name", message));
         }

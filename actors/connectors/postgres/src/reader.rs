@@ -6,7 +6,6 @@ use std::sync::Arc;
 use odeon_connect::data::{Field, Struct, Text};
 use odeon_connect::{ConnectError, Record, Result, Schema, SourceBatch, TaskContext, Value};
 use odeon_connect_cdc::{Emitter, Events, Origin, SnapshotMark, SnapshotMode, SnapshotPosition};
-use odeon_kernel::watch;
 use tokio::sync::mpsc;
 
 use crate::catalog::{self, ColumnInfo, Server, TableName};
@@ -41,8 +40,9 @@ pub(crate) struct Reader {
     pub(crate) events: Events,
     pub(crate) position: Position,
     pub(crate) batches: mpsc::Sender<SourceBatch>,
-    /// The last position that the worker has committed in this run.
-    pub(crate) commits: watch::Receiver<Option<Lsn>>,
+    /// The positions that the worker commits, and the last that was taken from there.
+    pub(crate) commits: mpsc::UnboundedReceiver<Lsn>,
+    pub(crate) committed: Lsn,
     owner: String,
     database: Text,
 }
@@ -72,7 +72,7 @@ impl Reader {
         options: Options,
         task: &TaskContext,
         batches: mpsc::Sender<SourceBatch>,
-        commits: watch::Receiver<Option<Lsn>>,
+        commits: mpsc::UnboundedReceiver<Lsn>,
     ) -> Result<(Self, Session, Start)> {
         let stored = task.position(&options.common.partition());
         let stored = stored.map(Position::read).transpose()?;
@@ -103,6 +103,7 @@ impl Reader {
             position: Position::default(),
             batches,
             commits,
+            committed: Lsn::default(),
             owner,
         };
         let start = match (&stored, reader.options.streams()) {
@@ -210,7 +211,7 @@ impl Reader {
         self.flush().await?;
         // A successor recognises this task's session by the stored owner, so that is committed first.
         if !is_owner_stored {
-            drop(self.commits.wait_for(Option::is_some).await);
+            self.committed = self.commits.recv().await.unwrap_or_default();
         }
         if self.position.snapshot.is_some() {
             snapshot::run(&mut self, &mut session).await?;
@@ -259,6 +260,14 @@ impl Reader {
         Session::connect(&self.options.connection, &self.task, mode, &application).await
     }
 
+    /// The last position that the worker has committed in this run.
+    pub(crate) fn last_committed(&mut self) -> Lsn {
+        while let Ok(lsn) = self.commits.try_recv() {
+            self.committed = lsn;
+        }
+        self.committed
+    }
+
     /// Takes the batch, with the position after it.
     pub(crate) fn take_batch(&mut self) -> SourceBatch {
         let mut batch = std::mem::take(&mut self.events).batch;
@@ -268,6 +277,8 @@ impl Reader {
 
     /// Hands the batch to the worker, and waits if the worker is behind.
     pub(crate) async fn flush(&mut self) -> Result<()> {
+        // This keeps the channel short during a long snapshot.
+        self.last_committed();
         let batch = self.take_batch();
         Ok(self.batches.send(batch).await?)
     }

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use odeon_connect::{ConnectError, Result, TaskContext};
-use odeon_kernel::{SharedClock, clock};
 use postgres_protocol::message::frontend;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -17,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 pub(crate) use self::frames::{Frames, MAX_MESSAGE_BYTES, Message, Notice};
 use crate::connection::{self, Settings};
 use crate::pgoutput::{self, Cell};
+use crate::timeout::within;
 
 /// How long the server may be silent during a query of the catalog.
 pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_secs(60);
@@ -36,7 +36,7 @@ pub(crate) enum Mode {
 pub(crate) struct Session {
     socket: Box<dyn Socket>,
     frames: Frames,
-    clock: SharedClock,
+    task: TaskContext,
     /// How long [`Self::next`] and [`Self::send`] wait for the server.
     pub(crate) timeout: Duration,
 }
@@ -53,7 +53,7 @@ impl Session {
             let mut session = Self {
                 socket: login::negotiate_tls(socket, settings).await?,
                 frames: Frames::default(),
-                clock: task.clock().clone(),
+                task: task.clone(),
                 timeout: CATALOG_TIMEOUT,
             };
             login::log_in(&mut session, settings, mode, application).await?;
@@ -86,9 +86,9 @@ impl Session {
             if let Some(message) = self.buffered()? {
                 return Ok(message);
             }
-            let (clock, limit) = (self.clock.clone(), self.timeout);
-            let filled = clock::timeout(&*clock, limit, self.fill()).await;
-            filled.map_err(|_| silent(limit))??;
+            let (task, limit) = (self.task.clone(), self.timeout);
+            let filled = within(&task, limit, self.fill()).await;
+            filled.ok_or_else(|| silent(limit))??;
         }
     }
 
@@ -104,8 +104,8 @@ impl Session {
             socket.write_all(&message).await?;
             socket.flush().await
         };
-        let sent = clock::timeout(&*self.clock, self.timeout, sending).await;
-        sent.map_err(|_| silent(self.timeout))?
+        let sent = within(&self.task, self.timeout, sending).await;
+        sent.ok_or_else(|| silent(self.timeout))?
             .map_err(|error| lost(&error))
     }
 

@@ -6,21 +6,23 @@
 use std::time::Duration;
 
 use odeon_connect::{Access, ConfigError, ConnectError, Result, Source, SourceBatch, TaskContext};
-use odeon_kernel::{SharedClock, TaskGuard, clock, watch};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 use crate::config::Config;
 use crate::position::{Lsn, Position};
 use crate::reader::Reader;
+use crate::timeout::within;
 
 /// How long a poll waits for a batch. The worker reports commits between polls.
 const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 
 pub(crate) struct PostgresSource {
     batches: mpsc::Receiver<SourceBatch>,
-    committed: watch::Sender<Option<Lsn>>,
-    reader: TaskGuard<Result<()>>,
-    clock: SharedClock,
+    committed: mpsc::UnboundedSender<Lsn>,
+    /// One task, which ends when this is dropped.
+    running: JoinSet<Result<()>>,
+    task: TaskContext,
 }
 
 impl Source for PostgresSource {
@@ -50,22 +52,29 @@ impl Source for PostgresSource {
         }
         // One batch waits here while the next is read, which bounds the memory.
         let (sender, batches) = mpsc::channel(1);
-        let (committed, commits) = watch::channel(None);
+        let (committed, commits) = mpsc::unbounded_channel();
         let (reader, session, start) = Reader::open(options, task, sender, commits).await?;
+        let mut running = JoinSet::new();
+        running.spawn(Box::pin(reader.run(session, start)));
         Ok(Self {
             batches,
             committed,
-            reader: TaskGuard::spawn(reader.run(session, start)),
-            clock: task.clock().clone(),
+            running,
+            task: task.clone(),
         })
     }
 
     async fn poll(&mut self) -> Result<SourceBatch> {
-        match clock::timeout(&*self.clock, POLL_TIMEOUT, self.batches.recv()).await {
-            Ok(Some(batch)) => Ok(batch),
-            Err(clock::Elapsed) => Ok(SourceBatch::new()),
-            Ok(None) => {
-                let error = self.reader.join().await.and_then(Result::err);
+        match within(&self.task, POLL_TIMEOUT, self.batches.recv()).await {
+            Some(Some(batch)) => Ok(batch),
+            None => Ok(SourceBatch::new()),
+            Some(None) => {
+                let error = self
+                    .running
+                    .join_next()
+                    .await
+                    .transpose()?
+                    .and_then(Result::err);
                 Err(error.unwrap_or_else(|| {
                     ConnectError::retriable("the PostgreSQL reader has stopped")
                 }))
@@ -75,8 +84,10 @@ impl Source for PostgresSource {
 
     async fn committed(&mut self, positions: &[odeon_connect::Position]) -> Result<()> {
         if let Some(position) = positions.last() {
-            self.committed
-                .send_replace(Some(Position::read(&position.offset)?.commit));
+            // If the reader has stopped, the next poll reports why.
+            _ = self
+                .committed
+                .send(Position::read(&position.offset)?.commit);
         }
         Ok(())
     }

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use odeon_connect::{ConnectError, Result};
 use odeon_connect_cdc::{Change, Events, SnapshotMark};
-use odeon_kernel::clock;
 
 use crate::catalog::{self, TableName};
 use crate::connection::{context, quote};
@@ -18,6 +17,7 @@ use crate::reader::{Place, Reader, sequence};
 use crate::session::{CATALOG_TIMEOUT, Message, Mode, Notice, Session, silent};
 use crate::slot::{self, Slot};
 use crate::table::{CapturedTable, relation_columns};
+use crate::timeout::within;
 
 /// How often a position is committed while no captured table changes.
 const POSITION_INTERVAL: Duration = Duration::from_secs(1);
@@ -162,7 +162,7 @@ impl Stream {
                     permit?.send(batch);
                     (self.has_moved, self.due.position) = (false, self.now() + POSITION_INTERVAL);
                 }
-                changed = self.reader.commits.changed() => changed?,
+                Some(lsn) = self.reader.commits.recv() => self.reader.committed = lsn,
                 () = clock.sleep(tick) => {
                     if !is_full && self.now() - heard > self.session.timeout {
                         return Err(silent(self.session.timeout));
@@ -179,7 +179,7 @@ impl Stream {
     /// The periodic steps: status messages, heartbeats, the lag, and closing the idle connection.
     async fn maintain(&mut self, status_interval: Duration) -> Result<()> {
         let now = self.now();
-        let committed = self.reader.commits.borrow_and_update().unwrap_or_default();
+        let committed = self.reader.last_committed();
         let is_status_due = now >= self.due.status;
         if is_status_due {
             self.due.status = now + status_interval;
@@ -201,8 +201,8 @@ impl Stream {
         }
         if self.reader.events.is_full() && now >= self.due.lag {
             // The lag is not worth stopping for.
-            let clock = self.reader.task.clock().clone();
-            drop(clock::timeout(&*clock, LAG_TIMEOUT, Box::pin(self.measure_lag())).await);
+            let task = self.reader.task.clone();
+            drop(within(&task, LAG_TIMEOUT, Box::pin(self.measure_lag())).await);
             self.due.lag = self.now() + LAG_INTERVAL;
         }
         if let Some((catalog, _)) = self.catalog.take_if(|(_, used)| now > *used + CATALOG_IDLE) {
