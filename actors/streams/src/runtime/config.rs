@@ -249,7 +249,8 @@ impl Config {
 
     /// Sets the size of the largest output record or state row, in bytes (`max.request.size`). The topics'
     /// `max.message.bytes` must allow it too. Default: 1 MiB.
-    pub fn max_record_bytes(self, max_record_bytes: usize) -> Self {
+    pub fn max_record_bytes(mut self, max_record_bytes: usize) -> Self {
+        self.engine.max_record_bytes = max_record_bytes;
         Self {
             max_record_bytes,
             ..self
