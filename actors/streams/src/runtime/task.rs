@@ -7,12 +7,14 @@
 mod active;
 mod follower;
 mod processing;
+mod thread;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-use odeon_kernel::locks;
+use odeon_kernel::{Blocking, locks};
 
 use self::follower::Follower;
+use self::thread::Thread;
 use super::Phase;
 use super::instance::{Assignment, Instance};
 use super::state::{StateSpec, TaskState};
@@ -44,9 +46,32 @@ struct Stored {
     /// `None` for the global tables.
     task: Option<TaskId>,
     spec: Arc<StateSpec>,
+    /// Set while a state with stores is open, outside simulations.
+    thread: Mutex<Option<Thread>>,
 }
 
 impl Stored {
+    /// Starts without the state that a previous run left open: after a failure, only the file is trusted.
+    async fn new(instance: Arc<Instance>, task: Option<TaskId>, spec: StateSpec) -> Self {
+        let stored = Self {
+            instance,
+            task,
+            spec: Arc::new(spec),
+            thread: Mutex::default(),
+        };
+        stored.with_slot(|slot| *slot = None).await;
+        stored
+    }
+
+    /// If the system has no thread to give, the work stays on the blocking pool.
+    fn start_thread(&self) {
+        let mut thread = locks::lock(&self.thread);
+        let is_real = matches!(self.instance.context.seams.blocking, Blocking::Pool);
+        if thread.is_none() && is_real && !self.spec.logs.is_empty() {
+            *thread = Thread::start(format!("task {}", self.spec.name)).ok();
+        }
+    }
+
     /// Runs blocking work on the slot. If the caller is cancelled, the next work waits for this one.
     async fn with_slot<T: Send + 'static>(
         &self,
@@ -55,12 +80,11 @@ impl Stored {
         let mut slot = Arc::clone(&self.instance.slot(self.task).state)
             .lock_owned()
             .await;
-        self.instance
-            .context
-            .seams
-            .blocking
-            .run(move || work(&mut slot))
-            .await
+        let (work, thread) = (move || work(&mut slot), locks::lock(&self.thread).clone());
+        match thread {
+            Some(thread) => thread.run(work).await,
+            None => self.instance.context.seams.blocking.run(work).await,
+        }
     }
 
     /// Runs blocking work on the state, which it opens if necessary. The work also gets the time.
@@ -76,12 +100,8 @@ impl Stored {
                 now,
             ),
         };
+        self.start_thread();
         self.with_slot(work).await
-    }
-
-    /// Closes the state without a checkpoint: after a failure, only the file is trusted.
-    async fn forget(&self) {
-        self.with_slot(|slot| *slot = None).await;
     }
 
     /// Writes a checkpoint and closes the state. Returns the positions of its file, if it has one.
@@ -96,7 +116,9 @@ impl Stored {
             state.checkpoint(now)?;
             Ok(state.positions().to_vec())
         };
-        self.with_slot(work).await
+        let positions = self.with_slot(work).await;
+        *locks::lock(&self.thread) = None;
+        positions
     }
 
     fn set_readable(&self, is_readable: bool) {
@@ -114,12 +136,7 @@ impl Stored {
 }
 
 pub(super) async fn run(instance: Arc<Instance>, id: TaskId, spec: StateSpec) -> Result<(), Error> {
-    let stored = Stored {
-        instance: Arc::clone(&instance),
-        task: Some(id),
-        spec: Arc::new(spec),
-    };
-    stored.forget().await;
+    let stored = Stored::new(Arc::clone(&instance), Some(id), spec).await;
     instance.report(id, |report| report.lease = None);
     let outcome = follow_assignment(&stored, id).await;
     if let Err(error) = &outcome {
@@ -216,11 +233,5 @@ pub(super) async fn run_global(instance: Arc<Instance>, spec: StateSpec) -> Resu
         return Ok(());
     }
     instance.global_lag.send_replace(1);
-    let stored = Stored {
-        instance,
-        task: None,
-        spec: Arc::new(spec),
-    };
-    stored.forget().await;
-    follow(&stored).await
+    follow(&Stored::new(instance, None, spec).await).await
 }
