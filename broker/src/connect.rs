@@ -3,12 +3,10 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use odeon_connect::{Properties, Worker, WorkerConfig};
-use odeon_console::ConnectRest;
+use odeon_console::{ConnectRest, PortSecurity};
 use odeon_gateway::Listening;
-use odeon_gateway::http::HttpAccess;
 use odeon_kernel::Slot;
 use odeon_kernel::supervisor::{ChildSpec, Restart, SupervisorOptions};
 use odeon_model::config::HostPort;
@@ -45,7 +43,7 @@ impl Rest {
         Self::At(HostPort { host, port })
     }
 
-    /// Opens the socket. `has_login` is whether the node's own users must log in.
+    /// Opens the socket. `has_login` is whether clients need a node's login or a certificate.
     pub(crate) async fn bind(
         &self,
         config: &WorkerConfig,
@@ -119,13 +117,13 @@ pub(crate) fn worker_name(address: SocketAddr) -> String {
 /// The supervisor `Connect`, with the HTTP server if there is a socket.
 pub(crate) fn child_spec(
     worker: &Worker,
-    rest: Option<Listening>,
-    access: Option<Arc<HttpAccess>>,
+    rest: Option<(Listening, PortSecurity)>,
     options: &SupervisorOptions,
 ) -> ChildSpec {
     let (served, clock) = (worker.clone(), options.clock.clone());
     worker.child_spec(options, move || {
-        let arguments = (rest.as_ref()?.socket(), served.clone(), access.clone());
+        let (listening, security) = rest.as_ref()?;
+        let arguments = (listening.socket(), served.clone(), security.clone());
         let slot = Slot::new(clock.clone());
         Some(ChildSpec::actor(
             "Rest",

@@ -8,7 +8,6 @@ pub mod cli;
 mod connect;
 mod connectors;
 mod defaults;
-mod https;
 #[cfg(any(test, doctest))]
 mod manual;
 mod node;

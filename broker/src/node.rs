@@ -243,7 +243,7 @@ impl Node {
         let startup = health::Startup::new(&clock);
         let starting_console = console.as_ref().map(|console| startup.serve(console));
         let stored = start::inspect(&config, &disk, blocking).await?;
-        let tls = tls::load(&config, &clock, blocking).await?;
+        let tls = tls::load(&config, &clock, &authorization.audit, blocking).await?;
         let system = SystemRuntime::start(system)?;
         // The process's life in the cluster and in the mesh are one.
         let incarnation_id = Uuid::from_random(rng.bytes16());

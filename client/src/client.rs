@@ -20,7 +20,7 @@ use crate::{
 
 mod asking;
 mod config;
-mod properties;
+pub(crate) mod properties;
 mod replicas;
 
 pub(crate) use asking::found;

@@ -36,6 +36,8 @@ mod consumer;
 mod coordinator;
 mod delivery;
 mod error;
+#[doc(hidden)]
+pub mod https;
 pub mod membership;
 mod metadata;
 mod offsets;
@@ -81,6 +83,8 @@ pub use producer::{
     Acks, Deliveries, Delivery, Produce, Producer, ProducerActor, ProducerConfig, ProducerMetrics,
     Record, RecordMetadata, RecordRef, Transaction, TransactionalConfig, TransactionalProducer,
 };
+#[doc(hidden)]
+pub use security::TokenEndpoint;
 pub use security::{ClientCertificate, Sasl, TlsConfig};
 
 /// The former name of [`RecordMetadata`].

@@ -9,6 +9,9 @@ use std::sync::Arc;
 pub(crate) use odeon_sasl::scram::ScramHash;
 
 mod stores;
+pub(crate) mod token_endpoint;
+
+pub use token_endpoint::TokenEndpoint;
 
 /// TLS configuration (`security.protocol=SSL`, or `SASL_SSL` together with [`Sasl`]). A broker's certificate
 /// must be valid for the host name that the client connects to. For PKCS#12 and JKS stores, see

@@ -15,7 +15,6 @@ mod worker;
 
 pub(crate) use clients::{ConsumerKeys, ProducerKeys};
 pub(crate) use connector::ConnectorConfig;
-pub(crate) use security::SecurityKeys;
 pub(crate) use topic_creation::TopicCreation;
 #[cfg(test)]
 pub(crate) use worker::WorkerKeys;

@@ -44,6 +44,8 @@ pub use plugin::Plugin;
 #[doc(hidden)]
 pub use providers::resolve_own_references;
 pub use reference::plugin_reference;
+#[doc(hidden)]
+pub use rest::parse_credentials;
 pub use rest::{Request, Response};
 pub use serde_json::json;
 pub use worker::{Host, Worker};

@@ -31,6 +31,7 @@ mod stored_offsets;
 mod validation;
 
 pub(crate) use credentials::Credentials;
+pub use credentials::parse_credentials;
 
 /// The Kafka Connect release whose API this is. Tools such as kcctl enable their commands by it.
 const API_VERSION: &str = "4.3.1";

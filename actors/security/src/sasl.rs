@@ -8,13 +8,17 @@
 //! | [`first_users`] | the text of `--add-scram` |
 //! | [`oauthbearer`] | OAUTHBEARER's message |
 //! | [`jwt`] | key sets, and the validation of bearer tokens |
+//! | [`gssapi`] | GSSAPI's messages |
+//! | [`kerberos_names`] | the rules that map Kerberos principals to user names |
 //! | [`delegation`] | the passwords of delegation tokens |
 
 pub use odeon_sasl::scram::ScramHash;
 
 pub mod delegation;
 pub mod first_users;
+pub mod gssapi;
 pub mod jwt;
+pub mod kerberos_names;
 pub mod oauthbearer;
 pub mod plain;
 pub mod scram;
@@ -36,15 +40,18 @@ pub enum Mechanism {
     Scram(ScramHash),
     /// `OAUTHBEARER`.
     OAuthBearer,
+    /// `GSSAPI`, which is Kerberos.
+    Gssapi,
 }
 
 impl Mechanism {
     /// All mechanisms.
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 5] = [
         Self::Plain,
         Self::Scram(ScramHash::Sha256),
         Self::Scram(ScramHash::Sha512),
         Self::OAuthBearer,
+        Self::Gssapi,
     ];
 
     /// Returns the name that clients and `sasl.enabled.mechanisms` use.
@@ -53,6 +60,7 @@ impl Mechanism {
             Self::Plain => "PLAIN",
             Self::Scram(hash) => hash.mechanism(),
             Self::OAuthBearer => "OAUTHBEARER",
+            Self::Gssapi => "GSSAPI",
         }
     }
 
@@ -86,7 +94,7 @@ impl Identity {
 }
 
 /// Why a login failed. The text is for the broker's log; a client must not learn whether a user exists.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LoginError {
     /// A message does not follow the mechanism's syntax.
@@ -107,6 +115,15 @@ pub enum LoginError {
     /// A bearer token names a key that the key set lacks.
     #[error("the bearer token is signed with a key that is not in the key set")]
     UnknownKey,
+    /// The Kerberos library rejected a message, for the given reason.
+    #[error("Kerberos rejected the client: {0}")]
+    Kerberos(String),
+    /// A Kerberos principal has no user name.
+    #[error("no rule of sasl.kerberos.principal.to.local.rules maps the principal to a user name")]
+    Unmapped,
+    /// The node may not know of the latest changes to SCRAM users yet.
+    #[error("the node has not caught up with the cluster's metadata yet")]
+    CatchingUp,
     /// A re-authentication used another user or mechanism than the first login.
     #[error("re-authentication cannot change the user or the mechanism")]
     Changed,

@@ -10,17 +10,20 @@ use actix_web::http::header::{
 use actix_web::http::{Method, StatusCode};
 use actix_web::{HttpRequest, HttpResponse, web};
 use odeon_connect::{MAX_REQUEST_BYTES, Request, Response, User, Worker};
-use odeon_gateway::http::HttpAccess;
+use odeon_gateway::warnings::Warnings;
+use odeon_kernel::{Clock, SystemClock};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use crate::{ConsoleMsg, ConsoleState, guard, listen, server};
+use crate::{ConsoleMsg, ConsoleState, PortSecurity, guard, listen, server};
 
 /// Further connections wait until one closes.
 const MAX_CONNECTIONS: usize = 512;
 /// How long a client may take to send a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The delay before a wrong password of the credentials file is reported, as for a failed SASL login.
+const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
-/// The actor that serves a worker's REST API on a socket. A node's worker has the node's [`HttpAccess`].
+/// The actor that serves a worker's REST API on a socket.
 #[derive(Debug)]
 pub struct ConnectRest;
 
@@ -28,23 +31,25 @@ pub struct ConnectRest;
 impl Actor for ConnectRest {
     type Msg = ConsoleMsg;
     type State = ConsoleState;
-    type Arguments = (Arc<TcpListener>, Worker, Option<Arc<HttpAccess>>);
+    type Arguments = (Arc<TcpListener>, Worker, PortSecurity);
 
     async fn pre_start(
         &self,
         myself: ActorRef<ConsoleMsg>,
-        (socket, worker, access): Self::Arguments,
+        (socket, worker, security): Self::Arguments,
     ) -> Result<ConsoleState, ActorProcessingErr> {
         let socket = socket.try_clone()?;
         let api = web::Data::new(Api {
             worker,
-            access: access.clone(),
+            security: security.clone(),
+            warnings: Warnings::default(),
+            clock: SystemClock::new(),
             is_loopback: socket.local_addr()?.ip().is_loopback(),
         });
         let routes = move |config: &mut web::ServiceConfig| {
             config.app_data(api.clone()).default_service(web::to(serve));
         };
-        let create = move || listen::serve(socket, access, MAX_CONNECTIONS, Arc::new(routes));
+        let create = move || listen::serve(socket, security, MAX_CONNECTIONS, Arc::new(routes));
         server::start("odeon-rest", myself, create).await
     }
 
@@ -60,18 +65,36 @@ impl Actor for ConnectRest {
 
 struct Api {
     worker: Worker,
-    access: Option<Arc<HttpAccess>>,
+    security: PortSecurity,
+    warnings: Warnings,
+    clock: SystemClock,
     is_loopback: bool,
 }
 
 impl Api {
     /// Whether the `Host` header is acceptable. A remote port that requires a login accepts any, unless names are set.
     fn accepts_host(&self, http: &HttpRequest) -> bool {
-        let access = self.access.as_deref();
-        let names = access.map_or(&[][..], |access| access.settings().allowed_hosts());
-        let has_login = self.worker.config().has_credentials()
-            || !self.is_loopback && access.is_some_and(HttpAccess::requires_login);
+        let (names, has_own_login) = match &self.security {
+            PortSecurity::Node(access) => (
+                access.settings().allowed_hosts(),
+                !self.is_loopback && access.requires_login(),
+            ),
+            PortSecurity::Worker(tls) => (
+                &[][..],
+                tls.as_ref().is_some_and(|tls| tls.requires_certificate()),
+            ),
+        };
+        let has_login = has_own_login || self.worker.config().has_credentials();
         has_login && names.is_empty() || server::has_own_host(http.head(), names)
+    }
+
+    /// Logs and delays the rejection of a user or password that is not in the credentials file.
+    async fn report_failed_login(&self, http: &HttpRequest) {
+        if self.warnings.is_due("login", self.clock.monotonic()) {
+            let host = http.peer_addr().map(|peer| peer.ip().to_string());
+            tracing::warn!(host, "a client failed to log in to Connect's REST API");
+        }
+        actix_rt::time::sleep(FAILURE_DELAY).await;
     }
 }
 
@@ -81,8 +104,13 @@ async fn serve(http: HttpRequest, payload: web::Payload, api: web::Data<Api>) ->
                        odeon.http.allowed.hosts";
         return respond(Response::error(403, message));
     }
+    if api.security.uses_tls()
+        && let Err(rejection) = guard::channel(&http).require_tls()
+    {
+        return respond(Response::error(rejection.status, rejection.message));
+    }
     let mut user = None;
-    if let Some(access) = &api.access {
+    if let PortSecurity::Node(access) = &api.security {
         match guard::identify(access, &http).await {
             Ok(caller) => user = Some(User::new(caller.principal, caller.host)),
             Err(rejection) => {
@@ -91,11 +119,15 @@ async fn serve(http: HttpRequest, payload: web::Payload, api: web::Data<Api>) ->
             }
         }
     }
-    respond(match (read(&http, payload).await, user) {
+    let response = match (read(&http, payload).await, user) {
         (Ok(request), Some(user)) => api.worker.request(request.user(user)).await,
         (Ok(request), None) => api.worker.request(request).await,
         (Err(response), _) => response,
-    })
+    };
+    if response.status == 401 && http.headers().contains_key(AUTHORIZATION) {
+        api.report_failed_login(&http).await;
+    }
+    respond(response)
 }
 
 fn respond(response: Response) -> HttpResponse {

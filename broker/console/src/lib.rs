@@ -42,6 +42,7 @@ mod server;
 mod starting;
 
 pub use connect_rest::ConnectRest;
+pub use listen::PortSecurity;
 pub use starting::serve_while_starting;
 
 /// How many children of one supervisor `/tree` shows.
@@ -164,7 +165,12 @@ fn serve(
             .app_data(guarded.clone())
             .service(routes);
     };
-    listen::serve(socket, Some(access), MAX_CONNECTIONS, Arc::new(routes))
+    listen::serve(
+        socket,
+        PortSecurity::Node(access),
+        MAX_CONNECTIONS,
+        Arc::new(routes),
+    )
 }
 
 async fn index(request: HttpRequest, access: web::Data<HttpAccess>) -> HttpResponse {

@@ -16,11 +16,30 @@ use actix_rt::net::TcpStream;
 use actix_service::{ServiceFactoryExt, fn_service, map_config};
 use actix_web::dev::{AppConfig, Extensions, Server};
 use actix_web::{App, HttpServer, web};
-use odeon_gateway::http::{Channel, HttpAccess};
+use odeon_gateway::http::{Channel, HttpAccess, WorkerTls};
 use tokio::io::{AsyncRead, AsyncWrite, Join, ReadBuf};
 
 /// Adds a server's routes and their data.
 pub(crate) type Routes = Arc<dyn Fn(&mut web::ServiceConfig) + Send + Sync>;
+
+/// What secures a port.
+#[derive(Debug, Clone)]
+pub enum PortSecurity {
+    /// The port of a node, with the node's users, ACLs and TLS settings.
+    Node(Arc<HttpAccess>),
+    /// The port of `odeon connect`, with its TLS if it has any.
+    Worker(Option<Arc<WorkerTls>>),
+}
+
+impl PortSecurity {
+    /// Whether the port uses TLS.
+    pub fn uses_tls(&self) -> bool {
+        match self {
+            Self::Node(access) => access.uses_tls(),
+            Self::Worker(tls) => tls.is_some(),
+        }
+    }
+}
 
 type Connection = Join<Reader, Box<dyn AsyncWrite + Unpin>>;
 
@@ -43,19 +62,19 @@ impl AsyncRead for Reader {
 /// Starts a server with one worker thread. Connections beyond `max_connections` wait.
 pub(crate) fn serve(
     socket: TcpListener,
-    access: Option<Arc<HttpAccess>>,
+    security: PortSecurity,
     max_connections: usize,
     routes: Routes,
 ) -> io::Result<Server> {
     let app = move || App::new().configure(|config| routes(config));
-    let Some(access) = access.filter(|access| access.uses_tls()) else {
+    if !security.uses_tls() {
         let server = HttpServer::new(app)
             .workers(1)
             .max_connections(max_connections)
             .disable_signals()
             .shutdown_timeout(1);
         return Ok(server.listen(socket)?.run());
-    };
+    }
     let service = move || {
         let http = HttpService::build()
             .client_disconnect_timeout(Duration::from_secs(1))
@@ -63,8 +82,8 @@ pub(crate) fn serve(
                 data.insert(connection.reader().channel.clone());
             })
             .h1(map_config(app(), |()| AppConfig::default()));
-        let access = access.clone();
-        fn_service(move |stream: TcpStream| accept(access.clone(), stream)).and_then(http)
+        let security = security.clone();
+        fn_service(move |stream: TcpStream| accept(security.clone(), stream)).and_then(http)
     };
     let server = Server::build()
         .workers(1)
@@ -75,12 +94,16 @@ pub(crate) fn serve(
 }
 
 async fn accept(
-    access: Arc<HttpAccess>,
+    security: PortSecurity,
     stream: TcpStream,
 ) -> Result<(Connection, Option<SocketAddr>), DispatchError> {
     let peer = stream.peer_addr()?;
     stream.set_nodelay(true)?;
-    let accepted = access.accept(stream, peer.ip()).await;
+    let accepted = match security {
+        PortSecurity::Node(access) => access.accept(stream, peer.ip()).await,
+        PortSecurity::Worker(Some(tls)) => tls.accept(stream, peer.ip()).await,
+        PortSecurity::Worker(None) => None,
+    };
     let accepted = accepted.ok_or_else(|| io::Error::other("the TLS handshake failed"))?;
     let reader = Reader {
         read: accepted.read,

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwap;
 use odeon_metadata::AclDelta;
 use odeon_model::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
-use odeon_security::acl::{Access, AclIndex, AclPolicy};
+use odeon_security::acl::{Access, AclIndex, AclPolicy, Verdict};
 
 use crate::authorizer::{Authorizer, Operation, Permission, Requester, Resource, ResourceKind};
 
@@ -57,6 +57,16 @@ impl AclAuthorizer {
             true => self.index.load().verdict(access).to_string(),
             false => "the node has not loaded the ACLs yet".to_owned(),
         }
+    }
+
+    /// Whether a topic is open to every client only because no ACL matches it. False until the ACLs are loaded.
+    pub fn is_open_topic(&self, name: &str) -> bool {
+        let anyone = Requester {
+            principal: "",
+            host: "",
+        };
+        let write = access(anyone, Operation::Write, Resource::topic(name));
+        self.decide("", |index| index.verdict(write) == Verdict::Unprotected)
     }
 
     /// The authorizer's metrics in the Prometheus text format.

@@ -12,13 +12,16 @@ use tokio::net::TcpStream;
 use crate::audit::Origin;
 use crate::context::{GatewayState, Peer};
 use crate::login::{ListenerSasl, LoginError};
-use crate::tls::{self, ListenerTls};
+use crate::tls::{self, ListenerTls, TlsListeners};
 use crate::{Operation, Resource};
 
 mod settings;
+mod worker_tls;
 
 pub use settings::HttpSettings;
 pub(crate) use settings::{OWN_STORE, has_own_store};
+pub(crate) use worker_tls::WORKER_STORE;
+pub use worker_tls::WorkerTls;
 
 /// What the audit log calls the HTTP ports.
 pub const LISTENER: &str = "HTTP";
@@ -32,6 +35,17 @@ pub struct Channel {
     is_encrypted: bool,
     /// The principal of the client's certificate.
     principal: Option<String>,
+}
+
+impl Channel {
+    /// Rejects plain HTTP.
+    ///
+    /// # Errors
+    /// Status 400.
+    pub fn require_tls(&self) -> Result<(), Rejection> {
+        let rejection = || Rejection::new(400, "this port uses TLS; use https://");
+        self.is_encrypted.then_some(()).ok_or_else(rejection)
+    }
 }
 
 /// A connection to a port that uses TLS.
@@ -123,40 +137,13 @@ impl HttpAccess {
     /// is accepted too, for health checks; [`HttpAccess::identify`] rejects its requests.
     pub async fn accept(&self, stream: TcpStream, address: IpAddr) -> Option<Accepted> {
         let mut pending = self.gateway.logins.admit(address.to_canonical());
-        let handshake = Box::pin(self.handshake(stream, address));
+        let handshake = Box::pin(handshake(
+            &self.gateway.tls,
+            self.tls.as_ref()?,
+            stream,
+            address,
+        ));
         pending.guard(handshake).await?
-    }
-
-    async fn handshake(&self, stream: TcpStream, address: IpAddr) -> Option<Accepted> {
-        let mut first = [0];
-        stream.peek(&mut first).await.ok()?;
-        if first != [HANDSHAKE_RECORD] {
-            let (read, write) = stream.into_split();
-            return Some(Accepted {
-                read: Box::new(read),
-                write: Box::new(write),
-                channel: Channel::default(),
-            });
-        }
-        let mut peer = Peer {
-            principal: String::new(),
-            is_delegated: false,
-            host: address.to_canonical().to_string(),
-            port: 0,
-            software: OnceLock::new(),
-            listener: LISTENER.into(),
-            security_protocol: "SSL".into(),
-        };
-        let stores = self.tls.as_ref()?;
-        let (read, write) = tls::accept(&self.gateway.tls, stores, stream, &mut peer).await?;
-        Some(Accepted {
-            read: Box::new(read),
-            write: Box::new(write),
-            channel: Channel {
-                is_encrypted: true,
-                principal: Some(peer.principal).filter(|principal| !principal.is_empty()),
-            },
-        })
     }
 
     /// Rejects plain HTTP on a port that uses TLS.
@@ -164,8 +151,8 @@ impl HttpAccess {
     /// # Errors
     /// Status 400.
     pub fn check_channel(&self, channel: &Channel) -> Result<(), Rejection> {
-        match self.uses_tls() && !channel.is_encrypted {
-            true => Err(Rejection::new(400, "this port uses TLS; use https://")),
+        match self.uses_tls() {
+            true => channel.require_tls(),
             false => Ok(()),
         }
     }
@@ -219,7 +206,9 @@ impl HttpAccess {
         };
         match result {
             Ok(identity) => Ok(identity.principal),
-            Err(LoginError::Busy) => Err(Rejection::new(503, "too many logins are in progress")),
+            Err(error @ (LoginError::Busy | LoginError::CatchingUp)) => {
+                Err(Rejection::new(503, error.to_string()))
+            }
             Err(_) => Err(Rejection::new(401, "the login failed")),
         }
     }
@@ -253,6 +242,43 @@ impl HttpAccess {
         let event = crate::audit::AuditEvent::new("actor_killed", caller.origin());
         self.gateway.audit.record(event.with("actor", actor));
     }
+}
+
+/// Runs the TLS handshake, unless the client sends plain HTTP.
+async fn handshake(
+    listeners: &TlsListeners,
+    stores: &ListenerTls,
+    stream: TcpStream,
+    address: IpAddr,
+) -> Option<Accepted> {
+    let mut first = [0];
+    stream.peek(&mut first).await.ok()?;
+    if first != [HANDSHAKE_RECORD] {
+        let (read, write) = stream.into_split();
+        return Some(Accepted {
+            read: Box::new(read),
+            write: Box::new(write),
+            channel: Channel::default(),
+        });
+    }
+    let mut peer = Peer {
+        principal: String::new(),
+        is_delegated: false,
+        host: address.to_canonical().to_string(),
+        port: 0,
+        software: OnceLock::new(),
+        listener: LISTENER.into(),
+        security_protocol: "SSL".into(),
+    };
+    let (read, write) = tls::accept(listeners, stores, stream, &mut peer).await?;
+    Some(Accepted {
+        read: Box::new(read),
+        write: Box::new(write),
+        channel: Channel {
+            is_encrypted: true,
+            principal: Some(peer.principal).filter(|principal| !principal.is_empty()),
+        },
+    })
 }
 
 impl Caller {

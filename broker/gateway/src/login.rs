@@ -15,9 +15,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use odeon_kernel::{ByteBudget, SharedClock};
+use odeon_kernel::{ByteBudget, SharedClock, watch};
 use odeon_security::sasl::SaslSettings;
 use odeon_security::sasl::delegation::DelegationSettings;
+use odeon_security::sasl::gssapi::Acceptor;
 pub use odeon_security::sasl::{Identity, LoginError};
 
 mod exchange;
@@ -55,6 +56,8 @@ pub struct ListenerSasl {
     pub settings: SaslSettings,
     /// The keys that sign its bearer tokens. Empty unless OAUTHBEARER is enabled.
     pub keys: KeySource,
+    /// Its Kerberos keys, if GSSAPI is enabled.
+    pub kerberos: Option<Box<dyn Acceptor>>,
     /// Checks the PLAIN passwords of users whom the JAAS text does not define.
     pub password_check: Option<PasswordCheck>,
 }
@@ -78,6 +81,8 @@ pub struct Logins {
     budget: ByteBudget,
     work: verify::Work,
     report: report::Report,
+    /// Whether the metadata has every change that was made before the node started.
+    is_caught_up: watch::Sender<bool>,
 }
 
 impl Logins {
@@ -89,7 +94,19 @@ impl Logins {
             budget: ByteBudget::new(BUDGET_BYTES),
             work: verify::Work::default(),
             report: report::Report::default(),
+            is_caught_up: watch::Sender::new(false),
         }
+    }
+
+    /// Returns whether any listener uses SASL.
+    pub fn uses_sasl(&self) -> bool {
+        !self.config.listeners.is_empty()
+    }
+
+    /// Declares that the metadata has every change that was made before the node started. SCRAM logins wait for this,
+    /// or for the registration of the node's broker, so that a user who was deleted in the meantime cannot log in.
+    pub fn set_caught_up(&self) {
+        self.is_caught_up.send_replace(true);
     }
 
     /// Returns a listener's SASL, or `None` if the listener uses none.

@@ -7,7 +7,7 @@
 //! | `alter` | checks a change of the settings before the controller stores it |
 //! | `accept` | the handshake of a client connection |
 //! | `link` | the handshakes of a link between nodes |
-//! | `failures` | logs failed handshakes, at most once a minute per address |
+//! | `failures` | counts, audits and logs failed handshakes |
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -21,6 +21,7 @@ use odeon_kernel::{SharedClock, TaskGuard};
 use odeon_model::config::{BrokerConfig, BrokerLayers, ConfigMap, SecurityInUse, SecurityProtocol};
 use tokio::runtime::{Builder, Runtime};
 
+use crate::audit::AuditLog;
 use crate::context::Peer;
 use crate::http::{OWN_STORE, has_own_store};
 
@@ -37,6 +38,7 @@ use failures::FailureLog;
 pub(crate) use link::LINK_PROTOCOL;
 pub use link::TlsLink;
 pub use reloader::TlsReloader;
+pub(crate) use reloader::keep_reloading;
 pub use stores::{ListenerTls, LoadedTls};
 
 /// The TLS state of all listeners of a node.
@@ -53,7 +55,11 @@ impl TlsListeners {
     ///
     /// # Errors
     /// A store cannot be loaded or a setting cannot be honoured. The text names the listener, key and file.
-    pub fn load(config: &BrokerConfig, clock: &SharedClock) -> Result<Self, String> {
+    pub fn load(
+        config: &BrokerConfig,
+        clock: &SharedClock,
+        audit: Arc<AuditLog>,
+    ) -> Result<Self, String> {
         let mut listeners = BTreeMap::new();
         let (network, security) = (&config.network, SecurityInUse::of(config.layers()));
         let own = network.listeners.iter().map(|listener| &listener.name);
@@ -79,6 +85,14 @@ impl TlsListeners {
             let stores = ListenerTls::load(config, OWN_STORE, SecurityProtocol::Ssl, clock)?;
             listeners.insert(OWN_STORE.to_owned(), Arc::new(stores));
         }
+        Self::new(listeners, clock, audit)
+    }
+
+    pub(crate) fn new(
+        listeners: BTreeMap<String, Arc<ListenerTls>>,
+        clock: &SharedClock,
+        audit: Arc<AuditLog>,
+    ) -> Result<Self, String> {
         let start = || {
             let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
             Builder::new_multi_thread()
@@ -91,7 +105,7 @@ impl TlsListeners {
             listeners,
             handshakes: handshakes
                 .map_err(|error| format!("failed to start the threads for TLS: {error}"))?,
-            failures: FailureLog::new(clock.clone()),
+            failures: FailureLog::new(clock.clone(), audit),
         })
     }
 
@@ -134,7 +148,7 @@ impl TlsListeners {
         outcome
     }
 
-    /// Counts a failed handshake and logs its cause, at most once a minute for `host`.
+    /// Counts and audits a failed handshake, and logs its cause, at most once a minute for `host`.
     pub fn report_failure(&self, listener: &str, host: &str, cause: &str) {
         self.failures.report(listener, host, cause);
     }

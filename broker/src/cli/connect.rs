@@ -1,14 +1,17 @@
 //! `odeon connect`: a Connect worker without a broker.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
 use odeon_client::ClientConfig;
-use odeon_connect::{Host, Plugin, Properties, Worker};
+use odeon_connect::{Host, Plugin, Properties, Worker, WorkerConfig};
+use odeon_console::PortSecurity;
 use odeon_gateway::Listening;
-use odeon_kernel::Seams;
+use odeon_gateway::http::WorkerTls;
 use odeon_kernel::supervisor::{RootExit, Supervisor, SupervisorOptions};
+use odeon_kernel::{Seams, TaskGuard};
 use odeon_model::parse_properties;
 use serde_json::json;
 
@@ -101,17 +104,54 @@ fn failed_start(error: NodeError) -> Failure {
     }
 }
 
+/// Rejects a REST API that would expose its users' passwords, or give the worker's rights to anyone.
+fn check_rest(
+    config: &WorkerConfig,
+    address: SocketAddr,
+    requires_certificate: bool,
+) -> Result<(), Failure> {
+    if config.https().is_none() && !address.ip().to_canonical().is_loopback() {
+        let message =
+            format!("Connect's REST API at {address} would receive passwords without TLS");
+        let hint = "Set listeners=https://HOST:PORT and listeners.https.ssl.keystore.location, or listen on 127.0.0.1.";
+        return Err(Failure::usage(message).hint(hint));
+    }
+    let client = config.client_config();
+    let logs_in = client.sasl.is_some() || client.tls.is_some_and(|tls| tls.certificate.is_some());
+    if logs_in && !config.has_credentials() && !requires_certificate {
+        let message = format!(
+            "Connect's REST API at {address} requires no login, so every user of this machine could run connectors \
+             with the worker's rights in the cluster"
+        );
+        let hint =
+            "Set odeon.connect.rest.credentials.file, or listeners.https.ssl.client.auth=required.";
+        return Err(Failure::usage(message).hint(hint));
+    }
+    Ok(())
+}
+
 /// Runs a worker until it is told to stop.
 pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), Failure> {
     let mut interrupts = Interrupts::new()?;
     odeon_kernel::system::raise_descriptor_limit();
     let config = connect::worker_config(&properties(&args)?, &[]).map_err(failed_start)?;
+    let Seams { clock, rng, .. } = Seams::real();
+    let tls = config
+        .https()
+        .map(|keys| WorkerTls::load(keys, &clock).map(Arc::new));
+    let tls = tls.transpose().map_err(Failure::usage)?;
+    let requires_certificate = tls.as_ref().is_some_and(|tls| tls.requires_certificate());
     let listening = rest(args.listen.as_deref(), Rest::Default)?
-        .bind(&config, false)
+        .bind(&config, requires_certificate)
         .await
         .map_err(failed_start)?;
     let address = listening.as_ref().map(Listening::address);
-    let Seams { clock, rng, .. } = Seams::real();
+    if let Some(address) = address {
+        check_rest(&config, address, requires_certificate)?;
+    }
+    let _reloading = (tls.clone()).map(|tls| TaskGuard::spawn(tls.keep_reloading()));
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let listening = listening.zip(Some(PortSecurity::Worker(tls)));
     let unnamed = || {
         format!(
             "{}:pid-{}",
@@ -127,7 +167,7 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
     let plugins = crate::connectors::with_bundled(plugins);
     let worker = Worker::new(config, plugins, Arc::new(host), clock.clone());
     let options = SupervisorOptions::new("Worker", clock);
-    let children = vec![connect::child_spec(&worker, listening, None, &options)];
+    let children = vec![connect::child_spec(&worker, listening, &options)];
     let root = Supervisor::start_root(options, children).await;
     let mut root =
         root.map_err(|error| Failure::new(format!("failed to start the worker: {error}")))?;
@@ -140,7 +180,10 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
             )?;
         } else {
             let version = env!("CARGO_PKG_VERSION");
-            let lines = ready_lines(&worker, address.map(|address| format!("http://{address}/")));
+            let lines = ready_lines(
+                &worker,
+                address.map(|address| format!("{scheme}://{address}/")),
+            );
             output::line(&format!(
                 "Odeon Connect {version} is ready.\n  group      {group}\n{}",
                 lines.trim_end()

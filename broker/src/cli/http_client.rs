@@ -1,15 +1,15 @@
 //! The HTTP client of the commands that use a node's console or Connect's REST API.
 
-use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use odeon_client::{TokenEndpoint, https};
 use odeon_model::config::ConfigMap;
 use odeon_sasl::jaas;
 use odeon_tls::{TlsContext, TlsSettings};
 
-use super::{Failure, command_config, text_file};
+use super::{Failure, command_config};
 
 /// An agent for one server, and the login for it.
 pub(super) struct HttpClient {
@@ -38,22 +38,18 @@ impl HttpClient {
         let is_encrypted = url.starts_with("https://");
         let authorization = match login {
             Some(login) => Some(login),
-            None => match authorization(&properties)? {
-                Some(_) if !is_encrypted && !is_loopback(url) => {
-                    let message = format!(
-                        "the login of --command-config is not sent to {url}, which is not encrypted"
-                    );
-                    return Err(Failure::usage(message).hint("Use an https:// address."));
-                }
-                found => found,
-            },
+            None => authorization(&properties)?,
         };
+        if authorization.is_some() && !is_encrypted && !is_loopback(url) {
+            let message = format!("the login is not sent to {url}, which is not encrypted");
+            return Err(Failure::usage(message).hint("Use an https:// address."));
+        }
         let tls = || {
             let settings = TlsSettings::of_client(&properties)?;
             TlsContext::load(&settings, &settings.read_files()?)?.client_config()
         };
         let agent = match is_encrypted {
-            true => crate::https::agent(
+            true => https::agent(
                 config,
                 tls().map_err(|error| Failure::usage(error.to_string()))?,
             ),
@@ -76,8 +72,7 @@ pub(super) fn basic(user: &str, password: &str) -> String {
 
 fn is_loopback(url: &str) -> bool {
     let uri = url.parse::<ureq::http::Uri>().unwrap_or_default();
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    https::is_loopback(uri.host().unwrap_or_default())
 }
 
 /// The `Authorization` header for the SASL settings, which have been validated.
@@ -88,10 +83,8 @@ fn authorization(properties: &ConfigMap) -> Result<Option<String>, Failure> {
         return Ok(None);
     }
     if get("sasl.mechanism").or(get("sasl.mechanisms")) == Some("OAUTHBEARER") {
-        let url = get("sasl.oauthbearer.token.endpoint.url").unwrap_or_default();
-        let path = url.trim_start_matches("file:");
-        let token = text_file::read(Path::new(path.strip_prefix("//").unwrap_or(path)))?;
-        return Ok(Some(format!("Bearer {}", token.trim())));
+        let token = TokenEndpoint::from_properties(properties)?.token();
+        return Ok(Some(format!("Bearer {}", token.map_err(Failure::new)?)));
     }
     let modules = get("sasl.jaas.config").and_then(|text| jaas::parse_modules(text).ok());
     let option = |key: &str| modules.as_ref()?.first()?.option(key);

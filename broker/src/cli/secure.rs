@@ -77,7 +77,11 @@ fn init(args: &InitArgs) -> Result<(), Failure> {
     // A name of its own keeps this authority apart from that of another cluster in the same trust store.
     let name = format!("Odeon CA {}", random_hex::<4>());
     let authority = Authority::generate(&name, validity(AUTHORITY_DAYS)).map_err(failed)?;
-    let (secret, password) = (random_hex::<32>(), random_hex::<16>());
+    let secret = random_hex::<32>();
+    let passwords = templates::Passwords {
+        admin: random_hex::<16>(),
+        connect: random_hex::<16>(),
+    };
     let validity = validity(args.common.days);
     let mut files = vec![
         (AUTHORITY_KEY.to_owned(), authority.key().to_owned()),
@@ -87,11 +91,11 @@ fn init(args: &InitArgs) -> Result<(), Failure> {
         ),
         (
             "admin.properties".to_owned(),
-            templates::java_admin(&nodes, &authority, &password),
+            templates::java_admin(&nodes, &authority, &passwords.admin),
         ),
         (
             "admin.librdkafka.conf".to_owned(),
-            templates::librdkafka_admin(&nodes, dir, &password),
+            templates::librdkafka_admin(&nodes, dir, &passwords.admin),
         ),
     ];
     let mut commands = String::new();
@@ -103,7 +107,7 @@ fn init(args: &InitArgs) -> Result<(), Failure> {
             Usage::Node,
             validity.clone(),
         );
-        let settings = templates::node(&nodes, number, &format!("{dir}/{name}"), &password);
+        let settings = templates::node(&nodes, number, &format!("{dir}/{name}"), &passwords);
         let settings =
             settings.ok_or_else(|| Failure::usage("--hosts: ports must be from 1 to 65534"))?;
         files.extend([

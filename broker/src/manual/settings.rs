@@ -22,9 +22,15 @@ fn always_rejected() -> impl Iterator<Item = (&'static str, Option<&'static str>
         })
 }
 
+/// The settings of Kafka's authorizer. The registry marks them as internal, because DescribeConfigs omits them.
+const OF_AUTHORIZER: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
+
 /// The settings that have an effect, without Kafka's internal ones.
 fn effective() -> impl Iterator<Item = &'static ConfigDef> {
-    all_configs().filter(|def| !def.internal && support(def) == Support::Honoured)
+    let is_public = |def: &&ConfigDef| !def.internal || OF_AUTHORIZER.contains(&def.name);
+    all_configs()
+        .filter(is_public)
+        .filter(|def| support(def) == Support::Honoured)
 }
 
 fn code_list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {

@@ -19,7 +19,7 @@ use super::{NodeError, NodeOptions};
 /// The value of `authorizer.class.name` that selects the built-in authorizer.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 /// The default principal of clients in the node's process. No login can yield it, because its type is not `User`.
-const LOCAL_SUPER_USER: &str = "Odeon:local";
+pub(super) const LOCAL_SUPER_USER: &str = "Odeon:local";
 const ANONYMOUS: &str = "User:ANONYMOUS";
 const LOCAL_PRINCIPAL_KEY: &str = "odeon.acl.local.principal";
 const AUDIT_FILE_KEY: &str = "odeon.audit.log.file";
@@ -92,18 +92,23 @@ impl Authorization {
     }
 }
 
-/// A node that is only a controller does not register. Its ACLs count as loaded once it has applied everything that the
-/// active controller had committed. The task ends with `life`.
-pub(super) fn load_on_controller(gateway: &GatewayState, mut life: watch::Receiver<()>) {
-    let node = gateway.node.clone();
-    let Some(acls) = gateway.acls.clone().filter(|_| !node.config.roles.broker) else {
+/// A node that is only a controller does not register, and a broker's registration can be late. So ACLs and users also
+/// count as loaded once the node has applied everything that the active controller had committed. The task ends with
+/// `life`.
+pub(super) fn load_after_catching_up(gateway: &Arc<GatewayState>, mut life: watch::Receiver<()>) {
+    let lacks_acls = gateway.acls.is_some() && !gateway.node.config.roles.broker;
+    if !lacks_acls && !gateway.logins.uses_sasl() {
         return;
-    };
+    }
+    let (node, gateway) = (gateway.node.clone(), Arc::downgrade(gateway));
     odeon_kernel::spawn(async move {
         tokio::select! {
             biased;
             _ = life.changed() => {}
-            Some(()) = catch_up(&node) => acls.set_loaded(),
+            Some(()) = catch_up(&node) => if let Some(gateway) = gateway.upgrade() {
+                gateway.acls.iter().for_each(|acls| acls.set_loaded());
+                gateway.logins.set_caught_up();
+            }
         }
     });
 }

@@ -11,6 +11,7 @@ use odeon_client::ClientConfig;
 use odeon_connect::{
     Authorization, Host, NODE_KEY_PREFIX, Plugin, Properties, Worker, WorkerConfig,
 };
+use odeon_console::PortSecurity;
 use odeon_gateway::http::{HttpAccess, HttpSettings};
 use odeon_gateway::{GatewayState, Listening};
 use odeon_kernel::supervisor::{ChildSpec, SupervisorOptions};
@@ -24,6 +25,7 @@ use super::{Node, NodeError, NodeOptions, acls, local};
 use crate::connect::{self, Rest};
 
 mod authorization;
+mod offsets_acl;
 mod security;
 
 use authorization::NodeAuthorization;
@@ -84,6 +86,11 @@ pub(super) async fn prepare(
             "{key} cannot be honoured: a node's worker always uses its own node; run `odeon connect` instead"
         )));
     }
+    if config.https().is_some() {
+        return Err(NodeError::Unsupported(format!(
+            "{NODE_KEY_PREFIX}listeners cannot be https: on a node, odeon.http.tls and odeon.http.ssl.* configure TLS"
+        )));
+    }
     let Some(client) = security::client(node, &options).await? else {
         return Ok(None);
     };
@@ -105,8 +112,7 @@ pub(super) async fn prepare(
 #[derive(Debug, Clone)]
 pub(super) struct NodeWorker {
     pub(super) worker: Worker,
-    rest: Option<Listening>,
-    access: Option<Arc<HttpAccess>>,
+    rest: Option<(Listening, PortSecurity)>,
 }
 
 impl NodeWorker {
@@ -116,6 +122,7 @@ impl NodeWorker {
         gateway: &Arc<GatewayState>,
         life: watch::Receiver<()>,
     ) -> Self {
+        offsets_acl::maintain(gateway, &prepared.config, life.clone());
         let node = &gateway.node;
         let address = prepared.rest.as_ref().map(Listening::address);
         let replicas = node.broker_number("offsets.topic.replication.factor");
@@ -137,18 +144,13 @@ impl NodeWorker {
                 Arc::new(host),
                 node.clock.clone(),
             ),
-            rest: prepared.rest,
-            access: address.map(|address| HttpAccess::new(gateway, address)),
+            rest: (prepared.rest)
+                .zip(address.map(|address| PortSecurity::Node(HttpAccess::new(gateway, address)))),
         }
     }
 
     pub(super) fn child_spec(&self, options: &SupervisorOptions) -> ChildSpec {
-        connect::child_spec(
-            &self.worker,
-            self.rest.clone(),
-            self.access.clone(),
-            options,
-        )
+        connect::child_spec(&self.worker, self.rest.clone(), options)
     }
 }
 
@@ -173,7 +175,8 @@ impl Node {
 
     /// Where Connect's REST API listens, if it does.
     pub fn connect_rest(&self) -> Option<SocketAddr> {
-        self.connect.as_ref()?.rest.as_ref().map(Listening::address)
+        let (listening, _) = self.connect.as_ref()?.rest.as_ref()?;
+        Some(listening.address())
     }
 
     /// Stops the node's tasks in order. They need the node's broker for their last commits.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use odeon_client::https::is_loopback;
 use odeon_gateway::login::{KeySource, ListenerSasl, LoginConfig, PasswordCheck};
 use odeon_kernel::Blocking;
 use odeon_kernel::rng::unpredictable;
@@ -18,6 +19,8 @@ use odeon_security::sasl::{Mechanism, SaslSettings, first_users};
 use super::NodeError;
 
 mod fetch;
+#[cfg(feature = "gssapi")]
+mod kerberos;
 mod refresher;
 
 pub(super) use refresher::KeySetRefresher;
@@ -78,6 +81,7 @@ fn read(
             listener: &listener.name,
             jaas_file: &file,
             has_password_check: password_check.is_some(),
+            has_gssapi: cfg!(feature = "gssapi"),
         };
         let settings = SaslSettings::read(sources)?;
         warn_of_weak_settings(listener, &settings);
@@ -90,7 +94,20 @@ fn read(
             .map(|issuer| fetch::Endpoint::new(issuer, sources))
             .transpose()?;
         let keys = endpoint.as_ref().map(fetch::Endpoint::fetch).transpose()?;
+        #[cfg(not(feature = "gssapi"))]
+        let kerberos = None;
+        #[cfg(feature = "gssapi")]
+        let kerberos = (settings
+            .kerberos
+            .as_ref()
+            .map(kerberos::acceptor)
+            .transpose())
+        .map_err(|problem| {
+            let message = format!("GSSAPI on listener {}: {problem}", listener.name);
+            ConfigError::new("sasl.jaas.config", message)
+        })?;
         let sasl = Arc::new(ListenerSasl {
+            kerberos,
             name: listener.name.as_str().into(),
             settings,
             keys: KeySource::new(keys.unwrap_or_default()),
@@ -200,7 +217,7 @@ fn warn_of_weak_settings(listener: &Listener, settings: &SaslSettings) {
         );
     }
     let sends_secrets = settings.has(Mechanism::Plain) || settings.has(Mechanism::OAuthBearer);
-    if sends_secrets && !listener.protocol.uses_tls() && !fetch::is_loopback(&listener.host) {
+    if sends_secrets && !listener.protocol.uses_tls() && !is_loopback(&listener.host) {
         tracing::warn!(
             listener = name,
             "PLAIN passwords and bearer tokens cross the network unencrypted; use SASL_SSL"

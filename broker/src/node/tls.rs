@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_gateway::GatewayState;
+use odeon_gateway::audit::AuditLog;
 use odeon_gateway::tls::{TlsListeners, TlsReloader};
 use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
 use odeon_kernel::{Blocking, SharedClock, Slot};
@@ -15,6 +16,7 @@ use super::NodeError;
 pub(super) async fn load(
     config: &BrokerConfig,
     clock: &SharedClock,
+    audit: &Arc<AuditLog>,
     blocking: Blocking,
 ) -> Result<Arc<TlsListeners>, NodeError> {
     let uses_tls = SecurityInUse::of(config.layers())
@@ -23,8 +25,8 @@ pub(super) async fn load(
         || config
             .properties
             .contains_key("odeon.http.ssl.keystore.location");
-    let (config, clock) = (config.clone(), clock.clone());
-    let load = move || TlsListeners::load(&config, &clock);
+    let (config, clock, audit) = (config.clone(), clock.clone(), audit.clone());
+    let load = move || TlsListeners::load(&config, &clock, audit);
     let loaded = if uses_tls {
         blocking.run(load).await
     } else {

@@ -137,7 +137,7 @@ pub(super) async fn start_tree(
         actors: counters.clone(),
     });
     let gateway = Arc::new(gateway_state(&parts, handle.clone()));
-    acls::load_on_controller(&gateway, life.clone());
+    acls::load_after_catching_up(&gateway, life.clone());
     let properties = &parts.config.properties;
     let quotas = ReplicationQuotas::new(parts.config.node_id, &parts.image, properties, &clock);
     let options =

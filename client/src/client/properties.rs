@@ -1,7 +1,7 @@
 //! A [`ClientConfig`] from the properties of a Kafka client.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_kernel::Blocking;
@@ -9,31 +9,30 @@ use odeon_sasl::jaas::{self, LoginModule, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRA
 use odeon_sasl::scram::ScramHash;
 
 use super::ClientConfig;
+use crate::security::{TokenEndpoint, token_endpoint};
 use crate::{ClientError, Sasl, TlsConfig, parse_addresses};
 
 type Properties = BTreeMap<String, String>;
 
 const JAAS: &str = "sasl.jaas.config";
-const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const LOGIN_HANDLER: &str = "sasl.login.callback.handler.class";
-/// The SASL keys that are honoured. Any other is an error if the client uses SASL.
-const SASL_KEYS: [&str; 7] = [
+/// The SASL keys that are honoured, with those of the token endpoint. Any other is an error if the client uses SASL.
+const SASL_KEYS: [&str; 6] = [
     JAAS,
-    TOKEN_URL,
     LOGIN_HANDLER,
     "sasl.mechanism",
     "sasl.mechanisms",
     "sasl.username",
     "sasl.password",
 ];
-const MAX_TOKEN_BYTES: u64 = 64 << 10;
 
 impl ClientConfig {
     /// Reads the properties of a Kafka client: those that the fields of this struct name, `security.protocol`, and the
     /// `ssl.*` and `sasl.*` keys. Also returns the keys that have no effect, which should be reported.
     ///
     /// Credentials come from `sasl.jaas.config` or, as in librdkafka, from `sasl.username` and `sasl.password`.
-    /// OAUTHBEARER reads its token from the file that `sasl.oauthbearer.token.endpoint.url` names, at each login.
+    /// OAUTHBEARER gets its tokens from `sasl.oauthbearer.token.endpoint.url`: from a `file:` at each login, or from an
+    /// identity provider with the client's id and secret.
     ///
     /// ```
     /// let text = r#"
@@ -94,6 +93,7 @@ impl ClientConfig {
                 }
                 _ if uses_tls && key.starts_with("ssl.") => {}
                 _ if uses_sasl && SASL_KEYS.contains(&key.as_str()) => {}
+                _ if uses_sasl && key.starts_with("sasl.") && token_endpoint::reads(key) => {}
                 _ if uses_sasl && key.starts_with("sasl.") => {
                     return Err(invalid(key, "is not implemented"));
                 }
@@ -110,16 +110,16 @@ impl ClientConfig {
     }
 }
 
-fn get<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
+pub(crate) fn get<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
     Some(properties.get(key)?.trim()).filter(|value| !value.is_empty())
 }
 
-fn invalid(key: &str, problem: &str) -> ClientError {
+pub(crate) fn invalid(key: &str, problem: &str) -> ClientError {
     ClientError::InvalidConfig(format!("{key}: {problem}"))
 }
 
 fn sasl(properties: &Properties) -> Result<Sasl, ClientError> {
-    let module = get(properties, JAAS).map(login_module).transpose()?;
+    let module = login_module(properties)?;
     let option = |key: &str| module.as_ref()?.option(key);
     let credentials = || {
         let user = get(properties, "sasl.username").or(option("username"));
@@ -144,45 +144,33 @@ fn sasl(properties: &Properties) -> Result<Sasl, ClientError> {
         }
         (Some("PLAIN"), _) => credentials().map(|(user, password)| Sasl::plain(user, password)),
         (Some("OAUTHBEARER"), _) => {
-            let path = get(properties, TOKEN_URL).and_then(|url| url.strip_prefix("file:"));
-            let problem = "must be a file: URL; requesting a token from an identity provider is not implemented";
-            let path = path.ok_or_else(|| invalid(TOKEN_URL, problem))?;
-            let path = path.strip_prefix("//").unwrap_or(path).to_owned();
+            let endpoint = Arc::new(TokenEndpoint::from_properties(properties)?);
             Ok(Sasl::oauth_bearer(move || {
-                let path = path.clone();
-                Blocking::Pool
-                    .run(move || read_token(&path).map_err(|error| format!("{path}: {error}")))
+                let endpoint = endpoint.clone();
+                Blocking::Pool.run(move || endpoint.token())
             }))
         }
         _ => Err(invalid(
             "sasl.mechanism",
-            "must be PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER; Kafka's default, GSSAPI, is not implemented",
+            "must be PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER; this client does not implement GSSAPI",
         )),
     }
 }
 
-fn login_module(text: &str) -> Result<LoginModule, ClientError> {
+/// Returns the login module of `sasl.jaas.config`, if that is set.
+pub(crate) fn login_module(properties: &Properties) -> Result<Option<LoginModule>, ClientError> {
+    let Some(text) = get(properties, JAAS) else {
+        return Ok(None);
+    };
     let modules = jaas::parse_modules(text).map_err(|error| invalid(JAAS, &error.to_string()))?;
     let [module] = <[_; 1]>::try_from(modules)
         .map_err(|_| invalid(JAAS, "must have exactly one login module"))?;
     match [PLAIN_MODULE, SCRAM_MODULE, OAUTHBEARER_MODULE].contains(&&*module.class) {
-        true => Ok(module),
+        true => Ok(Some(module)),
         false => Err(invalid(
             JAAS,
             &format!("Odeon cannot load the login module {}", module.class),
         )),
-    }
-}
-
-#[expect(clippy::disallowed_methods, reason = "the file is the user's")]
-fn read_token(path: &str) -> io::Result<String> {
-    let mut text = String::new();
-    std::fs::File::open(path)?
-        .take(MAX_TOKEN_BYTES + 1)
-        .read_to_string(&mut text)?;
-    match text.len() as u64 <= MAX_TOKEN_BYTES {
-        true => Ok(text.trim_start_matches('\u{feff}').trim().to_owned()),
-        false => Err(io::Error::other("the token is longer than 64 KiB")),
     }
 }
 
@@ -210,7 +198,7 @@ mod tests {
         for (line, key) in [
             ("security.protocol=TLS", "security.protocol"),
             ("sasl.mechanism=", "GSSAPI"),
-            ("sasl.mechanism=OAUTHBEARER", TOKEN_URL),
+            ("sasl.mechanism=OAUTHBEARER", token_endpoint::URL),
             ("sasl.username=", JAAS),
             ("sasl.jaas.config=a.B required password=hunter2;", "a.B"),
             ("sasl.jaas.config=a.B required password=\"hunter2", JAAS),

@@ -1,4 +1,4 @@
-//! Any bytes as a SASL message, a bearer token, a key set, JAAS text and the text of `--add-scram`.
+//! Any bytes as a SASL message, a bearer token, a key set, JAAS text, Kerberos name rules and the text of `--add-scram`.
 //! Nothing may panic, nothing may log in without the secret, and a quoted JAAS value must parse to itself.
 #![no_main]
 
@@ -8,6 +8,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use libfuzzer_sys::fuzz_target;
 use odeon_sasl::jaas;
 use odeon_security::sasl::jwt::{Issuer, KeySet, TokenRules};
+use odeon_security::sasl::kerberos_names::NameRules;
 use odeon_security::sasl::scram::ClientFirst;
 use odeon_security::sasl::{ScramHash, first_users, oauthbearer, plain};
 
@@ -40,7 +41,12 @@ fuzz_target!(|data: &[u8]| {
     };
     let text = String::from_utf8_lossy(data);
     let (first, second) = text.split_once('\n').unwrap_or((&text, ""));
-    match parser % 6 {
+    match parser % 7 {
+        6 => {
+            if let Some(user) = NameRules::parse(first).ok().and_then(|rules| rules.user(second, "R")) {
+                assert!(!user.is_empty() && !user.contains(['/', '@']));
+            }
+        }
         0 => {
             let _ = (jaas::parse_file(&text), jaas::parse_modules(&text));
             let modules = jaas::parse_modules(&format!("M required p={};", jaas::quote(&text)));

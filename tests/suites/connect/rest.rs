@@ -291,6 +291,18 @@ async fn credentials_are_checked_and_required_beyond_loopback() {
         "odeon.connect.rest.credentials.file",
         file.path().to_str().unwrap(),
     );
+    let exposed = (Node::builder().set("odeon.connect.listeners", "http://0.0.0.0:0")).set(
+        "odeon.connect.rest.credentials.file",
+        file.path().to_str().unwrap(),
+    );
+    assert!(
+        exposed
+            .start()
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("needs TLS")
+    );
     let bench = Bench::start(builder).await;
     let get = "GET /connectors HTTP/1.1\nhost: connect.example";
     assert_eq!(http(&bench, get, "").await, 401);

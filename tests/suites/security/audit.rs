@@ -5,8 +5,8 @@ use std::path::Path;
 
 use odeon_client::AclOperation::Write;
 use odeon_client::AclResourceType::Topic;
-use odeon_client::{AclFilter, ConfigChange};
-use odeon_model::ErrorCode;
+use odeon_client::{AclFilter, ConfigChange, Placement};
+use odeon_model::{ErrorCode, TopicPartition};
 use odeon_protocol::messages::MetadataRequest;
 use odeon_tests::NodeBuilder;
 use serde_json::Value;
@@ -115,6 +115,45 @@ async fn changes_and_denials_are_logged_and_listings_and_values_are_not() {
             .contains("7654321000")
     );
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reassignments_deleted_groups_and_failed_handshakes_are_logged() {
+    let dir = TempDir::new().unwrap();
+    let file = dir.path().join("audit.jsonl");
+    let node = audited(&file).start().await;
+    let admin = admin_with_topics(&node.node, &["orders", "other"]).await;
+    let partition = |topic| TopicPartition::new(topic, 0);
+    let placement = Placement {
+        topic: "orders".to_owned(),
+        partition: 0,
+        replicas: vec![node.node.handle().node_id],
+    };
+    admin.reassign_partitions(&[placement]).await.unwrap();
+    let offsets = ["orders", "other"].map(|topic| (partition(topic), 0));
+    admin
+        .alter_group_offsets("billing", &offsets.into())
+        .await
+        .unwrap();
+    admin
+        .delete_group_offsets("billing", &[partition("other")])
+        .await
+        .unwrap();
+    admin.delete_group("billing").await.unwrap();
+    let mut connection = node.connect().await;
+    connection.send_bytes(&[0x16, 0x03, 0x01, 0x02]).await;
+    assert!(connection.is_closed_by_node().await);
+    node.stop().await;
+    let keys = ["event", "group", "topic", "partition", "replicas", "error"];
+    assert_eq!(
+        columns(&events(&file)[2..], &keys),
+        [
+            "reassignment_started orders 0 [1]",
+            "offset_deleted billing other 0",
+            "group_deleted billing",
+            "tls_handshake the client sent TLS to a plaintext port; its security.protocol must match the listener's",
+        ]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -247,6 +247,30 @@ async fn the_control_topic_needs_an_acl_that_names_it_and_the_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_offsets_topic_is_open_to_everyone_only_until_connect_is_used() {
+    let node = secured("SASL_PLAINTEXT").set("allow.everyone.if.no.acl.found", "true");
+    let node = node.start().await.unwrap();
+    let admin = admin_with_topics(&node, &["connect-offsets"]).await;
+    let bob = login(&node, "bob")
+        .await
+        .producer(Default::default())
+        .unwrap();
+    let write = || bob.send(Record::to("connect-offsets").partition(0).value("x"));
+    write().await.unwrap();
+    admin_with_topics(&node, &[CONTROL_TOPIC]).await;
+    let expected = [Acl::allow("Odeon:local", All, Topic, "connect-offsets")];
+    until("the ACL exists", async || {
+        admin.acls(&Default::default()).await.unwrap() == expected
+    })
+    .await;
+    assert_eq!(
+        write().await.unwrap_err().code(),
+        Some(ErrorCode::TopicAuthorizationFailed)
+    );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn workers_of_a_secured_cluster_log_in_to_each_other() {
     let error = with_worker()
         .start_cluster(2)
@@ -374,6 +398,11 @@ async fn worker_settings_that_cannot_be_honoured_stop_the_start() {
             "sasl.mechanism",
         ),
         ("odeon.connect.listeners", "http://0.0.0.0:0", "needs TLS"),
+        (
+            "odeon.connect.listeners",
+            "https://127.0.0.1:0",
+            "odeon.http.tls",
+        ),
     ] {
         let error = builder("SASL_PLAINTEXT")
             .set("odeon.connect.listeners", "http://127.0.0.1:0")

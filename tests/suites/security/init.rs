@@ -9,7 +9,15 @@ use std::process::Command;
 use odeon_tests::process::{binary, free_port_pairs};
 use tempfile::TempDir;
 
+use super::pki::until;
 use super::process::start_all;
+
+/// A free port for Connect, small internal topics, and no failover of tasks on a busy machine.
+const TEST_SETTINGS: &str = "odeon.connect.listeners=http://127.0.0.1:0
+odeon.connect.worker.heartbeat.ms=2000
+offsets.topic.num.partitions=1
+transaction.state.log.num.partitions=1
+";
 
 /// A directory in which commands run.
 struct Shell(TempDir);
@@ -51,7 +59,7 @@ impl Shell {
 }
 
 #[tokio::test]
-async fn three_nodes_serve_their_administrator_over_sasl_ssl() {
+async fn three_nodes_serve_their_administrator_and_run_connectors_over_sasl_ssl() {
     let (shell, ports) = (Shell(TempDir::new().unwrap()), free_port_pairs::<3>());
     let hosts = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
     let printed = shell
@@ -60,12 +68,41 @@ async fn three_nodes_serve_their_administrator_over_sasl_ssl() {
             shell.path("")
         ))
         .unwrap();
-    let nodes =
-        start_all((1..=3).map(|id| shell.read(&format!("node-{id}/server.properties")))).await;
+    let nodes = start_all(
+        (1..=3).map(|id| shell.read(&format!("node-{id}/server.properties")) + TEST_SETTINGS),
+    )
+    .await;
     assert_eq!(
         shell.round_trip(ports[1], "admin.properties").unwrap(),
         "hello\n"
     );
+    // Each sink stays on the node that received it, and only one of those leads the topic.
+    for (number, node) in nodes.iter().enumerate() {
+        let (url, name) = (node.connect_url(), format!("copy-{number}"));
+        let sink = "--class FileStreamSink --set topics=orders --set file=out.txt --set value.converter=StringConverter";
+        let create = format!("connector create {name} {sink} --url {url}");
+        assert!(
+            shell
+                .run(&create)
+                .unwrap_err()
+                .contains("login is required")
+        );
+        shell
+            .run(&format!(
+                "{create} --command-config secure/admin.properties"
+            ))
+            .unwrap();
+    }
+    let copied = || {
+        nodes
+            .iter()
+            .map(|node| node.read("odeon-files/out.txt"))
+            .collect::<String>()
+    };
+    until("each sink has the record", async || {
+        copied() == "hello\n".repeat(3)
+    })
+    .await;
     let settings = shell.read("admin.librdkafka.conf");
     let password = settings
         .lines()

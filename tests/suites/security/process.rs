@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use odeon_tests::process::{READY_LIMIT, binary};
+use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
@@ -15,6 +16,8 @@ use tokio::process::{Child, Command};
 pub struct Process {
     child: Child,
     home: TempDir,
+    /// The ready message; null before it.
+    ready: Value,
 }
 
 impl Process {
@@ -22,7 +25,11 @@ impl Process {
     pub fn launch(properties: &str) -> Self {
         let home = TempDir::new().unwrap();
         let child = spawn(home.path(), properties);
-        Self { child, home }
+        Self {
+            child,
+            home,
+            ready: Value::Null,
+        }
     }
 
     /// Stops the node cleanly, and starts it with other properties on the same data.
@@ -41,14 +48,27 @@ impl Process {
         self.ready().await;
     }
 
+    pub async fn kill(&mut self) {
+        self.child.kill().await.unwrap();
+    }
+
+    /// Starts a node that was killed again, without waiting for it.
+    pub fn relaunch(&mut self) {
+        self.child = spawn(self.home.path(), &self.read("server.properties"));
+    }
+
     pub async fn ready(&mut self) {
         let mut lines = BufReader::new(self.child.stdout.take().unwrap()).lines();
         let line = tokio::time::timeout(READY_LIMIT, lines.next_line()).await;
-        assert!(
-            matches!(line, Ok(Ok(Some(_)))),
-            "the node is not ready:\n{}",
-            self.log()
-        );
+        let Ok(Ok(Some(line))) = line else {
+            panic!("the node is not ready:\n{}", self.log());
+        };
+        self.ready = serde_json::from_str(&line).unwrap();
+    }
+
+    /// The address of Connect's REST API.
+    pub fn connect_url(&self) -> String {
+        format!("http://{}", self.ready["connect"].as_str().unwrap())
     }
 
     /// Waits until the node rejects its configuration, and returns its message.
@@ -59,7 +79,12 @@ impl Process {
     }
 
     pub fn log(&self) -> String {
-        fs::read_to_string(self.home.path().join("node.log")).unwrap()
+        self.read("node.log")
+    }
+
+    /// A file of the node's working directory; empty if it does not exist.
+    pub fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.home.path().join(file)).unwrap_or_default()
     }
 }
 

@@ -23,7 +23,7 @@ async fn a_setting_that_cannot_be_honoured_stops_the_start_and_is_named() {
     let plain = ("sasl.enabled.mechanisms", "PLAIN");
     let error = start_error(&[]).await;
     assert!(
-        error.contains("sasl.enabled.mechanisms") && error.contains("GSSAPI"),
+        error.contains("sasl.enabled.mechanisms") && error.contains("feature `gssapi`"),
         "{error}"
     );
     assert!(start_error(&[plain]).await.contains(JAAS_KEY));

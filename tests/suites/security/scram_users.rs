@@ -124,6 +124,9 @@ async fn an_unknown_user_looks_like_a_wrong_password() {
     );
     assert_eq!(seen[1].1, seen[3].1, "a name keeps its salt");
     assert_ne!(seen[1].1, seen[2].1);
+    let cluster_id = &node.node.handle().cluster_id;
+    let predicted = odeon_security::sasl::scram::made_up_salt(cluster_id, Sha256, "nobody");
+    assert_ne!(seen[1].1, predicted, "the cluster id is no secret");
     node.stop().await;
 }
 

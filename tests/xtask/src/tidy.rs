@@ -27,7 +27,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("odeon-mesh", &["kernel", "model"]),
     ("odeon-log", &["kernel", "records", "schema", "model"]),
     ("odeon-metadata", &["schema", "model"]),
-    ("odeon-security", &["metadata", "sasl", "schema", "model"]),
+    (
+        "odeon-security",
+        &["metadata", "sasl", "tls", "model", "schema"],
+    ),
     ("odeon-quorum", &["kernel", "mesh", "model"]),
     (
         "odeon-actors",

@@ -242,17 +242,18 @@ fn a_security_setting_that_is_not_honoured_stops_the_start() {
             "admin.listeners is a security setting",
         ),
         (
-            "listeners=https://localhost:8443",
-            "only http is implemented",
+            "listeners.https.ssl.client.auth=required",
+            "needs listeners=https://",
+        ),
+        (
+            "super.users=User:admin",
+            "super.users is a security setting",
         ),
         (
             "security.protocol=SSL\nssl.truststore.location=t.jks",
-            "JKS",
+            "t.jks: cannot read",
         ),
-        (
-            "security.protocol=SASL_SSL\nsasl.jaas.config=M required username=a password=b;",
-            "GSSAPI",
-        ),
+        ("security.protocol=SASL_PLAINTEXT", "GSSAPI"),
         (
             "producer.security.protocol=SSL",
             "producer.security.protocol must equal security.protocol",
@@ -276,7 +277,7 @@ fn sasl_settings_may_be_repeated_for_each_client() {
     let keys = [
         "security.protocol=SASL_SSL",
         "sasl.mechanism=SCRAM-SHA-512",
-        r#"sasl.jaas.config=M required username="a" password="b";"#,
+        "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=a password=b;",
     ];
     let text: String = ["", "producer.", "consumer."]
         .iter()
@@ -287,10 +288,21 @@ fn sasl_settings_may_be_repeated_for_each_client() {
         format!("{:?} {}", client.sasl, client.tls.is_some()),
         r#"Some(Sasl("SCRAM-SHA-512")) true"#
     );
-    let login = r#"M required username="x password=no" password="a\"b;c";"#;
+}
+
+#[test]
+fn an_https_listener_takes_the_general_ssl_keys_only_if_it_has_none_of_its_own() {
+    let keys = |text: &str| {
+        let config = worker(&format!("listeners=HTTPS://:1\n{text}")).unwrap();
+        config.https().unwrap().keys().cloned().collect::<Vec<_>>()
+    };
     assert_eq!(
-        security::option(login, "password").as_deref(),
-        Some("a\"b;c")
+        keys("ssl.client.auth=none"),
+        ["listeners.https.ssl.client.auth"]
+    );
+    assert_eq!(
+        keys("security.protocol=SSL\nssl.protocol=TLS\nlisteners.https.ssl.client.auth=none"),
+        ["listeners.https.ssl.client.auth"]
     );
 }
 
@@ -319,11 +331,5 @@ proptest! {
         let config = Properties::from([("password".to_owned(), password.clone()), ("other".to_owned(), before.clone())]);
         let masked = Secrets::new(&config, &[], Vec::new()).mask(&format!("{before}{password}{after}"));
         prop_assert!(!masked.contains(&password), "{masked}");
-    }
-
-    #[test]
-    fn any_quoted_jaas_value_is_read_back(value in "[^\n]{0,20}", noise in "[a-z ]{0,10}") {
-        let escaped = value.replace('\\', "\\\\").replace('"', "\\\"");
-        prop_assert_eq!(security::option(&format!("M {noise} password=\"{escaped}\";"), "password"), Some(value));
     }
 }

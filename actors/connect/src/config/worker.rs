@@ -9,10 +9,8 @@ use odeon_connect_data::{ConfigError, Properties};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    ConsumerKeys, ProducerKeys, SecurityKeys, TOPIC_NAME_RULE, below, is_key_of, is_topic_name,
-    parse,
-};
+use super::security::{self, HTTPS_PREFIX, is_client_key};
+use super::{ConsumerKeys, ProducerKeys, TOPIC_NAME_RULE, below, is_key_of, is_topic_name, parse};
 use crate::Access;
 use crate::providers::Providers;
 use crate::rest::Credentials;
@@ -47,14 +45,17 @@ const WITHOUT_EFFECT: [(&str, &str); 9] = [
     ("consumer.group.id", "each sink has its own group"),
 ];
 
-/// Prefixes of keys that restrict access. One that is not honoured stops the start.
-const SECURITY_PREFIXES: [&str; 6] = [
-    "ssl.",
-    "sasl.",
-    "security.",
-    "rest.extension.",
+/// Prefixes of keys that restrict access, and that a worker does not honour. Each stops the start.
+const SECURITY_PREFIXES: [&str; 9] = [
     "admin.listeners",
-    "listeners.https.",
+    "allow.everyone.",
+    "authorizer.",
+    "listeners.http",
+    "odeon.acl.",
+    "odeon.audit.",
+    "odeon.http.",
+    "rest.extension.",
+    "super.users",
 ];
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -65,8 +66,8 @@ pub(crate) struct WorkerKeys {
     /// Workers with the same group share connectors. Their control topic is `odeon-connect-GROUP`.
     #[serde(default = "default_group")]
     group_id: String,
-    /// The address of the REST API, such as `http://127.0.0.1:8083`. Any address but loopback needs
-    /// a node that requires a login, or `odeon.connect.rest.credentials.file`.
+    /// The address of the REST API, such as `http://127.0.0.1:8083`, or `https://...` for `odeon connect`.
+    /// Any address but loopback needs TLS and a login.
     /// Default: 127.0.0.1, at the first free port from 8083.
     listeners: Option<String>,
     /// The topic of sources' positions, in Kafka Connect's format. Default: `connect-offsets` for the default group,
@@ -153,6 +154,7 @@ pub struct WorkerConfig {
     pub(crate) credentials: Option<Credentials>,
     client: ClientConfig,
     listener: Option<HostPort>,
+    https: Option<Properties>,
     warnings: Vec<String>,
 }
 
@@ -167,11 +169,12 @@ impl WorkerConfig {
         properties = providers.resolve(&properties)?.properties;
         let mut errors = Vec::new();
         let keys = parse::<WorkerKeys>(&properties, "", &mut errors);
-        let security = parse::<SecurityKeys>(&properties, "", &mut errors);
         parse::<ProducerKeys>(&below(&properties, "producer."), "producer.", &mut errors);
         parse::<ConsumerKeys>(&below(&properties, "consumer."), "consumer.", &mut errors);
-        let warnings = unused_keys(&properties, &mut errors);
-        let (Some(keys), Some(security), true) = (keys, security, errors.is_empty()) else {
+        let uses_https =
+            (properties.get("listeners")).is_some_and(|text| split_scheme(text).0 == "https");
+        let warnings = unused_keys(&properties, uses_https, &mut errors);
+        let (Some(keys), true) = (keys, errors.is_empty()) else {
             return Err(errors);
         };
         let one = |error| vec![error];
@@ -194,11 +197,8 @@ impl WorkerConfig {
             .collect();
         let credentials = keys.odeon_connect_rest_credentials_file.as_deref();
         let config = Self {
-            client: ClientConfig {
-                tls: security.tls().map_err(one)?,
-                sasl: security.sasl().map_err(one)?,
-                ..ClientConfig::new(bootstrap)
-            },
+            client: security::client(&properties, bootstrap, uses_https).map_err(one)?,
+            https: uses_https.then(|| security::https_settings(&properties)),
             listener: keys
                 .listeners
                 .as_deref()
@@ -247,7 +247,12 @@ impl WorkerConfig {
         self.listener.as_ref()
     }
 
-    /// Whether the REST API requires authentication.
+    /// The keys `listeners.https.ssl.*`, if the scheme in `listeners` is `https`. They can contain passwords.
+    pub fn https(&self) -> Option<&Properties> {
+        self.https.as_ref()
+    }
+
+    /// Whether the REST API requires a password from `odeon.connect.rest.credentials.file`.
     pub fn has_credentials(&self) -> bool {
         self.credentials.is_some()
     }
@@ -272,7 +277,8 @@ impl WorkerConfig {
         self.file_dir.as_deref()
     }
 
-    pub(crate) fn offsets_topic(&self) -> String {
+    /// The topic of sources' positions.
+    pub fn offsets_topic(&self) -> String {
         match (&self.keys.offset_storage_topic, self.group()) {
             (Some(topic), _) => topic.clone(),
             (None, DEFAULT_GROUP) => "connect-offsets".to_owned(),
@@ -318,8 +324,12 @@ fn normalize(properties: &Properties) -> Properties {
 }
 
 /// Returns a warning for each key that nothing reads. For a security setting it adds an error instead.
-fn unused_keys(properties: &Properties, errors: &mut Vec<ConfigError>) -> Vec<String> {
-    let (is_worker, is_security) = (is_key_of::<WorkerKeys>(), is_key_of::<SecurityKeys>());
+fn unused_keys(
+    properties: &Properties,
+    uses_https: bool,
+    errors: &mut Vec<ConfigError>,
+) -> Vec<String> {
+    let is_worker = is_key_of::<WorkerKeys>();
     let (is_producer, is_consumer) = (is_key_of::<ProducerKeys>(), is_key_of::<ConsumerKeys>());
     let read = [
         "key.converter",
@@ -339,16 +349,17 @@ fn unused_keys(properties: &Properties, errors: &mut Vec<ConfigError>) -> Vec<St
             _ => ("", key.as_str()),
         };
         // Kafka's files repeat the connection settings for each kind of client.
-        let is_repeated = (is_security(rest) || rest == "bootstrap.servers")
+        let is_repeated = (is_client_key(rest) || rest == "bootstrap.servers")
             && properties.get(rest) == Some(value);
         let is_read = is_repeated
             || is_worker(key)
+            || uses_https && key.starts_with(HTTPS_PREFIX)
             || read.iter().any(|prefix| key.starts_with(prefix))
             || client == "producer" && is_producer(rest)
             || client == "consumer" && is_consumer(rest) && rest != "group.id"
             || key == "exactly.once.source.support" && value.trim() == "enabled";
         if is_read {
-        } else if is_security(rest) || rest == "bootstrap.servers" {
+        } else if is_client_key(rest) || rest == "bootstrap.servers" {
             let message = format!(
                 "{key} must equal {rest}: all of a worker's clients connect in the same way"
             );
@@ -359,7 +370,14 @@ fn unused_keys(properties: &Properties, errors: &mut Vec<ConfigError>) -> Vec<St
         {
             errors.push(ConfigError::new(
                 key,
-                format!("{key} is a security setting that is not implemented"),
+                match key.starts_with(HTTPS_PREFIX) {
+                    true => format!(
+                        "{key} is a security setting that needs listeners=https://HOST:PORT"
+                    ),
+                    false => format!(
+                        "{key} is a security setting that a Connect worker does not implement"
+                    ),
+                },
             ));
         } else if let Some((_, reason)) = WITHOUT_EFFECT
             .iter()
@@ -375,15 +393,18 @@ fn unused_keys(properties: &Properties, errors: &mut Vec<ConfigError>) -> Vec<St
     warnings
 }
 
-/// Parses `http://HOST:PORT`, where the scheme and the host are optional.
+/// Returns the scheme in lower case, which is `http` if there is none, and the rest.
+fn split_scheme(text: &str) -> (String, &str) {
+    let (scheme, address) = text.split_once("://").unwrap_or(("http", text));
+    (scheme.trim().to_ascii_lowercase(), address)
+}
+
+/// Parses `http://HOST:PORT` or the same with `https`, where the scheme and the host are optional.
 fn listener(text: &str) -> Result<HostPort, ConfigError> {
     let invalid = |reason: &str| ConfigError::invalid("listeners", text, reason);
-    let (scheme, address) = text.split_once("://").unwrap_or(("http", text));
-    if !scheme.eq_ignore_ascii_case("http") {
-        return Err(invalid(
-            "only http is implemented in this key; on a node, odeon.http.tls turns on TLS, and `odeon connect` needs \
-             a TLS proxy in front of a loopback address",
-        ));
+    let (scheme, address) = split_scheme(text);
+    if scheme != "http" && scheme != "https" {
+        return Err(invalid("the scheme must be http or https"));
     }
     let expected = || invalid("expected one address, such as http://127.0.0.1:8083");
     let address = address.trim_end_matches('/');

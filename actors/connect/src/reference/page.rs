@@ -4,7 +4,7 @@ use odeon_connect_data::config::definition;
 
 use super::{plugins, section};
 use crate::config::keys::{CommonKeys, SinkKeys, SourceKeys, StepKeys};
-use crate::config::{ConsumerKeys, ProducerKeys, SecurityKeys, WorkerKeys};
+use crate::config::{ConsumerKeys, ProducerKeys, WorkerKeys};
 use crate::plugin::Catalog;
 
 const INTRODUCTION: &str = "\
@@ -19,17 +19,13 @@ const WORKER: &str = "\
 In a node's configuration, write `odeon.connect.` before the keys that do not start with it. The worker also reads \
 `key.converter`, `value.converter` and `header.converter` with their keys as the connectors' defaults (JSON with \
 schemas, and `SimpleHeaderConverter`), `producer.*` and `consumer.*` as the clients' defaults, \
-[`config.providers`](running.md#secrets), and [`odeon.connect.programs.NAME`](singer.md).";
+[`config.providers`](running.md#secrets), and [`odeon.connect.programs.NAME`](singer.md). `odeon connect` also \
+reads [`security.protocol`, `ssl.*`, `sasl.*` and `listeners.https.ssl.*`](../security/worker.md).";
 
 fn page() -> Result<String, std::fmt::Error> {
     let mut page = INTRODUCTION.to_owned();
     for (heading, text, keys) in [
         ("## Worker", WORKER, definition::<WorkerKeys>()),
-        (
-            "### Connection to the cluster",
-            "For `odeon connect`.",
-            definition::<SecurityKeys>(),
-        ),
         (
             "## Every connector",
             "Each connector has these keys and those of its class.",

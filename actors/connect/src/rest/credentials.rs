@@ -8,6 +8,27 @@ use subtle::ConstantTimeEq;
 
 const KEY: &str = "odeon.connect.rest.credentials.file";
 
+/// Parses a file of `user:password` lines, and returns at least one pair. A line that starts with `#` is a comment.
+///
+/// # Errors
+/// A line is malformed, or there is none. The text repeats nothing of the file.
+pub fn parse_credentials(text: &str) -> Result<Vec<(&str, &str)>, String> {
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let mut pairs = Vec::new();
+    for (line, number) in lines.zip(1..) {
+        let (user, password) = line.split_once(':').unwrap_or_default();
+        match (user.trim(), password.trim()) {
+            _ if line.is_empty() || line.starts_with('#') => {}
+            ("", _) | (_, "") => return Err(format!("line {number} is not user:password")),
+            pair => pairs.push(pair),
+        }
+    }
+    match pairs.is_empty() {
+        true => Err("the file has no user:password line".to_owned()),
+        false => Ok(pairs),
+    }
+}
+
 /// The accepted `user:password` pairs.
 pub(crate) struct Credentials(Vec<String>);
 
@@ -21,28 +42,12 @@ impl Credentials {
 
     fn parse(bytes: &[u8]) -> Result<Self, String> {
         let text = str::from_utf8(bytes).map_err(|_| "the file is not UTF-8")?;
-        let mut pairs = Vec::new();
-        for (line, number) in text
-            .trim_start_matches('\u{feff}')
-            .lines()
-            .map(str::trim)
-            .zip(1..)
-        {
-            match line
-                .split_once(':')
-                .map(|(user, password)| (user.trim(), password.trim()))
-            {
-                _ if line.is_empty() || line.starts_with('#') => {}
-                Some((user, password)) if !user.is_empty() && !password.is_empty() => {
-                    pairs.push(format!("{user}:{password}"));
-                }
-                _ => return Err(format!("line {number} is not user:password")),
-            }
-        }
-        match pairs.is_empty() {
-            true => Err("the file has no user:password line".to_owned()),
-            false => Ok(Self(pairs)),
-        }
+        let pairs = parse_credentials(text)?.into_iter();
+        Ok(Self(
+            pairs
+                .map(|(user, password)| format!("{user}:{password}"))
+                .collect(),
+        ))
     }
 
     /// Whether an `Authorization` header has one of the pairs.

@@ -84,9 +84,12 @@ impl ClientFirst {
     ) -> Challenge {
         let own = scram::salt(&random);
         let nonce = format!("{}{}", self.nonce, String::from_utf8_lossy(&own));
-        let salt = BASE64_STANDARD.encode(salt);
         Challenge {
-            message: format!("r={nonce},s={salt},i={iterations}"),
+            message: format!(
+                "r={nonce},s={},i={iterations}",
+                BASE64_STANDARD.encode(salt)
+            ),
+            salt: salt.to_vec(),
             nonce,
             first: self,
         }
@@ -99,6 +102,8 @@ pub struct Challenge {
     pub first: ClientFirst,
     /// The broker's first message.
     pub message: String,
+    /// The salt in that message.
+    pub salt: Vec<u8>,
     nonce: String,
 }
 

@@ -12,9 +12,11 @@ use odeon_sasl::jaas::{
 
 use super::Mechanism;
 use super::jwt::{Issuer, TokenRules};
+use super::kerberos_names::NameRules;
 use super::plain::PlainUsers;
 
 const JAAS_CONFIG: &str = "sasl.jaas.config";
+const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
 const ALLOW_UNSIGNED: &str = "odeon.sasl.oauthbearer.allow.unsigned";
 const KEY_SET_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
@@ -76,10 +78,24 @@ pub struct SaslSettings {
     pub plain: PlainUsers,
     /// The rules for bearer tokens, if OAUTHBEARER is enabled.
     pub tokens: Option<TokenRules>,
+    /// The listener's Kerberos settings, if GSSAPI is enabled.
+    pub kerberos: Option<KerberosSettings>,
     /// The largest frame before the login (`sasl.server.max.receive.size`).
     pub max_frame_bytes: usize,
     /// The delay before a failure is reported (`connection.failed.authentication.delay.ms`).
     pub failure_delay: Duration,
+}
+
+/// The Kerberos settings of one listener.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct KerberosSettings {
+    /// The listener's own principal, such as `kafka/host@REALM` (the JAAS option `principal`).
+    pub principal: String,
+    /// The file with that principal's keys (the JAAS option `keyTab`). Without it, the system's default applies.
+    pub keytab: Option<String>,
+    /// `sasl.kerberos.principal.to.local.rules`.
+    pub names: NameRules,
 }
 
 /// The sources of a listener's settings.
@@ -97,6 +113,8 @@ pub struct Sources<'a> {
     pub jaas_file: &'a JaasFile,
     /// Whether the program that embeds the node checks passwords, so that PLAIN needs no JAAS text.
     pub has_password_check: bool,
+    /// Whether this build has the Cargo feature `gssapi`.
+    pub has_gssapi: bool,
 }
 
 impl SaslSettings {
@@ -110,6 +128,7 @@ impl SaslSettings {
             mechanisms: Vec::new(),
             plain: PlainUsers::default(),
             tokens: None,
+            kerberos: None,
             max_frame_bytes: usize::try_from(sources.number(None, "sasl.server.max.receive.size"))
                 .unwrap_or(usize::MAX),
             failure_delay: Duration::from_millis(
@@ -121,6 +140,7 @@ impl SaslSettings {
             match mechanism {
                 Mechanism::Plain => settings.plain = sources.plain_users(&modules)?,
                 Mechanism::OAuthBearer => settings.tokens = Some(sources.token_rules(&modules)?),
+                Mechanism::Gssapi => settings.kerberos = Some(sources.kerberos(&modules)?),
                 Mechanism::Scram(_) => {}
             }
             let session_ms = sources.number(Some(mechanism), "connections.max.reauth.ms");
@@ -202,17 +222,18 @@ impl Sources<'_> {
         let mut mechanisms = Vec::new();
         for name in list(names) {
             let mechanism = Mechanism::from_name(name).ok_or_else(|| {
-                let what = match name {
-                    "GSSAPI" => "GSSAPI (Kerberos, Kafka's default)",
-                    other => other,
-                };
-                invalid(
-                    &key,
-                    &format!(
-                        "listener {listener} enables {what}, which is not implemented; {CHOICES}"
-                    ),
-                )
+                let problem = format!(
+                    "listener {listener} enables {name}, which is not implemented; {CHOICES}"
+                );
+                invalid(&key, &problem)
             })?;
+            if mechanism == Mechanism::Gssapi && !self.has_gssapi {
+                let problem = format!(
+                    "listener {listener} enables GSSAPI (Kerberos, Kafka's default), but this build lacks the Cargo \
+                     feature `gssapi`; build Odeon with `--features gssapi`, or {CHOICES}"
+                );
+                return Err(invalid(&key, &problem));
+            }
             if !mechanisms.contains(&mechanism) {
                 mechanisms.push(mechanism);
             }
@@ -240,7 +261,7 @@ impl Sources<'_> {
             let is_known = Mechanism::ALL
                 .iter()
                 .any(|one| one.name().to_lowercase() == name);
-            if !is_known && name != "gssapi" {
+            if !is_known {
                 return Err(invalid(
                     key,
                     &format!("'{name}' is not a SASL mechanism in lower case"),
@@ -283,7 +304,12 @@ impl Sources<'_> {
                 (place, modules.clone())
             }
         };
-        let built_in = [PLAIN_MODULE, SCRAM_MODULE, OAUTHBEARER_MODULE];
+        let built_in = [
+            PLAIN_MODULE,
+            SCRAM_MODULE,
+            OAUTHBEARER_MODULE,
+            KERBEROS_MODULE,
+        ];
         match modules
             .iter()
             .find(|module| !built_in.contains(&&*module.class))
@@ -309,6 +335,31 @@ impl Sources<'_> {
             &(self.prefix(Some(Mechanism::Plain)) + JAAS_CONFIG),
             &problem,
         ))
+    }
+
+    fn kerberos(&self, modules: &[LoginModule]) -> Result<KerberosSettings, ConfigError> {
+        let module = modules.iter().find(|one| one.class == KERBEROS_MODULE);
+        let option = |key| module?.option(key).filter(|value| !value.is_empty());
+        let uses_keytab = option("useKeyTab").is_some_and(|one| one.eq_ignore_ascii_case("true"));
+        let Some(principal) = option("principal").filter(|name| uses_keytab && *name != "*") else {
+            let problem = format!(
+                "listener {} enables GSSAPI, which requires a principal and its keytab; set this key to \
+                 `{KERBEROS_MODULE} required useKeyTab=true keyTab=\"FILE\" principal=\"kafka/HOST@REALM\";`, or \
+                 name a JAAS file in odeon.sasl.jaas.file",
+                self.listener
+            );
+            let key = self.prefix(Some(Mechanism::Gssapi)) + JAAS_CONFIG;
+            return Err(invalid(&key, &problem));
+        };
+        let (key, rules) = self.get(
+            Some(Mechanism::Gssapi),
+            "sasl.kerberos.principal.to.local.rules",
+        );
+        Ok(KerberosSettings {
+            principal: principal.to_owned(),
+            keytab: option("keyTab").map(str::to_owned),
+            names: NameRules::parse(rules).map_err(|problem| invalid(&key, &problem))?,
+        })
     }
 
     fn token_rules(&self, modules: &[LoginModule]) -> Result<TokenRules, ConfigError> {

@@ -24,6 +24,7 @@ use odeon_protocol::messages::write_txn_markers_response::{
 };
 use odeon_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
+use super::audited;
 use super::durable;
 use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
@@ -45,6 +46,13 @@ pub async fn handle(
             true => write(context, &wanted).await,
             false => vec![ErrorCode::ClusterAuthorizationFailed; wanted.partitions.len()],
         };
+        for ((topic, partition), code) in wanted.partitions.iter().zip(&codes) {
+            audited::audit(context, "transaction_ended", *code, |event| {
+                let event =
+                    audited::partition(event, topic, *partition).with("producer_id", producer_id);
+                event.with("result", if wanted.commit { "commit" } else { "abort" })
+            });
+        }
         let mut codes = codes.into_iter();
         let topics = marker.topics.into_iter().map(|topic| {
             let partitions = topic.partition_indexes.into_iter().zip(&mut codes);

@@ -19,6 +19,7 @@ use odeon_protocol::messages::alter_replica_log_dirs_response::{
 };
 use odeon_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 
+use super::audited;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
@@ -31,7 +32,7 @@ pub async fn handle(
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let is_allowed = context.allows_cluster(Operation::Alter);
-    let logs = context.node().logs.clone();
+    let (logs, audited_as) = (context.node().logs.clone(), context.clone());
     let moved = context.node().blocking.run(move || {
         let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
         let mut positions = HashMap::new();
@@ -43,6 +44,10 @@ pub async fn handle(
                         true => begin(&logs, &name, Path::new(&dir.path)),
                         false => ErrorCode::ClusterAuthorizationFailed,
                     };
+                    audited::audit(&audited_as, "replica_moved", code, |event| {
+                        audited::partition(event, &topic.name, partition_index)
+                            .with("directory", &dir.path)
+                    });
                     AlterReplicaLogDirPartitionResult {
                         partition_index,
                         error_code: code.code(),

@@ -15,6 +15,7 @@ use odeon_model::ErrorCode;
 use odeon_protocol::messages::delete_groups_response::DeletableGroupResult;
 use odeon_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
+use super::audited;
 use super::{durable, groups};
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
@@ -43,6 +44,9 @@ pub async fn handle(
             },
             Err(code) => code,
         };
+        audited::audit(context, "group_deleted", code, |event| {
+            event.with("group", &group_id)
+        });
         let code = match code {
             ErrorCode::None => durable::group(context, &group_id)
                 .await

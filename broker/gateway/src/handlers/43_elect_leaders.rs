@@ -15,6 +15,7 @@ use odeon_model::{ErrorCode, PartitionId};
 use odeon_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use odeon_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
+use super::audited;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 use crate::response::brief;
@@ -53,7 +54,25 @@ pub async fn handle(
         _ => return failed(ErrorCode::InvalidRequest),
     };
     let controller = &context.node().controller;
-    match controller.elect_leaders(election, partitions).await {
+    let kind = if request.election_type == 0 {
+        "preferred"
+    } else {
+        "unclean"
+    };
+    let results = controller.elect_leaders(election, partitions).await;
+    match &results {
+        Ok(results) => {
+            for one in results {
+                audited::audit(context, "leader_elected", one.error, |event| {
+                    audited::partition(event, &one.topic, one.partition).with("election", kind)
+                });
+            }
+        }
+        Err(_) => audited::outcome(context, "leader_elected", &results, |event| {
+            event.with("election", kind)
+        }),
+    }
+    match results {
         Ok(results) => ElectLeadersResponse {
             replica_election_results: by_topic(results),
             ..Default::default()

@@ -18,6 +18,7 @@ use odeon_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
 
+use super::audited;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 use crate::response::brief;
@@ -55,7 +56,7 @@ pub async fn handle(
         }));
     }
     let indexes: Vec<i32> = wanted.iter().map(|one| one.partition).collect();
-    let results = match context.node().controller.reassign(wanted, may_change).await {
+    let results = match audited::reassign(context, wanted, may_change).await {
         Ok(results) => results,
         Err(refusal) => return failed(refusal),
     };

@@ -15,6 +15,7 @@ use odeon_protocol::messages::offset_delete_response::{
 };
 use odeon_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
+use super::audited;
 use super::{durable, groups};
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
@@ -80,6 +81,15 @@ pub async fn handle(
     match deleted {
         Ok(done) => {
             for (mut topic, mut refused) in done.into_iter().zip(absent) {
+                for (partition, code) in &topic.partitions {
+                    audited::audit(context, "offset_deleted", *code, |event| {
+                        audited::partition(
+                            event.with("group", &request.group_id),
+                            &topic.topic,
+                            *partition,
+                        )
+                    });
+                }
                 topic.partitions.append(&mut refused);
                 answers.push(topic_answer(topic.topic, topic.partitions));
             }

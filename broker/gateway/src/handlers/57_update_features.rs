@@ -17,6 +17,7 @@ use odeon_protocol::messages::update_features_request::FeatureUpdateKey;
 use odeon_protocol::messages::update_features_response::UpdatableFeatureResult;
 use odeon_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
+use super::audited;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 use crate::response::brief;
@@ -53,11 +54,20 @@ async fn update(context: &RequestContext, request: UpdateFeaturesRequest) -> Res
         return Err(ErrorCode::ClusterAuthorizationFailed.into());
     }
     let updates = request.feature_updates.into_iter().map(wanted);
-    let updates = updates.collect::<Result<_, _>>()?;
+    let updates: Vec<_> = updates.collect::<Result<_, _>>()?;
+    let levels: Vec<_> = (updates.iter())
+        .map(|one| (one.name.clone(), one.level))
+        .collect();
     let controller = &context.node().controller;
-    controller
+    let outcome = controller
         .update_features(updates, request.validate_only)
-        .await
+        .await;
+    for (feature, level) in levels.iter().filter(|_| !request.validate_only) {
+        audited::outcome(context, "feature_changed", &outcome, |event| {
+            event.with("feature", feature).with("level", level)
+        });
+    }
+    outcome
 }
 
 fn wanted(update: FeatureUpdateKey) -> Result<FeatureUpdate, Refusal> {

@@ -11,6 +11,7 @@ use std::ops::RangeInclusive;
 use odeon_model::ErrorCode;
 use odeon_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
+use super::audited;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 use crate::response::brief;
@@ -29,6 +30,9 @@ pub async fn handle(
     } else {
         Err(ErrorCode::ClusterAuthorizationFailed.into())
     };
+    audited::outcome(context, "broker_unregistered", &outcome, |event| {
+        event.with("node", request.broker_id)
+    });
     let refusal = outcome.err();
     UnregisterBrokerResponse {
         error_code: refusal.as_ref().map_or(0, |refusal| refusal.code.code()),

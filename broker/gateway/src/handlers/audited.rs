@@ -1,13 +1,15 @@
-//! Writes changes of settings, quotas, credentials and tokens to the audit log.
+//! Writes administrative changes to the audit log.
 
-use odeon_actors::controller::{AlterConfigs, ConfigResult, QuotaAlteration, Refusal, ScramChange};
+use odeon_actors::controller::{
+    AlterConfigs, ConfigResult, QuotaAlteration, Reassignment, Refusal, ScramChange,
+};
 use odeon_model::ErrorCode;
 
 use crate::audit::AuditEvent;
 use crate::context::RequestContext;
 
 /// Audits a change that was made, or that may have been made because the request timed out.
-fn audit(
+pub(super) fn audit(
     context: &RequestContext,
     event: &'static str,
     code: ErrorCode,
@@ -90,17 +92,54 @@ pub(super) async fn alter_quotas(
         .alter_quotas(alterations, validate_only)
         .await;
     for (position, change) in audited.iter().flatten().enumerate() {
-        let refusal = match &results {
-            Ok(results) => results.get(position).and_then(|one| one.as_ref().err()),
-            Err(refusal) => Some(refusal),
-        };
-        let code = refusal.map_or(ErrorCode::None, |refusal| refusal.code);
+        let code = code_at(&results, position);
         audit(context, "quota_changed", code, |event| {
             let event = event.with("entity", pairs(&change.entity, "<default>"));
             event.with("quotas", pairs(&change.quotas, "<removed>"))
         });
     }
     results
+}
+
+/// Starts or cancels reassignments.
+pub(super) async fn reassign(
+    context: &RequestContext,
+    requested: Vec<Reassignment>,
+    may_change_replication_factor: bool,
+) -> Result<Vec<Result<(), Refusal>>, Refusal> {
+    let audited = (context.gateway.audit.records_changes()).then(|| requested.clone());
+    let controller = &context.node().controller;
+    let results = controller
+        .reassign(requested, may_change_replication_factor)
+        .await;
+    for (position, change) in audited.iter().flatten().enumerate() {
+        let event = match change.replicas {
+            Some(_) => "reassignment_started",
+            None => "reassignment_cancelled",
+        };
+        audit(context, event, code_at(&results, position), |event| {
+            let event = partition(event, &change.topic, change.partition);
+            match &change.replicas {
+                Some(replicas) => event.with("replicas", format_args!("{replicas:?}")),
+                None => event,
+            }
+        });
+    }
+    results
+}
+
+/// Adds the fields that name a partition.
+pub(super) fn partition(event: AuditEvent, topic: &str, partition: i32) -> AuditEvent {
+    event.with("topic", topic).with("partition", partition)
+}
+
+/// The result of one of the changes of a request.
+fn code_at(results: &Result<Vec<Result<(), Refusal>>, Refusal>, position: usize) -> ErrorCode {
+    let refusal = match results {
+        Ok(results) => results.get(position).and_then(|one| one.as_ref().err()),
+        Err(refusal) => Some(refusal),
+    };
+    refusal.map_or(ErrorCode::None, |refusal| refusal.code)
 }
 
 /// `key=value,key=value`, with `absent` for a missing value.

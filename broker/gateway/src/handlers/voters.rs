@@ -3,6 +3,7 @@
 use odeon_actors::node::{MemberError, ReplicaId};
 use odeon_model::{ErrorCode, NodeId, Uuid};
 
+use super::audited;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 use crate::response::brief;
@@ -42,6 +43,11 @@ pub(super) async fn change(
             true => node.quorum.add_voter(replica).await,
             false => node.quorum.remove_voter(replica).await,
         };
+        let event = if adds { "voter_added" } else { "voter_removed" };
+        let code = outcome.as_ref().err().map_or(ErrorCode::None, code_of);
+        audited::audit(context, event, code, |event| {
+            event.with("node", voter.node_id)
+        });
         match outcome {
             Ok(()) => return (0, None),
             Err(error) => (code_of(&error), Some(error.to_string())),

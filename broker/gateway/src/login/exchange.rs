@@ -1,12 +1,14 @@
 //! One run of a SASL mechanism: passes the client's messages to `odeon-security` with the credentials they need.
 
 use std::mem;
+use std::sync::Arc;
 
 use odeon_kernel::rng::unpredictable;
+use odeon_metadata::MetadataImage;
 use odeon_security::sasl::scram::{self, Challenge, ClientFirst, DEFAULT_ITERATIONS};
-use odeon_security::sasl::{Mechanism, ScramHash, delegation, oauthbearer, plain};
+use odeon_security::sasl::{Mechanism, ScramHash, delegation, gssapi, oauthbearer, plain};
 
-use super::verify::compute;
+use super::verify::{catch_up, compute};
 use super::{Identity, ListenerSasl, LoginError};
 use crate::context::GatewayState;
 
@@ -23,6 +25,7 @@ pub(super) struct Exchange {
 enum State {
     First,
     Challenged(ScramHash, Box<Challenge>),
+    Kerberos(Box<gssapi::Exchange>),
     /// The login has failed, and the client learns it in the response to its next message.
     Failed(LoginError),
 }
@@ -30,9 +33,9 @@ enum State {
 /// The broker's reply to a message.
 pub(super) enum Step {
     /// The client must send another message.
-    Challenge(String),
+    Challenge(Vec<u8>),
     /// The client is authenticated, and receives this last message.
-    Done(Identity, String),
+    Done(Identity, Vec<u8>),
 }
 
 impl Exchange {
@@ -48,7 +51,7 @@ impl Exchange {
     pub(super) async fn step(
         &mut self,
         gateway: &GatewayState,
-        sasl: &ListenerSasl,
+        sasl: &Arc<ListenerSasl>,
         message: &[u8],
     ) -> Result<Step, LoginError> {
         let state = mem::replace(&mut self.state, State::Failed(LoginError::Malformed));
@@ -62,15 +65,18 @@ impl Exchange {
                 user.clone_into(&mut self.user);
                 Ok(Step::Done(
                     sasl.check_plain(user, password).await?,
-                    String::new(),
+                    Vec::new(),
                 ))
             }
             (State::First, Mechanism::Scram(hash)) => {
-                let challenge = scram_challenge(gateway, hash, ClientFirst::parse(message)?);
+                let first = ClientFirst::parse(message)?;
+                // The login's deadline closes the connection, which a client retries, unlike a failed login.
+                catch_up(gateway).await;
+                let challenge = scram_challenge(gateway, hash, first);
                 self.user.clone_from(&challenge.first.user);
                 let message = challenge.message.clone();
                 self.state = State::Challenged(hash, Box::new(challenge));
-                Ok(Step::Challenge(message))
+                Ok(Step::Challenge(message.into()))
             }
             (State::First, Mechanism::OAuthBearer) => {
                 let first = oauthbearer::parse(message)?;
@@ -78,32 +84,66 @@ impl Exchange {
                     Ok(identity) => {
                         let is_own = |name| identity.principal.strip_prefix("User:") == Some(name);
                         match first.authorization_id.is_none_or(is_own) {
-                            true => Ok(Step::Done(identity, String::new())),
+                            true => Ok(Step::Done(identity, Vec::new())),
                             false => Err(LoginError::AuthorizationId),
                         }
                     }
                     Err(error) => {
                         self.state = State::Failed(error);
-                        Ok(Step::Challenge(oauthbearer::REJECTION.to_owned()))
+                        Ok(Step::Challenge(oauthbearer::REJECTION.into()))
                     }
                 }
             }
+            (State::First, Mechanism::Gssapi) => {
+                let acceptor = sasl.kerberos.as_deref().ok_or(LoginError::Malformed)?;
+                let exchange = Box::new(gssapi::Exchange::new(acceptor));
+                self.kerberos(gateway, sasl, exchange, message).await
+            }
+            (State::Kerberos(exchange), _) => self.kerberos(gateway, sasl, exchange, message).await,
         }
     }
 
+    /// The Kerberos library reads the keytab and writes its replay cache, so it runs on the blocking pool.
+    async fn kerberos(
+        &mut self,
+        gateway: &GatewayState,
+        sasl: &Arc<ListenerSasl>,
+        mut exchange: Box<gssapi::Exchange>,
+        message: &[u8],
+    ) -> Result<Step, LoginError> {
+        let (sasl, message) = (sasl.clone(), message.to_vec());
+        let step = move || {
+            let settings = sasl.settings.kerberos.as_ref().ok_or(LoginError::Malformed);
+            let step = settings.and_then(|settings| exchange.step(&message, &settings.names));
+            (exchange, step)
+        };
+        let (exchange, step) = compute(gateway, step).await?;
+        self.user.clone_from(&exchange.client);
+        Ok(match step? {
+            gssapi::Step::Challenge(message) => {
+                self.state = State::Kerberos(exchange);
+                Step::Challenge(message)
+            }
+            gssapi::Step::Done(identity) => Step::Done(identity, Vec::new()),
+        })
+    }
+
     /// Returns the failure that the client has yet to acknowledge, if there is one.
-    pub(super) fn failure(&self) -> Option<LoginError> {
-        match self.state {
+    pub(super) fn failure(&self) -> Option<&LoginError> {
+        match &self.state {
             State::Failed(error) => Some(error),
             _ => None,
         }
     }
 
     /// Returns the message for the client, in Kafka's words. It is the same for an unknown user and a wrong password.
-    pub(super) fn describe(&self, error: LoginError) -> String {
+    pub(super) fn describe(&self, error: &LoginError) -> String {
         match (error, self.mechanism) {
             (LoginError::AuthorizationId, _) => OTHER_USER.to_owned(),
-            (LoginError::Changed | LoginError::Busy | LoginError::Nonce, _) => {
+            (
+                LoginError::Changed | LoginError::Busy | LoginError::Nonce | LoginError::Unmapped,
+                _,
+            ) => {
                 format!("Authentication failed: {error}")
             }
             (LoginError::Token(_) | LoginError::UnknownKey, _) => oauthbearer::REJECTION.to_owned(),
@@ -118,14 +158,20 @@ impl Exchange {
     }
 }
 
-/// The salt of an unknown user, and of every delegation token. Only clients that are logged in learn the cluster id.
-fn made_up_salt(gateway: &GatewayState, hash: ScramHash, user: &str) -> Vec<u8> {
-    scram::made_up_salt(&gateway.node.cluster_id, hash, user)
+/// The salt of an unknown user, and of every delegation token.
+///
+/// Its key must be the same on all nodes and after a restart, and unknown to clients before their login. The cluster id
+/// is not enough: operators choose it, and a link's handshake reveals it. A password or the cluster secret could be
+/// guessed from the salt. So the key includes the random id of a log directory of the first broker.
+fn made_up_salt(image: &MetadataImage, cluster_id: &str, hash: ScramHash, user: &str) -> Vec<u8> {
+    let directory = image.brokers().find_map(|one| one.log_dirs.iter().min());
+    let directory = directory.map(ToString::to_string).unwrap_or_default();
+    scram::made_up_salt(&format!("{cluster_id}{directory}"), hash, user)
 }
 
 fn scram_challenge(gateway: &GatewayState, hash: ScramHash, first: ClientFirst) -> Challenge {
     let image = gateway.node.image.get();
-    let made_up = made_up_salt(gateway, hash, &first.user);
+    let made_up = made_up_salt(&image, &gateway.node.cluster_id, hash, &first.user);
     match image
         .scram_credential(hash.code(), &first.user)
         .filter(|_| !first.is_token)
@@ -158,11 +204,7 @@ async fn scram_final(
         }
         (true, None) => (None, None),
         (true, Some(settings)) => {
-            let (settings, id, salt) = (
-                settings.clone(),
-                user.clone(),
-                made_up_salt(gateway, hash, user),
-            );
+            let (settings, id, salt) = (settings.clone(), user.clone(), challenge.salt.clone());
             let keys = compute(gateway, move || settings.scram_keys(&id, hash, &salt)).await?;
             let image = node.image.get();
             let token = image.delegation_token(user);
@@ -173,5 +215,8 @@ async fn scram_final(
         }
     };
     let last = challenge.verify(hash, keys.as_ref(), message)?;
-    Ok(Step::Done(identity.ok_or(LoginError::Credentials)?, last))
+    Ok(Step::Done(
+        identity.ok_or(LoginError::Credentials)?,
+        last.into(),
+    ))
 }

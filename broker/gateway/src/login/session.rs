@@ -240,13 +240,17 @@ impl Session {
     /// A bare frame cannot carry an error, so a failure only closes the connection.
     async fn bare_message(&mut self, message: &[u8]) -> Option<Reply> {
         let (message, _) = self.step(message).await?.ok()?;
+        // Unlike the other mechanisms, GSSAPI ends with the client's message.
+        if matches!(self.login, Some((Mechanism::Gssapi, _))) {
+            return Some((Vec::new(), true));
+        }
         let length = u32::try_from(message.len()).ok()?.to_be_bytes();
-        Some((vec![[&length, message.as_bytes()].concat().into()], true))
+        Some((vec![[&length[..], &message].concat().into()], true))
     }
 
     /// Advances the exchange. Returns the broker's message with the session's lifetime, which is zero until the login
     /// is complete and for a session without an end; or the error message for the client.
-    async fn step(&mut self, message: &[u8]) -> Option<Result<(String, Duration), String>> {
+    async fn step(&mut self, message: &[u8]) -> Option<Result<(Vec<u8>, Duration), String>> {
         let mut exchange = self.exchange.take()?;
         let (mechanism, was_reported) = (exchange.mechanism, exchange.failure().is_some());
         let step = match &self.login {
@@ -263,7 +267,7 @@ impl Session {
             Ok(Step::Challenge(message)) => {
                 // Some clients disconnect after OAUTHBEARER's error challenge, so its failure is reported now.
                 if let Some(error) = exchange.failure() {
-                    attempt.conclude(&self.gateway, Err(&error)).await;
+                    attempt.conclude(&self.gateway, Err(error)).await;
                 }
                 self.exchange = Some(exchange);
                 return Some(Ok((message, Duration::ZERO)));
@@ -278,7 +282,7 @@ impl Session {
         if !was_reported {
             attempt.conclude(&self.gateway, Err(&error)).await;
         }
-        Some(Err(exchange.describe(error)))
+        Some(Err(exchange.describe(&error)))
     }
 
     fn is_same_user(&self, next: &Identity) -> bool {

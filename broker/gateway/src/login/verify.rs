@@ -1,7 +1,9 @@
 //! Checks of a password or a bearer token against a listener's users.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use odeon_kernel::clock::timeout;
 use odeon_security::sasl::{MAX_NAME_BYTES, Mechanism, ScramHash, scram};
 use tokio::sync::Semaphore;
 
@@ -13,6 +15,8 @@ use crate::context::GatewayState;
 const THREADS: usize = 2;
 /// The most checks that wait for those threads.
 const WAITING: usize = 4_096;
+/// How long a password from outside SASL waits for the node to catch up.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bounds the CPU time that unauthenticated clients can cause.
 #[derive(Debug)]
@@ -44,6 +48,16 @@ pub(super) async fn compute<T: Send + 'static>(
     Ok(gateway.node.blocking.run(check).await)
 }
 
+/// Waits until the node knows of every change to SCRAM users and delegation tokens that was made before it started.
+pub(super) async fn catch_up(gateway: &GatewayState) {
+    let (node, mut flag) = (&gateway.node, gateway.logins.is_caught_up.subscribe());
+    let is_registered = (node.image.get().broker(node.node_id))
+        .is_some_and(|own| own.incarnation_id == node.incarnation_id);
+    if !is_registered {
+        let _ = flag.wait_for(|is_caught_up| *is_caught_up).await;
+    }
+}
+
 impl ListenerSasl {
     /// Checks a password that arrived outside SASL, such as by HTTP's Basic scheme, against the users of every
     /// mechanism that this listener enables. `host` is the client's address.
@@ -52,7 +66,7 @@ impl ListenerSasl {
     /// credential takes milliseconds of CPU time on one of two threads.
     ///
     /// # Errors
-    /// [`LoginError::Credentials`], or [`LoginError::Busy`].
+    /// [`LoginError::Credentials`], [`LoginError::Busy`] or [`LoginError::CatchingUp`].
     pub async fn verify_password(
         &self,
         gateway: &GatewayState,
@@ -121,11 +135,13 @@ impl ListenerSasl {
         user: &str,
         password: &str,
     ) -> Result<Identity, LoginError> {
-        let image = gateway.node.image.get();
         for hash in ScramHash::ALL {
             if !self.settings.has(Mechanism::Scram(hash)) {
                 continue;
             }
+            let caught_up = timeout(&*gateway.node.clock, CATCH_UP_TIMEOUT, catch_up(gateway));
+            caught_up.await.map_err(|_| LoginError::CatchingUp)?;
+            let image = gateway.node.image.get();
             let credential = image.scram_credential(hash.code(), user).cloned();
             let password = password.to_owned();
             if compute(gateway, move || {

@@ -1,11 +1,14 @@
-//! Logs failed handshakes, at most once a minute per address: a misconfigured client retries many times a second.
+//! Counts, audits and logs failed handshakes. An address is logged at most once a minute, because a misconfigured
+//! client retries many times a second.
 
 use std::collections::HashSet;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use odeon_kernel::{SharedClock, locks};
+
+use crate::audit::{AuditEvent, AuditLog, Origin};
 
 const INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of addresses that are logged in one interval.
@@ -14,6 +17,7 @@ const MAX_HOSTS: usize = 256;
 #[derive(Debug)]
 pub(super) struct FailureLog {
     clock: SharedClock,
+    audit: Arc<AuditLog>,
     interval: Mutex<Interval>,
     pub(super) count: AtomicU64,
 }
@@ -35,9 +39,10 @@ impl Interval {
 }
 
 impl FailureLog {
-    pub(super) fn new(clock: SharedClock) -> Self {
+    pub(super) fn new(clock: SharedClock, audit: Arc<AuditLog>) -> Self {
         Self {
             clock,
+            audit,
             interval: Mutex::default(),
             count: AtomicU64::new(0),
         }
@@ -45,6 +50,14 @@ impl FailureLog {
 
     pub(super) fn report(&self, listener: &str, host: &str, cause: &str) {
         self.count.fetch_add(1, Ordering::Relaxed);
+        let origin = Origin {
+            principal: "User:ANONYMOUS",
+            host,
+            listener,
+            client_id: "",
+        };
+        self.audit
+            .record(AuditEvent::new("tls_handshake", origin).failed(cause));
         if locks::lock(&self.interval).admits(host, self.clock.monotonic()) {
             tracing::warn!(listener, host, cause, "TLS handshake failed");
         } else {

@@ -8,9 +8,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_kernel::TaskGuard;
+use odeon_kernel::{SharedClock, TaskGuard};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
+use super::TlsListeners;
 use crate::context::GatewayState;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,16 +34,26 @@ impl Actor for TlsReloader {
         gateway: Arc<GatewayState>,
     ) -> Result<TaskGuard<()>, ActorProcessingErr> {
         Ok(TaskGuard::spawn(async move {
-            loop {
-                for _ in 0..CHECKS_BETWEEN_WARNINGS {
-                    gateway.node.clock.sleep(CHECK_INTERVAL).await;
-                    // Each listener logs its own failure.
-                    let _ = gateway.tls.refresh(&gateway.node).await;
-                }
-                for listener in gateway.tls.listeners.values() {
-                    listener.log_warnings();
-                }
-            }
+            // Each listener logs its own failure.
+            let refresh = || async { drop(gateway.tls.refresh(&gateway.node).await) };
+            keep_reloading(&gateway.tls, &gateway.node.clock, refresh).await;
         }))
+    }
+}
+
+/// Calls `refresh` at every interval, and repeats the listeners' warnings daily.
+pub(crate) async fn keep_reloading<F: Future<Output = ()>>(
+    tls: &TlsListeners,
+    clock: &SharedClock,
+    refresh: impl Fn() -> F,
+) {
+    loop {
+        for _ in 0..CHECKS_BETWEEN_WARNINGS {
+            clock.sleep(CHECK_INTERVAL).await;
+            refresh().await;
+        }
+        for listener in tls.listeners.values() {
+            listener.log_warnings();
+        }
     }
 }

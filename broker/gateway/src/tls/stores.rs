@@ -8,7 +8,7 @@ use odeon_model::config::{BrokerConfig, ConfigMap, SecurityProtocol};
 use odeon_tls::rustls::ServerConfig;
 use odeon_tls::{StoreFiles, TlsContext, TlsError, TlsSettings, format_time};
 
-use crate::http::OWN_STORE;
+use crate::http::{OWN_STORE, WORKER_STORE};
 
 /// One version of a listener's stores. A connection keeps the version that it started with.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ struct Source {
 
 fn select(properties: &ConfigMap, listener: &str, protocol: SecurityProtocol) -> TlsSettings {
     match listener {
-        OWN_STORE => TlsSettings::below(properties, OWN_STORE),
+        OWN_STORE | WORKER_STORE => TlsSettings::below(properties, listener),
         _ => TlsSettings::of_listener(properties, listener, protocol.uses_sasl()),
     }
 }
@@ -70,25 +70,33 @@ impl ListenerTls {
         protocol: SecurityProtocol,
         clock: &SharedClock,
     ) -> Result<Self, String> {
-        let source = Source::read(&config.properties, name, protocol);
-        let is_own =
-            name == OWN_STORE || config.network.listeners.iter().any(|one| one.name == name);
+        let network = &config.network;
+        let is_own = name == OWN_STORE || network.listeners.iter().any(|one| one.name == name);
+        let advertised = (network.advertised_listeners.iter()).find(|one| one.name == name);
+        let host = advertised.map(|one| match one.host.as_str() {
+            "" => odeon_kernel::system::host_name(),
+            host => host.to_owned(),
+        });
+        Self::new(&config.properties, name, protocol, is_own, host, clock)
+    }
+
+    pub(crate) fn new(
+        properties: &ConfigMap,
+        name: &str,
+        protocol: SecurityProtocol,
+        is_own: bool,
+        advertised_host: Option<String>,
+        clock: &SharedClock,
+    ) -> Result<Self, String> {
+        let source = Source::read(properties, name, protocol);
         let loaded = source
             .load(is_own)
             .map_err(|error| format!("listener {name}: {error}"))?;
-        let advertised = config
-            .network
-            .advertised_listeners
-            .iter()
-            .find(|one| one.name == name);
         let tls = Self {
             name: name.to_owned(),
             protocol,
             is_own,
-            advertised_host: advertised.map(|one| match one.host.as_str() {
-                "" => odeon_kernel::system::host_name(),
-                host => host.to_owned(),
-            }),
+            advertised_host,
             clock: clock.clone(),
             current: View::new(loaded),
             attempt: Mutex::new((source, Ok(()))),
@@ -130,7 +138,7 @@ impl ListenerTls {
     /// Loads the stores again if the settings or files have changed since the last attempt. Blocks.
     ///
     /// `properties` is called under the lock, so that older settings cannot overtake newer ones.
-    pub(super) fn refresh(&self, properties: impl FnOnce() -> ConfigMap) -> Result<(), String> {
+    pub(crate) fn refresh(&self, properties: impl FnOnce() -> ConfigMap) -> Result<(), String> {
         let mut attempt = locks::lock(&self.attempt);
         let source = Source::read(&properties(), &self.name, self.protocol);
         if source != attempt.0 {

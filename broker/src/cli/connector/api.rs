@@ -69,16 +69,10 @@ impl Api {
         }
         let authorization = args.credentials.as_ref().map(|file| {
             let text = text_file::read(file)?;
-            let line = text
-                .lines()
-                .map(str::trim)
-                .find(|line| !line.is_empty() && !line.starts_with('#'));
-            let missing =
-                || Failure::usage(format!("{} has no user:password line", file.display()));
-            let (user, password) = line
-                .and_then(|line| line.split_once(':'))
-                .ok_or_else(missing)?;
-            Ok::<_, Failure>(basic(user.trim(), password.trim()))
+            let pairs = odeon_connect::parse_credentials(&text)
+                .map_err(|problem| Failure::usage(format!("{}: {problem}", file.display())))?;
+            let (user, password) = pairs[0];
+            Ok::<_, Failure>(basic(user, password))
         });
         let timeout = Duration::from_secs(args.timeout);
         let url = format!("{scheme}{address}");

@@ -6,12 +6,19 @@ use odeon_tls::{Authority, Issued};
 use super::AUTHORITY_CERTIFICATE;
 use crate::cluster_properties;
 
+/// The passwords of a new cluster's SCRAM users.
+pub(super) struct Passwords {
+    pub(super) admin: String,
+    /// That of the user `connect`, as which a node's Connect worker logs in to the other nodes.
+    pub(super) connect: String,
+}
+
 /// Returns the `server.properties` of node `number`, whose files are in `dir`, or `None` if a port is out of range.
 pub(super) fn node(
     nodes: &[HostPort],
     number: usize,
     dir: &str,
-    admin_password: &str,
+    passwords: &Passwords,
 ) -> Option<String> {
     let mut properties = cluster_properties(nodes, number, &format!("odeon-data-{number}"))?;
     let listeners = properties.get_mut("listeners")?;
@@ -20,7 +27,15 @@ pub(super) fn node(
         .iter()
         .map(|(key, value)| format!("{key}={value}\n"))
         .collect();
-    let dir = escape(dir);
+    let (dir, admin, connect) = (escape(dir), &passwords.admin, &passwords.connect);
+    let (worker_user, worker_principal, worker) = match nodes.len() {
+        1 => Default::default(),
+        _ => (
+            format!(",SCRAM-SHA-512=[name=connect,password={connect}]"),
+            ";User:connect",
+            connect_worker(&dir, connect),
+        ),
+    };
     Some(format!(
         "# Node {number}, created by `odeon secure init`. Relative paths start at the working directory.\n\
          {general}\n\
@@ -34,17 +49,29 @@ pub(super) fn node(
          # SSL listeners require a certificate, and CN=alice is the user alice.\n\
          ssl.client.auth=required\n\
          ssl.principal.mapping.rules=RULE:^CN=([^,]*)$/$1/,DEFAULT\n\n\
-         # Whoever has this secret is a node of the cluster.\n\
+         # Nodes authenticate each other with this secret. A process that has it gets full access to the cluster.\n\
          odeon.cluster.secret.file={dir}/cluster.secret\n\n\
-         # Logins. The first user applies only when the cluster is created; remove that line afterwards.\n\
+         # Logins. odeon.sasl.add.scram applies only when the cluster is created; remove it afterwards.\n\
          sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256\n\
          sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512\n\
-         odeon.sasl.add.scram=SCRAM-SHA-512=[name=admin,password={admin_password}]\n\n\
+         odeon.sasl.add.scram=SCRAM-SHA-512=[name=admin,password={admin}]{worker_user}\n\n\
          # Other users may do only what an ACL allows.\n\
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          allow.everyone.if.no.acl.found=false\n\
-         super.users=User:admin\n"
+         super.users=User:admin{worker_principal}\n{worker}"
     ))
+}
+
+/// A single node's worker needs none of this.
+fn connect_worker(dir: &str, password: &str) -> String {
+    format!(
+        "\n# The node's Connect worker logs in to the other nodes at their first listener, as the user connect.\n\
+         odeon.connect.security.protocol=SASL_SSL\n\
+         odeon.connect.ssl.truststore.location={dir}/truststore.pem\n\
+         odeon.connect.sasl.mechanism=SCRAM-SHA-512\n\
+         odeon.connect.sasl.username=connect\n\
+         odeon.connect.sasl.password={password}\n"
+    )
 }
 
 /// The Java files contain their certificates, so they work from any directory.

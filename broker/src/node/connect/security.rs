@@ -109,7 +109,9 @@ pub(super) fn check_rest(
         ));
     }
     let was_chosen = matches!(rest, Rest::At(_)) || config.listener().is_some();
-    if was_chosen && http.lacks_tls(address.ip()) {
+    let ip = address.ip().to_canonical();
+    let exposes_passwords = config.has_credentials() && !ip.is_loopback() && !http.uses_tls(ip);
+    if was_chosen && http.lacks_tls(ip) || exposes_passwords {
         return Err(NodeError::Unsupported(format!(
             "Connect's REST API at {address} requires a login, which needs TLS there; see odeon.http.tls and \
              odeon.http.ssl.keystore.location"

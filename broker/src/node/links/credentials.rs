@@ -196,6 +196,7 @@ impl<'a> Rules<'a> {
             listener,
             jaas_file: &crate::node::sasl::jaas_file(self.config).map_err(|error| error.message)?,
             has_password_check: false,
+            has_gssapi: false,
         };
         let modules = sources
             .modules(Mechanism::Plain)

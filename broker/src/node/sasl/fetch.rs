@@ -1,10 +1,10 @@
 //! Fetches a key set from a file or over HTTP or HTTPS, with limits on size and time and without following redirects.
 
 use std::io::{self, Read};
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use odeon_client::https::{self, is_loopback};
 use odeon_model::config::ConfigError;
 use odeon_sasl::jaas::OAUTHBEARER_MODULE;
 use odeon_security::sasl::Mechanism;
@@ -61,7 +61,7 @@ impl Endpoint {
             .proxy(None)
             .build();
         let agent = match uri.scheme_str() {
-            Some("https") => crate::https::agent(config, tls_config(sources)?),
+            Some("https") => https::agent(config, tls_config(sources)?),
             Some("http") => {
                 if !is_loopback(host) {
                     tracing::warn!(
@@ -143,9 +143,4 @@ fn read_bounded(reader: impl Read, max_bytes: usize) -> io::Result<Vec<u8>> {
             "it is larger than the limit of {max_bytes} bytes"
         ))),
     }
-}
-
-pub(super) fn is_loopback(host: &str) -> bool {
-    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    host == "localhost" || address.is_ok_and(|address| address.is_loopback())
 }

@@ -1,6 +1,7 @@
 //! HTTPS for `ureq`, with Odeon's own TLS settings and key stores.
 
 use std::io::{Read, Write};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use odeon_tls::rustls::pki_types::ServerName;
@@ -12,9 +13,15 @@ use ureq::unversioned::transport::{
 };
 
 /// Returns an agent that uses TLS for every connection, whatever the URL's scheme.
-pub(crate) fn agent(config: ureq::config::Config, tls: ClientConfig) -> ureq::Agent {
+pub fn agent(config: ureq::config::Config, tls: ClientConfig) -> ureq::Agent {
     let connector = ().chain(TcpConnector::default()).chain(TlsConnector(Arc::new(tls)));
     ureq::Agent::with_parts(config, connector, DefaultResolver::default())
+}
+
+/// Returns whether a URL's host is a loopback address, to which a secret may be sent without TLS.
+pub fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || address.is_ok_and(|address| address.is_loopback())
 }
 
 #[derive(Debug)]

@@ -1,0 +1,169 @@
+//! `odeon connect`, the worker without a broker: its login to the cluster, and TLS and logins on its REST API.
+
+#![allow(clippy::disallowed_methods, reason = "processes have real files")]
+
+use std::process::Stdio;
+
+use odeon_tests::process::{READY_LIMIT, binary};
+use odeon_tls::Usage;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::{Child, Command};
+
+use super::http::{Http, builder};
+use super::pki::{Pki, until};
+use crate::cli::odeon;
+
+/// Starts a worker with these properties, and waits until it is ready. Dropping the child kills it.
+async fn start(pki: &Pki, properties: &str) -> (Child, Http) {
+    let mut child = Command::new(binary())
+        .args([
+            "connect",
+            "--json",
+            "--config",
+            &pki.write("worker.properties", properties),
+        ])
+        .current_dir(pki.path(""))
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let line = tokio::time::timeout(READY_LIMIT, lines.next_line()).await;
+    let ready: Value = serde_json::from_str(&line.unwrap().unwrap().unwrap()).unwrap();
+    (
+        child,
+        Http::to(ready["connect"].as_str().unwrap().parse().unwrap()),
+    )
+}
+
+/// The settings of a worker that logs in to `bootstrap` over TLS.
+fn client(pki: &Pki, bootstrap: &str) -> String {
+    format!(
+        "bootstrap.servers={bootstrap}\ngroup.id=own\nodeon.connect.file.dirs=.\nvalue.converter=StringConverter\n\
+         security.protocol=SASL_SSL\nssl.truststore.location={}\nsasl.mechanism=PLAIN\nsasl.jaas.config=\
+         org.apache.kafka.common.security.plain.PlainLoginModule required username=worker password=\"worker-secret\";\n",
+        pki.path("ca.pem")
+    )
+}
+
+async fn secured_node(pki: &Pki) -> odeon::Node {
+    let store = pki.write("node.pem", &pki.key_store("node", Usage::Server));
+    let node = builder("SASL_SSL").set("ssl.keystore.location", store);
+    node.start().await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_runs_a_connector_for_a_user_over_https_and_reloads_its_certificate() {
+    let (pki, next) = (Pki::new(), Pki::new());
+    let node = secured_node(&pki).await;
+    let properties = format!(
+        "{}listeners=https://127.0.0.1:0\nlisteners.https.ssl.keystore.location={}\n\
+         odeon.connect.rest.credentials.file={}",
+        client(&pki, &node.bootstrap()),
+        pki.write("rest.pem", &pki.key_store("rest", Usage::Server)),
+        pki.write("users", "ops:ops-secret"),
+    );
+    let (_worker, plain) = start(&pki, &properties).await;
+    let https = plain.tls(&pki, None);
+    for (client, status) in [
+        (plain.user("ops"), 400),
+        (https.clone(), 401),
+        (https.user("bob"), 401),
+    ] {
+        assert_eq!(client.get("/connectors").await.status, status);
+    }
+    pki.write("in.txt", "line\n");
+    let source = json!({"connector.class": "FileStreamSource", "file": "in.txt", "topic": "lines"});
+    let sink = json!({"connector.class": "FileStreamSink", "file": "out.txt", "topics": "lines"});
+    for (path, config) in [
+        ("/connectors/in/config", source),
+        ("/connectors/out/config", sink),
+    ] {
+        assert_eq!(
+            https.user("ops").send("PUT", path, config).await.status,
+            201
+        );
+    }
+    until("the line is copied", async || {
+        pki.read("out.txt") == "line\n"
+    })
+    .await;
+    pki.write("rest.pem", &next.key_store("rest", Usage::Server));
+    let renewed = plain.tls(&next, None).user("ops");
+    until("the certificate is replaced", async || {
+        renewed.get("/").await.status == 200
+    })
+    .await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_required_certificate_is_a_login() {
+    let (pki, other) = (Pki::new(), Pki::new());
+    let node = secured_node(&pki).await;
+    let properties = format!(
+        "{}listeners=https://127.0.0.1:0\nssl.client.auth=required\nssl.keystore.location={}",
+        client(&pki, &node.bootstrap()),
+        pki.write("rest.pem", &pki.key_store("rest", Usage::Node)),
+    );
+    let (_worker, plain) = start(&pki, &properties).await;
+    assert_eq!(plain.get("/connectors").await.status, 400);
+    for (issuer, status) in [(None, 0), (Some(&other), 0), (Some(&pki), 200)] {
+        let own = issuer.map(|issuer| issuer.key_store("ops", Usage::Client));
+        assert_eq!(plain.tls(&pki, own).get("/connectors").await.status, status);
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rest_api_that_is_less_safe_than_its_settings_say_stops_the_start() {
+    let pki = Pki::new();
+    let node = secured_node(&pki).await;
+    let users = format!(
+        "odeon.connect.rest.credentials.file={}",
+        pki.write("users", "ops:x")
+    );
+    let https = format!(
+        "{users}\nlisteners=https://127.0.0.1:0\nlisteners.https.ssl.keystore.location={}",
+        pki.path("node.pem")
+    );
+    for (more, expected) in [
+        (
+            "listeners=http://127.0.0.1:0".to_owned(),
+            "requires no login",
+        ),
+        (
+            format!("{users}\nlisteners=http://0.0.0.0:0"),
+            "without TLS",
+        ),
+        (
+            format!("{users}\nlisteners=https://127.0.0.1:0"),
+            "needs a key store",
+        ),
+        (
+            format!("{https}\nlisteners.https.ssl.client.auht=required"),
+            "client.auht is not a TLS setting",
+        ),
+        (
+            format!("{https}\nlisteners.https.ssl.client.auth=required"),
+            "ssl.truststore.location",
+        ),
+        (
+            format!("{https}\nauthorizer.class.name=a.B"),
+            "authorizer.class.name is a security setting",
+        ),
+    ] {
+        let file = pki.write(
+            "worker.properties",
+            &(client(&pki, &node.bootstrap()) + &more),
+        );
+        let output = odeon(&["connect", "--config", &file], "");
+        let message = String::from_utf8(output.stderr).unwrap();
+        assert!(
+            output.status.code() == Some(2) && message.contains(expected),
+            "{more}: {message}"
+        );
+    }
+    node.stop().await;
+}
