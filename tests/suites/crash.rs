@@ -25,6 +25,7 @@ mod load;
 mod power;
 mod restart;
 pub(crate) mod rolling;
+mod secured;
 mod steady;
 mod upgrade;
 

@@ -1,4 +1,4 @@
-// franz-go produces and consumes over SASL_SSL with each mechanism.
+// franz-go produces and consumes over SASL_SSL with each mechanism, and with a client certificate.
 package main
 
 import (
@@ -17,17 +17,30 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-func roundTrip(mechanism sasl.Mechanism) error {
+// roundTrip logs in with the mechanism or, if that is nil, with the certificate.
+func roundTrip(login string, mechanism sasl.Mechanism) error {
 	authority, err := os.ReadFile(os.Getenv("CA"))
 	if err != nil {
 		return err
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(authority)
-	topic := "franz-go-" + mechanism.Name() + "-" + os.Getenv("SCRAM_USER")
-	client, err := kgo.NewClient(
-		kgo.SeedBrokers(os.Getenv("SASL_SSL")), kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(mechanism),
-		kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(100*time.Millisecond), kgo.ConsumerGroup(topic))
+	topic, config := login+"-franz-go-"+os.Getenv("SCRAM_USER"), &tls.Config{RootCAs: roots}
+	options := []kgo.Opt{
+		kgo.DialTLSConfig(config), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(100 * time.Millisecond),
+		kgo.ConsumerGroup(topic),
+	}
+	if mechanism != nil {
+		options = append(options, kgo.SeedBrokers(os.Getenv("SASL_SSL")), kgo.SASL(mechanism))
+	} else {
+		own, err := tls.LoadX509KeyPair(os.Getenv("CLIENT")+".pem", os.Getenv("CLIENT")+".key")
+		if err != nil {
+			return err
+		}
+		config.Certificates = []tls.Certificate{own}
+		options = append(options, kgo.SeedBrokers(os.Getenv("MTLS")))
+	}
+	client, err := kgo.NewClient(options...)
 	if err != nil {
 		return err
 	}
@@ -55,11 +68,16 @@ func main() {
 		user.AsSha256Mechanism(),
 		user.AsSha512Mechanism(),
 		oauth.Auth{Token: token}.AsMechanism(),
+		nil,
 	} {
-		if err := roundTrip(mechanism); err != nil {
-			fmt.Printf("FAIL franz-go %s\t%v\n", mechanism.Name(), err)
+		login := "certificate"
+		if mechanism != nil {
+			login = mechanism.Name()
+		}
+		if err := roundTrip(login, mechanism); err != nil {
+			fmt.Printf("FAIL franz-go %s\t%v\n", login, err)
 		} else {
-			fmt.Printf("ok franz-go %s\n", mechanism.Name())
+			fmt.Printf("ok franz-go %s\n", login)
 		}
 	}
 }

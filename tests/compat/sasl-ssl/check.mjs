@@ -1,8 +1,8 @@
-// kafkajs produces and consumes over SASL_SSL with each mechanism.
+// kafkajs produces and consumes over SASL_SSL with each mechanism, and with a client certificate.
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 
-const { CA, NODE_CHECK_DIR, SASL_SSL, SCRAM_USER } = process.env;
+const { CA, CLIENT, MTLS, NODE_CHECK_DIR, SASL_SSL, SCRAM_USER } = process.env;
 const { Kafka, logLevel } = createRequire(`${NODE_CHECK_DIR}/`)('kafkajs');
 
 const now = Math.floor(Date.now() / 1000);
@@ -16,16 +16,23 @@ const logins = [
   { mechanism: 'oauthbearer', oauthBearerProvider: async () => ({ value: token }) },
 ];
 
-async function roundTrip(sasl) {
+const ca = [readFileSync(CA)];
+const cases = [
+  ...logins.map((sasl) => [sasl.mechanism.toUpperCase(), { brokers: [SASL_SSL], ssl: { ca }, sasl }]),
+  [
+    'certificate',
+    { brokers: [MTLS], ssl: { ca, cert: readFileSync(`${CLIENT}.pem`), key: readFileSync(`${CLIENT}.key`) } },
+  ],
+];
+
+async function roundTrip(login, connection) {
   const kafka = new Kafka({
-    brokers: [SASL_SSL],
-    ssl: { ca: [readFileSync(CA)] },
-    sasl,
+    ...connection,
     // With a threshold above the session's lifetime, kafkajs re-authenticates more often than a broker allows.
     reauthenticationThreshold: 2000,
     logLevel: logLevel.NOTHING,
   });
-  const topic = `kafkajs-${sasl.mechanism}-${SCRAM_USER}`;
+  const topic = `${login}-kafkajs-${SCRAM_USER}`;
   const producer = kafka.producer();
   await producer.connect();
   await producer.send({ topic, messages: [{ value: 'one' }] });
@@ -40,9 +47,9 @@ async function roundTrip(sasl) {
   if (value !== 'one') throw new Error(`consumed ${value}`);
 }
 
-for (const sasl of logins) {
-  const name = `kafkajs ${sasl.mechanism.toUpperCase()}`;
-  await roundTrip(sasl).then(
+for (const [login, connection] of cases) {
+  const name = `kafkajs ${login}`;
+  await roundTrip(login, connection).then(
     () => console.log(`ok ${name}`),
     (error) => console.log(`FAIL ${name}\t${error.message}`),
   );

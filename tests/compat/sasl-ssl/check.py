@@ -1,4 +1,7 @@
-"""confluent-kafka and kafka-python produce and consume over SASL_SSL. Arguments: the address and the client."""
+"""confluent-kafka and kafka-python produce and consume over SASL_SSL, and with a client certificate.
+
+Arguments: the address and the client.
+"""
 import base64
 import json
 import os
@@ -10,6 +13,7 @@ from functools import partial
 from harness import equal, run, test, until
 
 ADDRESS = sys.argv[1]
+MTLS, CLIENT = os.environ["MTLS"], os.environ["CLIENT"]
 SCRAM = (os.environ["SCRAM_USER"], "scram-secret")
 USERS = {"PLAIN": ("alice", "alice-secret"), "SCRAM-SHA-256": SCRAM, "SCRAM-SHA-512": SCRAM, "OAUTHBEARER": None}
 
@@ -29,7 +33,11 @@ def confluent_kafka(mechanism: str, topic: str) -> bytes:
         "ssl.ca.location": os.environ["CA"],
         "sasl.mechanism": mechanism,
     }
-    if user := USERS[mechanism]:
+    if mechanism == "certificate":
+        del config["sasl.mechanism"]
+        config |= {"bootstrap.servers": MTLS, "security.protocol": "SSL"}
+        config |= {"ssl.certificate.location": f"{CLIENT}.pem", "ssl.key.location": f"{CLIENT}.key"}
+    elif user := USERS[mechanism]:
         config["sasl.username"], config["sasl.password"] = user
     else:
         config["oauth_cb"] = lambda _: (unsigned_token(), time.time() + 600)
@@ -57,7 +65,11 @@ def kafka_python(mechanism: str, topic: str) -> bytes:
         "ssl_cafile": os.environ["CA"],
         "sasl_mechanism": mechanism,
     }
-    if user := USERS[mechanism]:
+    if mechanism == "certificate":
+        del config["sasl_mechanism"]
+        config |= {"bootstrap_servers": MTLS, "security_protocol": "SSL"}
+        config |= {"ssl_certfile": f"{CLIENT}.pem", "ssl_keyfile": f"{CLIENT}.key"}
+    elif user := USERS[mechanism]:
         config["sasl_plain_username"], config["sasl_plain_password"] = user
     else:
         config["sasl_oauth_token_provider"] = Tokens()
@@ -71,10 +83,10 @@ def kafka_python(mechanism: str, topic: str) -> bytes:
 
 
 def round_trip(client: Callable[[str, str], bytes], mechanism: str) -> None:
-    equal(client(mechanism, f"{client.__name__}-{mechanism}-{SCRAM[0]}"), b"one")
+    equal(client(mechanism, f"{mechanism}-{client.__name__}-{SCRAM[0]}"), b"one")
 
 
 for name, function in [("confluent-kafka", confluent_kafka), ("kafka-python", kafka_python)]:
-    for each in USERS:
+    for each in [*USERS, "certificate"]:
         test(f"{name} {each}")(partial(round_trip, function, each))
 run()

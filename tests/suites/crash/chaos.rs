@@ -2,7 +2,8 @@
 //! all of them, under the same load and the same judge as a single node, and groups beside them.
 //!
 //! Cuts and full disks take rights that a machine may not give: the long run has them (`ODEON_CHAOS_ALL`),
-//! and says what it had to leave out.
+//! and says what it had to leave out. With `ODEON_CHAOS_SECURE`, the cluster has TLS, SCRAM and ACLs, and the nodes'
+//! certificates are replaced in every round.
 
 use std::collections::BTreeMap;
 use std::thread::sleep;
@@ -14,6 +15,7 @@ use odeon_tests::process::{CLIENTS, ClusterProcess, Surroundings, Volume};
 use super::kills::acked_beyond;
 use super::load::{Load, Shape};
 use super::number;
+use super::secured::{self, Secured};
 
 const SETTINGS: &[(&str, &str)] = &[
     ("min.insync.replicas", "2"),
@@ -93,7 +95,12 @@ fn a_cluster_in_chaos_loses_and_doubles_nothing_that_was_acknowledged() {
         eprintln!("LEFT OUT, this machine does not allow it: {why}");
     }
     let (rng, begun) = (Rng::from_seed(seed), Instant::now());
-    let cluster = ClusterProcess::start_in(surroundings, 3, SETTINGS).expect("it is allowed");
+    let is_secured = number("ODEON_CHAOS_SECURE", 0) == 1;
+    let settings = [SETTINGS, if is_secured { secured::SETTINGS } else { &[] }].concat();
+    let mut cluster = ClusterProcess::prepare(surroundings, 3, &settings).expect("it is allowed");
+    let mut secured = is_secured.then(|| Secured::prepare(&cluster));
+    cluster.start_all();
+    let addresses: Vec<_> = cluster.nodes().iter().map(|node| node.address()).collect();
     let shape = Shape {
         partitions: 6,
         replicas: 3,
@@ -103,7 +110,12 @@ fn a_cluster_in_chaos_loses_and_doubles_nothing_that_was_acknowledged() {
         defaults: false,
         groups: 2,
     };
-    let mut load = Load::start(&cluster.bootstrap(), shape);
+    let mut load = match &secured {
+        Some(secured) => {
+            Load::start_secured(&cluster.bootstrap(), shape, secured.admit_load(&cluster))
+        }
+        None => Load::start(&cluster.bootstrap(), shape),
+    };
     let mut chaos = Chaos {
         cluster,
         surroundings,
@@ -113,6 +125,10 @@ fn a_cluster_in_chaos_loses_and_doubles_nothing_that_was_acknowledged() {
     let mut acked = 0;
     while chaos.tally.rounds < rounds {
         acked_beyond(&mut load, acked, || chaos.revive());
+        // Nodes check their files every second, so the fault comes sometimes before the reload and sometimes after it.
+        if let Some(secured) = &mut secured {
+            secured.replace_stores(&chaos.cluster);
+        }
         sleep(Duration::from_millis(chaos.rng.below(1_500)));
         assert_eq!(load.count("faults"), 0, "{:?}", load.ask("finish"));
         chaos.revive();
@@ -124,6 +140,10 @@ fn a_cluster_in_chaos_loses_and_doubles_nothing_that_was_acknowledged() {
         let tally = &mut chaos.tally;
         tally.longest_silence = tally.longest_silence.max(since.elapsed());
         chaos.cluster.start_all();
+        if let Some(secured) = &secured {
+            secured.await_certificates(&addresses, || chaos.revive());
+        }
+        let tally = &mut chaos.tally;
         tally.rounds += 1;
         if tally.rounds.is_multiple_of(10) {
             let (status, elapsed) = (load.ask("status"), begun.elapsed());

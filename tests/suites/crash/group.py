@@ -155,6 +155,17 @@ class Member:
         else:
             consumer.unassign()
 
+    def log_start(self, partition: int) -> int:
+        """Retries, because the request fails if the partition's leader leaves the cluster meanwhile."""
+        place, deadline = ck.TopicPartition(self.group.topic, partition), time.monotonic() + PATIENCE_S
+        while True:
+            try:
+                return self.consumer.get_watermark_offsets(place, timeout=PATIENCE_S)[0]
+            except ck.KafkaException:
+                if time.monotonic() > deadline:
+                    raise
+                time.sleep(0.1)
+
     def take(self, message, is_mixed):
         group, partition, offset = self.group, message.partition(), message.offset()
         expected = self.positions.get(partition)
@@ -165,8 +176,7 @@ class Member:
         if offset < expected:
             group.fault(partition, offset, f"read after {expected}")
         if offset > expected:
-            place = ck.TopicPartition(group.topic, partition)
-            low, _ = self.consumer.get_watermark_offsets(place, timeout=PATIENCE_S)
+            low = self.log_start(partition)
             if low < offset:
                 group.fault(partition, offset, f"read after {expected}, the log begins at {low}")
             with group.lock:

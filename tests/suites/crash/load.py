@@ -1,6 +1,7 @@
 """Load and judge for crash tests, over librdkafka: load.py SHAPE, a JSON object:
 
   bootstrap, topic, partitions, replicas, retention_bytes
+  security: librdkafka's settings for TLS and SASL, if the cluster needs them
   rate      records a second, of all producers
   torn      whether to count batches that a kill hit in flight
   defaults  producers are as they come, and only the last is idempotent
@@ -38,6 +39,7 @@ from judge import STRIDE, Column, brief, judge
 
 SHAPE = json.loads(sys.argv[1])
 BROKERS, TOPIC, PARTITIONS = SHAPE["bootstrap"], SHAPE["topic"], SHAPE["partitions"]
+CONNECTION = {"bootstrap.servers": BROKERS, **SHAPE.get("security", {})}
 RATE = SHAPE["rate"]
 PRODUCERS = 3
 CHUNK = 8
@@ -53,7 +55,7 @@ SETTINGS = {
     "index.interval.bytes": "2048",
 }
 FAST = {
-    "bootstrap.servers": BROKERS,
+    **CONNECTION,
     "reconnect.backoff.ms": 10,
     "reconnect.backoff.max.ms": 40,
     "socket.timeout.ms": 20000,
@@ -132,7 +134,7 @@ class Load:
         elif not SHAPE["torn"]:
             watched["log_level"] = 0
         if SHAPE["defaults"]:
-            return {"bootstrap.servers": BROKERS, "enable.idempotence": me in self.exact, **watched}
+            return {**CONNECTION, "enable.idempotence": me in self.exact, **watched}
         return {
             **FAST,
             "enable.idempotence": True,
@@ -361,7 +363,7 @@ def number_of(message):
 
 def create_topic():
     topic = admin.NewTopic(TOPIC, PARTITIONS, SHAPE["replicas"], config=SETTINGS)
-    client = admin.AdminClient({"bootstrap.servers": BROKERS})
+    client = admin.AdminClient(CONNECTION)
     client.create_topics([topic])[TOPIC].result(20)
 
 

@@ -68,6 +68,13 @@ impl Load {
         Self::script("load.py", &shape.json(bootstrap))
     }
 
+    /// Like [`Load::start`], with librdkafka's settings for TLS and SASL.
+    pub(super) fn start_secured(bootstrap: &str, shape: Shape, security: Value) -> Self {
+        let mut shape = shape.json(bootstrap);
+        shape["security"] = security;
+        Self::script("load.py", &shape)
+    }
+
     /// Runs one of the scripts that are here.
     pub(super) fn script(name: &str, shape: &Value) -> Self {
         let scripts = concat!(env!("CARGO_MANIFEST_DIR"), "/suites/crash");

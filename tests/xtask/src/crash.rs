@@ -16,10 +16,11 @@ pub(crate) fn kills(kills: u32, seed: u64) -> Result<()> {
 
 /// Runs `rounds` faults of a cluster under load, those that take rights included: it says what the
 /// machine does not allow. The suite judges; this only sets its number.
-pub(crate) fn chaos(rounds: u32, seed: u64) -> Result<()> {
+pub(crate) fn chaos(rounds: u32, seed: u64, secure: bool) -> Result<()> {
     let mut cargo = suite("crash::chaos");
     cargo
         .env("ODEON_CHAOS_ALL", "1")
+        .env("ODEON_CHAOS_SECURE", u8::from(secure).to_string())
         .env("ODEON_CHAOS_ROUNDS", rounds.to_string())
         .env("ODEON_CHAOS_SEED", seed.to_string());
     sh::run(&mut cargo)

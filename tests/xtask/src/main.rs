@@ -18,6 +18,7 @@ mod crash;
 mod failover;
 mod fuzz;
 mod groups;
+mod kerberos;
 mod nodes;
 mod package;
 mod portable;
@@ -70,6 +71,8 @@ enum Command {
         #[arg(long)]
         crash: bool,
     },
+    /// Log in with Kerberos: the Java client and librdkafka, against a KDC on the loopback interface
+    Kerberos(kerberos::Arguments),
     /// Take over directories that Apache Kafka wrote, cleanly stopped and killed
     Adopt,
     /// Kill a node with SIGKILL under load, again and again; librdkafka judges what is left
@@ -89,6 +92,9 @@ enum Command {
         /// Chooses whom, how and when
         #[arg(long, default_value_t = 1)]
         seed: u64,
+        /// Use TLS, SCRAM and ACLs, and replace the nodes' certificates in every round
+        #[arg(long)]
+        secure: bool,
     },
     /// Move money in transactions while coordinators and leaders are killed, stopped and cut off
     Bank {
@@ -163,9 +169,14 @@ fn main() -> ExitCode {
         Command::Connectors(arguments) => connectors::run(&arguments),
         Command::Streams(suite) => streams::run(&suite),
         Command::StreamsTwin { crash } => streams::twin(crash),
+        Command::Kerberos(arguments) => kerberos::run(&arguments),
         Command::Adopt => adopt::run(),
         Command::Crash { kills, seed } => crash::kills(kills, seed),
-        Command::Chaos { rounds, seed } => crash::chaos(rounds, seed),
+        Command::Chaos {
+            rounds,
+            seed,
+            secure,
+        } => crash::chaos(rounds, seed, secure),
         Command::Bank { rounds } => crash::bank(rounds),
         Command::Copy { rounds, seed } => crash::copy(rounds, seed),
         Command::Steady {

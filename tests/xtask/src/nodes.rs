@@ -23,6 +23,8 @@ pub(crate) struct Nodes {
     count: usize,
     /// Where they are, by their ids from 1 on: `host:port,host:port,...`.
     pub(crate) addresses: String,
+    /// librdkafka's settings for the listeners with TLS, addresses included; empty if there are none.
+    pub(crate) tls_settings: Vec<String>,
 }
 
 impl Nodes {
@@ -31,24 +33,47 @@ impl Nodes {
     /// # Errors
     /// It does not start.
     pub(crate) fn start(home: &Path, make: &Make, count: usize) -> Result<Self> {
-        let nodes = Self::prepare(home, make, count)?;
+        Self::prepare(home, make, count)?.launch(make)
+    }
+
+    /// The same with a second listener that uses TLS, also for replication. `odeon` issues the certificate.
+    ///
+    /// # Errors
+    /// It does not start.
+    pub(crate) fn start_with_tls(
+        home: &Path,
+        make: &Make,
+        count: usize,
+        odeon: &Path,
+    ) -> Result<Self> {
+        let stores = fresh(&home.join(format!("{}-{count}-stores", make.folder())))?;
+        let mut init = Command::new(odeon);
+        sh::output(init.args(["secure", "init", "--dir"]).arg(&stores))?;
+        Self::prepare_with(home, make, count, Some(&stores))?.launch(make)
+    }
+
+    fn launch(self, make: &Make) -> Result<Self> {
         let mut starts = Vec::new();
-        for id in 1..=count {
-            starts.push(nodes.start_command(id).spawn()?);
+        for id in 1..=self.count {
+            starts.push(self.start_command(id).spawn()?);
         }
         for mut start in starts {
             if !start.wait()?.success() {
-                let folder = nodes.folder.display();
+                let folder = self.folder.display();
                 return Err(
                     format!("a node of {} did not start, see {folder}", make.name()).into(),
                 );
             }
         }
-        Ok(nodes)
+        Ok(self)
     }
 
     /// The same without starting anything; the directories are ready.
     pub(crate) fn prepare(home: &Path, make: &Make, count: usize) -> Result<Self> {
+        Self::prepare_with(home, make, count, None)
+    }
+
+    fn prepare_with(home: &Path, make: &Make, count: usize, stores: Option<&Path>) -> Result<Self> {
         // Never one that was there: for minutes after thousands of files are removed, a file system
         // without a journal is slow to make new ones.
         let folders = (1..).map(|number| home.join(format!("{}-{count}-{number}", make.folder())));
@@ -58,7 +83,8 @@ impl Nodes {
         let voters = voters(&ports);
         for (id, own) in (1..).zip(&ports) {
             let path = folder.join(format!("{id}.properties"));
-            let own = properties(&folder, id, *own);
+            let tls = stores.map(|stores| tls_properties(stores, *own));
+            let own = properties(&folder, id, *own) + &tls.unwrap_or_default();
             fs::write(path, own + &voters + &replicas(count))?;
         }
         fs::write(folder.join("start"), script(make))?;
@@ -73,7 +99,19 @@ impl Nodes {
             }
         }
         let addresses = ports.iter().map(|[port, ..]| format!("127.0.0.1:{port}"));
+        let with_tls: Vec<_> = ports
+            .iter()
+            .map(|[_, _, _, tls, ..]| format!("127.0.0.1:{tls}"))
+            .collect();
+        let tls_settings = stores.map(|stores| {
+            vec![
+                format!("bootstrap.servers={}", with_tls.join(",")),
+                "security.protocol=SSL".to_owned(),
+                format!("ssl.ca.location={}/ca.pem", stores.display()),
+            ]
+        });
         Ok(Self {
+            tls_settings: tls_settings.unwrap_or_default(),
             addresses: addresses.collect::<Vec<_>>().join(","),
             folder,
             count,
@@ -165,6 +203,25 @@ fn properties(folder: &Path, id: i32, [port, controller, ..]: Ports) -> String {
          log.segment.delete.delay.ms=100\n\
          log.dirs={}/data-{id}\n",
         folder.display()
+    )
+}
+
+/// Overrides the listeners of [`properties`]. The plaintext one stays, for the commands that create topics.
+fn tls_properties(stores: &Path, [port, controller, _, tls, ..]: Ports) -> String {
+    let (clients, stores) = (
+        format!("PLAINTEXT://127.0.0.1:{port},SSL://127.0.0.1:{tls}"),
+        stores.display(),
+    );
+    format!(
+        "listeners={clients},CONTROLLER://127.0.0.1:{controller}\n\
+         advertised.listeners={clients}\n\
+         inter.broker.listener.name=SSL\n\
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:SSL\n\
+         ssl.keystore.type=PEM\n\
+         ssl.keystore.location={stores}/node-1/keystore.pem\n\
+         ssl.truststore.type=PEM\n\
+         ssl.truststore.location={stores}/ca.pem\n\
+         odeon.cluster.secret.file={stores}/node-1/cluster.secret\n"
     )
 }
 

@@ -34,6 +34,7 @@ mod rows;
 mod soak;
 mod stats;
 mod table;
+mod tls;
 
 pub(crate) use load::PAGE_CACHE;
 use memory::WarmMemory;
@@ -63,6 +64,12 @@ pub(crate) struct Arguments {
     /// Only one node of ours, at half of what it bears, for so many minutes
     #[arg(long, value_name = "MINUTES", conflicts_with_all = ["row", "ops", "gate", "curves", "idle"])]
     soak: Option<f64>,
+    /// Only TLS on both brokers, with kcat as the client
+    #[arg(long, conflicts_with_all = ["row", "ops", "gate", "curves", "idle", "soak", "clients", "list"])]
+    tls: bool,
+    /// With --tls, also compare plaintext with this other binary of Odeon
+    #[arg(long, value_name = "BINARY", requires = "tls")]
+    baseline: Option<PathBuf>,
     /// Name the rows instead
     #[arg(long)]
     list: bool,
@@ -105,6 +112,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         return Ok(());
     }
     let odeon = given_odeon().map_or_else(dist::build, Ok)?;
+    if arguments.tls {
+        return tls::run(&odeon, arguments.baseline.as_deref(), pairs);
+    }
     let bench = prepare(odeon, pairs, seconds, minutes(arguments, &rows))?;
     let measured = measure(arguments, &bench, &rows);
     if measured.is_ok() {

@@ -265,12 +265,13 @@ pub(crate) fn fresh(folder: &Path) -> Result<PathBuf> {
     Ok(folder.to_owned())
 }
 
-/// The ports of a node: for clients, for the controller, for SASL, for TLS, and for SASL over TLS.
-pub(crate) type Ports = [u16; 5];
+/// The ports of a node: for clients, for the controller, for SASL, for TLS, for SASL over TLS, and for client
+/// certificates.
+pub(crate) type Ports = [u16; 6];
 
 /// For each node, ports that nobody uses.
 pub(crate) fn free_ports(nodes: usize) -> Result<Vec<Ports>> {
-    let mut ports = vec![[0; 5]; nodes];
+    let mut ports = vec![[0; 6]; nodes];
     // Held until all are known, so that none comes twice.
     let mut holders = Vec::new();
     for port in ports.iter_mut().flatten() {
