@@ -1,4 +1,4 @@
-//! Any bytes as a SASL message, a bearer token, a key set, JAAS text, Kerberos name rules and the text of `--add-scram`.
+//! Any bytes as a SASL message, a bearer token, a key set, JAAS text, Kerberos rules and the text of `--add-scram`.
 //! Nothing may panic, nothing may log in without the secret, and a quoted JAAS value must parse to itself.
 #![no_main]
 

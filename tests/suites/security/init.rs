@@ -79,7 +79,8 @@ async fn three_nodes_serve_their_administrator_and_run_connectors_over_sasl_ssl(
     // Each sink stays on the node that received it, and only one of those leads the topic.
     for (number, node) in nodes.iter().enumerate() {
         let (url, name) = (node.connect_url(), format!("copy-{number}"));
-        let sink = "--class FileStreamSink --set topics=orders --set file=out.txt --set value.converter=StringConverter";
+        let sink = "--class FileStreamSink --set topics=orders --set file=out.txt \
+                    --set value.converter=StringConverter";
         let create = format!("connector create {name} {sink} --url {url}");
         assert!(
             shell

@@ -42,7 +42,8 @@ fn client(pki: &Pki, bootstrap: &str) -> String {
     format!(
         "bootstrap.servers={bootstrap}\ngroup.id=own\nodeon.connect.file.dirs=.\nvalue.converter=StringConverter\n\
          security.protocol=SASL_SSL\nssl.truststore.location={}\nsasl.mechanism=PLAIN\nsasl.jaas.config=\
-         org.apache.kafka.common.security.plain.PlainLoginModule required username=worker password=\"worker-secret\";\n",
+         org.apache.kafka.common.security.plain.PlainLoginModule required \
+         username=worker password=\"worker-secret\";\n",
         pki.path("ca.pem")
     )
 }

@@ -11,7 +11,8 @@ use super::MAX_NAME_BYTES;
 
 /// The maximum length of all rules together, in bytes.
 const MAX_RULES_BYTES: usize = 64 << 10;
-const FORM: &str = "is neither DEFAULT nor of the form RULE:[n:format](pattern)s/from/to/, and commas separate the rules";
+const FORM: &str =
+    "is neither DEFAULT nor of the form RULE:[n:format](pattern)s/from/to/ without a comma";
 
 /// Parsed rules.
 #[derive(Debug, Clone)]

@@ -11,7 +11,8 @@ pub(super) const SUITES: [&str; 3] = ["odeon-client", "sasl-ssl", "security"];
 
 /// A later line of a properties file takes the place of an earlier one.
 const SETTINGS: &str = "\
-listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL,MTLS:SSL
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT,SSL:SSL,\
+SASL_SSL:SASL_SSL,MTLS:SSL
 sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,PLAIN,OAUTHBEARER
 listener.name.sasl_ssl.scram-sha-512.connections.max.reauth.ms=5000
 listener.name.mtls.ssl.client.auth=required
@@ -35,7 +36,8 @@ const MODULES: [(&str, &str); 4] = [
     ),
 ];
 
-/// Creates a key store and a client's certificate in `folder`, and returns the variables that tell a suite of one node's listeners.
+/// Creates a key store and a client's certificate in `folder`, and returns the variables that tell a suite of
+/// one node's listeners.
 pub(super) fn prepare(
     folder: &Path,
     [_, _, sasl, tls, both, mutual]: Ports,
