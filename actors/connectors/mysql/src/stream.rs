@@ -303,11 +303,12 @@ impl<'a> Stream<'a> {
     }
 
     async fn flush(&mut self) -> Result<()> {
-        let clock = self.capture.task.clock();
-        (self.has_moved, self.input_bytes, self.flushed_at) = (false, 0, clock.monotonic());
-        self.capture
-            .flush(self.tracker.checkpoint().to_json())
-            .await
+        (self.has_moved, self.input_bytes) = (false, 0);
+        let offset = self.tracker.checkpoint().to_json();
+        self.capture.flush(offset).await?;
+        // The wait for the worker does not age the next batch, or slow commits would get one transaction each.
+        self.flushed_at = self.capture.task.clock().monotonic();
+        Ok(())
     }
 
     /// Fails with `error`, unless `mode` lets the task skip the event.
