@@ -188,7 +188,7 @@ impl Bench {
         let consumer = self.broker.consumer(topic).await;
         wait_within(RUN_TIMEOUT, topic, async || {
             let ends = consumer.end_offsets().await.unwrap();
-            let end: i64 = ends.iter().map(|(_, end)| *end).sum();
+            let end: i64 = ends.values().sum();
             (end as u64 >= count).then_some(()).ok_or(end)
         })
         .await;

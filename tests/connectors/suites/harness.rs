@@ -2,7 +2,6 @@
 //!
 //! Every server has a public [`Process`] to stop or kill it, and a `restart` that keeps its port and data. Dropping a
 //! server ends it, and prints the end of its log if the test has failed. Helpers panic instead of returning errors.
-#![allow(dead_code, unused_imports)]
 
 mod certificates;
 mod minio;

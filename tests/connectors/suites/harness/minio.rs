@@ -20,7 +20,7 @@ pub(crate) struct Minio {
     pub(crate) url: String,
     pub(crate) http: reqwest::Client,
     options: ClientOptions,
-    pub(crate) directory: Scratch,
+    _directory: Scratch,
 }
 
 impl Minio {
@@ -58,7 +58,7 @@ impl Minio {
             url,
             http,
             options,
-            directory,
+            _directory: directory,
         };
         server.restart().await;
         server

@@ -15,10 +15,6 @@ pub(crate) struct Mosquitto {
 }
 
 impl Mosquitto {
-    pub(crate) async fn start() -> Self {
-        Self::start_with(&[], None).await
-    }
-
     /// `lines` end the configuration file. Anonymous clients are allowed unless a line sets `allow_anonymous`.
     pub(crate) async fn start_with(lines: &[&str], tls: Option<&Certificates>) -> Self {
         let (directory, port, tls_port) = (Scratch::new(), free_port(), free_port());

@@ -202,16 +202,6 @@ impl Process {
         self.end(Signal::KILL);
     }
 
-    /// Suspends the process with `SIGSTOP`.
-    pub(crate) fn freeze(&mut self) {
-        self.signal(Signal::STOP);
-    }
-
-    /// Resumes a frozen process.
-    pub(crate) fn thaw(&mut self) {
-        self.signal(Signal::CONT);
-    }
-
     fn signal(&mut self, signal: Signal) {
         if self.is_running() {
             let _ = kill_process(Pid::from_child(self.child.as_ref().unwrap()), signal);
@@ -220,7 +210,7 @@ impl Process {
 
     fn end(&mut self, signal: Signal) {
         self.signal(signal);
-        self.thaw();
+        self.signal(Signal::CONT);
         if let Some(mut child) = self.child.take() {
             let _ = child.wait();
         }
