@@ -19,6 +19,7 @@ mod faults;
 mod operations;
 mod process;
 mod scaling;
+mod windows;
 
 use process::{Process, Site};
 
