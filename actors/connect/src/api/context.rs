@@ -130,6 +130,16 @@ impl TaskContext {
         &self.access
     }
 
+    /// Returns the output of `work`, or `None` if it takes longer than `limit` on the worker's clock. It is as cancel
+    /// safe as `work`, and creates no timer for work that is ready.
+    pub async fn within<F: Future>(&self, limit: Duration, work: F) -> Option<F::Output> {
+        tokio::select! {
+            biased;
+            output = work => Some(output),
+            () = async { self.clock.sleep(limit).await } => None,
+        }
+    }
+
     /// The worker's clock, which is simulated in simulations.
     pub fn clock(&self) -> &SharedClock {
         &self.clock

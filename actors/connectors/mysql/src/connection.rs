@@ -103,7 +103,7 @@ impl Settings {
                 "no response within {limit:?}"
             )))
         };
-        let result = within(task, limit, Box::pin(connecting)).await;
+        let result = task.within(limit, Box::pin(connecting)).await;
         let context = format_args!("failed to connect to MySQL at {}:{}", self.host, self.port);
         (result.unwrap_or_else(timed_out)).map_err(|error| in_context(context, &error))
     }
@@ -168,19 +168,6 @@ pub fn classify(error: &Error) -> ConnectError {
 /// Quotes the name of a database, a table or a column, so that it stays a name whatever it contains.
 pub fn quote(identifier: &str) -> String {
     format!("`{}`", identifier.replace('`', "``"))
-}
-
-/// The output of `work`, unless `limit` passes first. No timer is created for work that is ready.
-pub(crate) async fn within<T>(
-    task: &TaskContext,
-    limit: Duration,
-    work: impl Future<Output = T>,
-) -> Option<T> {
-    tokio::select! {
-        biased;
-        output = work => Some(output),
-        () = async { task.clock().sleep(limit).await } => None,
-    }
 }
 
 pub(crate) fn io_error(error: &std::io::Error) -> ConnectError {

@@ -13,8 +13,6 @@ use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{Client, config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use crate::timeout::within;
-
 /// How long a connection is idle before TCP probes it, which also keeps firewalls from forgetting it.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 
@@ -117,7 +115,7 @@ impl Settings {
             log_in(socket).await
         };
         let limit = self.connect_timeout;
-        let result = within(task, limit, Box::pin(connecting)).await;
+        let result = task.within(limit, Box::pin(connecting)).await;
         let timed_out = || ConnectError::retriable(format!("no response within {limit:?}"));
         let (host, port) = (&self.host, self.port);
         let result = result.unwrap_or_else(|| Err(timed_out()));

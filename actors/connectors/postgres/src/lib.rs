@@ -29,7 +29,6 @@ mod stream;
 mod table;
 #[cfg(test)]
 mod tests;
-mod timeout;
 mod types;
 mod values;
 

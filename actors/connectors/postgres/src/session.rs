@@ -16,7 +16,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 pub(crate) use self::frames::{Frames, MAX_MESSAGE_BYTES, Message, Notice};
 use crate::connection::{self, Settings};
 use crate::pgoutput::{self, Cell};
-use crate::timeout::within;
 
 /// How long the server may be silent during a query of the catalog.
 pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_secs(60);
@@ -87,7 +86,7 @@ impl Session {
                 return Ok(message);
             }
             let (task, limit) = (self.task.clone(), self.timeout);
-            let filled = within(&task, limit, self.fill()).await;
+            let filled = task.within(limit, self.fill()).await;
             filled.ok_or_else(|| silent(limit))??;
         }
     }
@@ -104,7 +103,7 @@ impl Session {
             socket.write_all(&message).await?;
             socket.flush().await
         };
-        let sent = within(&self.task, self.timeout, sending).await;
+        let sent = self.task.within(self.timeout, sending).await;
         sent.ok_or_else(|| silent(self.timeout))?
             .map_err(|error| lost(&error))
     }

@@ -12,7 +12,6 @@ use tokio::task::JoinSet;
 use crate::config::Config;
 use crate::position::{Lsn, Position};
 use crate::reader::Reader;
-use crate::timeout::within;
 
 /// How long a poll waits for a batch. The worker reports commits between polls.
 const POLL_TIMEOUT: Duration = Duration::from_millis(200);
@@ -65,7 +64,7 @@ impl Source for PostgresSource {
     }
 
     async fn poll(&mut self) -> Result<SourceBatch> {
-        match within(&self.task, POLL_TIMEOUT, self.batches.recv()).await {
+        match self.task.within(POLL_TIMEOUT, self.batches.recv()).await {
             Some(Some(batch)) => Ok(batch),
             None => Ok(SourceBatch::new()),
             Some(None) => {

@@ -17,7 +17,6 @@ use crate::reader::{Place, Reader, sequence};
 use crate::session::{CATALOG_TIMEOUT, Message, Mode, Notice, Session, silent};
 use crate::slot::{self, Slot};
 use crate::table::{CapturedTable, relation_columns};
-use crate::timeout::within;
 
 /// How often a position is committed while no captured table changes.
 const POSITION_INTERVAL: Duration = Duration::from_secs(1);
@@ -202,7 +201,7 @@ impl Stream {
         if self.reader.events.is_full() && now >= self.due.lag {
             // The lag is not worth stopping for.
             let task = self.reader.task.clone();
-            drop(within(&task, LAG_TIMEOUT, Box::pin(self.measure_lag())).await);
+            drop(task.within(LAG_TIMEOUT, Box::pin(self.measure_lag())).await);
             self.due.lag = self.now() + LAG_INTERVAL;
         }
         if let Some((catalog, _)) = self.catalog.take_if(|(_, used)| now > *used + CATALOG_IDLE) {

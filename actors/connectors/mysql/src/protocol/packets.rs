@@ -6,7 +6,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use odeon_connect::{ConnectError, Result, TaskContext};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::connection::{io_error, within};
+use crate::connection::io_error;
 use crate::reader::malformed;
 
 /// The largest row or event that is held in memory.
@@ -82,7 +82,7 @@ impl Packets {
             self.stream.write_all(&[&header, message].concat()).await?;
             self.stream.flush().await
         };
-        match within(&self.task, self.timeout, writing).await {
+        match self.task.within(self.timeout, writing).await {
             Some(written) => written.map_err(|error| io_error(&error)),
             None => Err(self.silence()),
         }
@@ -148,7 +148,11 @@ impl Packets {
         if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 8 {
             self.buffer.reserve(READ_BYTES);
         }
-        match within(&self.task, limit, self.stream.read_buf(&mut self.buffer)).await {
+        match self
+            .task
+            .within(limit, self.stream.read_buf(&mut self.buffer))
+            .await
+        {
             Some(Ok(0)) => Err(ConnectError::retriable("the server closed the connection")),
             Some(Ok(_)) => Ok(true),
             Some(Err(error)) => Err(io_error(&error)),
