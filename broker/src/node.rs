@@ -326,7 +326,9 @@ impl Node {
         };
         let life = watch::Sender::new(());
         let grown = tree::start_tree(tree, connect, life.subscribe()).await?;
-        drop(starting_console);
+        if let Some(console) = starting_console {
+            console.stop().await;
+        }
         let monitors = start::monitors(&options.mesh, cluster, health, &grown);
         let node = Self {
             handle: grown.handle,

@@ -104,6 +104,13 @@ pub struct ConsoleState {
     server: ServerHandle,
 }
 
+impl ConsoleState {
+    /// Stops the server, and returns once it accepts no more connections.
+    pub async fn stop(self) {
+        self.server.stop(false).await;
+    }
+}
+
 impl Drop for ConsoleState {
     fn drop(&mut self) {
         // The command is sent when `stop` is called; the future only waits for its effect.

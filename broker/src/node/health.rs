@@ -77,19 +77,43 @@ impl Startup {
         state.0 = reason;
     }
 
-    /// Responds with 503 on the console's socket until the result is dropped.
-    pub(super) fn serve(&self, console: &Listening) -> TaskGuard<()> {
+    /// Responds with 503 on the console's socket until the result is stopped or dropped.
+    pub(super) fn serve(&self, console: &Listening) -> StartingConsole {
         let (socket, Self { clock, state }) = (console.socket(), self.clone());
-        TaskGuard::spawn(async move {
-            clock.sleep(CONSOLE_DELAY).await;
+        let (stop, mut stopping) = tokio::sync::oneshot::channel();
+        let task = TaskGuard::spawn(async move {
+            tokio::select! {
+                biased;
+                _ = &mut stopping => return,
+                () = clock.sleep(CONSOLE_DELAY) => {}
+            }
             let reason = Arc::new(move || lock(&state).0.clone());
             match odeon_console::serve_while_starting(&socket, reason).await {
-                Ok(_server) => std::future::pending().await,
+                Ok(server) => {
+                    let _ = stopping.await;
+                    server.stop().await;
+                }
                 Err(error) => {
                     tracing::warn!(%error, "the console will not respond until the node has started")
                 }
             }
-        })
+        });
+        StartingConsole { stop, task }
+    }
+}
+
+/// The server that responds on the console's socket while the node starts.
+#[derive(Debug)]
+pub(super) struct StartingConsole {
+    stop: tokio::sync::oneshot::Sender<()>,
+    task: TaskGuard<()>,
+}
+
+impl StartingConsole {
+    /// Returns once the server has stopped. Until then it could accept a connection that is meant for the real console.
+    pub(super) async fn stop(mut self) {
+        let _ = self.stop.send(());
+        self.task.join().await;
     }
 }
 
