@@ -1,10 +1,19 @@
 //! Restoring a window store from its changelog.
 
 use odeon_client::Record;
-use odeon_streams::{Config, Plan, Tumbling};
+use odeon_streams::{Config, Plan, Topology, Tumbling};
 
 use super::process::Process;
 use super::{SECOND, Simulation, lines, simulate};
+
+fn counts_by_second() -> Topology {
+    let plan = Plan::new("app");
+    plan.stream(&lines())
+        .group_by_key()
+        .windowed(Tumbling::of(SECOND))
+        .count("seconds");
+    plan.build().unwrap()
+}
 
 /// Waits until the store has exactly these starts and counts.
 async fn until_windows(simulation: &Simulation, process: &Process, expected: &[(i64, i64)]) {
@@ -35,12 +44,7 @@ async fn send(simulation: &Simulation, time: i64) {
 #[test]
 fn a_restore_keeps_the_open_windows_of_old_input_and_drops_expired_ones() {
     simulate(1, 0, async |simulation| {
-        let plan = Plan::new("app");
-        plan.stream(&lines())
-            .group_by_key()
-            .windowed(Tumbling::of(SECOND))
-            .count("seconds");
-        let topology = plan.build().unwrap();
+        let topology = counts_by_second();
         let site = simulation.site("a");
         let first = site.start(&topology, Config::default()).await.unwrap();
         send(&simulation, 1_000).await;
