@@ -92,14 +92,15 @@ fn an_output_that_is_too_large_stops_only_its_task() {
     simulate(1, 0, async |mut simulation| {
         let topology = copy_with(|line| {
             Ok(if line == "large" {
-                "x".repeat(3_000)
+                // Within the application's limit, and above the topic's.
+                "x".repeat(1_100_000)
             } else {
                 line
             })
         });
         let process = simulation
             .site("a")
-            .start(&topology, Config::default().max_record_bytes(2_000))
+            .start(&topology, Config::default().max_record_bytes(2_000_000))
             .await
             .unwrap();
         simulation.send(0, "small".to_owned()).await;

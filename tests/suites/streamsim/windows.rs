@@ -49,15 +49,18 @@ fn a_restore_keeps_the_open_windows_of_old_input_and_drops_expired_ones() {
         let first = site.start(&topology, Config::default()).await.unwrap();
         send(&simulation, 1_000).await;
         until_windows(&simulation, &first, &[(1_000, 1)]).await;
-        send(&simulation, 900_000).await;
-        until_windows(&simulation, &first, &[(900_000, 1)]).await;
+        // The changelog learns of an expiry several commits later.
+        for count in 1..=12 {
+            send(&simulation, 900_000).await;
+            until_windows(&simulation, &first, &[(900_000, count)]).await;
+        }
         first.application.stop().await.unwrap();
 
         let site = simulation.site("b");
         let second = site.start(&topology, Config::default()).await.unwrap();
-        until_windows(&simulation, &second, &[(900_000, 1)]).await;
+        until_windows(&simulation, &second, &[(900_000, 12)]).await;
         send(&simulation, 900_500).await;
-        until_windows(&simulation, &second, &[(900_000, 2)]).await;
+        until_windows(&simulation, &second, &[(900_000, 13)]).await;
         assert!(second.restored() > 0);
     });
 }
