@@ -272,3 +272,36 @@ impl Definitions {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn definitions_of_format_1_are_read() {
+        let definition = r#"{"columns":[{"name":"id","type":"int","unsigned":true},
+            {"name":"size","type":"enum","labels":["s","m"],"nullable":true}],"primary_key":["id"]}"#;
+        let positions = [
+            Position {
+                partition: json!({"server": "p", "database": "shop", "table": "items"}),
+                offset: json!({"format": 1, "definition": definition}),
+            },
+            Position {
+                partition: json!({"server": "p", "database": "shop"}),
+                offset: json!({"format": 1, "charset": "latin1"}),
+            },
+        ];
+        let loaded = Definitions::load(&positions, "p");
+        assert_eq!(loaded.databases["shop"], "latin1");
+        let table = &loaded.tables[&TableName::new("shop", "items")].table;
+        let (id, size) = (&table.columns[0], &table.columns[1]);
+        assert_eq!(
+            (&*id.type_name, id.unsigned, table.key()),
+            ("int", true, vec![0])
+        );
+        assert_eq!(
+            (&*size.name, size.labels.len(), size.nullable),
+            ("size", 2, true)
+        );
+    }
+}
