@@ -101,9 +101,10 @@ async fn a_killed_snapshot_shows_its_progress_and_resumes_after_its_last_key() {
         .await;
         let start = pipeline.offset().await;
         pipeline.odeon.nodes[0].kill();
+        // Odd ids sort into the second half of the table, most of which the proxy has held back.
         pipeline
             .db
-            .sql("UPDATE t SET n = 1 WHERE id % 50 = 0; DELETE FROM t WHERE id % 101 = 0")
+            .sql("UPDATE t SET n = 1 WHERE id % 50 = 1; DELETE FROM t WHERE id % 101 = 0")
             .await;
         proxy.heal();
         pipeline.odeon.restart(0).await;
