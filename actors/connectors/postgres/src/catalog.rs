@@ -193,3 +193,25 @@ pub(crate) fn list<'a>(tables: impl IntoIterator<Item = &'a TableName>) -> Strin
     names.extend((others > 0).then(|| format!("and {others} more")));
     names.join(", ")
 }
+
+/// Waits up to ten seconds until other sessions see a committed transaction, and returns whether they do.
+///
+/// The slot delivers a transaction as soon as its commit is in the log, which is before its tables appear in the
+/// catalog. The wait is bounded because the commit may itself wait for this connector, as a synchronous standby.
+pub(crate) async fn await_visible(
+    session: &mut Session,
+    task: &odeon_connect::TaskContext,
+    xid: u32,
+) -> Result<bool> {
+    const STEP: std::time::Duration = std::time::Duration::from_millis(20);
+    let sql = format!(
+        "SELECT 1 FROM pg_locks WHERE transactionid = '{xid}'::xid AND mode = 'ExclusiveLock'"
+    );
+    for _ in 0..500 {
+        if session.query(&sql).await?.is_empty() {
+            return Ok(true);
+        }
+        task.clock().sleep(STEP).await;
+    }
+    Ok(false)
+}

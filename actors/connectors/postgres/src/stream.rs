@@ -397,7 +397,15 @@ impl Stream {
             schema: relation.schema.clone(),
             name: relation.name.clone(),
         };
+        let xid = self.place()?.xid as u32;
+        let is_visible = catalog::await_visible(&mut catalog, &self.reader.task, xid).await?;
         let info = catalog::tables(&mut catalog, Some(relation.oid)).await?;
+        if info.is_empty() && !is_visible {
+            return Err(ConnectError::retriable(format!(
+                "transaction {xid}, which creates a table, is not visible yet; \
+                 it may be waiting for a synchronous standby"
+            )));
+        }
         let lineage = std::iter::once(&own).chain(info.iter().flat_map(|info| &info.ancestors));
         let name = catalog::captured_as(&self.reader.options, lineage).cloned();
         let mut table = None;

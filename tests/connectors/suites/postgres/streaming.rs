@@ -65,7 +65,24 @@ async fn a_partitioned_table_is_captured_with_later_partitions() {
     let later = "create table orders_high (n int, id int not null);
         alter table orders attach partition orders_high for values from (10) to (20);
         insert into orders values (11, 2), (2, 3)";
-    database.sql(later).await;
+    // A commit that waits for a standby is in the log, and not yet in the catalog.
+    database
+        .sql("alter system set synchronous_standby_names = absent")
+        .await;
+    database.sql("select pg_reload_conf()").await;
+    let release = async {
+        let waiting =
+            "select count(*) from pg_stat_activity where query like 'SELECT 1 FROM pg_locks%'";
+        wait_until("the connectors wait", async || {
+            database.value(waiting).await == "3"
+        })
+        .await;
+        database
+            .sql("alter system reset synchronous_standby_names")
+            .await;
+        database.sql("select pg_reload_conf()").await;
+    };
+    tokio::join!(database.sql(later), release);
     let [first, high, low] = ["r {id:1,n:1}", "c {id:11,n:2}", "c {id:2,n:3}"];
     for topic in ["parent.public.orders", "root.public.orders"] {
         assert_eq!(summary(&odeon.consume(topic, 3).await), [first, high, low]);
