@@ -138,6 +138,11 @@ impl Pipeline {
         events
     }
 
+    /// Counters reach the status only periodically.
+    async fn wait_count(&self, counter: &str, expected: u64) {
+        wait_until(counter, async || self.count(counter).await == expected).await;
+    }
+
     async fn count(&self, counter: &str) -> Value {
         self.odeon.describe(NAME).await["tasks"][0]["counts"][counter].take()
     }

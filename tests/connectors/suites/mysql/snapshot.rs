@@ -154,7 +154,7 @@ async fn a_snapshot_converges_without_the_privilege_to_lock() {
             steps(&events).iter().all(|step| *step <= 1),
             "a change is missing"
         );
-        assert_eq!(pipeline.count("snapshots_without_lock").await, 1);
+        pipeline.wait_count("snapshots_without_lock", 1).await;
     }
 }
 
@@ -174,7 +174,7 @@ async fn a_snapshot_waits_only_briefly_for_its_lock_and_leaves_writers_unblocked
         .unwrap();
     pipeline.capture(json!({})).await;
     pipeline.catch_up().await;
-    assert_eq!(pipeline.count("snapshots_without_lock").await, 1);
+    pipeline.wait_count("snapshots_without_lock", 1).await;
     holder.query_drop("UNLOCK TABLES").await.unwrap();
 
     // A flush would block this table's writers until the statement ends.
