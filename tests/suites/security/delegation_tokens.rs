@@ -193,7 +193,12 @@ async fn only_owner_and_renewers_change_a_token_and_only_within_its_lifetime() {
     let (_, expiry_ms) = expire(&mut bob, &token, 0).await;
     until(&node, expiry_ms + 1).await;
     assert!(with_token(&node, &token).await.is_none());
-    assert_eq!(renew(&mut bob, &token, -1).await.0, DelegationTokenExpired);
+    // The controller's periodic check may have removed it already.
+    let (code, _) = renew(&mut bob, &token, -1).await;
+    assert!(
+        [DelegationTokenExpired, ErrorCode::DelegationTokenNotFound].contains(&code),
+        "{code:?}"
+    );
     node.stop().await;
 }
 
