@@ -59,7 +59,7 @@ impl Pipeline {
         .await;
     }
 
-    /// The status of the task, which must not have failed for good.
+    /// The status of the task, which must not have failed permanently.
     async fn running_status(&self) -> String {
         let task = self.odeon.describe(NAME).await["tasks"][0].take();
         assert!(
