@@ -18,7 +18,7 @@ mod reserve;
 
 pub use gather::GatheringDisk;
 pub use memory::MemoryDisk;
-pub use real::RealDisk;
+pub use real::{RealDisk, sync_durations};
 pub use reserve::{SpaceReserve, is_out_of_space};
 
 /// A shared disk, as it is passed around.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`clock`] | wall and monotonic time, sleeping |
 //! | [`disk`] | files and directories: real, in memory or simulated |
+//! | [`histogram`] | histograms of durations, for metrics |
 //! | [`locks`] | locking that ignores poisoning |
 //! | [`rng`] | seeded randomness |
 //! | [`seams`] | all of these as one thing, real or simulated |
@@ -23,6 +24,7 @@
 pub mod budget;
 pub mod clock;
 pub mod disk;
+pub mod histogram;
 pub mod isolated;
 pub mod locks;
 pub mod rng;

@@ -11,6 +11,7 @@
 //! stop.rs     stops one child: ask, wait, kill, wait
 //! spec.rs     what a child is;  options.rs  what a supervisor is
 //! handle.rs   what others hold;  tree.rs    the picture for people
+//! activity.rs counts of messages and restarts
 //! ```
 //!
 //! What holds:
@@ -30,6 +31,7 @@
 
 use std::time::Duration;
 
+mod activity;
 mod actor;
 mod handle;
 mod options;
@@ -41,11 +43,12 @@ mod stop;
 mod tests;
 mod tree;
 
+pub use activity::{MessageCounter, spawn_counted};
 pub use actor::{Supervisor, SupervisorMsg};
 pub use handle::{AddChildError, RootExit, RootSupervisor, SupervisorHandle};
 pub use options::{Counters, CountersNow, Intensity, StopOrder, Strategy, SupervisorOptions};
 pub use spec::{Backoff, Child, ChildSpec, Fatal, Restart, Shutdown, StartError};
-pub use tree::{ChildInfo, ChildState, SupervisionNode};
+pub use tree::{ActorSnapshot, ChildInfo, ChildState, SupervisionNode};
 
 /// How long a killed actor may take to end, and an ended one to drop its state, before the
 /// supervisor goes on without it. Only blocking code inside a handler takes that long.

@@ -6,14 +6,30 @@ use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use super::{DirEntry, DirLock, Disk, DiskFile, OpenMode};
+use crate::histogram::{Histogram, HistogramSnapshot};
 #[cfg(target_os = "linux")]
 use crate::system::uses_linux_calls;
 
 #[cfg(target_os = "linux")]
 mod linux;
+
+static SYNC_DURATIONS: Histogram = Histogram::new();
+
+/// How long this process has waited for each sync of a real file, directory or file system.
+pub fn sync_durations() -> HistogramSnapshot {
+    SYNC_DURATIONS.snapshot()
+}
+
+/// Runs a sync and records its duration.
+fn timed<T>(sync: impl FnOnce() -> T) -> T {
+    let start = Instant::now();
+    let outcome = sync();
+    SYNC_DURATIONS.observe(start.elapsed());
+    outcome
+}
 
 /// The operating system's file systems.
 #[derive(Debug, Clone, Copy, Default)]
@@ -77,7 +93,8 @@ impl Disk for RealDisk {
         } else {
             path
         };
-        sync(&File::open(path)?, File::sync_all)
+        let dir = File::open(path)?;
+        timed(|| sync(&dir, File::sync_all))
     }
 
     #[cfg(target_os = "linux")]
@@ -218,7 +235,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        sync(&self.file, File::sync_data)
+        timed(|| sync(&self.file, File::sync_data))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -12,7 +12,7 @@ use super::options::SupervisorOptions;
 use super::shell::Shell;
 use super::spec::{ChildSpec, Fatal, Restart, Shutdown, StartError};
 use super::state::{Exit, Key};
-use super::tree::{ChildInfo, SupervisionNode};
+use super::tree::{ActorSnapshot, ChildInfo};
 
 /// Starts supervisors.
 #[derive(Debug, Clone, Copy)]
@@ -121,7 +121,7 @@ pub(crate) enum Msg {
     /// The tree from here on, at most `limit` children of each supervisor.
     Tree {
         limit: usize,
-        reply: RpcReplyPort<SupervisionNode>,
+        reply: RpcReplyPort<ActorSnapshot>,
     },
     /// Kill the actor at a path of names below here; answers whether there is one.
     Kill {

@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 
 use super::actor::{Msg, SupervisorMsg};
 use super::spec::ChildSpec;
-use super::tree::{ChildInfo, SupervisionNode};
+use super::tree::{ActorSnapshot, ChildInfo, SupervisionNode};
 use crate::clock::SharedClock;
 use crate::slot::{Slot, SlotError};
 
@@ -131,6 +131,18 @@ impl SupervisorHandle {
         limit: usize,
         deadline: Duration,
     ) -> Result<SupervisionNode, SlotError> {
+        Ok(self.snapshot(limit, deadline).await?.into())
+    }
+
+    /// Like [`SupervisorHandle::tree`], with each actor's counts of messages and restarts.
+    ///
+    /// # Errors
+    /// See [`SlotError`].
+    pub async fn snapshot(
+        &self,
+        limit: usize,
+        deadline: Duration,
+    ) -> Result<ActorSnapshot, SlotError> {
         self.slot
             .call(|reply| SupervisorMsg(Msg::Tree { limit, reply }), deadline)
             .await

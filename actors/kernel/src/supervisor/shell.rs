@@ -7,6 +7,7 @@ use std::time::Duration;
 use ractor::{ActorCell, ActorId, ActorRef, ActorStatus, RpcReplyPort};
 use tokio::task::JoinHandle;
 
+use super::activity::{ChildCounter, MessageCounter};
 use super::actor::{Added, Msg, SupervisorMsg};
 use super::handle::{AddChildError, RootExit};
 use super::options::{SupervisorOptions, count};
@@ -36,6 +37,7 @@ struct Entry {
     pause: Option<TaskGuard<()>>,
     added: Option<Added>,
     removed: Vec<RpcReplyPort<bool>>,
+    counter: ChildCounter,
 }
 
 /// A supervisor's state.
@@ -50,6 +52,8 @@ pub(crate) struct Shell {
     starts_under_way: usize,
     early_exits: HashMap<ActorId, Exit>,
     exit: Arc<OnceLock<RootExit>>,
+    /// Kept by the supervisor above, so that it survives a restart of this one.
+    counter: MessageCounter,
 }
 
 impl Shell {
@@ -68,6 +72,7 @@ impl Shell {
             starts_under_way: 0,
             early_exits: HashMap::new(),
             exit,
+            counter: MessageCounter::current(),
         }
     }
 
@@ -135,6 +140,7 @@ impl Shell {
             pause: None,
             added,
             removed: Vec::new(),
+            counter: self.counter.new_child(),
         };
         self.entries.insert(key, entry);
         Some(key)
@@ -282,6 +288,7 @@ impl Shell {
             .is_some_and(|record| record.restarts > before)
         {
             count(&self.options.counters.restarts);
+            self.counter.count_restart();
         }
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use ractor::{Actor, ActorCell, ActorRef};
 use tokio::task::JoinHandle;
 
+use super::activity::spawn_counted;
 use crate::slot::Slot;
 
 /// When a child that ended is started again.
@@ -190,7 +191,7 @@ impl ChildSpec {
         Self::new(name, restart, move |parent| {
             let (slot, (actor, arguments)) = (slot.clone(), make());
             async move {
-                let (actor, task) = A::spawn_linked(None, actor, arguments, parent).await?;
+                let (actor, task) = spawn_counted(actor, arguments, parent).await?;
                 slot.publish(actor.clone());
                 Ok((actor, task))
             }

@@ -10,6 +10,7 @@ use crate::sim::SimClock;
 use crate::task::TaskGuard;
 use crate::{SharedClock, Slot};
 
+mod activity;
 mod groups;
 mod lifecycle;
 

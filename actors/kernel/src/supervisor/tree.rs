@@ -74,3 +74,42 @@ impl From<ChildInfo> for SupervisionNode {
         }
     }
 }
+
+/// A [`SupervisionNode`] with counts of messages and restarts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ActorSnapshot {
+    /// Its name.
+    pub name: Arc<str>,
+    /// The current incarnation, if one runs.
+    pub actor_id: Option<ActorId>,
+    /// What it is doing.
+    pub state: ChildState,
+    /// How often it was restarted.
+    pub restarts: u64,
+    /// The restarts of all actors below it, including actors that are omitted or have been removed.
+    pub restarts_below: u64,
+    /// The messages that it has handled in all its incarnations. For a supervisor, those of all actors below it,
+    /// including actors that are omitted or have been removed.
+    pub messages: u64,
+    /// Why the last incarnation ended or a start failed.
+    pub last_exit: Option<Arc<str>>,
+    /// Its children in the order of starting; empty unless it is a supervisor.
+    pub children: Vec<ActorSnapshot>,
+    /// Children left out because there are too many, or because the supervisor did not reply.
+    pub omitted: usize,
+}
+
+impl From<ActorSnapshot> for SupervisionNode {
+    fn from(snapshot: ActorSnapshot) -> Self {
+        Self {
+            name: snapshot.name,
+            actor_id: snapshot.actor_id,
+            state: snapshot.state,
+            restarts: snapshot.restarts,
+            last_exit: snapshot.last_exit,
+            children: snapshot.children.into_iter().map(Self::from).collect(),
+            omitted: snapshot.omitted,
+        }
+    }
+}

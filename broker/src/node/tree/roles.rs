@@ -8,7 +8,7 @@ use odeon_actors::controller::{ClusterController, ControllerArguments, Controlle
 use odeon_kernel::Slot;
 use odeon_kernel::supervisor::{
     Child, ChildSpec, Counters, Restart, StopOrder, Strategy, Supervisor, SupervisorHandle,
-    SupervisorOptions,
+    SupervisorOptions, spawn_counted,
 };
 
 /// What the roles are made of, kept for their restarts.
@@ -98,7 +98,7 @@ where
     A: ractor::Actor,
 {
     let started = runtime
-        .spawn(A::spawn_linked(None, actor, arguments, parent))
+        .spawn(spawn_counted(actor, arguments, parent))
         .await??;
     slot.publish(started.0.clone());
     Ok(started.into())

@@ -24,7 +24,7 @@ struct RealTree(File);
 impl DiskTree for RealTree {
     // Linux reports to each open file the failures since it was opened.
     fn sync_all(&self) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(&self.0)?)
+        Ok(super::timed(|| rustix::fs::syncfs(&self.0))?)
     }
 }
 

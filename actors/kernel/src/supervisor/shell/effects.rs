@@ -51,13 +51,14 @@ impl Shell {
         entry.attempt += 1;
         let (predecessor, limit) = (entry.task.take(), entry.start_timeout);
         let start = entry.start.next(self.myself.get_cell());
+        let counter = entry.counter.0.clone();
         let clock = Arc::clone(&self.options.clock);
         Some(async move {
             if let Some(predecessor) = predecessor {
                 await_end(clock.as_ref(), &name, predecessor).await;
             }
             let start = start.ok_or("the actor cannot be restarted")?;
-            let start = catch_panic(start);
+            let start = catch_panic(counter.scope(start));
             let result = match limit {
                 None => start.await,
                 Some(limit) => timeout(clock.as_ref(), limit, start)

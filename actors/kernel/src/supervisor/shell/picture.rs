@@ -8,7 +8,7 @@ use ractor::{ActorCell, ActorRef, RpcReplyPort};
 use super::super::actor::{Msg, SupervisorMsg};
 use super::super::state::Key;
 use super::super::stop::kill_tree;
-use super::super::tree::{ChildInfo, ChildState, SupervisionNode};
+use super::super::tree::{ActorSnapshot, ChildInfo, ChildState};
 use super::Shell;
 use crate::clock::{Clock, timeout};
 
@@ -61,19 +61,36 @@ impl Shell {
     }
 
     /// Answers with the tree; asks nested supervisors beside the mailbox.
-    pub(crate) fn tree(&self, limit: usize, reply: RpcReplyPort<SupervisionNode>) {
+    pub(crate) fn tree(&self, limit: usize, reply: RpcReplyPort<ActorSnapshot>) {
         let (infos, all) = self.children(limit);
         let mut nodes = Vec::with_capacity(infos.len());
         for (info, (key, _)) in infos.into_iter().zip(self.machine.children()) {
-            let cell = self.entries.get(&key).and_then(|entry| entry.cell.clone());
-            let nested = cell.and_then(supervisor);
-            nodes.push((SupervisionNode::from(info), nested));
+            let entry = self.entries.get(&key);
+            let cell = entry.and_then(|entry| entry.cell.clone());
+            let node = ActorSnapshot {
+                name: info.name,
+                actor_id: info.actor_id,
+                state: info.state,
+                restarts: info.restarts,
+                restarts_below: entry.map_or(0, |entry| entry.counter.0.restarts_below()),
+                messages: entry.map_or(0, |entry| entry.counter.0.messages()),
+                last_exit: info.last_exit,
+                children: Vec::new(),
+                omitted: 0,
+            };
+            nodes.push((node, cell.and_then(supervisor)));
         }
-        let root = SupervisionNode {
+        // `assemble` adds the messages of the children that are listed.
+        let omitted = self.machine.children().skip(nodes.len());
+        let omitted = omitted.filter_map(|(key, _)| self.entries.get(&key));
+        let omitted_messages: u64 = omitted.map(|entry| entry.counter.0.messages()).sum();
+        let root = ActorSnapshot {
             name: Arc::clone(&self.options.name),
             actor_id: Some(self.myself.get_id()),
             state: ChildState::Running,
             restarts: 0,
+            restarts_below: self.counter.restarts_below(),
+            messages: self.counter.messages() + omitted_messages,
             last_exit: None,
             children: Vec::new(),
             omitted: all - nodes.len(),
@@ -92,11 +109,11 @@ fn supervisor(cell: ActorCell) -> Option<ActorRef<SupervisorMsg>> {
 }
 
 async fn assemble(
-    mut root: SupervisionNode,
-    nodes: Vec<(SupervisionNode, Option<ActorRef<SupervisorMsg>>)>,
+    mut root: ActorSnapshot,
+    nodes: Vec<(ActorSnapshot, Option<ActorRef<SupervisorMsg>>)>,
     limit: usize,
     clock: &dyn Clock,
-) -> SupervisionNode {
+) -> ActorSnapshot {
     const PATIENCE: Duration = Duration::from_secs(1);
     for (mut node, nested) in nodes {
         if let Some(nested) = nested {
@@ -106,10 +123,14 @@ async fn assemble(
                 reply: port.into(),
             })));
             match timeout(clock, PATIENCE, answer).await {
-                Ok(Ok(below)) => (node.children, node.omitted) = (below.children, below.omitted),
+                Ok(Ok(below)) => {
+                    (node.children, node.omitted) = (below.children, below.omitted);
+                    node.messages = below.messages;
+                }
                 _ => node.omitted = 1,
             }
         }
+        root.messages += node.messages;
         root.children.push(node);
     }
     root

@@ -27,4 +27,10 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     string("odeon.http.tls", text("auto"),
         "Whether the HTTP ports use TLS. With `auto` they do if they have their own key store, or a login needs it.")
         .valid(Validator::OneOf(&["auto", "on", "off"])),
+    int("odeon.metrics.max.connectors", text("200"),
+        "The most connectors with series of their own in a node's `/metrics`.").min(0),
+    int("odeon.metrics.max.groups", text("1000"),
+        "The most consumer groups with series of their own in a node's `/metrics`.").min(0),
+    int("odeon.metrics.max.topics", text("1000"),
+        "The most topics with series of their own in a node's `/metrics`.").min(0),
 ];
