@@ -10,6 +10,12 @@ const NULL: DefaultValue = DefaultValue::Null;
 pub(in crate::config) static KEYS: &[ConfigDef] = &[
     string("odeon.http.allowed.hosts", NULL,
         "The names, separated by commas, that the `Host` header may have besides addresses and `localhost`."),
+    string("odeon.http.console.mode", text("read-write"),
+        "What the console's pages and JSON API may do. With `off`, the port serves only health, metrics and the tree.")
+        .valid(Validator::OneOf(&["read-write", "read-only", "off"])),
+    boolean("odeon.http.console.open", text("false"),
+        "Whether a node that requires no login serves the console's pages and JSON API to other hosts too."),
+    long("odeon.http.console.session.ms", text("43200000"), "How long a login to the console lasts.").min(1000),
     string("odeon.http.listener.name", NULL,
         "The listener whose users and TLS stores the HTTP ports use. By default, the first that requires a login."),
     boolean("odeon.http.metrics.open", text("false"), "Whether `/metrics` is served without a login and without ACLs."),
