@@ -42,6 +42,12 @@ pub enum Bug {
     CommitUnflushed,
     /// Recovery syncs the tail of a log without rewriting it, so pages whose fsync failed never reach the disk.
     TrustedPageCache,
+    /// The journal acknowledges a commit without syncing its file.
+    UnsyncedJournal,
+    /// A journal file is reused before the segments that depend on it are synced.
+    EarlyJournalReuse,
+    /// Replay ignores the journal's fences, so it restores records that were truncated.
+    ReplayPastTruncation,
 }
 
 thread_local! {
