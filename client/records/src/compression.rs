@@ -9,7 +9,7 @@
 //!
 //! Linked and legacy lz4 frames are refused although they could be read: Java's consumers cannot.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 
 use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
@@ -22,8 +22,10 @@ mod snappy;
 #[cfg(test)]
 mod tests;
 mod window;
+mod zstd_context;
 
-pub(crate) use window::Window;
+use window::{Pieces, Stream};
+pub(crate) use window::{Scratch, Window};
 
 /// A codec's number in a batch's attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -108,7 +110,8 @@ impl Compression {
     /// [`RecordsError::Compression`] for invalid data, or [`RecordsError::DecompressedTooLarge`] if the result
     /// exceeds `max_bytes`. Memory is allocated as the data is decompressed, and never beyond `max_bytes`.
     pub fn decompress(self, data: &Bytes, max_bytes: usize) -> Result<Bytes, RecordsError> {
-        let Some(mut window) = self.open(data, max_bytes)? else {
+        let mut scratch = Scratch::default();
+        let Some(mut window) = self.open(data, max_bytes, &mut scratch)? else {
             return Ok(data.clone());
         };
         let mut out = Vec::with_capacity(data.len().saturating_mul(4).min(max_bytes));
@@ -120,24 +123,26 @@ impl Compression {
         }
     }
 
-    /// A window over the decompressed bytes, or none for [`Compression::None`]. Besides it, one
-    /// block is held at a time, and that is bounded too.
-    pub(crate) fn open(
+    /// A window over the decompressed bytes, or `None` for [`Compression::None`]. It holds one block at a time.
+    pub(crate) fn open<'a>(
         self,
-        data: &[u8],
+        data: &'a [u8],
         max_bytes: usize,
-    ) -> Result<Option<Window<'_>>, RecordsError> {
-        let decoder: io::Result<Box<dyn Read + '_>> = match self {
+        scratch: &'a mut Scratch,
+    ) -> Result<Option<Window<'a>>, RecordsError> {
+        let Scratch { buffer, zstd } = scratch;
+        let decoder: io::Result<Box<dyn Pieces + 'a>> = match self {
             Self::None => return Ok(None),
-            Self::Gzip => Ok(Box::new(MultiGzDecoder::new(data))),
+            Self::Gzip => Ok(Box::new(Stream(MultiGzDecoder::new(data)))),
             Self::Snappy => Ok(Box::new(snappy::Decoder::new(data, max_bytes))),
             Self::Lz4 => lz4::Decoder::new(data).map(|decoder| Box::new(decoder) as _),
-            Self::Zstd => {
-                zstd::stream::read::Decoder::with_buffer(data).map(|decoder| Box::new(decoder) as _)
-            }
+            Self::Zstd => zstd.for_data(data).map(|context| {
+                let decoder = zstd::stream::read::Decoder::with_context(data, context);
+                Box::new(Stream(decoder)) as _
+            }),
         };
         let decoder = decoder.map_err(|error| self.failed(&error))?;
-        Ok(Some(Window::new(decoder, self, max_bytes)))
+        Ok(Some(Window::new(decoder, buffer, self, max_bytes)))
     }
 
     fn failed(self, error: &io::Error) -> RecordsError {

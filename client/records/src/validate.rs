@@ -7,7 +7,7 @@
 //! timestamp, and records that do not decompress are `INVALID_RECORD` instead of an unknown error
 //! (the CRC was right, so a retry cannot help).
 //!
-//! Uncompressed records are walked in place; compressed ones through a window of 64 KiB, unless
+//! Uncompressed records are walked in place; compressed ones a block at a time, unless
 //! the topic wants another codec.
 //!
 //! Cost, CPU-seconds per GB of payload on two busy shared cores: with 1 KiB values 0.05 in 64 KiB

@@ -7,11 +7,8 @@ use crate::compression::Window;
 use crate::varint::{MAX_VARINT_BYTES, MAX_VARLONG_BYTES, unzigzag32, unzigzag64};
 use crate::{Limits, RecordsError};
 
-mod run;
 #[cfg(test)]
 mod tests;
-
-use run::{RUN_RECORDS, Run};
 
 /// The fewest bytes a record can have: six numbers and an attributes byte.
 pub(crate) const MIN_RECORD_BYTES: usize = 7;
@@ -296,8 +293,7 @@ pub(crate) struct RecordShape {
     pub(crate) has_key: bool,
 }
 
-/// Walks over exactly `count` records, to the source's end. `visit` says whether records may pass unseen that
-/// follow this one with the next offset deltas and otherwise have its shape.
+/// Walks over exactly `count` records, to the source's end.
 ///
 /// # Errors
 /// The first length, number or count that does not add up, or the first error of `visit`.
@@ -305,34 +301,22 @@ pub(crate) fn walk<S: Source, E: From<RecordsError>>(
     source: &mut S,
     count: usize,
     limits: &Limits,
-    mut visit: impl FnMut(usize, RecordShape) -> Result<bool, E>,
+    mut visit: impl FnMut(usize, RecordShape) -> Result<(), E>,
 ) -> Result<(), E> {
     let mut rest = source.at_hand();
-    for first in (0..count).step_by(RUN_RECORDS) {
-        let mut indexes = first..count.min(first + RUN_RECORDS);
-        if let Some(run) = Run::of(rest, indexes.len(), limits) {
-            let passed = if visit(first, run.shape)? {
-                run.records
-            } else {
-                1
-            };
-            indexes.start += passed;
-            rest = &rest[passed * run.record_bytes..];
-        }
-        for index in indexes {
-            let shape;
-            (shape, rest) = match usual_record(rest, limits) {
-                Some(usual) => usual,
-                None => {
-                    let left = rest.len();
-                    match catch_up(source, left).and_then(|()| walk_record(source, limits)) {
-                        Ok(shape) => (shape, source.at_hand()),
-                        Err(fault) => return Err(explain(source.failure(), fault, limits).into()),
-                    }
+    for index in 0..count {
+        let shape;
+        (shape, rest) = match usual_record(rest, limits) {
+            Some(usual) => usual,
+            None => {
+                let left = rest.len();
+                match catch_up(source, left).and_then(|()| walk_record(source, limits)) {
+                    Ok(shape) => (shape, source.at_hand()),
+                    Err(fault) => return Err(explain(source.failure(), fault, limits).into()),
                 }
-            };
-            visit(index, shape)?;
-        }
+            }
+        };
+        visit(index, shape)?;
     }
     let left = rest.len();
     match catch_up(source, left).and_then(|()| source.at_end()) {

@@ -10,12 +10,12 @@
 //! those are refused too. What follows the frame is ignored, as Java ignores it.
 
 use std::hash::Hasher;
-use std::io::{self, Read};
+use std::io;
 
 use lz4::block::{CompressionMode, compress_to_buffer, decompress_to_buffer};
 use twox_hash::XxHash32;
 
-use super::window::Aside;
+use super::window::{Buffer, Pieces};
 
 const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 const VERSION_1: u8 = 1 << 6;
@@ -31,6 +31,8 @@ const BLOCK_BYTES: usize = 64 * 1024;
 const NOT_COMPRESSED: u32 = 1 << 31;
 /// A block cannot grow more: a byte adds 255 to the length of a match.
 const MAX_GROWTH: usize = 255;
+/// Few blocks grow by more than this factor.
+const USUAL_GROWTH: usize = 4;
 
 /// The level that stands for the fast compressor, as in Kafka; all others compress harder.
 const FAST_LEVEL: i32 = 9;
@@ -67,7 +69,6 @@ pub(super) struct Decoder<'a> {
     content_bytes: Option<u64>,
     content_checksum: Option<XxHash32>,
     read_bytes: u64,
-    aside: Aside,
     ended: bool,
 }
 
@@ -104,13 +105,12 @@ impl<'a> Decoder<'a> {
             content_bytes,
             content_checksum: (flags & CONTENT_CHECKSUM != 0).then(|| XxHash32::with_seed(0)),
             read_bytes: 0,
-            aside: Aside::default(),
             ended: false,
         })
     }
 
-    /// Opens the next block, and returns how much of it is in `out`: nothing at the frame's end.
-    fn next_block(&mut self, out: &mut [u8]) -> io::Result<usize> {
+    /// Decompresses the next block into `buffer`, and returns its size: 0 at the frame's end.
+    fn next_block(&mut self, buffer: &mut Buffer) -> io::Result<usize> {
         let length = u32::from_le_bytes(take(&mut self.rest)?);
         let size = (length & !NOT_COMPRESSED) as usize;
         if size == 0 {
@@ -126,31 +126,28 @@ impl<'a> Decoder<'a> {
             return Err(invalid("block checksum mismatch"));
         }
         if length & NOT_COMPRESSED != 0 {
-            return self.aside.open(size, out, |room| {
-                room.copy_from_slice(block);
-                Ok(size)
-            });
+            buffer.space(size).copy_from_slice(block);
+            return Ok(size);
         }
-        match self.open(block, out)? {
+        match self.decompress(block, buffer)? {
             // Java takes it for the end.
             0 => Err(invalid("a block decompresses to zero bytes")),
             count => Ok(count),
         }
     }
 
-    /// Opens a compressed block. A frame says how large its blocks may be, up to 4 MiB, but not
-    /// how large they are, and most are small: so it is tried with more and more room.
-    fn open(&mut self, block: &[u8], out: &mut [u8]) -> io::Result<usize> {
-        let most_bytes = self.max_block_bytes.min(block.len() * MAX_GROWTH);
-        let mut room_bytes = most_bytes.min(BLOCK_BYTES);
+    /// A frame declares how large its blocks may be, up to 4 MiB, but not how large they are, and most are small.
+    /// So the buffer grows only when a block does not fit, which is rare once it has held a few.
+    fn decompress(&self, block: &[u8], buffer: &mut Buffer) -> io::Result<usize> {
+        let max_bytes = self.max_block_bytes.min(block.len() * MAX_GROWTH);
+        let mut bytes = buffer.capacity().max(block.len() * USUAL_GROWTH);
         loop {
-            let opened = self.aside.open(room_bytes, out, |room| {
-                decompress_to_buffer(block, Some(room.len() as i32), room)
-            });
-            if opened.is_ok() || room_bytes == most_bytes {
-                return opened;
+            let space = buffer.space(bytes.min(max_bytes));
+            let size = decompress_to_buffer(block, Some(space.len() as i32), space);
+            if size.is_ok() || bytes >= max_bytes {
+                return size;
             }
-            room_bytes = most_bytes.min(room_bytes * 4);
+            bytes = buffer.capacity().max(bytes * 2);
         }
     }
 
@@ -173,16 +170,15 @@ impl<'a> Decoder<'a> {
     }
 }
 
-impl Read for Decoder<'_> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let count = if self.ended || !self.aside.is_empty() {
-            self.aside.give(out)
-        } else {
-            self.next_block(out)?
-        };
+impl Pieces for Decoder<'_> {
+    fn next_piece(&mut self, buffer: &mut Buffer) -> io::Result<usize> {
+        if self.ended {
+            return Ok(0);
+        }
+        let count = self.next_block(buffer)?;
         self.read_bytes += count as u64;
         if let Some(content) = &mut self.content_checksum {
-            content.write(&out[..count]);
+            content.write(buffer.space(count));
         }
         Ok(count)
     }

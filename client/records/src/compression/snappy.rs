@@ -5,9 +5,9 @@
 //! ```
 //! Streams may follow each other: where a length should stand, the magic does.
 
-use std::io::{self, Read};
+use std::io;
 
-use super::window::Aside;
+use super::window::{Buffer, Pieces};
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const STREAM_HEADER_BYTES: usize = 16;
@@ -35,7 +35,6 @@ pub(super) struct Decoder<'a> {
     rest: &'a [u8],
     framed: bool,
     max_block_bytes: usize,
-    aside: Aside,
 }
 
 impl<'a> Decoder<'a> {
@@ -50,7 +49,6 @@ impl<'a> Decoder<'a> {
             rest,
             framed,
             max_block_bytes,
-            aside: Aside::default(),
         }
     }
 
@@ -73,8 +71,8 @@ impl<'a> Decoder<'a> {
         Ok(Some(raw))
     }
 
-    /// Opens a raw block, and returns how much of it is in `out`.
-    fn open(&mut self, raw: &[u8], out: &mut [u8]) -> io::Result<usize> {
+    /// Decompresses a raw block into `buffer`, and returns its size.
+    fn decompress(&self, raw: &[u8], buffer: &mut Buffer) -> io::Result<usize> {
         let size = snap::raw::decompress_len(raw)?;
         if size > self.max_block_bytes || size > raw.len().saturating_mul(MAX_GROWTH) {
             return Err(io::Error::new(
@@ -82,9 +80,7 @@ impl<'a> Decoder<'a> {
                 "a block claims more bytes than it can hold or the reader allows",
             ));
         }
-        self.aside.open(size, out, |room| {
-            Ok(snap::raw::Decoder::new().decompress(raw, room)?)
-        })
+        Ok(snap::raw::Decoder::new().decompress(raw, buffer.space(size))?)
     }
 }
 
@@ -95,20 +91,17 @@ fn cut() -> io::Error {
     )
 }
 
-impl Read for Decoder<'_> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.aside.is_empty() {
-            let Some(raw) = self.next_raw()? else {
-                return Ok(0);
-            };
+impl Pieces for Decoder<'_> {
+    fn next_piece(&mut self, buffer: &mut Buffer) -> io::Result<usize> {
+        while let Some(raw) = self.next_raw()? {
             // An empty raw block is one without even a size.
             if !raw.is_empty() {
-                let count = self.open(raw, out)?;
+                let count = self.decompress(raw, buffer)?;
                 if count > 0 {
                     return Ok(count);
                 }
             }
         }
-        Ok(self.aside.give(out))
+        Ok(0)
     }
 }

@@ -116,6 +116,53 @@ proptest! {
     }
 }
 
+/// A zstd frame without a content size that declares a window of `2^(10 + exponent)` bytes.
+fn zstd_stream(data: &[u8], exponent: u8) -> Bytes {
+    let mut encoder = zstd::stream::write::Encoder::new(Vec::new(), 3).unwrap();
+    encoder.write_all(data).unwrap();
+    let mut frame = encoder.finish().unwrap();
+    assert_eq!(frame[4], 0, "the frame has a window descriptor");
+    frame[5] = exponent << 3;
+    Bytes::from(frame)
+}
+
+#[test]
+fn a_zstd_frame_that_reaches_beyond_its_window_fails_as_with_a_new_context() {
+    let mut state = 1u64;
+    let noise = std::iter::repeat_with(|| {
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
+        (state >> 56) as u8
+    });
+    let mut data: Vec<u8> = noise.take(2_000).collect();
+    data.resize(700_000, 0);
+    data.extend_from_within(..2_000);
+    let (valid, corrupt) = (zstd_stream(&data, 11), zstd_stream(&data, 7));
+    // An error if a new context reports one; the same wrong bytes if it does not.
+    let expected = zstd::stream::decode_all(&corrupt[..]).ok();
+    assert!(expected.as_ref() != Some(&data));
+    for _ in 0..2 {
+        assert!(Compression::Zstd.decompress(&valid, LIMIT).unwrap() == data);
+        let truncated = valid.slice(..valid.len() / 2);
+        assert!(Compression::Zstd.decompress(&truncated, LIMIT).is_err());
+        assert!(Compression::Zstd.decompress(&valid, LIMIT).unwrap() == data);
+        let opened = Compression::Zstd.decompress(&corrupt, LIMIT).ok();
+        assert!(opened.map(Vec::from) == expected);
+    }
+}
+
+#[test]
+fn an_lz4_block_larger_than_its_frame_allows_is_rejected_after_the_buffer_has_grown() {
+    let info = FrameInfo::new().block_mode(BlockMode::Independent);
+    let large = frame(info.block_size(BlockSize::Max4MB), &[7; 300_000]);
+    let small_header = compress(Compression::Lz4.into(), b"");
+    let relabelled = Bytes::from([&small_header[..7], &large[7..]].concat());
+    let opened = Compression::Lz4.decompress(&Bytes::from(large), LIMIT);
+    assert_eq!(opened.unwrap().len(), 300_000);
+    assert!(Compression::Lz4.decompress(&relabelled, LIMIT).is_err());
+}
+
 #[test]
 fn concatenated_streams_read_as_one() {
     for codec in [Compression::Gzip, Compression::Snappy, Compression::Zstd] {

@@ -1,53 +1,110 @@
-//! Opens compressed data a piece at a time, in memory that a thread keeps from batch to batch.
+//! Decompresses a batch piece by piece, into memory that a thread reuses from batch to batch.
 
 use std::cell::Cell;
 use std::io::{self, Read};
-use std::ops::Range;
 
 use super::Compression;
+use super::zstd_context::ZstdContext;
 use crate::RecordsError;
 
-/// What lz4 and snappy put into one block, unless a client chose otherwise.
-const WINDOW_BYTES: usize = 64 * 1024;
+/// The size of a piece of a gzip or zstd stream, and the smallest size of the buffer.
+const STREAM_PIECE_BYTES: usize = 64 * 1024;
+/// A thread keeps a buffer up to the size of the largest lz4 block. Only a raw snappy block can need more.
+const MAX_KEPT_BYTES: usize = 4 << 20;
 
 thread_local! {
-    /// To make and clear one for each batch would cost a tenth of what opening it does.
+    /// Allocating and zeroing a buffer for each batch costs as much as decompressing into it.
     static KEPT: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// The opened bytes of one batch, of which it shows a piece at a time. It refuses to open more
-/// than a limit: the guard against decompression bombs.
+/// The reusable memory of a [`Window`]. It goes back to the thread when it is dropped.
+#[derive(Default)]
+pub(crate) struct Scratch {
+    pub(super) buffer: Buffer,
+    pub(super) zstd: ZstdContext,
+}
+
+/// Holds one decompressed piece. It grows to the largest block that it has held.
+#[derive(Default)]
+pub(super) struct Buffer(Vec<u8>);
+
+impl Buffer {
+    /// How many bytes [`Buffer::space`] provides without allocating.
+    pub(super) fn capacity(&mut self) -> usize {
+        if self.0.is_empty() {
+            self.0 = KEPT.take();
+        }
+        self.0.len()
+    }
+
+    /// The first `bytes` bytes, with unspecified content.
+    pub(super) fn space(&mut self, bytes: usize) -> &mut [u8] {
+        if self.capacity() < bytes {
+            let grown = match bytes <= MAX_KEPT_BYTES {
+                true => bytes.next_power_of_two().max(STREAM_PIECE_BYTES),
+                false => bytes,
+            };
+            self.0 = vec![0; grown];
+        }
+        &mut self.0[..bytes]
+    }
+}
+
+impl Drop for Buffer {
+    fn drop(&mut self) {
+        if (1..=MAX_KEPT_BYTES).contains(&self.0.len()) {
+            KEPT.set(std::mem::take(&mut self.0));
+        }
+    }
+}
+
+/// A decompressor that produces its output in pieces.
+pub(super) trait Pieces {
+    /// Writes the next piece to the start of `buffer` and returns its size, which is 0 only at the end.
+    fn next_piece(&mut self, buffer: &mut Buffer) -> io::Result<usize>;
+}
+
+/// The pieces of a codec that has no blocks of its own.
+pub(super) struct Stream<R>(pub(super) R);
+
+impl<R: Read> Pieces for Stream<R> {
+    fn next_piece(&mut self, buffer: &mut Buffer) -> io::Result<usize> {
+        self.0.read(buffer.space(STREAM_PIECE_BYTES))
+    }
+}
+
+/// The decompressed bytes of one batch, one piece at a time. It fails beyond a limit, which guards against
+/// decompression bombs.
 pub(crate) struct Window<'a> {
-    decoder: Box<dyn Read + 'a>,
+    decoder: Box<dyn Pieces + 'a>,
     compression: Compression,
-    bytes: Vec<u8>,
+    buffer: &'a mut Buffer,
     opened_bytes: u64,
     max_bytes: usize,
 }
 
 impl<'a> Window<'a> {
     pub(super) fn new(
-        decoder: Box<dyn Read + 'a>,
+        decoder: Box<dyn Pieces + 'a>,
+        buffer: &'a mut Buffer,
         compression: Compression,
         max_bytes: usize,
     ) -> Self {
-        let mut bytes = KEPT.take();
-        bytes.resize(WINDOW_BYTES, 0);
         Self {
             decoder,
             compression,
-            bytes,
+            buffer,
             opened_bytes: 0,
             max_bytes,
         }
     }
 
-    /// Replaces the piece by the next one, and gives its size: 0 at the end.
+    /// Replaces the piece with the next one, and returns its size: 0 at the end.
     ///
     /// # Errors
     /// [`RecordsError::Compression`] and [`RecordsError::DecompressedTooLarge`].
     pub(crate) fn advance(&mut self) -> Result<usize, RecordsError> {
-        let count = self.decoder.read(&mut self.bytes);
+        let count = self.decoder.next_piece(self.buffer);
         let count = count.map_err(|error| self.compression.failed(&error))?;
         self.opened_bytes += count as u64;
         if self.opened_bytes > self.max_bytes as u64 {
@@ -57,61 +114,15 @@ impl<'a> Window<'a> {
         Ok(count)
     }
 
-    /// The piece, and after it bytes without a meaning.
+    /// The piece, followed by unspecified bytes.
     #[inline]
     pub(crate) fn bytes(&self) -> &[u8] {
-        &self.bytes
+        &self.buffer.0
     }
 
-    /// How much was opened so far, the piece included.
+    /// How many bytes were decompressed so far, including the current piece.
     #[inline]
     pub(crate) fn opened_bytes(&self) -> u64 {
         self.opened_bytes
-    }
-}
-
-impl Drop for Window<'_> {
-    fn drop(&mut self) {
-        KEPT.set(std::mem::take(&mut self.bytes));
-    }
-}
-
-/// Where a decoder opens a block for which its reader has no room, to hand it out bit by bit.
-#[derive(Default)]
-pub(super) struct Aside {
-    block: Vec<u8>,
-    unread: Range<usize>,
-}
-
-impl Aside {
-    pub(super) fn is_empty(&self) -> bool {
-        self.unread.is_empty()
-    }
-
-    /// Has `open` write a block of `most_bytes` or less: to `out` if it has that much room,
-    /// otherwise aside, and `out` gets the first of it. Returns how much is in `out`.
-    pub(super) fn open(
-        &mut self,
-        most_bytes: usize,
-        out: &mut [u8],
-        open: impl FnOnce(&mut [u8]) -> io::Result<usize>,
-    ) -> io::Result<usize> {
-        if let Some(room) = out.get_mut(..most_bytes) {
-            return open(room);
-        }
-        if self.block.len() < most_bytes {
-            self.block = vec![0; most_bytes];
-        }
-        self.unread = 0..open(&mut self.block[..most_bytes])?;
-        Ok(self.give(out))
-    }
-
-    /// Hands out what is left of the block, as far as there is room.
-    pub(super) fn give(&mut self, out: &mut [u8]) -> usize {
-        let count = out.len().min(self.unread.len());
-        let end = self.unread.start + count;
-        out[..count].copy_from_slice(&self.block[self.unread.start..end]);
-        self.unread.start = end;
-        count
     }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use odeon_model::ErrorCode;
 
 use super::{ValidationError, ValidationRules};
+use crate::compression::Scratch;
 use crate::header::NO_TIMESTAMP;
 use crate::walk::{MIN_RECORD_BYTES, RecordShape, SliceSource, WindowSource, walk};
 use crate::{BatchHeader, Compression, TimestampType};
@@ -25,7 +26,9 @@ pub(super) fn inspect_body(
     source: Compression,
     rules: &ValidationRules,
 ) -> Result<Findings, ValidationError> {
-    let Some(window) = source.open(body, rules.limits.max_decompressed_bytes)? else {
+    let mut scratch = Scratch::default();
+    let max_bytes = rules.limits.max_decompressed_bytes;
+    let Some(window) = source.open(body, max_bytes, &mut scratch)? else {
         return inspect_slice(body, header, source, rules);
     };
     let mut inspector = Inspector::new(header, rules);
@@ -103,9 +106,8 @@ impl<'a> Inspector<'a> {
         }
     }
 
-    /// Whether the record is beyond doubt: then those behind it that are like it would tell nothing new.
     #[inline(always)]
-    fn see(&mut self, index: usize, shape: RecordShape) -> Result<bool, ValidationError> {
+    fn see(&mut self, index: usize, shape: RecordShape) -> Result<(), ValidationError> {
         let timestamp = self.base_timestamp.wrapping_add(shape.timestamp_delta);
         let in_range = timestamp >= self.earliest && timestamp <= self.latest;
         if timestamp > self.found.max_timestamp {
@@ -120,9 +122,8 @@ impl<'a> Inspector<'a> {
             || !(in_range || timestamp == NO_TIMESTAMP)
         {
             self.doubt(index, shape.offset_delta, shape.has_key, timestamp)?;
-            return Ok(false);
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Finds out what is wrong with a record that [`Inspector::see`] stumbled over, if anything.

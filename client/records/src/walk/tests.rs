@@ -20,85 +20,22 @@ fn record(deltas: [i32; 2], key: Option<usize>, value_bytes: usize) -> Vec<u8> {
     whole
 }
 
-/// Records that are alike, from offset delta 0 on; perhaps with a header of three bytes.
-fn alike(count: i32, key: Option<usize>, value_bytes: usize, has_header: bool) -> Vec<Vec<u8>> {
-    let one = |offset_delta| {
-        let mut record = record([7, offset_delta], key, value_bytes);
-        if has_header {
-            let (_, body) = small_number(&record).unwrap();
-            let body = [&body[..body.len() - 1], &[2, 2, b'h', 0]].concat();
-            record.clear();
-            put_varint(&mut record, body.len() as i32);
-            record.extend(body);
-        }
-        record
+#[test]
+fn a_walk_visits_every_record_and_rejects_a_wrong_count() {
+    let records = (0..10).map(|offset_delta| record([7, offset_delta], None, 100));
+    let bytes = records.collect::<Vec<_>>().concat();
+    let offset_deltas = |count| {
+        let mut deltas = Vec::new();
+        let visit = |_, shape: RecordShape| {
+            deltas.push(shape.offset_delta);
+            Ok::<_, RecordsError>(())
+        };
+        let mut source = SliceSource::new(&bytes);
+        walk(&mut source, count, &Limits::default(), visit).map(|()| deltas)
     };
-    (0..count).map(one).collect()
-}
-
-/// The shapes that a walk shows, by index.
-fn seen(
-    bytes: &[u8],
-    count: usize,
-    may_pass: bool,
-) -> Result<Vec<Option<RecordShape>>, RecordsError> {
-    let mut shapes = vec![None; count];
-    let visit = |index: usize, shape| {
-        shapes[index] = Some(shape);
-        Ok::<_, RecordsError>(may_pass)
-    };
-    walk(
-        &mut SliceSource::new(bytes),
-        count,
-        &Limits::default(),
-        visit,
-    )?;
-    Ok(shapes)
-}
-
-#[test]
-fn of_records_that_are_alike_one_in_a_run_is_seen_unless_all_are_asked_for() {
-    for (key, has_header) in [(None, false), (Some(70), false), (Some(3), true)] {
-        let bytes = alike(8_300, key, 100, has_header).concat();
-        let shapes = seen(&bytes, 8_300, true).unwrap();
-        let shown = shapes.iter().flatten().map(|shape| shape.offset_delta);
-        assert!(shown.eq((0..8_300).step_by(RUN_RECORDS)));
-        let shapes = seen(&bytes, 8_300, false).unwrap();
-        assert!(shapes.iter().all(Option::is_some));
-    }
-}
-
-#[test]
-fn a_run_ends_with_the_record_count() {
-    let bytes = alike(10, None, 100, false).concat();
-    assert_eq!(seen(&bytes, 9, true), Err(BYTES_LEFT));
-    assert_eq!(seen(&bytes, 11, true), Err(ENDS_EARLY));
-}
-
-#[test]
-fn whatever_byte_of_a_run_is_wrong_nothing_passes_unseen_that_differs() {
-    for (key, has_header) in [(None, false), (Some(2), true)] {
-        // The second run has an offset delta of two bytes.
-        let records = alike(67, key, 9, has_header);
-        let (good, places) = (records.concat(), records[64..].concat().len());
-        for at in (0..records[..3].concat().len()).chain(good.len() - places..good.len()) {
-            for bit in 0..8 {
-                let mut bytes = good.clone();
-                bytes[at] ^= 1 << bit;
-                let passed = seen(&bytes, 67, true).map(|mut shapes| {
-                    for index in 1..shapes.len() {
-                        let next = shapes[index - 1].map(|before| RecordShape {
-                            offset_delta: before.offset_delta + 1,
-                            ..before
-                        });
-                        shapes[index] = shapes[index].or(next);
-                    }
-                    shapes
-                });
-                assert_eq!(passed, seen(&bytes, 67, false), "bit {bit} of {at}");
-            }
-        }
-    }
+    assert_eq!(offset_deltas(10), Ok((0..10).collect()));
+    assert_eq!(offset_deltas(9), Err(BYTES_LEFT));
+    assert_eq!(offset_deltas(11), Err(ENDS_EARLY));
 }
 
 proptest! {
