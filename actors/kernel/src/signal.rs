@@ -12,6 +12,8 @@
 //!
 //! Whoever registers before looking either sees a change or is woken by it. A registration stays
 //! until the waiter is dropped, so a loop registers once. A wake-up may be spurious.
+//!
+//! A [`ChangeQueue`] also reports which signals were notified.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
@@ -21,8 +23,11 @@ use tokio::sync::Notify;
 
 use crate::locks;
 
+mod changes;
 #[cfg(test)]
 mod tests;
+
+pub use changes::{ChangeQueue, Subscription};
 
 /// Rings all registered [`Waiter`]s. Clones are the same signal. A signal that was never waited
 /// on owns no memory beyond itself.
@@ -41,8 +46,14 @@ struct Inner {
 /// Registrations by slot, so that leaving costs the same however many wait.
 #[derive(Default)]
 struct Slots {
-    waiters: Vec<Option<Arc<Notify>>>,
+    listeners: Vec<Option<Listener>>,
     free: Vec<usize>,
+}
+
+enum Listener {
+    Waiter(Arc<Notify>),
+    /// Removed by the first notification.
+    Once(changes::Once),
 }
 
 /// Slots that stay allocated once nobody waits any more.
@@ -67,9 +78,18 @@ impl Signal {
 
     #[cold]
     fn notify_registered(&self) {
-        let slots = self.slots();
-        for waiter in slots.waiters.iter().flatten() {
-            waiter.notify_one();
+        let mut slots = self.slots();
+        let mut slot = 0;
+        while let Some(listener) = slots.listeners.get(slot) {
+            match listener {
+                Some(Listener::Waiter(waiter)) => waiter.notify_one(),
+                Some(Listener::Once(once)) => {
+                    once.fire();
+                    self.release(&mut slots, slot);
+                }
+                None => {}
+            }
+            slot += 1;
         }
     }
 
@@ -82,17 +102,16 @@ impl Signal {
         locks::lock(&self.inner.slots)
     }
 
-    fn register(&self, waiter: &Arc<Notify>) -> usize {
+    fn register(&self, listener: Listener) -> usize {
         let mut slots = self.slots();
-        let waiter = Some(Arc::clone(waiter));
         let slot = match slots.free.pop() {
             Some(slot) => {
-                slots.waiters[slot] = waiter;
+                slots.listeners[slot] = Some(listener);
                 slot
             }
             None => {
-                slots.waiters.push(waiter);
-                slots.waiters.len() - 1
+                slots.listeners.push(Some(listener));
+                slots.listeners.len() - 1
             }
         };
         self.inner.registered.fetch_add(1, Ordering::Relaxed);
@@ -102,15 +121,18 @@ impl Signal {
     }
 
     fn deregister(&self, slot: usize) {
-        let mut slots = self.slots();
-        slots.waiters[slot] = None;
+        self.release(&mut self.slots(), slot);
+    }
+
+    fn release(&self, slots: &mut Slots, slot: usize) {
+        slots.listeners[slot] = None;
         slots.free.push(slot);
         if self.inner.registered.fetch_sub(1, Ordering::Relaxed) == 1 {
             // Keep a little room for the next waiter, but not a crowd's.
-            if slots.waiters.len() > KEEP_SLOTS {
+            if slots.listeners.len() > KEEP_SLOTS {
                 *slots = Slots::default();
             }
-            slots.waiters.clear();
+            slots.listeners.clear();
             slots.free.clear();
         }
     }
@@ -147,7 +169,7 @@ impl Waiter {
 
     /// Is woken by `signal` from now on. Look at the thing itself only afterwards.
     pub fn register(&mut self, signal: &Signal) {
-        let slot = signal.register(&self.notify);
+        let slot = signal.register(Listener::Waiter(Arc::clone(&self.notify)));
         self.registrations.push((signal.clone(), slot));
     }
 

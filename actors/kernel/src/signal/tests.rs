@@ -48,7 +48,7 @@ async fn dropping_a_waiter_leaves_its_signals_and_slots_are_reused() {
         assert_eq!(signal.registered(), 2);
     }
     assert_eq!(signal.registered(), 1);
-    assert!(signal.inner.slots.lock().unwrap().waiters.len() <= 2);
+    assert!(signal.inner.slots.lock().unwrap().listeners.len() <= 2);
     signal.notify();
     assert!(is_woken(&mut stays).await);
     drop(stays);
@@ -61,7 +61,7 @@ async fn dropping_a_waiter_leaves_its_signals_and_slots_are_reused() {
         })
         .collect();
     drop(crowd);
-    assert_eq!(signal.inner.slots.lock().unwrap().waiters.capacity(), 0);
+    assert_eq!(signal.inner.slots.lock().unwrap().listeners.capacity(), 0);
 }
 
 #[tokio::test]
