@@ -28,8 +28,8 @@ struct Counts {
 pub struct MessageCounter(Arc<Counts>);
 
 impl MessageCounter {
-    /// The counter of the child that is being started. Call it in a start function or in `pre_start`; anywhere else
-    /// it returns a counter that no supervisor reads.
+    /// The counter of the child that is being started. Call it in a start function, in `pre_start` or in a
+    /// [scope](Self::scope); anywhere else it returns a counter that no supervisor reads.
     pub fn current() -> Self {
         STARTING.try_with(Self::clone).unwrap_or_default()
     }
@@ -62,8 +62,8 @@ impl MessageCounter {
         })))
     }
 
-    /// Runs a start function, for which [`MessageCounter::current`] is this counter.
-    pub(super) fn scope<F: Future>(self, start: F) -> impl Future<Output = F::Output> {
+    /// Runs a future in which [`MessageCounter::current`] is this counter.
+    pub fn scope<F: Future>(self, start: F) -> impl Future<Output = F::Output> {
         STARTING.scope(self, start)
     }
 }
