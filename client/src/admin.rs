@@ -21,17 +21,27 @@ mod acls;
 mod configs;
 mod group_cleanup;
 mod groups;
+mod health;
 mod mutation_quota;
 mod nodes;
+mod offset_reset;
 mod quotas;
+mod reassignments;
 mod records;
+mod storage;
+mod transactions;
 mod users;
 
 pub use acls::{AclSettings, Identity};
-pub use configs::{ConfigChange, ConfigEntry};
+pub use configs::{ConfigChange, ConfigDetails, ConfigEntry, ConfigResource, ConfigSource};
 pub use groups::{DescribedGroup, GroupListing, GroupMember};
+pub use health::{ClusterHealth, HealthProblem, HealthStatus, ProblemKind};
 pub use nodes::{Placement, QuorumReplica, QuorumState, RegisteredBroker};
+pub use offset_reset::{OffsetChange, OffsetResetPlan, OffsetTarget};
 pub use quotas::ClientQuotas;
+pub use reassignments::{ElectionResults, ElectionType, Reassignment};
+pub use storage::{LogDir, LogDirs, PartitionStats};
+pub use transactions::{DescribedTransaction, OpenTransaction, TransactionListing};
 pub use users::ScramCredential;
 
 /// A topic to create with [`Admin::create_topics`].
@@ -126,6 +136,21 @@ impl Admin {
         request: impl Fn(i16) -> R,
     ) -> Result<R::Response, ClientError> {
         let attempt = || async { self.call(self.client.any_broker().await?, &request).await };
+        self.client.patiently(attempt).await
+    }
+
+    /// Sends a request to one broker. Fails without retries if the broker is down.
+    async fn ask_broker<R: Request>(
+        &self,
+        broker: NodeId,
+        request: impl Fn(i16) -> R,
+    ) -> Result<R::Response, ClientError> {
+        let attempt = || async {
+            if self.client.cluster().address(broker).is_none() {
+                self.client.refresh(Some(&[]), false).await?;
+            }
+            self.call(self.client.broker(broker).await?, &request).await
+        };
         self.client.patiently(attempt).await
     }
 

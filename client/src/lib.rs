@@ -53,9 +53,12 @@ mod security;
 pub use address::{DEFAULT_PORT, parse_address, parse_addresses};
 pub use admin::ScramCredential;
 pub use admin::{
-    AclSettings, Admin, ClientQuotas, ConfigChange, ConfigEntry, CreatedTopic, DescribedGroup,
-    GroupListing, GroupMember, Identity, NewTopic, Placement, QuorumReplica, QuorumState,
-    RegisteredBroker, Results,
+    AclSettings, Admin, ClientQuotas, ClusterHealth, ConfigChange, ConfigDetails, ConfigEntry,
+    ConfigResource, ConfigSource, CreatedTopic, DescribedGroup, DescribedTransaction,
+    ElectionResults, ElectionType, GroupListing, GroupMember, HealthProblem, HealthStatus,
+    Identity, LogDir, LogDirs, NewTopic, OffsetChange, OffsetResetPlan, OffsetTarget,
+    OpenTransaction, PartitionStats, Placement, ProblemKind, QuorumReplica, QuorumState,
+    Reassignment, RegisteredBroker, Results, TransactionListing,
 };
 pub use client::{Client, ClientConfig};
 pub use committed::{CommittedOffset, GroupMetadata};

@@ -6,6 +6,7 @@
 //! | [`disk`] | files and directories: real, in memory or simulated |
 //! | [`histogram`] | histograms of durations, for metrics |
 //! | [`locks`] | locking that ignores poisoning |
+//! | [`log_levels`] | the log levels of the process |
 //! | [`rng`] | seeded randomness |
 //! | [`seams`] | all of these as one thing, real or simulated |
 //! | [`system`] | the machine's name and limits |
@@ -27,6 +28,7 @@ pub mod disk;
 pub mod histogram;
 pub mod isolated;
 pub mod locks;
+pub mod log_levels;
 pub mod rng;
 pub mod seams;
 pub mod signal;

@@ -1,19 +1,26 @@
-//! Configs of topics.
+//! Configs of topics and brokers, and log levels.
 
+use odeon_model::{ErrorCode, NodeId};
 use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use odeon_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use odeon_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use odeon_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use odeon_protocol::messages::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
 
-use super::Admin;
+use super::{Admin, Results};
 use crate::ClientError;
 use crate::error::check;
 
-/// A topic, as the kind of a resource.
+// The resource types of the protocol.
 const TOPIC: i8 = 2;
-/// A value that is set on the topic itself, as the source of a config.
-const SET_ON_TOPIC: i8 = 1;
+const BROKER: i8 = 4;
+const BROKER_LOGGER: i8 = 8;
+
+/// Keeps responses small when many topics are described.
+const TOPICS_PER_REQUEST: usize = 1000;
 
 /// A configuration property as reported by the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,35 +85,218 @@ impl ConfigChange {
     }
 }
 
+/// Something that has configuration properties.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ConfigResource {
+    /// A topic.
+    Topic(String),
+    /// One broker.
+    Broker(NodeId),
+    /// The dynamic defaults of all brokers.
+    BrokerDefaults,
+    /// The log levels of a broker, by logger name. Changes last until the broker restarts.
+    BrokerLogger(NodeId),
+}
+
+impl ConfigResource {
+    fn type_and_name(&self) -> (i8, String) {
+        match self {
+            Self::Topic(name) => (TOPIC, name.clone()),
+            Self::Broker(id) => (BROKER, id.to_string()),
+            Self::BrokerDefaults => (BROKER, String::new()),
+            Self::BrokerLogger(id) => (BROKER_LOGGER, id.to_string()),
+        }
+    }
+
+    /// The broker that must receive the requests.
+    fn broker(&self) -> Option<NodeId> {
+        match self {
+            Self::Broker(id) | Self::BrokerLogger(id) => Some(*id),
+            Self::Topic(_) | Self::BrokerDefaults => None,
+        }
+    }
+
+    fn subject(&self) -> String {
+        match self {
+            Self::Topic(name) => format!("the configs of topic '{name}'"),
+            Self::Broker(id) => format!("the configs of broker {id}"),
+            Self::BrokerDefaults => "the default configs of all brokers".to_owned(),
+            Self::BrokerLogger(id) => format!("the log levels of broker {id}"),
+        }
+    }
+}
+
+/// Where the value of a property comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ConfigSource {
+    /// It is set on the topic.
+    Topic,
+    /// It was set for the broker at run time.
+    Broker,
+    /// It was set for all brokers at run time.
+    Cluster,
+    /// It is in the configuration that the broker started with.
+    Static,
+    /// It is the built-in default.
+    Default,
+    /// It is a log level.
+    Logger,
+    /// The broker reported another source.
+    Unknown,
+}
+
+impl ConfigSource {
+    const fn from_code(code: i8) -> Self {
+        match code {
+            1 => Self::Topic,
+            2 => Self::Broker,
+            3 => Self::Cluster,
+            4 => Self::Static,
+            5 => Self::Default,
+            6 => Self::Logger,
+            _ => Self::Unknown,
+        }
+    }
+
+    /// Returns the variant's name in lower case.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Topic => "topic",
+            Self::Broker => "broker",
+            Self::Cluster => "cluster",
+            Self::Static => "static",
+            Self::Default => "default",
+            Self::Logger => "logger",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+/// A configuration property with its source, as returned by [`Admin::describe_configs`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConfigDetails {
+    /// The property name.
+    pub name: String,
+    /// The value, or `None` if it is sensitive or unset.
+    pub value: Option<String>,
+    /// Where the value comes from.
+    pub source: ConfigSource,
+    /// The value of the next source, which applies if this one is unset. `None` if the broker reports none under
+    /// another source.
+    pub inherited_value: Option<String>,
+    /// Whether the property cannot be changed at run time.
+    pub is_read_only: bool,
+    /// Whether the value is sensitive, so that the broker never returns it.
+    pub is_sensitive: bool,
+    /// The property's documentation, if the broker provides it.
+    pub documentation: Option<String>,
+}
+
+fn details(
+    subject: &str,
+    result: DescribeConfigsResult,
+) -> Result<Vec<ConfigDetails>, ClientError> {
+    let what = || format!("describe {subject}");
+    check(what, result.error_code, result.error_message.as_ref())?;
+    let mut entries = Vec::with_capacity(result.configs.len());
+    for config in result.configs {
+        let source = config.config_source;
+        let inherited = config.synonyms.into_iter().find(|one| one.source != source);
+        entries.push(ConfigDetails {
+            name: config.name,
+            value: config.value,
+            source: ConfigSource::from_code(source),
+            inherited_value: inherited.and_then(|one| one.value),
+            is_read_only: config.read_only,
+            is_sensitive: config.is_sensitive,
+            documentation: config.documentation,
+        });
+    }
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(entries)
+}
+
 impl Admin {
     /// Returns all configuration properties of a topic, sorted by name.
     ///
     /// # Errors
     /// The cluster rejects the request or does not respond.
     pub async fn topic_configs(&self, topic: &str) -> Result<Vec<ConfigEntry>, ClientError> {
-        let request = DescribeConfigsRequest {
-            resources: vec![DescribeConfigsResource {
-                resource_type: TOPIC,
-                resource_name: topic.to_owned(),
-                configuration_keys: None,
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        let response = self.client.call_any(&request).await?;
         let mut entries = Vec::new();
-        for result in response.results {
-            let what = || format!("describe the configs of topic '{topic}'");
-            check(what, result.error_code, result.error_message.as_ref())?;
-            entries.extend(result.configs.into_iter().map(|config| ConfigEntry {
+        for (_, configs) in self.topics_configs(&[topic], &[]).await? {
+            entries.extend(configs?.into_iter().map(|config| ConfigEntry {
                 name: config.name,
                 value: config.value,
-                is_set: config.config_source == SET_ON_TOPIC,
+                is_set: config.source == ConfigSource::Topic,
                 is_sensitive: config.is_sensitive,
                 documentation: config.documentation,
             }));
         }
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(entries)
+    }
+
+    /// Returns the properties named in `keys`, or all if it is empty, of many topics. Documentation and inherited
+    /// values are left out. Each topic has its own result.
+    ///
+    /// # Errors
+    /// The cluster does not respond.
+    pub async fn topics_configs(
+        &self,
+        topics: &[&str],
+        keys: &[&str],
+    ) -> Result<Results<Vec<ConfigDetails>>, ClientError> {
+        let keys: Vec<String> = keys.iter().map(|key| (*key).to_owned()).collect();
+        let mut results = Vec::with_capacity(topics.len());
+        for chunk in topics.chunks(TOPICS_PER_REQUEST) {
+            let mut request = DescribeConfigsRequest::default();
+            for topic in chunk {
+                request.resources.push(DescribeConfigsResource {
+                    resource_type: TOPIC,
+                    resource_name: (*topic).to_owned(),
+                    configuration_keys: (!keys.is_empty()).then(|| keys.clone()),
+                    ..Default::default()
+                });
+            }
+            for result in self.client.call_any(&request).await?.results {
+                let topic = result.resource_name.clone();
+                let subject = ConfigResource::Topic(topic.clone()).subject();
+                results.push((topic, details(&subject, result)));
+            }
+        }
+        Ok(results)
+    }
+
+    /// Returns all properties of a resource with their sources and documentation, sorted by name.
+    ///
+    /// # Errors
+    /// The cluster rejects the request or does not respond, or the resource is a broker that is down.
+    pub async fn describe_configs(
+        &self,
+        resource: &ConfigResource,
+    ) -> Result<Vec<ConfigDetails>, ClientError> {
+        let (resource_type, resource_name) = resource.type_and_name();
+        let request = |version: i16| DescribeConfigsRequest {
+            resources: vec![DescribeConfigsResource {
+                resource_type,
+                resource_name: resource_name.clone(),
+                configuration_keys: None,
+                ..Default::default()
+            }],
+            include_synonyms: version >= 1,
+            include_documentation: version >= 3,
+            ..Default::default()
+        };
+        let response = match resource.broker() {
+            Some(broker) => self.ask_broker(broker, request).await?,
+            None => self.ask(request).await?,
+        };
+        let mut entries = Vec::new();
+        for result in response.results {
+            entries.extend(details(&resource.subject(), result)?);
+        }
         Ok(entries)
     }
 
@@ -119,23 +309,54 @@ impl Admin {
         topic: &str,
         changes: &[ConfigChange],
     ) -> Result<(), ClientError> {
+        let topic = ConfigResource::Topic(topic.to_owned());
+        self.alter_configs(&topic, changes).await
+    }
+
+    /// Changes the configuration of a resource atomically: either all changes apply or none does. Odeon, unlike Kafka,
+    /// also accepts changes to the configs of a broker that is down.
+    ///
+    /// # Errors
+    /// The cluster rejects the request or does not respond.
+    pub async fn alter_configs(
+        &self,
+        resource: &ConfigResource,
+        changes: &[ConfigChange],
+    ) -> Result<(), ClientError> {
+        let (resource_type, resource_name) = resource.type_and_name();
         let request = IncrementalAlterConfigsRequest {
             resources: vec![AlterConfigsResource {
-                resource_type: TOPIC,
-                resource_name: topic.to_owned(),
+                resource_type,
+                resource_name,
                 configs: changes.iter().map(ConfigChange::entry).collect(),
                 ..Default::default()
             }],
             ..Default::default()
         };
-        let response = self
-            .ask_controller::<IncrementalAlterConfigsRequest>(
-                |_| request.clone(),
-                |answer| answer.responses.first().map_or(0, |one| one.error_code),
-            )
-            .await?;
+        let direct = match resource.broker() {
+            Some(broker) => match self.ask_broker(broker, |_| request.clone()).await {
+                Err(error) if error.is_unheard() && resource_type == BROKER => None,
+                response => Some(response?),
+            },
+            None => None,
+        };
+        // A broker passes a change on to the controller, which may be moving.
+        let is_final = |response: &IncrementalAlterConfigsResponse| {
+            let code = response.responses.first().map_or(0, |one| one.error_code);
+            resource_type == BROKER_LOGGER || code != ErrorCode::NotController.code()
+        };
+        let response = match direct.filter(is_final) {
+            Some(response) => response,
+            None => {
+                self.ask_controller::<IncrementalAlterConfigsRequest>(
+                    |_| request.clone(),
+                    |answer| answer.responses.first().map_or(0, |one| one.error_code),
+                )
+                .await?
+            }
+        };
         for result in response.responses {
-            let what = || format!("change the configs of topic '{topic}'");
+            let what = || format!("change {}", resource.subject());
             check(what, result.error_code, result.error_message.as_ref())?;
         }
         Ok(())

@@ -1,24 +1,24 @@
 //! Nodes of a cluster, its metadata quorum, and where replicas lie.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_kernel::clock::timeout;
 use odeon_model::config::HostPort;
-use odeon_model::{NodeId, Offset, PartitionId};
+use odeon_model::{NodeId, Offset, PartitionId, TopicPartition};
 use odeon_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use odeon_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use odeon_protocol::messages::describe_quorum_response::ReplicaState;
-use odeon_protocol::messages::elect_leaders_request::TopicPartitions;
 use odeon_protocol::messages::{
     AlterPartitionReassignmentsRequest, DescribeClusterRequest, DescribeQuorumRequest,
-    ElectLeadersRequest, UnregisterBrokerRequest,
+    UnregisterBrokerRequest,
 };
 use odeon_protocol::{RESTARTS_TAG, RawTaggedField};
 
-use super::Admin;
+use super::{Admin, ElectionType};
 use crate::error::check;
 use crate::{Broker, ClientError};
 
@@ -145,6 +145,13 @@ impl Admin {
     /// # Errors
     /// The cluster rejects the request or does not respond.
     pub async fn quorum(&self) -> Result<QuorumState, ClientError> {
+        Ok(self.quorum_with_fetch_times().await?.0)
+    }
+
+    /// Also returns when each voter last fetched from the leader, in milliseconds since the Unix epoch.
+    pub(super) async fn quorum_with_fetch_times(
+        &self,
+    ) -> Result<(QuorumState, BTreeMap<NodeId, i64>), ClientError> {
         let request = DescribeQuorumRequest {
             topics: vec![TopicData {
                 topic_name: METADATA_TOPIC.to_owned(),
@@ -172,14 +179,19 @@ impl Admin {
             log_end_offset: state.log_end_offset,
             last_caught_up_ms: state.last_caught_up_timestamp,
         };
-        Ok(QuorumState {
+        let voters = state.current_voters.iter();
+        let fetch_times = voters
+            .map(|one| (one.replica_id, one.last_fetch_timestamp))
+            .collect();
+        let quorum = QuorumState {
             leader: state.leader_id,
             leader_epoch: state.leader_epoch,
             high_watermark: state.high_watermark,
             voters: state.current_voters.into_iter().map(replica).collect(),
             observers: state.observers.into_iter().map(replica).collect(),
             addresses,
-        })
+        };
+        Ok((quorum, fetch_times))
     }
 
     /// The former name of [`Admin::reassign_partitions`].
@@ -238,31 +250,13 @@ impl Admin {
         &self,
         partitions: &[(String, PartitionId)],
     ) -> Result<(), ClientError> {
-        let partitions = partitions.iter().map(|(topic, partition)| TopicPartitions {
-            topic: topic.clone(),
-            partitions: vec![*partition],
-            ..Default::default()
-        });
-        let request = ElectLeadersRequest {
-            election_type: 0,
-            topic_partitions: Some(partitions.collect()),
-            timeout_ms: self.timeout_ms(),
-            ..Default::default()
-        };
-        let response = self
-            .ask_controller::<ElectLeadersRequest>(
-                |_| request.clone(),
-                |answer| {
-                    let topics = answer.replica_election_results.iter();
-                    let mut partitions = topics.flat_map(|topic| &topic.partition_result);
-                    match answer.error_code {
-                        0 => partitions.next().map_or(0, |one| one.error_code),
-                        code => code,
-                    }
-                },
-            )
+        let partitions: Vec<_> = partitions
+            .iter()
+            .map(|(topic, partition)| TopicPartition::new(topic.as_str(), *partition))
+            .collect();
+        self.elect_leaders(ElectionType::Preferred, &partitions)
             .await?;
-        check(|| "elect leaders".to_owned(), response.error_code, None)
+        Ok(())
     }
 
     /// Unregisters a broker that has been removed permanently.

@@ -1,0 +1,247 @@
+//! The health of a cluster, with its problems in plain words.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_model::{ErrorCode, NodeId, TopicPartition};
+
+use super::{Admin, LogDirs, QuorumState, RegisteredBroker};
+use crate::{ClientError, Cluster};
+
+mod problems;
+
+use problems::Observations;
+
+/// How well a cluster works, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum HealthStatus {
+    /// No problem was found.
+    Healthy,
+    /// All partitions can be read and written, but the cluster tolerates fewer failures than it should.
+    Degraded,
+    /// Some partitions cannot be read or written, or metadata cannot be changed.
+    Unavailable,
+}
+
+impl HealthStatus {
+    /// Returns `healthy`, `degraded` or `unavailable`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::Unavailable => "unavailable",
+        }
+    }
+}
+
+/// The kind of a [`HealthProblem`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ProblemKind {
+    /// The metadata quorum has no leader.
+    NoController,
+    /// Partitions have no leader.
+    OfflinePartitions,
+    /// Partitions have fewer in-sync replicas than `min.insync.replicas`.
+    UnderMinIsr,
+    /// Brokers are fenced or not registered.
+    NodeDown,
+    /// A broker that is not fenced does not respond.
+    NodeUnreachable,
+    /// Partitions have replicas that are out of sync, apart from those that a reassignment is adding.
+    UnderReplicated,
+    /// Voters do not keep up with the leader of the metadata quorum.
+    VoterBehind,
+    /// A log directory has failed.
+    LogDirOffline,
+    /// A log directory has less than 5 % of free space.
+    DiskAlmostFull,
+}
+
+impl ProblemKind {
+    /// Returns a stable name in snake case, such as `under_replicated`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::NoController => "no_controller",
+            Self::OfflinePartitions => "offline_partitions",
+            Self::UnderMinIsr => "under_min_isr",
+            Self::NodeDown => "node_down",
+            Self::NodeUnreachable => "node_unreachable",
+            Self::UnderReplicated => "under_replicated",
+            Self::VoterBehind => "voter_behind",
+            Self::LogDirOffline => "log_dir_offline",
+            Self::DiskAlmostFull => "disk_almost_full",
+        }
+    }
+
+    const fn severity(self) -> HealthStatus {
+        match self {
+            Self::NoController | Self::OfflinePartitions | Self::UnderMinIsr => {
+                HealthStatus::Unavailable
+            }
+            _ => HealthStatus::Degraded,
+        }
+    }
+}
+
+/// One thing that is wrong with a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HealthProblem {
+    /// The kind of problem.
+    pub kind: ProblemKind,
+    /// The status that the problem causes.
+    pub severity: HealthStatus,
+    /// A sentence or two on what is wrong and what follows from it. It may contain names of topics and directories.
+    pub message: String,
+    /// The nodes concerned.
+    pub nodes: Vec<NodeId>,
+    /// The partitions concerned.
+    pub partitions: Vec<TopicPartition>,
+}
+
+/// The result of [`Admin::health`].
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), odeon_client::ClientError> {
+/// # let broker = odeon_testing::broker();
+/// # let client = odeon_client::Client::connect(broker.bootstrap()).await?;
+/// let health = client.admin().health(std::time::Duration::from_secs(5)).await?;
+/// println!("the cluster is {}", health.status().name());
+/// for problem in &health.problems {
+///     println!("{}", problem.message);
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct ClusterHealth {
+    /// The problems, worst first.
+    pub problems: Vec<HealthProblem>,
+    /// The errors of checks that the caller is not authorized for. The cluster may have more problems than were found.
+    pub skipped: Vec<ClientError>,
+    /// The metadata of all topics that the caller may describe.
+    pub cluster: Arc<Cluster>,
+    /// The registered brokers.
+    pub brokers: Vec<RegisteredBroker>,
+    /// The metadata quorum, if it could be described.
+    pub quorum: Option<QuorumState>,
+    /// The log directories of the live brokers, without the sizes of replicas.
+    pub log_dirs: LogDirs,
+}
+
+impl ClusterHealth {
+    /// Returns the severity of the worst problem.
+    pub fn status(&self) -> HealthStatus {
+        let worst = self.problems.iter().map(|problem| problem.severity).max();
+        worst.unwrap_or(HealthStatus::Healthy)
+    }
+}
+
+impl Admin {
+    /// Checks the brokers, their log directories, the metadata quorum and all partitions. A broker or a quorum that
+    /// does not respond within `limit` counts as a problem.
+    ///
+    /// # Errors
+    /// No broker responds.
+    pub async fn health(&self, limit: Duration) -> Result<ClusterHealth, ClientError> {
+        let cluster = self.cluster().await?;
+        let brokers = Box::pin(self.brokers()).await?;
+        let topics = cluster.topics();
+        let live = cluster.brokers.keys().copied().collect();
+        let log_dirs = Box::pin(self.log_dirs_of(live, Some(&[]), limit)).await;
+        let mut skipped = Vec::new();
+
+        let mut under_replicated = Vec::new();
+        for topic in &topics {
+            let mut partitions = topic.partitions.iter();
+            if partitions.any(|one| one.isr.len() < one.replicas.len()) {
+                under_replicated.push(&*topic.name);
+            }
+        }
+        let min_isr = self.min_isr(&under_replicated, &mut skipped);
+        let min_isr = Box::pin(min_isr).await?;
+
+        // These requests come last, because they block the connection while there is no controller.
+        let what = || "the metadata quorum".to_owned();
+        let quorum = self.within(limit, what, self.quorum_with_fetch_times());
+        let (quorum, last_fetch_ms, has_controller) = match Box::pin(quorum).await {
+            Ok((quorum, last_fetch_ms)) => {
+                let has_controller = quorum.leader >= 0;
+                (Some(quorum), last_fetch_ms, has_controller)
+            }
+            // A cluster with ZooKeeper has no quorum to describe.
+            Err(ClientError::Unsupported { .. }) => (None, BTreeMap::new(), true),
+            Err(error) if is_unauthorized(&error) => {
+                skipped.push(error);
+                (None, BTreeMap::new(), true)
+            }
+            // The broker that was asked has failed, which says nothing about the quorum.
+            Err(error) if error.is_unheard() => return Err(error),
+            Err(_) => (None, BTreeMap::new(), false),
+        };
+        let mut adding = BTreeMap::new();
+        if has_controller && !under_replicated.is_empty() {
+            let what = || "the list of reassignments".to_owned();
+            let listed = Box::pin(self.within(limit, what, self.list_reassignments())).await;
+            // Without the list, a replica that is being added counts as out of sync.
+            for one in listed.unwrap_or_default() {
+                adding.insert(one.partition, one.adding);
+            }
+        }
+        let errors = log_dirs.values().filter_map(|dirs| dirs.as_ref().err());
+        skipped.extend(errors.filter(|one| is_unauthorized(one)).take(1).cloned());
+
+        let observations = Observations {
+            topics: &topics,
+            brokers: &brokers,
+            has_controller,
+            quorum: quorum.as_ref(),
+            last_fetch_ms,
+            log_dirs: &log_dirs,
+            min_isr,
+            adding,
+        };
+        Ok(ClusterHealth {
+            problems: observations.problems(),
+            skipped,
+            cluster,
+            brokers,
+            quorum,
+            log_dirs,
+        })
+    }
+
+    async fn min_isr(
+        &self,
+        topics: &[&str],
+        skipped: &mut Vec<ClientError>,
+    ) -> Result<BTreeMap<String, usize>, ClientError> {
+        let mut min_isr: BTreeMap<String, usize> = BTreeMap::new();
+        for (topic, entries) in self
+            .topics_configs(topics, &["min.insync.replicas"])
+            .await?
+        {
+            match entries {
+                Ok(entries) => {
+                    let value = entries.first().and_then(|one| one.value.as_ref());
+                    min_isr
+                        .extend(value.and_then(|text| Some((topic, text.parse::<usize>().ok()?))));
+                }
+                Err(error) if is_unauthorized(&error) && skipped.is_empty() => skipped.push(error),
+                Err(_) => {}
+            }
+        }
+        Ok(min_isr)
+    }
+}
+
+fn is_unauthorized(error: &ClientError) -> bool {
+    matches!(
+        error.code(),
+        Some(ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed)
+    )
+}
