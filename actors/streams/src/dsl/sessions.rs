@@ -88,7 +88,10 @@ pub(crate) fn fold_sessions<'p, K: Key, V: Data, A: Stored>(
             put_window(&mut encoded, key, merged);
             let at = rows.reserve(&encoded, false, task);
             task.recycle(encoded);
-            rows.set(at, Some(row), merged.1, task);
+            match near.is_empty() {
+                true => rows.set(at, Some(row), merged.1, task),
+                false => rows.put_back(at, row, merged.1, task),
+            }
             keeper.will_close(merged.1, task);
             index.replace(key, &near, merged, now, task).map(|()| true)
         }

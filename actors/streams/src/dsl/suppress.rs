@@ -141,12 +141,11 @@ impl<K: Key, V: Stored> Buffer<K, V> {
             Some((_, old)) => (old, false),
             None => (change.old.map(|old| (old,)), true),
         };
-        self.rows.set(
-            index,
-            Some((change.new.map(|new| (new,)), old)),
-            timestamp,
-            task,
-        );
+        let held = (change.new.map(|new| (new,)), old);
+        match added {
+            true => self.rows.set(index, Some(held), timestamp, task),
+            false => self.rows.put_back(index, held, timestamp, task),
+        }
         if added {
             self.timers
                 .push(timestamp + self.settings.limit, &key, &[], task);

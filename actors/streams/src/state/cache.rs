@@ -6,6 +6,7 @@ use foldhash::fast::RandomState;
 use indexmap::IndexMap;
 use smallvec::SmallVec;
 
+use super::growth::Growth;
 use crate::engine::task::Origin;
 
 pub(crate) type CacheKey = SmallVec<[u8; 32]>;
@@ -41,6 +42,8 @@ pub(crate) struct Cache<V> {
     pub(crate) dirty: Vec<Dirty<V>>,
     /// This cache's part of the open bundle's `dirty_bytes`.
     pub(crate) dirty_bytes: usize,
+    /// What an update adds to a row that exists, and to one that does not.
+    pub(crate) growth: [Growth; 2],
 }
 
 impl<V> Default for Cache<V> {
@@ -49,6 +52,7 @@ impl<V> Default for Cache<V> {
             entries: IndexMap::default(),
             dirty: Vec::new(),
             dirty_bytes: 0,
+            growth: Default::default(),
         }
     }
 }

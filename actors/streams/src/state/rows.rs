@@ -172,29 +172,55 @@ impl<V: Stored> Rows<V> {
     /// Replaces a loaded row.
     #[inline]
     pub(crate) fn set(self, index: usize, value: Option<V>, timestamp: i64, task: &mut TaskState) {
-        let entry = self.edit(index, task);
-        let was_absent = std::mem::replace(&mut entry.value, value).is_none();
-        entry.timestamp = timestamp;
-        if was_absent {
-            self.grow(index, task);
+        let is_deletion = value.is_none();
+        let set = |entry: &mut Entry<V>| (entry.value, entry.timestamp) = (value, timestamp);
+        match is_deletion {
+            true => set(self.edit(index, task)),
+            false => self.update(index, task, set),
         }
     }
 
-    /// Guesses that a value has grown by the size of the input record. The next flush measures it.
-    #[inline]
-    fn grow(self, index: usize, task: &mut TaskState) {
+    /// Like [`Rows::set`], for a value that was taken out of a row and is therefore counted already. It is assumed
+    /// to have grown by the size of the input record.
+    pub(crate) fn put_back(self, index: usize, value: V, timestamp: i64, task: &mut TaskState) {
+        let entry = self.edit(index, task);
+        (entry.value, entry.timestamp) = (Some(value), timestamp);
         if std::mem::needs_drop::<V>() {
-            let input = task.raw.as_ref().and_then(|raw| raw.value.as_ref());
-            let bytes = input.map_or(32, |value| value.len().min(1 << 20));
-            let cache = self.cache(task);
-            let entry = &mut cache.entries[index];
-            let before = entry.weight;
-            entry.weight = before.saturating_add(2 * bytes as u32);
-            let grown = (entry.weight - before) as usize;
-            cache.dirty_bytes += bytes;
-            task.cache_used += grown;
-            task.open.dirty_bytes += bytes;
+            self.grow(index, input_size(task), task);
         }
+    }
+
+    /// Changes a loaded row, and estimates its growth. A new row counts at least as much as the input record.
+    #[inline]
+    fn update(self, index: usize, task: &mut TaskState, change: impl FnOnce(&mut Entry<V>)) {
+        if !std::mem::needs_drop::<V>() {
+            return change(self.edit(index, task));
+        }
+        let is_new = self.edit(index, task).value.is_none();
+        let least = if is_new { input_size(task) } else { 0 };
+        let cache = self.cache(task);
+        let entry = &mut cache.entries[index];
+        let growth = &mut cache.growth[usize::from(is_new)];
+        let size = growth.is_sample().then(|| encoded_size(entry));
+        change(entry);
+        if let Some(size) = size {
+            growth.record(size, encoded_size(entry));
+        }
+        let bytes = growth.bytes().max(least);
+        self.grow(index, bytes, task);
+    }
+
+    /// Adds an estimate of encoded bytes to a row. The next flush measures it.
+    #[inline]
+    fn grow(self, index: usize, bytes: usize, task: &mut TaskState) {
+        let cache = self.cache(task);
+        let entry = &mut cache.entries[index];
+        let before = entry.weight;
+        entry.weight = before.saturating_add(u32::try_from(2 * bytes).unwrap_or(u32::MAX));
+        let grown = (entry.weight - before) as usize;
+        cache.dirty_bytes += bytes;
+        task.cache_used += grown;
+        task.open.dirty_bytes += bytes;
     }
 
     /// Folds a record into a loaded row, which gets the larger of the two times. If `fold` panics and the task
@@ -214,18 +240,13 @@ impl<V: Stored> Rows<V> {
                 .unzip();
             return self.set(index, fold(value), before.unwrap_or(time).max(time), task);
         }
-        let entry = self.edit(index, task);
-        let value = entry.value.take();
-        let was_absent = value.is_none();
-        entry.timestamp = if was_absent {
-            time
-        } else {
-            entry.timestamp.max(time)
-        };
-        entry.value = fold(value);
-        if was_absent {
-            self.grow(index, task);
-        }
+        self.update(index, task, |entry| {
+            entry.timestamp = match entry.value {
+                Some(_) => entry.timestamp.max(time),
+                None => time,
+            };
+            entry.value = fold(entry.value.take());
+        });
     }
 
     /// Writes the changed rows to the open bundle, and gives them to `emit` in the order of their times.
@@ -299,4 +320,21 @@ impl<V: Stored> Rows<V> {
         self.cache(task).dirty = dirty;
         Ok(())
     }
+}
+
+/// The size of the value of the record in progress, or a guess if there is none.
+#[inline]
+fn input_size(task: &TaskState) -> usize {
+    let input = task.raw.as_ref().and_then(|raw| raw.value.as_ref());
+    input.map_or(32, |value| value.len().min(1 << 20))
+}
+
+/// The size of a row's encoded value. A value that does not encode is reported by the next flush.
+#[cold]
+fn encoded_size<V: Stored>(entry: &Entry<V>) -> usize {
+    let mut buffer = Vec::new();
+    if let Some(value) = &entry.value {
+        drop(catch(|| put_value(&mut buffer, value).map_err(failed)));
+    }
+    buffer.len()
 }

@@ -224,6 +224,26 @@ fn a_large_window_closes_over_several_bundles_and_restarts_with_each_key_once() 
 }
 
 #[test]
+fn a_bundle_stays_within_its_limit_when_rows_are_much_larger_than_their_inputs() {
+    // New rows, and a few rows that grow.
+    for keys in [2000, 4] {
+        let config = EngineConfig {
+            bundle_bytes: 100_000,
+            ..EngineConfig::default()
+        };
+        let mut task = Harness::new(config, |plan| {
+            let append = |row: &mut String, _: &String| row.push_str(&"x".repeat(500));
+            let grouped = plan.stream(&text("a")).group_by_key();
+            let _table = grouped.aggregate("rows", String::new, append);
+        });
+        (0..2000).for_each(|offset| task.push(0, offset, offset % keys, 0));
+        assert_eq!(task.process(0), Progress::Full);
+        let bytes = task.seal().bytes;
+        assert!((50_000..125_000).contains(&bytes), "{keys} keys: {bytes}");
+    }
+}
+
+#[test]
 fn old_versions_are_deleted_and_the_others_can_be_queried() {
     let mut task = Harness::new(EngineConfig::default(), |plan| {
         plan.versioned_table("rows", &text("b"), ms(25));
