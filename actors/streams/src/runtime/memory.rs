@@ -9,13 +9,16 @@ const MIB: usize = 1 << 20;
 /// How many sealed bundles of a task may wait for their commit.
 pub(super) const MAX_SEALED: usize = 2;
 
+/// The part of the budget that is divided. The rest is for the allocator's overhead, buffers and wrong estimates.
+const USABLE_PERCENT: usize = 70;
+
 /// The budget, in bytes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Budget(pub(super) usize);
 
 impl Budget {
     fn share(self, percent: usize, parts: usize) -> usize {
-        self.0 / 100 * percent / parts.max(1)
+        self.0 / 100 * USABLE_PERCENT / 100 * percent / parts.max(1)
     }
 
     /// Decoded rows in one engine.

@@ -15,8 +15,8 @@ use crate::compat::odeon;
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
-/// What a process may use besides its budget, in bytes.
-const ALLOWANCE: u64 = 50_000_000;
+/// The smallest budget that also covers the process's code, threads and buffers, in bytes.
+const LEAST_LIMIT: u64 = 100_000_000;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -157,11 +157,9 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
     peak = peak.max(check_rows(&mut instance)?);
     drop((instance, nodes));
     fs::remove_dir_all(home)?;
-    if peak > budget + ALLOWANCE {
-        return Err(format!(
-            "the instance used {peak} bytes, more than its budget and {ALLOWANCE}"
-        )
-        .into());
+    let limit = budget.max(LEAST_LIMIT);
+    if peak > limit {
+        return Err(format!("the instance used {peak} bytes, more than {limit}").into());
     }
     Ok(())
 }
