@@ -1,5 +1,5 @@
-//! `cargo xtask release`: what has to hold before a version goes out. Its dependencies' licences are
-//! allowed, nobody warns of them, and its number tells services what has changed for them.
+//! `cargo xtask release`: checks the licences and advisories of dependencies, and that the public API still has
+//! everything that was released.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -21,9 +21,15 @@ pub(crate) struct Arguments {
     /// Only what `deny.toml` says of licences, sources and single crates: needs no advisories, and so no network
     #[arg(long, conflicts_with = "since")]
     licences: bool,
+    /// Only compare the public API, which needs no network besides the crate registry
+    #[arg(long, conflicts_with = "licences")]
+    api: bool,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
+    if arguments.api {
+        return compare(&arguments.since);
+    }
     let mut deny = Command::new(tool(DENY)?);
     deny.args(["--all-features", "check"]);
     if arguments.licences {
@@ -36,10 +42,21 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     compare(&arguments.since)
 }
 
-/// Says what has changed in the libraries' public API, and fails if their version hides it.
+/// Fails if the libraries' public API has a breaking change, whatever their version number is.
 fn compare(since: &str) -> Result<()> {
     let mut check = Command::new(tool(SEMVER)?);
-    check.args(["semver-checks", "--baseline-rev", since]);
+    check.args([
+        "semver-checks",
+        "--release-type",
+        "minor",
+        "--baseline-rev",
+        since,
+    ]);
+    // Otherwise each library and each revision compiles the dependencies in a directory of its own.
+    check.env(
+        "CARGO_TARGET_DIR",
+        std::path::absolute(sh::target().join("semver"))?,
+    );
     for library in LIBRARIES {
         check.args(["--package", library]);
     }
