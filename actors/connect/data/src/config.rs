@@ -163,7 +163,7 @@ pub fn parse<C: Config>(properties: &Properties) -> Result<C, Vec<ConfigError>> 
 }
 
 /// The serde default of a boolean key that is true unless it is set.
-pub(crate) fn enabled() -> bool {
+pub fn enabled() -> bool {
     true
 }
 

@@ -1,5 +1,6 @@
 //! The keys that every connector has. The doc comments are their documentation for operators.
 
+use odeon_connect_data::config::enabled;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -136,10 +137,6 @@ pub(crate) struct StepKeys {
     /// Whether the transform applies to the records that do not match the predicate instead.
     #[serde(default)]
     pub(crate) negate: bool,
-}
-
-fn enabled() -> bool {
-    true
 }
 
 fn one() -> i32 {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_client::{ClientConfig, HostPort, parse_address, parse_addresses};
+use odeon_connect_data::config::enabled;
 use odeon_connect_data::{ConfigError, Properties};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -85,10 +86,10 @@ pub(crate) struct WorkerKeys {
     #[serde(default)]
     connector_client_config_override_policy: Policy,
     /// Whether `topic.creation.*` of sources is honoured.
-    #[serde(default = "yes")]
+    #[serde(default = "enabled")]
     pub(crate) topic_creation_enable: bool,
     /// Whether a node runs a worker.
-    #[serde(default = "yes")]
+    #[serde(default = "enabled")]
     odeon_connect_enable: bool,
     /// The directories that file connectors may use. Relative paths of connectors start in the first.
     #[serde(default = "default_dirs")]
@@ -137,10 +138,6 @@ fn five() -> u32 {
 
 fn heartbeat_ms() -> u64 {
     200
-}
-
-fn yes() -> bool {
-    true
 }
 
 /// A worker's validated configuration. `docs/connect/reference.md` lists the keys.

@@ -1,5 +1,6 @@
 //! The keys that every CDC source has. The doc comments are their documentation for operators.
 
+use odeon_connect::data::config::enabled;
 use odeon_connect::{Password, Properties};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -160,10 +161,6 @@ pub(crate) enum NameAdjustment {
 
 fn dot() -> String {
     ".".to_owned()
-}
-
-fn enabled() -> bool {
-    true
 }
 
 fn truncates() -> Vec<Skipped> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use odeon_connect::data::config::enabled;
 use odeon_connect::{Access, ConfigError, Password};
 use odeon_connect_cdc::{self as cdc, CommonConfig, Flavor, NameFilter, reject_unsupported};
 use schemars::JsonSchema;
@@ -165,10 +166,6 @@ fn default_connect_timeout() -> u64 {
 
 fn default_lock_timeout() -> u64 {
     2_000
-}
-
-fn enabled() -> bool {
-    true
 }
 
 /// The configuration, checked and compiled.

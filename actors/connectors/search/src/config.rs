@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use odeon_connect::data::config::enabled;
 use odeon_connect::tls::{TlsOptions, Verification};
 use odeon_connect::{Access, ConfigError, Password};
 use reqwest::Url;
@@ -168,10 +169,6 @@ fn number<const N: u64>() -> u64 {
 
 fn five_mebibytes() -> i64 {
     5 << 20
-}
-
-fn enabled() -> bool {
-    true
 }
 
 fn topic_placeholder() -> String {

@@ -1,6 +1,7 @@
 //! The keys of Confluent's sink and of Debezium's, and the settings that both become.
 
 use jiff::tz::TimeZone;
+use odeon_connect::data::config::enabled;
 use odeon_connect::{ConfigError, Password};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -155,10 +156,6 @@ fn utc() -> String {
 
 fn placeholder() -> String {
     "__debezium_unavailable_value".into()
-}
-
-fn enabled() -> bool {
-    true
 }
 
 fn size<const SIZE: u32>() -> u32 {

@@ -2,6 +2,7 @@
 
 use jiff::tz::TimeZone;
 use odeon_connect::data::JavaRegex;
+use odeon_connect::data::config::enabled;
 use odeon_connect::{ConfigError, Password};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -149,10 +150,6 @@ pub(crate) struct Config {
     /// With `never`, PostgreSQL's column names in this configuration are converted to lower case.
     #[serde(default)]
     pub(super) quote_sql_identifiers: Quoting,
-}
-
-fn enabled() -> bool {
-    true
 }
 
 fn tables() -> Vec<String> {
