@@ -15,8 +15,8 @@ use crate::compat::odeon;
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
-/// The smallest budget that also covers the process's code, threads and buffers, in bytes.
-const LEAST_LIMIT: u64 = 100_000_000;
+/// What a process may use besides its budget, in bytes: its code, and what the allocator keeps after queries.
+const ALLOWANCE: u64 = 30_000_000;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -157,7 +157,7 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
     peak = peak.max(check_rows(&mut instance)?);
     drop((instance, nodes));
     fs::remove_dir_all(home)?;
-    let limit = budget.max(LEAST_LIMIT);
+    let limit = budget + ALLOWANCE;
     if peak > limit {
         return Err(format!("the instance used {peak} bytes, more than {limit}").into());
     }

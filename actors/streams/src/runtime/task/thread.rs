@@ -1,7 +1,7 @@
 //! The thread of a task with state.
 //!
 //! Allocators keep freed memory for the thread that allocated it. On a shared pool, every thread would come to hold
-//! the caches of several tasks, and an instance would use about half as much again as its budget.
+//! the caches of several tasks, and an instance would use about 45 % more memory.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::mpsc;
