@@ -27,6 +27,7 @@ pub mod internal_topics;
 pub mod mover;
 pub mod node;
 pub mod partition;
+pub mod peer_links;
 pub mod producer_ids;
 pub mod quorum_guard;
 pub mod quota;

@@ -13,6 +13,7 @@ mod damage;
 mod deletions;
 mod disks;
 mod failing;
+mod failover_metadata;
 mod killed;
 mod members;
 mod moves;

@@ -18,8 +18,10 @@ mod deleted_records;
 mod full_disk;
 
 /// Runs `test` on a simulated cluster.
-fn simulate<F>(builder: ClusterBuilder, test: impl FnOnce(TestCluster) -> F + Send + 'static)
-where
+pub(crate) fn simulate<F>(
+    builder: ClusterBuilder,
+    test: impl FnOnce(TestCluster) -> F + Send + 'static,
+) where
     F: Future<Output = ()> + Send + 'static,
 {
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(1)));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use odeon_actors::client_metrics::ClientInstance;
 use odeon_actors::node::NodeHandle;
+use odeon_actors::peer_links::PeerLinks;
 use odeon_kernel::budget::ByteBudget;
 use odeon_model::Uuid;
 
@@ -48,6 +49,8 @@ pub struct GatewayState {
     pub large_requests: crate::request_limits::LargeRequests,
     /// Incremental fetch sessions.
     pub fetch_sessions: FetchSessions,
+    /// Which links to other nodes were lost recently.
+    pub peer_links: PeerLinks,
     /// The node-wide budget of request bytes in flight.
     pub budget: ByteBudget,
     /// How fast connections may come.

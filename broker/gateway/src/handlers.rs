@@ -135,6 +135,7 @@ pub mod configs;
 mod controllers;
 mod delegation;
 mod durable;
+mod failover_hold;
 pub mod groups;
 mod identity;
 pub mod lookup;

@@ -9,6 +9,7 @@ use odeon_actors::controller::{self, ControllerArguments, ControllerHandle, Cont
 use odeon_actors::coordinators::Coordinators;
 use odeon_actors::node::{NodeHandle, NodeParts};
 use odeon_actors::partition::{IsrChanger, RoutingTable};
+use odeon_actors::peer_links::PeerLinks;
 use odeon_actors::producer_ids::ProducerIds;
 use odeon_actors::quota::ReplicationQuotas;
 use odeon_console::{Console, ConsoleArguments, Sources};
@@ -218,6 +219,7 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
     let telemetry_max_bytes = node.broker_number("telemetry.max.bytes");
     let telemetry_max_bytes = telemetry_max_bytes.and_then(|bytes| i32::try_from(bytes).ok());
     GatewayState {
+        peer_links: PeerLinks::start(parts.mesh.clone(), parts.clock.clone()),
         node,
         tls: parts.tls.clone(),
         authorizer: parts.authorization.authorizer.clone(),

@@ -19,20 +19,22 @@
 //!
 //! Deviations: whoever has a topic created on the way is answered when it can be written to. Kafka says
 //! LEADER_NOT_AVAILABLE, and clients ask again 100 ms later. A controller listener responds too, with the
-//! controllers and no topics.
+//! controllers and no topics. When a leader's process exits, librdkafka's response is held until the failover is
+//! complete, and lists the dead broker for a few seconds more (`failover_hold`).
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use odeon_actors::controller::NewTopic;
 use odeon_metadata::{MetadataImage, TopicImage};
-use odeon_model::{ErrorCode, Uuid, is_internal};
+use odeon_model::{ErrorCode, NodeId, Uuid, is_internal};
 use odeon_protocol::messages::metadata_request::MetadataRequestTopic;
 use odeon_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use odeon_protocol::messages::{MetadataRequest, MetadataResponse};
 
-use super::{controllers, lookup};
+use super::{controllers, failover_hold, lookup};
 use crate::apis::ListenerRole;
 use crate::authorizer::{Operation, Resource, ResourceKind};
 use crate::context::RequestContext;
@@ -48,10 +50,18 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
     if context.listener_role() == ListenerRole::Controller {
         return controllers::metadata(context);
     }
-    let image = context.node().image.get();
     if let Some(refused) = ids_too_early(context, &request) {
         return refused;
     }
+    let is_librdkafka = failover_hold::is_librdkafka(context);
+    if is_librdkafka {
+        failover_hold::until_failed_over(context, &request).await;
+    }
+    let image = context.node().image.get();
+    let still_listed = match is_librdkafka {
+        true => failover_hold::still_listed(context, &image, &request),
+        false => BTreeSet::new(),
+    };
     let with_operations = request.include_topic_authorized_operations;
     // The field came in version 8 and went in version 11.
     let operations_wanted = request.include_cluster_authorized_operations;
@@ -64,7 +74,7 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
         Asked::Some(topics) => some(context, &image, topics, &request).await,
     };
     MetadataResponse {
-        brokers: brokers(context, &image),
+        brokers: brokers(context, &image, &still_listed),
         cluster_id: Some(context.node().cluster_id.to_string()),
         controller_id: controller(context, &image),
         topics,
@@ -124,11 +134,15 @@ fn asked(context: &RequestContext, request: &MetadataRequest) -> Asked {
     }
 }
 
-/// The brokers that a client may talk to through the listener it came by.
-pub fn brokers(context: &RequestContext, image: &MetadataImage) -> Vec<MetadataResponseBroker> {
+/// The brokers that a client may talk to through the listener it came by, and the fenced ones in `still_listed`.
+fn brokers(
+    context: &RequestContext,
+    image: &MetadataImage,
+    still_listed: &BTreeSet<NodeId>,
+) -> Vec<MetadataResponseBroker> {
     image
         .brokers()
-        .filter(|broker| !broker.fenced)
+        .filter(|broker| !broker.fenced || still_listed.contains(&broker.id))
         .filter_map(|broker| {
             let node_id = broker.id;
             let (host, port, rack) = lookup::endpoint(image, node_id, &context.peer.listener)?;
