@@ -14,6 +14,7 @@ mod deletions;
 mod disks;
 mod failing;
 mod failover_metadata;
+mod idle_sessions;
 mod killed;
 mod members;
 mod moves;

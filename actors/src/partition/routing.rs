@@ -49,6 +49,22 @@ impl RoutingTable {
             .map(|route| route.value().clone())
     }
 
+    /// The view of a partition, `None` when this node does not lead it. Cheaper than [`RoutingTable::get`].
+    pub fn led_view(
+        &self,
+        topic_id: TopicId,
+        partition: PartitionId,
+    ) -> Option<Arc<PartitionView>> {
+        let route = self.routes.get(&(topic_id, partition))?;
+        Some(route.view.clone())
+    }
+
+    /// Whether this node follows the partition, and its replica is throttled.
+    pub(crate) fn throttles_follower(&self, topic_id: TopicId, partition: PartitionId) -> bool {
+        let followed = self.followed.get(&(topic_id, partition));
+        followed.is_some_and(|followed| followed.view.throttles_follower())
+    }
+
     /// All routes there are, by topic id and partition.
     pub fn all(&self) -> Vec<Route> {
         let mut all: Vec<Route> = self
@@ -83,7 +99,7 @@ impl RoutingTable {
         topic_id: TopicId,
         partition: PartitionId,
     ) -> Option<Arc<PartitionView>> {
-        let led = self.get(topic_id, partition).map(|route| route.view);
+        let led = self.led_view(topic_id, partition);
         led.or_else(|| Some(self.follower(topic_id, partition)?.view))
     }
 

@@ -30,7 +30,8 @@ pub struct PartitionView {
     pub leader_epoch: LeaderEpoch,
     /// The log, for reading.
     pub reader: LogReader,
-    /// Notified when an offset moved or the view was closed.
+    /// Notified when the high watermark, the last stable offset or the log start has moved, when the log was
+    /// truncated, and when the view was closed. A fetch session does not read an idle partition until then.
     pub signal: Signal,
     /// The sessions of other nodes that follow this partition.
     pub(crate) followers: Subscribers,

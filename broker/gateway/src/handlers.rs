@@ -142,6 +142,7 @@ pub mod lookup;
 pub(crate) mod mutations;
 mod produce_limits;
 mod read;
+mod reading;
 mod repeats;
 mod replica_selector;
 pub mod transactions;

@@ -1,7 +1,8 @@
 //! Incremental fetch sessions (KIP-227): a client names its partitions once, then only changes.
 //!
 //! A session keeps its partitions in fetch order. Partitions that returned records move to the
-//! end, so that a busy partition cannot starve the others.
+//! end, so that a busy partition cannot starve the others. A fetch reads only the partitions that changed: `client`
+//! decides which those are, and `watched` subscribes to their views.
 //!
 //! Kafka bounds the sessions only; here their partitions are bounded too, of each session by how
 //! many exist and of all together by [`PARTITIONS_MAX`]. A client whose session does not fit is
@@ -16,9 +17,14 @@ use odeon_kernel::locks::lock;
 use odeon_model::ErrorCode;
 
 mod client;
+mod plan;
+mod watched;
 
-use client::Session;
-pub use client::{Told, TopicRef, Wanted};
+pub use client::{EntryId, Found, Told, TopicRef, Wanted};
+use plan::Scope;
+pub use plan::{Plan, Source, Visit};
+pub use watched::Conditions;
+use watched::Watched;
 
 /// `session_epoch` of a request that wants a new session.
 pub const INITIAL_EPOCH: i32 = 0;
@@ -29,43 +35,8 @@ const EVICTION_MS: i64 = 120_000;
 /// How often a full cache is searched for sessions that may go: clients that are refused ask with each fetch.
 const SEARCH_MS: i64 = 1_000;
 
-/// The partitions that all sessions of a node may remember, some 100 MiB.
+/// The partitions that all sessions of a node may remember, some 120 MiB.
 pub const PARTITIONS_MAX: usize = 250_000;
-
-/// What one fetch request has to read.
-#[derive(Debug)]
-pub struct Plan {
-    /// The partitions to read, in order.
-    pub wanted: Vec<Wanted>,
-    /// The session id to answer with; 0 for none.
-    pub session_id: i32,
-    /// Whose turn it is to be read first, where an answer has no room for all.
-    pub first: usize,
-    session: Option<Arc<Mutex<Session>>>,
-    incremental: bool,
-}
-
-impl Plan {
-    /// Whether a partition belongs into the answer.
-    pub fn must_tell(
-        &self,
-        topic: &TopicRef,
-        partition: i32,
-        now: Told,
-        has_records: bool,
-    ) -> bool {
-        let Some(session) = &self.session else {
-            return true;
-        };
-        let told = lock(session).must_tell(topic, partition, now, has_records);
-        told || !self.incremental
-    }
-
-    /// Whether an answer may leave partitions out.
-    pub fn is_incremental(&self) -> bool {
-        self.incremental
-    }
-}
 
 /// A fetch request as far as sessions are concerned.
 #[derive(Debug)]
@@ -90,7 +61,7 @@ pub struct FetchSessions {
     partitions_max: usize,
     /// The partitions of all sessions. Changed under the lock of the session concerned.
     partitions: AtomicUsize,
-    sessions: DashMap<i32, Arc<Mutex<Session>>>,
+    sessions: DashMap<i32, Arc<Mutex<Watched>>>,
     count: AtomicUsize,
     /// The partitions of the session for which there was no room last, and when that was found out.
     refused: Mutex<(usize, i64)>,
@@ -156,9 +127,8 @@ impl FetchSessions {
         let first = self.rng.below(wanted.len().max(1) as u64);
         Plan {
             first: usize::try_from(first).unwrap_or(0),
-            wanted,
             session_id: 0,
-            session: None,
+            scope: Scope::Listed(wanted),
             incremental: false,
         }
     }
@@ -168,7 +138,7 @@ impl FetchSessions {
         if wanted.is_empty() || wanted.len() > existing {
             return self.without_session(wanted);
         }
-        let session = Session::new(request.uses_ids, now_ms, wanted.iter().cloned());
+        let session = Watched::new(request.uses_ids, now_ms, wanted.iter().cloned());
         let size = session.partitions.len();
         if !(self.make_room(size, now_ms) && self.reserve(size)) {
             return self.without_session(wanted);
@@ -180,10 +150,9 @@ impl FetchSessions {
                 slot.insert(session.clone());
                 self.count.fetch_add(1, Ordering::Relaxed);
                 return Plan {
-                    wanted,
                     session_id: id,
                     first: 0,
-                    session: Some(session),
+                    scope: Scope::Session { session, epoch: 1 },
                     incremental: false,
                 };
             }
@@ -223,17 +192,18 @@ impl FetchSessions {
         } else {
             locked.epoch + 1
         };
-        let wanted = locked.wanted();
+        let (epoch, ended) = (locked.epoch, locked.partitions.len() == 0);
         drop(locked);
-        let ended = wanted.is_empty();
         if ended {
             self.remove(session_id);
         }
         Ok(Plan {
-            wanted,
             session_id: if ended { 0 } else { session_id },
             first: 0,
-            session: (!ended).then_some(session),
+            scope: match ended {
+                true => Scope::Listed(Vec::new()),
+                false => Scope::Session { session, epoch },
+            },
             incremental: true,
         })
     }
@@ -241,19 +211,19 @@ impl FetchSessions {
     /// Changes a session's partitions; false when they do not fit any more.
     fn update(
         &self,
-        session: &mut Session,
+        session: &mut Watched,
         request: SessionRequest,
         existing: impl Fn() -> usize,
     ) -> bool {
         let before = session.partitions.len();
         for (topic, partition) in &request.forgotten {
-            session.forget(topic, *partition);
+            session.partitions.forget(topic, *partition);
         }
         self.partitions
             .fetch_sub(before - session.partitions.len(), Ordering::Relaxed);
         let before = session.partitions.len();
         for wanted in request.wanted {
-            session.put(wanted);
+            session.partitions.put(wanted);
         }
         let size = session.partitions.len();
         if size == before {

@@ -129,6 +129,8 @@ impl Actor for PartitionFollower {
         };
         let known = following.arguments.log.view().high_watermark();
         following.arguments.view.publish_high_watermark(known);
+        // Its predecessor may have changed the log and not reported it.
+        following.arguments.view.signal.notify();
         if is_planted(Bug::CutToWatermark) {
             following.writer.truncate_to(known)?;
         }
@@ -151,6 +153,7 @@ impl Actor for PartitionFollower {
             FollowerMsg::Sync(SyncNews::Done(done)) => following.synced(&myself, done)?,
             FollowerMsg::Sync(SyncNews::Kept(kept)) => {
                 following.maintenance_running = false;
+                following.arguments.view.signal.notify();
                 kept?;
             }
             FollowerMsg::Sync(SyncNews::StartSaved(saved)) => {
@@ -331,6 +334,7 @@ impl Following {
         let log_start = part.log_start.min(high_watermark);
         if log_start > view.log_start() {
             self.writer.delete_records(log_start, high_watermark)?;
+            self.arguments.view.signal.notify();
         }
         if log_start > view.durable_log_start() {
             self.save_start(myself);
@@ -353,7 +357,7 @@ impl Following {
             writer.truncate_to(offset)
         };
         self.arguments.blocking.run(cut).await?;
-        self.is_syncing = false;
+        self.truncated();
         self.say();
         Ok(())
     }
@@ -389,9 +393,15 @@ impl Following {
             }
         };
         self.arguments.blocking.run(cut).await?;
-        self.is_syncing = false;
+        self.truncated();
         self.say();
         Ok(())
+    }
+
+    /// A truncation ends any sync in flight, and may leave consumers beyond the log's end.
+    fn truncated(&mut self) {
+        self.is_syncing = false;
+        self.arguments.view.signal.notify();
     }
 
     async fn start_at(&mut self, offset: i64) -> Result<(), LogError> {
@@ -406,7 +416,7 @@ impl Following {
             writer.truncate_fully_and_start_at(offset)
         };
         self.arguments.blocking.run(begin).await?;
-        self.is_syncing = false;
+        self.truncated();
         Ok(())
     }
 }

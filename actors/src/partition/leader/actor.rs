@@ -185,6 +185,8 @@ impl Actor for PartitionLeader {
             replicas.doubt();
             // Those who follow say again where they are.
             arguments.view.publish_log_end();
+            // Its predecessor may have moved the log start and not reported it.
+            arguments.view.signal.notify();
         }
         let begins = Beginning {
             log_end: offsets.log_end(),

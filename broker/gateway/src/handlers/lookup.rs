@@ -152,14 +152,11 @@ pub fn route(
     topic: &TopicImage,
     partition: PartitionId,
 ) -> Result<Route, ErrorCode> {
-    if topic.partition(partition).is_none() {
-        return Err(ErrorCode::UnknownTopicOrPartition);
-    }
-    context
-        .node()
-        .routing
-        .get(topic.id, partition)
-        .ok_or(ErrorCode::NotLeaderOrFollower)
+    let route = context.node().routing.get(topic.id, partition);
+    route.ok_or_else(|| match topic.partition(partition) {
+        Some(_) => ErrorCode::NotLeaderOrFollower,
+        None => ErrorCode::UnknownTopicOrPartition,
+    })
 }
 
 /// Who leads a partition by the image, for the `current_leader` of an answer.

@@ -111,17 +111,9 @@ pub(super) fn told(view: &PartitionView) -> Told {
     }
 }
 
-/// How far the client may read.
-fn bound(offsets: Told, limits: Limits) -> i64 {
-    match limits.committed {
-        true => offsets.last_stable_offset,
-        false => offsets.high_watermark,
-    }
-}
-
-/// Where that is in the log, if it is remembered.
+/// Where the readable records end in the log, if it is remembered.
 pub(super) fn end(view: &PartitionView, offsets: Told, limits: Limits) -> Option<LogPlace> {
-    view.reader.place(bound(offsets, limits))
+    view.reader.place(offsets.readable_end(limits.committed))
 }
 
 pub(super) fn admit(
@@ -162,7 +154,7 @@ pub(super) fn admit(
     {
         return refuse(ErrorCode::OffsetOutOfRange);
     }
-    let bound = bound(offsets, limits);
+    let bound = offsets.readable_end(limits.committed);
     let max_bytes = left_bytes.min(usize::try_from(wanted.max_bytes).unwrap_or(0));
     if wanted.fetch_offset >= bound || (max_bytes == 0 && !first) {
         return Admitted::Answered(Read {

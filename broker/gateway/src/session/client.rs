@@ -1,4 +1,8 @@
-//! One client's session: what it wants, in fetch order, and what it was told last.
+//! One client's session: its partitions in fetch order, what it was told last, and which partitions are due. Pure.
+//!
+//! A fetch reads only the partitions that are *due*. A partition stops being due when a fetch finds it idle, and is
+//! due again when the client changes it or when it is [woken](Session::wake). If every change of a partition's
+//! offsets or error wakes it, the responses are the same as if every fetch read every partition.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -44,96 +48,137 @@ pub struct Told {
     pub error_code: i16,
 }
 
+impl Told {
+    /// The offset up to which a client may read, with `read_committed` isolation or without.
+    pub fn readable_end(self, committed: bool) -> i64 {
+        match committed {
+            true => self.last_stable_offset,
+            false => self.high_watermark,
+        }
+    }
+}
+
+/// What a fetch found in one partition.
+#[derive(Debug, Clone, Copy)]
+pub struct Found {
+    /// The partition's offsets and error.
+    pub told: Told,
+    /// Whether there are records, a diverging epoch or a preferred replica to send.
+    pub has_payload: bool,
+    /// Whether the fetch has `read_committed` isolation.
+    pub committed: bool,
+}
+
+impl Found {
+    /// Whether reading again finds the same until the partition changes. Records that did not fit are still to be
+    /// sent, and an offset beyond the high watermark depends on the log end, which wakes no consumer.
+    fn is_idle(self, fetch_offset: i64) -> bool {
+        let caught_up = self.told.readable_end(self.committed)..=self.told.high_watermark;
+        !self.has_payload && self.told.error_code == 0 && caught_up.contains(&fetch_offset)
+    }
+}
+
+/// Identifies a partition within its session. Never reused.
+pub type EntryId = u64;
+
+/// One partition of a session.
 #[derive(Debug)]
-pub(super) struct Cached {
-    wanted: Wanted,
-    told: Option<Told>,
+pub(super) struct Entry<W> {
+    pub(super) wanted: Wanted,
+    pub(super) told: Option<Told>,
+    /// Its position in the fetch order.
+    pub(super) order: u64,
+    /// How the session's owner watches it for changes.
+    pub(super) watch: W,
 }
 
-type Key = (TopicRef, i32);
-
-/// One client's session.
+/// The partitions of one session.
 #[derive(Debug, Default)]
-pub(super) struct Session {
-    /// It was removed from the cache while a request held it.
-    pub(super) removed: bool,
-    pub(super) epoch: i32,
-    pub(super) uses_ids: bool,
-    pub(super) last_used_ms: i64,
-    next_order: u64,
-    order: HashMap<Key, u64>,
-    pub(super) partitions: BTreeMap<u64, Cached>,
+pub(super) struct Session<W> {
+    /// The last id or position that was given out.
+    counter: u64,
+    ids: HashMap<(TopicRef, i32), EntryId>,
+    entries: BTreeMap<EntryId, Entry<W>>,
+    /// The partitions that the next fetch reads, by their position in the fetch order.
+    due: BTreeMap<u64, EntryId>,
 }
 
-impl Session {
-    pub(super) fn new(
-        uses_ids: bool,
-        last_used_ms: i64,
-        wanted: impl Iterator<Item = Wanted>,
-    ) -> Self {
-        let mut session = Self {
-            epoch: 1,
-            uses_ids,
-            last_used_ms,
-            ..Self::default()
-        };
-        wanted.for_each(|partition| session.put(partition));
-        session
+impl<W: Default> Session<W> {
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
     }
 
+    /// Adds a partition at the end of the fetch order, or changes one. It is due.
     pub(super) fn put(&mut self, wanted: Wanted) {
         let key = (wanted.topic.clone(), wanted.partition);
-        if let Some(cached) = self
-            .order
-            .get(&key)
-            .and_then(|at| self.partitions.get_mut(at))
-        {
-            cached.wanted = wanted;
-            return;
-        }
-        self.next_order += 1;
-        self.order.insert(key, self.next_order);
-        self.partitions
-            .insert(self.next_order, Cached { wanted, told: None });
+        let id = *self.ids.entry(key).or_insert_with(|| {
+            self.counter += 1;
+            self.counter
+        });
+        let entry = self.entries.entry(id).or_insert_with(|| Entry {
+            wanted: wanted.clone(),
+            told: None,
+            order: id,
+            watch: W::default(),
+        });
+        entry.wanted = wanted;
+        self.due.insert(entry.order, id);
     }
 
     pub(super) fn forget(&mut self, topic: &TopicRef, partition: i32) {
-        if let Some(at) = self.order.remove(&(topic.clone(), partition)) {
-            self.partitions.remove(&at);
+        let id = self.ids.remove(&(topic.clone(), partition));
+        if let Some(entry) = id.and_then(|id| self.entries.remove(&id)) {
+            self.due.remove(&entry.order);
         }
     }
 
-    pub(super) fn wanted(&self) -> Vec<Wanted> {
-        self.partitions
-            .values()
-            .map(|cached| cached.wanted.clone())
-            .collect()
+    /// Makes a partition due. Returns it, and whether it was idle; `None` if it has been forgotten.
+    pub(super) fn wake(&mut self, id: EntryId) -> Option<(&mut Entry<W>, bool)> {
+        let entry = self.entries.get_mut(&id)?;
+        let was_idle = self.due.insert(entry.order, id).is_none();
+        Some((entry, was_idle))
     }
 
-    /// Whether the answer must mention a partition: it has records, an error, or something that
-    /// the client was not told yet. Remembers what it is told now.
-    pub(super) fn must_tell(
+    /// Makes every partition due, and resets its watch.
+    pub(super) fn wake_all(&mut self) {
+        for (id, entry) in &mut self.entries {
+            entry.watch = W::default();
+            self.due.insert(entry.order, *id);
+        }
+    }
+
+    /// Maps the partitions that are due, in fetch order.
+    pub(super) fn map_due<T>(
         &mut self,
-        topic: &TopicRef,
-        partition: i32,
-        now: Told,
-        has_records: bool,
-    ) -> bool {
-        let key = (topic.clone(), partition);
-        let Some(at) = self.order.get(&key).copied() else {
-            return true;
-        };
-        let Some(cached) = self.partitions.get_mut(&at) else {
-            return true;
-        };
-        let changed = cached.told != Some(now);
-        // An error must be repeated until it is gone, so it is never taken for told.
-        cached.told = (now.error_code == 0).then_some(now);
-        if has_records && let Some(cached) = self.partitions.remove(&at) {
-            self.next_order += 1;
-            self.partitions.insert(self.next_order, cached);
-            self.order.insert(key, self.next_order);
+        mut map: impl FnMut(EntryId, &mut Entry<W>) -> T,
+    ) -> Vec<T> {
+        let mut mapped = Vec::with_capacity(self.due.len());
+        for id in self.due.values() {
+            mapped.extend(self.entries.get_mut(id).map(|entry| map(*id, entry)));
         }
-        has_records || changed || now.error_code != 0
+        mapped
+    }
+
+    /// Records what a fetch found in a partition that was due. Returns whether an incremental response must include
+    /// it: it has a payload, an error, or offsets that the client was not told yet.
+    pub(super) fn settle(&mut self, id: EntryId, found: Found) -> bool {
+        let Some(entry) = self.entries.get_mut(&id) else {
+            return true;
+        };
+        let has_changed = entry.told != Some(found.told);
+        // An error is repeated until it is gone, so it never counts as told.
+        entry.told = (found.told.error_code == 0).then_some(found.told);
+        if found.has_payload {
+            self.due.remove(&entry.order);
+            self.counter += 1;
+            entry.order = self.counter;
+            self.due.insert(entry.order, id);
+        } else if found.is_idle(entry.wanted.fetch_offset) {
+            self.due.remove(&entry.order);
+        }
+        found.has_payload || has_changed
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -37,70 +37,35 @@ impl FetchSessions {
     }
 }
 
-const TOLD: Told = Told {
-    high_watermark: 5,
-    last_stable_offset: 5,
-    log_start_offset: 0,
-    error_code: 0,
-};
-
-#[test]
-fn an_incremental_fetch_mentions_only_what_changed() {
-    let cache = sessions(10);
-    let plan = cache.plan_of(
-        request(0, INITIAL_EPOCH, vec![wanted("a", 0), wanted("a", 1)]),
-        0,
-    );
-    let plan = plan.unwrap();
-    let id = plan.session_id;
-    assert_ne!(id, 0);
-    let topic = wanted("a", 0).topic;
-    assert!(plan.must_tell(&topic, 0, TOLD, false) && plan.must_tell(&topic, 1, TOLD, false));
-
-    let plan = cache.plan_of(request(id, 1, vec![]), 1).unwrap();
-    assert_eq!(plan.wanted.len(), 2);
-    assert!(!plan.must_tell(&topic, 0, TOLD, false));
-    assert!(plan.must_tell(
-        &topic,
-        1,
-        Told {
-            high_watermark: 6,
-            ..TOLD
-        },
-        false
-    ));
-    assert!(plan.must_tell(
-        &topic,
-        0,
-        Told {
-            error_code: 3,
-            ..TOLD
-        },
-        false
-    ));
-    assert!(plan.must_tell(
-        &topic,
-        0,
-        Told {
-            error_code: 3,
-            ..TOLD
-        },
-        false
-    ));
+impl Plan {
+    /// How many partitions the request or its session has.
+    fn size(&self) -> usize {
+        match &self.scope {
+            Scope::Listed(wanted) => wanted.len(),
+            Scope::Session { session, .. } => lock(session).partitions.len(),
+        }
+    }
 }
 
 #[test]
-fn a_partition_that_returned_records_goes_behind_the_others() {
+fn a_fetch_that_a_later_one_has_superseded_leaves_the_session_alone() {
     let cache = sessions(10);
-    let plan = cache
-        .plan_of(request(0, 0, vec![wanted("a", 0), wanted("a", 1)]), 0)
-        .unwrap();
-    plan.must_tell(&wanted("a", 0).topic, 0, TOLD, true);
-    let next = cache
-        .plan_of(request(plan.session_id, 1, vec![]), 1)
-        .unwrap();
-    let order: Vec<i32> = next.wanted.iter().map(|wanted| wanted.partition).collect();
-    assert_eq!(order, [1, 0]);
+    let earlier = cache.plan_of(request(0, 0, many("a", 2)), 0).unwrap();
+    assert!(earlier.changed().is_some());
+    let later = cache.plan_of(request(earlier.session_id, 1, vec![]), 1);
+    assert!(earlier.changed().is_none());
+    let idle = Found {
+        told: Told::default(),
+        has_payload: false,
+        committed: false,
+    };
+    let mut ids = vec![1, 2];
+    earlier.retain_to_send(&mut ids, |id| (*id, idle));
+    let later = later.unwrap();
+    later.retain_to_send(&mut ids, |id| (*id, idle));
+    assert_eq!(ids, [1, 2], "the later fetch still sends the offsets");
+    later.retain_to_send(&mut ids, |id| (*id, idle));
+    assert!(ids.is_empty());
 }
 
 #[test]
@@ -207,7 +172,7 @@ fn forgotten_partitions_are_not_read_and_an_empty_session_ends() {
         forgotten: vec![(topic.clone(), partition)],
         ..request(id, epoch, vec![])
     };
-    assert_eq!(cache.plan_of(forget(1, 0), 0).unwrap().wanted.len(), 1);
+    assert_eq!(cache.plan_of(forget(1, 0), 0).unwrap().size(), 1);
     assert_eq!(cache.plan_of(forget(2, 1), 0).unwrap().session_id, 0);
     assert!(cache.is_empty());
 }
@@ -221,9 +186,9 @@ fn a_session_has_no_more_partitions_than_exist() {
     let cache = sessions(10);
     let plan = |request| cache.plan(request, 0, || 3);
     let large = plan(request(0, 0, many("a", 4))).unwrap();
-    assert_eq!((large.session_id, large.wanted.len()), (0, 4), "read once");
+    assert_eq!((large.session_id, large.size()), (0, 4), "read once");
     let id = plan(request(0, 0, many("a", 2))).unwrap().session_id;
-    assert_eq!(plan(request(id, 1, many("a", 3))).unwrap().wanted.len(), 3);
+    assert_eq!(plan(request(id, 1, many("a", 3))).unwrap().size(), 3);
     let grown = plan(request(id, 2, many("b", 1)));
     assert_eq!(grown.unwrap_err(), ErrorCode::FetchSessionIdNotFound);
     assert_eq!(
@@ -265,17 +230,13 @@ fn a_session_that_grows_over_the_bound_ends() {
         forgotten,
         ..request(first, 1, many("b", 2))
     };
-    assert_eq!(cache.plan_of(shrunk, 0).unwrap().wanted.len(), 4);
+    assert_eq!(cache.plan_of(shrunk, 0).unwrap().size(), 4);
     assert_eq!(cache.partitions(), 9);
     let grown = cache.plan_of(request(first, 2, many("c", 2)), 0);
     assert_eq!(grown.unwrap_err(), ErrorCode::FetchSessionIdNotFound);
     assert_eq!((cache.len(), cache.partitions()), (1, 5));
     assert_eq!(
-        cache
-            .plan_of(request(second, 1, vec![]), 0)
-            .unwrap()
-            .wanted
-            .len(),
+        cache.plan_of(request(second, 1, vec![]), 0).unwrap().size(),
         5
     );
 }

@@ -37,6 +37,8 @@ impl Leading {
         retained: Result<Retained, LogError>,
     ) -> Result<(), LogError> {
         self.maintenance_running = false;
+        // Retention may have moved the log start, even if it then failed.
+        self.arguments.view.signal.notify();
         let retained = retained?;
         if retained.segments > 0 {
             tracing::info!(

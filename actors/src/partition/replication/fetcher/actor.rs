@@ -169,7 +169,7 @@ impl Fetching {
     /// Says where a throttled follower is only when the quota allows it to get more, unless it has what
     /// readers may see: others count on that one.
     fn hold_back(&mut self, myself: &ActorRef<FetcherMsg>, key: Key) {
-        if !self.is_throttled(key) || !self.state.is_behind(key) {
+        if !self.state.is_behind(key) || !self.is_throttled(key) {
             return;
         }
         if let Some(wait) = self.arguments.quota.wait() {
@@ -179,8 +179,7 @@ impl Fetching {
     }
 
     fn is_throttled(&self, key: Key) -> bool {
-        let followed = self.arguments.routing.follower(key.0, key.1);
-        followed.is_some_and(|followed| followed.view.throttles_follower())
+        self.arguments.routing.throttles_follower(key.0, key.1)
     }
 
     fn send(&mut self, myself: &ActorRef<FetcherMsg>) {
