@@ -53,6 +53,7 @@ pub use handle::GroupHandle;
 pub use message::GroupState;
 pub use offsets::CommittedOffset;
 pub use producers::OffsetsGuard;
+pub(crate) use state::GroupProgress;
 pub use state::Groups;
 pub use turn::{Effects, Now, Token};
 

@@ -12,6 +12,7 @@
 //! | [`storage`] | Storage | the upkeep of the log directories |
 //! | [`cleaner`] | Cleaner | compaction |
 //! | [`internal_topics`] | - | the rules for the coordinators' topics |
+//! | [`lag`] | - | the lag of consumer groups, for metrics |
 //! | [`client_metrics`] | - | which clients push which metrics |
 //! | [`quorum_guard`] | QuorumGuard | the Raft engine's place in the tree |
 //!
@@ -24,6 +25,7 @@ pub mod controller;
 pub mod coordinators;
 pub mod group;
 pub mod internal_topics;
+pub mod lag;
 pub mod mover;
 pub mod node;
 pub mod partition;

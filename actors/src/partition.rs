@@ -16,6 +16,7 @@ pub mod newest;
 pub mod replication;
 pub mod routing;
 mod syncing;
+pub mod traffic;
 pub mod view;
 mod write_behind;
 mod writing;

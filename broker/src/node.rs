@@ -49,6 +49,7 @@ mod links;
 mod local;
 mod locate;
 mod mesh;
+mod metrics;
 mod open;
 mod private;
 mod probes;
@@ -141,6 +142,7 @@ impl NodeOptions {
 pub struct Node {
     handle: NodeHandle,
     gateway: Arc<GatewayState>,
+    metrics: odeon_console::Metrics,
     root: RootSupervisor,
     listeners: Vec<(String, SocketAddr)>,
     console: Option<SocketAddr>,
@@ -333,6 +335,7 @@ impl Node {
         let node = Self {
             handle: grown.handle,
             gateway: grown.gateway,
+            metrics: grown.metrics,
             root: grown.root,
             listeners: grown.listeners,
             console: grown.console,

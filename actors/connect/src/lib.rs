@@ -48,4 +48,4 @@ pub use reference::plugin_reference;
 pub use rest::parse_credentials;
 pub use rest::{Request, Response};
 pub use serde_json::json;
-pub use worker::{Host, Worker};
+pub use worker::{Host, TaskMetrics, Worker};

@@ -26,11 +26,13 @@ use crate::{Authorization, Plugin, Request, Response, WorkerConfig, rest};
 
 mod cleanup;
 mod membership;
+mod metrics;
 mod reconcile;
 mod session;
 mod shared;
 
 use membership::Membership;
+pub use metrics::TaskMetrics;
 pub(crate) use shared::Shared;
 
 /// The process that a worker runs in: a node, a program without a broker, or a simulation.

@@ -330,6 +330,8 @@ impl ControllerState {
         let Phase::Active(active) = &mut self.phase else {
             return;
         };
+        let elections = self.arguments.controller.elections();
+        elections.count(&records, active.shell.state());
         if let Some(answer) = active.shell.stage(records, answer) {
             answer(Ok(committed_index));
         }

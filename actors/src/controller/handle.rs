@@ -39,6 +39,7 @@ macro_rules! expect {
 #[derive(Debug, Clone)]
 pub struct ControllerHandle {
     courier: Courier,
+    elections: std::sync::Arc<super::ElectionCounts>,
 }
 
 impl ControllerHandle {
@@ -47,7 +48,13 @@ impl ControllerHandle {
     pub fn new(slot: Slot<ControllerMsg>, link: ControllerLink) -> Self {
         Self {
             courier: Courier::new(slot, link),
+            elections: Default::default(),
         }
+    }
+
+    /// The elections that this node's controller has decided.
+    pub fn elections(&self) -> &super::ElectionCounts {
+        &self.elections
     }
 
     /// The same handle, but one that looks for a controller for so long only.

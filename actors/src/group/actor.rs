@@ -205,6 +205,12 @@ impl CoordinatorState {
             Command::List(filter, port) => {
                 self.decide_for(myself, port, |groups, _, _| Ok(groups.list(&filter)));
             }
+            Command::Progress(after, port) => {
+                // Metrics do not wait for commits, so they work while the log has too few replicas.
+                let groups = self.groups.as_ref();
+                let page = groups.map(|groups| groups.progress(after.as_deref()));
+                let _ = port.send(page.ok_or(ErrorCode::CoordinatorLoadInProgress));
+            }
             Command::TopicsDeleted(topics) => {
                 self.decide(myself, |groups, now, fx| {
                     groups.topics_deleted(now, &topics, fx)

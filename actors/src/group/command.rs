@@ -1,12 +1,14 @@
 //! What the coordinator's mailbox holds.
 
+use std::sync::Arc;
+
 use odeon_model::ErrorCode;
 use ractor::RpcReplyPort;
 
 use super::config::GroupConfig;
 use super::message::*;
 use super::producers::OffsetsGuard;
-use super::state::Groups;
+use super::state::{GroupProgress, Groups};
 use crate::coordinators::CoordinatorLogError;
 use crate::coordinators::journal::Appended;
 use crate::producer_ids::Producer;
@@ -79,6 +81,11 @@ pub(super) enum Command {
         Vec<String>,
         RpcReplyPort<Result<Vec<(String, ErrorCode)>, ErrorCode>>,
     ),
+    /// A page of the groups whose ids follow this one, for metrics.
+    Progress(
+        Option<Arc<str>>,
+        RpcReplyPort<Result<Vec<GroupProgress>, ErrorCode>>,
+    ),
     /// Topics were deleted; the names.
     TopicsDeleted(Vec<String>),
     /// The settings changed.
@@ -133,6 +140,7 @@ impl Command {
             Self::DescribeConsumers(_, port) => drop(port.send(Err(error))),
             Self::List(_, port) => drop(port.send(Err(error))),
             Self::Delete(_, port) => drop(port.send(Err(error))),
+            Self::Progress(_, port) => drop(port.send(Err(error))),
             Self::TopicsDeleted(_)
             | Self::Configure(_)
             | Self::Loaded(_)

@@ -202,6 +202,10 @@ impl ConsumerGroup {
         self.members.is_empty()
     }
 
+    pub(crate) fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
     /// Nobody is in it, and the log has nothing to forget.
     pub(crate) fn is_forgettable(&self) -> bool {
         self.is_empty() && !self.persisted

@@ -1,5 +1,6 @@
 //! What others hold of a GroupCoordinator.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_kernel::{Slot, SlotError};
@@ -10,6 +11,7 @@ use super::command::{Command, GroupMessage};
 use super::config::GroupConfig;
 use super::message::*;
 use super::producers::OffsetsGuard;
+use super::state::GroupProgress;
 use crate::coordinators::running::Coordinator;
 use crate::producer_ids::Producer;
 use crate::transaction::markers::Marker;
@@ -190,6 +192,14 @@ impl GroupHandle {
         group_ids: Vec<String>,
     ) -> Result<Vec<(String, ErrorCode)>, ErrorCode> {
         self.ask(|port| Command::Delete(group_ids, port)).await?
+    }
+
+    /// A page of the groups whose ids follow `after`, with their offsets; empty at the end.
+    pub(crate) async fn progress(
+        &self,
+        after: Option<Arc<str>>,
+    ) -> Result<Vec<GroupProgress>, ErrorCode> {
+        self.ask(|port| Command::Progress(after, port)).await?
     }
 
     /// Says that topics were deleted: all groups forget their offsets in them. A coordinator that

@@ -7,6 +7,7 @@
 mod admin;
 mod consumer;
 mod offsets;
+mod progress;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,8 @@ use super::producers::{Producers, Undecided};
 use super::record::{self, GroupRecord};
 use super::timers::Timers;
 use super::turn::{Effects, Now, Token, Turn};
+
+pub(crate) use progress::GroupProgress;
 
 /// The longest group id that the log's format can keep, in bytes.
 const GROUP_ID_MAX_BYTES: usize = i16::MAX as usize;

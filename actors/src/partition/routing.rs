@@ -8,6 +8,7 @@ use odeon_model::{LeaderEpoch, NodeId, PartitionId, TopicId};
 
 use super::follower::FollowerHandle;
 use super::leader::LeaderHandle;
+use super::traffic::Traffic;
 use super::view::PartitionView;
 
 /// A partition that this node leads.
@@ -39,9 +40,15 @@ pub struct RoutingTable {
     followed: DashMap<(TopicId, PartitionId), Followed>,
     /// Rings when a route is added.
     pub(crate) added: Signal,
+    traffic: Traffic,
 }
 
 impl RoutingTable {
+    /// The bytes and records that clients have written and read here.
+    pub fn traffic(&self) -> &Traffic {
+        &self.traffic
+    }
+
     /// The route to a partition, `None` when this node does not lead it.
     pub fn get(&self, topic_id: TopicId, partition: PartitionId) -> Option<Route> {
         self.routes

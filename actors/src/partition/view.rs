@@ -13,6 +13,7 @@ use odeon_records::{BatchHeader, ValidationRules};
 
 use super::guards::{Guard, Guards};
 use super::replication::subscription::Subscribers;
+use super::traffic::TopicTraffic;
 use crate::settings::validation_rules;
 
 /// A read-only view on a partition that this node leads or follows, for the length of one leader epoch.
@@ -33,6 +34,8 @@ pub struct PartitionView {
     /// Notified when the high watermark, the last stable offset or the log start has moved, when the log was
     /// truncated, and when the view was closed. A fetch session does not read an idle partition until then.
     pub signal: Signal,
+    /// The topic's counters on this node.
+    pub traffic: Arc<TopicTraffic>,
     /// The sessions of other nodes that follow this partition.
     pub(crate) followers: Subscribers,
     /// Where the leader's epoch begins.
@@ -59,6 +62,7 @@ impl PartitionView {
         leader_epoch: LeaderEpoch,
         reader: LogReader,
         config: &TopicConfig,
+        traffic: Arc<TopicTraffic>,
     ) -> Self {
         Self {
             topic,
@@ -67,6 +71,7 @@ impl PartitionView {
             leader_epoch,
             reader,
             signal: Signal::new(),
+            traffic,
             followers: Subscribers::default(),
             epoch_start: AtomicI64::new(0),
             beginnings: AtomicU64::new(0),
@@ -220,7 +225,7 @@ impl PartitionView {
     }
 
     /// Whether fewer replicas are in sync than `min.insync.replicas`: nothing is committed now.
-    pub(crate) fn is_short(&self) -> bool {
+    pub fn is_short(&self) -> bool {
         self.is_short.load(Ordering::Relaxed)
     }
 

@@ -38,11 +38,13 @@ mod connect_rest;
 mod guard;
 mod kill;
 mod listen;
+mod metrics;
 mod server;
 mod starting;
 
 pub use connect_rest::ConnectRest;
 pub use listen::PortSecurity;
+pub use metrics::{Metrics, Readiness};
 pub use starting::serve_while_starting;
 
 /// How many children of one supervisor `/tree` shows.
@@ -56,9 +58,9 @@ const MAX_CONNECTIONS: usize = 25_600;
 /// What the console shows.
 #[derive(Clone)]
 pub struct Sources {
-    /// The metrics in Prometheus' text format.
-    pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
-    /// The same of the metrics that clients push.
+    /// The node's metrics.
+    pub metrics: Metrics,
+    /// The metrics that clients push, in Prometheus' text format.
     pub clients: Arc<dyn Fn() -> String + Send + Sync>,
     /// Why the node does not serve; `None` while it does.
     pub problem: Arc<dyn Fn() -> Option<String> + Send + Sync>,
@@ -210,7 +212,7 @@ async fn metrics(
         false => (guard::admit(&access, &request, Operation::Describe).await).map(drop),
     };
     match admitted {
-        Ok(()) => prometheus((sources.metrics)()),
+        Ok(()) => prometheus(sources.metrics.clone().scrape().await),
         Err(rejection) => guard::rejected(&access, &rejection),
     }
 }

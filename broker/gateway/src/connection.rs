@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use odeon_kernel::clock::timeout;
+use odeon_kernel::supervisor::MessageCounter;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use crate::context::{GatewayState, Peer};
@@ -154,6 +155,7 @@ pub(crate) async fn serve_arrivals<W: Outlet>(
         held: None,
         active_at,
         answered_at: None,
+        requests: MessageCounter::current(),
     };
     connection.run(arrivals).await;
     let _ = connection.write.shutdown().await;
@@ -176,6 +178,8 @@ struct Connection<W> {
     active_at: Duration,
     /// When the last answer left.
     answered_at: Option<Duration>,
+    /// Counts requests as messages of the listener.
+    requests: MessageCounter,
 }
 
 enum Held {
@@ -242,6 +246,7 @@ impl<W: Outlet> Connection<W> {
     fn take(&mut self, arrival: Arrival) {
         let arrived = self.gateway.node.clock.monotonic();
         self.active_at = arrived;
+        self.requests.add(1);
         let screening = self
             .login
             .as_ref()

@@ -25,7 +25,7 @@ use crate::handlers;
 use crate::local::{Body, Value};
 use crate::metrics::Answered;
 use crate::quotas::Usage;
-use crate::response::Response;
+use crate::response::{ErrorCodes, Response};
 
 /// What becomes of a request.
 #[derive(Debug)]
@@ -264,7 +264,7 @@ fn finish<A: Response + 'static>(
     let outcome = match answer {
         None => Outcome::Nothing { throttle },
         Some(mut answer) => {
-            error = answer.has_error();
+            error = gateway.metrics.record_errors(api, answer.errors());
             if !throttle.is_zero() {
                 answer
                     .set_throttle_time_ms(i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX));
@@ -364,6 +364,7 @@ fn produce(request: Request) -> Started {
         match (acks, handlers::produce::failed(&answer)) {
             // A client that wants no answer learns of a failure by the closed connection.
             (0, true) => {
+                context.gateway.metrics.record_errors(api, answer.errors());
                 finish::<m::ProduceResponse>(&context, api, queue, None, None);
                 Outcome::Close
             }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use odeon_actors::broker::BrokerStatus;
 use odeon_actors::node::NodeHandle;
 use odeon_kernel::locks;
+use odeon_kernel::supervisor::MessageCounter;
 use odeon_kernel::system::{has_last_descriptor, send_unpaced};
 use odeon_kernel::task::catch_panic;
 use odeon_kernel::{SharedClock, TaskGuard, Watch, spawn};
@@ -194,6 +195,8 @@ pub struct ListenerState {
     arguments: ListenerArguments,
     accepting: tokio::task::JoinHandle<()>,
     connections: HashMap<ActorId, IpAddr>,
+    /// Counts the requests of all connections as this actor's messages.
+    requests: MessageCounter,
     by_ip: HashMap<IpAddr, usize>,
 }
 
@@ -255,6 +258,7 @@ impl Actor for Listener {
             accepting,
             connections: HashMap::new(),
             by_ip: HashMap::new(),
+            requests: MessageCounter::current(),
         })
     }
 
@@ -294,6 +298,7 @@ impl Actor for Listener {
             config: config.clone(),
             ip,
             gateway: state.arguments.gateway.clone(),
+            requests: state.requests.clone(),
         };
         let started = Actor::spawn_linked(None, Connection, arguments, myself.get_cell()).await;
         match started {
@@ -365,6 +370,7 @@ struct ConnectionArguments {
     config: ListenerConfig,
     ip: IpAddr,
     gateway: Arc<GatewayState>,
+    requests: MessageCounter,
 }
 
 #[derive(Debug)]
@@ -389,10 +395,12 @@ impl Actor for Connection {
             config,
             ip,
             gateway,
+            requests,
         } = arguments;
         stream.set_nodelay(true)?;
         Ok(TaskGuard::spawn(async move {
-            let outcome = catch_panic(socket::serve(stream, ip, gateway, peer, config)).await;
+            let serving = socket::serve(stream, ip, gateway, peer, config);
+            let outcome = requests.scope(catch_panic(serving)).await;
             let _ = myself.cast(Served(outcome));
         }))
     }

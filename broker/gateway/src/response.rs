@@ -3,6 +3,10 @@
 use odeon_protocol::messages as m;
 use odeon_schema::Message;
 
+pub(crate) mod errors;
+
+pub use errors::{ErrorCodes, ErrorSet};
+
 /// The bytes of a message at most. A string of the protocol holds 32,767.
 const MESSAGE_BYTES: usize = 1_024;
 
@@ -16,13 +20,10 @@ pub fn brief(mut message: String) -> String {
 }
 
 /// A response as quotas and counters see it.
-pub trait Response: Message {
+pub trait Response: Message + ErrorCodes {
     /// Tells the client how long it must wait. A response without that field says nothing; its
     /// connection is muted all the same.
     fn set_throttle_time_ms(&mut self, throttle_time_ms: i32);
-
-    /// Whether it tells of an error: of the whole, or of a topic or partition where those matter most.
-    fn has_error(&self) -> bool;
 
     /// Bytes of the records that it carries.
     fn record_bytes(&self) -> u64;
@@ -36,11 +37,6 @@ macro_rules! responses {
                 $(responses!(set $field self throttle_time_ms);)*
             }
 
-            fn has_error(&self) -> bool {
-                let found: &[bool] = &[$(responses!(failed $field self)),*];
-                found.contains(&true)
-            }
-
             fn record_bytes(&self) -> u64 {
                 let parts: &[u64] = &[$(responses!(bytes $field self)),*];
                 parts.iter().sum()
@@ -48,41 +44,9 @@ macro_rules! responses {
         }
     )*};
     (set throttle $self:ident $value:ident) => { $self.throttle_time_ms = $value; };
-    (set error $self:ident $value:ident) => {};
     (set records $self:ident $value:ident) => {};
-    (set parts $self:ident $value:ident) => {};
-    (failed throttle $self:ident) => { false };
-    (failed error $self:ident) => { $self.error_code != 0 };
-    (failed records $self:ident) => { false };
-    (failed parts $self:ident) => { $self.any_failed() };
     (bytes throttle $self:ident) => { 0 };
-    (bytes error $self:ident) => { 0 };
     (bytes records $self:ident) => { fetched_bytes($self) };
-    (bytes parts $self:ident) => { 0 };
-}
-
-/// A response that tells errors of its partitions.
-trait Parts {
-    fn any_failed(&self) -> bool;
-}
-
-macro_rules! parts {
-    ($($name:ident: $topics:ident $partitions:ident;)*) => {$(
-        impl Parts for m::$name {
-            fn any_failed(&self) -> bool {
-                let mut parts = self.$topics.iter().flat_map(|topic| &topic.$partitions);
-                parts.any(|part| part.error_code != 0)
-            }
-        }
-    )*};
-}
-
-parts! {
-    ProduceResponse: responses partition_responses;
-    FetchResponse: responses partitions;
-    ListOffsetsResponse: topics partitions;
-    OffsetCommitResponse: topics partitions;
-    TxnOffsetCommitResponse: topics partitions;
 }
 
 fn fetched_bytes(response: &m::FetchResponse) -> u64 {
@@ -95,11 +59,11 @@ fn fetched_bytes(response: &m::FetchResponse) -> u64 {
 }
 
 responses! {
-    ApiVersionsResponse: throttle error;
-    MetadataResponse: throttle error;
-    ProduceResponse: throttle parts;
-    FetchResponse: throttle error records parts;
-    ListOffsetsResponse: throttle parts;
+    ApiVersionsResponse: throttle;
+    MetadataResponse: throttle;
+    ProduceResponse: throttle;
+    FetchResponse: throttle records;
+    ListOffsetsResponse: throttle;
     OffsetForLeaderEpochResponse: throttle;
     CreateTopicsResponse: throttle;
     DeleteTopicsResponse: throttle;
@@ -108,54 +72,54 @@ responses! {
     DescribeConfigsResponse: throttle;
     IncrementalAlterConfigsResponse: throttle;
     AlterConfigsResponse: throttle;
-    DescribeAclsResponse: throttle error;
+    DescribeAclsResponse: throttle;
     CreateAclsResponse: throttle;
     DeleteAclsResponse: throttle;
-    DescribeClientQuotasResponse: throttle error;
+    DescribeClientQuotasResponse: throttle;
     AlterClientQuotasResponse: throttle;
-    ListConfigResourcesResponse: throttle error;
-    GetTelemetrySubscriptionsResponse: throttle error;
-    PushTelemetryResponse: throttle error;
-    DescribeClusterResponse: throttle error;
+    ListConfigResourcesResponse: throttle;
+    GetTelemetrySubscriptionsResponse: throttle;
+    PushTelemetryResponse: throttle;
+    DescribeClusterResponse: throttle;
     DescribeTopicPartitionsResponse: throttle;
     AlterReplicaLogDirsResponse: throttle;
-    DescribeLogDirsResponse: throttle error;
+    DescribeLogDirsResponse: throttle;
     DescribeProducersResponse: throttle;
-    DescribeQuorumResponse: error;
-    ElectLeadersResponse: throttle error;
-    AlterPartitionReassignmentsResponse: throttle error;
-    ListPartitionReassignmentsResponse: throttle error;
-    UnregisterBrokerResponse: throttle error;
-    UpdateFeaturesResponse: throttle error;
-    AddRaftVoterResponse: throttle error;
-    RemoveRaftVoterResponse: throttle error;
-    SaslHandshakeResponse: error;
-    SaslAuthenticateResponse: error;
-    CreateDelegationTokenResponse: throttle error;
-    RenewDelegationTokenResponse: throttle error;
-    ExpireDelegationTokenResponse: throttle error;
-    DescribeDelegationTokenResponse: throttle error;
-    DescribeUserScramCredentialsResponse: throttle error;
+    DescribeQuorumResponse: ;
+    ElectLeadersResponse: throttle;
+    AlterPartitionReassignmentsResponse: throttle;
+    ListPartitionReassignmentsResponse: throttle;
+    UnregisterBrokerResponse: throttle;
+    UpdateFeaturesResponse: throttle;
+    AddRaftVoterResponse: throttle;
+    RemoveRaftVoterResponse: throttle;
+    SaslHandshakeResponse: ;
+    SaslAuthenticateResponse: ;
+    CreateDelegationTokenResponse: throttle;
+    RenewDelegationTokenResponse: throttle;
+    ExpireDelegationTokenResponse: throttle;
+    DescribeDelegationTokenResponse: throttle;
+    DescribeUserScramCredentialsResponse: throttle;
     AlterUserScramCredentialsResponse: throttle;
-    InitProducerIdResponse: throttle error;
-    AddPartitionsToTxnResponse: throttle error;
-    AddOffsetsToTxnResponse: throttle error;
-    EndTxnResponse: throttle error;
+    InitProducerIdResponse: throttle;
+    AddPartitionsToTxnResponse: throttle;
+    AddOffsetsToTxnResponse: throttle;
+    EndTxnResponse: throttle;
     WriteTxnMarkersResponse: ;
-    TxnOffsetCommitResponse: throttle parts;
+    TxnOffsetCommitResponse: throttle;
     DescribeTransactionsResponse: throttle;
-    ListTransactionsResponse: throttle error;
-    FindCoordinatorResponse: throttle error;
-    JoinGroupResponse: throttle error;
-    SyncGroupResponse: throttle error;
-    HeartbeatResponse: throttle error;
-    LeaveGroupResponse: throttle error;
-    ConsumerGroupHeartbeatResponse: throttle error;
+    ListTransactionsResponse: throttle;
+    FindCoordinatorResponse: throttle;
+    JoinGroupResponse: throttle;
+    SyncGroupResponse: throttle;
+    HeartbeatResponse: throttle;
+    LeaveGroupResponse: throttle;
+    ConsumerGroupHeartbeatResponse: throttle;
     ConsumerGroupDescribeResponse: throttle;
-    OffsetCommitResponse: throttle parts;
-    OffsetFetchResponse: throttle error;
-    OffsetDeleteResponse: throttle error;
+    OffsetCommitResponse: throttle;
+    OffsetFetchResponse: throttle;
+    OffsetDeleteResponse: throttle;
     DescribeGroupsResponse: throttle;
-    ListGroupsResponse: throttle error;
+    ListGroupsResponse: throttle;
     DeleteGroupsResponse: throttle;
 }

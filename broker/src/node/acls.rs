@@ -134,12 +134,6 @@ pub(super) fn audit_writer(gateway: &GatewayState) -> Option<ChildSpec> {
     gateway.audit.is_enabled().then_some(spec)
 }
 
-/// The metrics of the authorizer and the audit log.
-pub(super) fn metrics(gateway: &GatewayState) -> String {
-    let of_acls = gateway.acls.as_ref().map(|acls| acls.prometheus());
-    gateway.audit.prometheus() + &of_acls.unwrap_or_default()
-}
-
 fn text<'a>(config: &'a BrokerConfig, key: &str) -> Option<&'a str> {
     let value = config.properties.get(key).map(|value| value.trim());
     value.filter(|value| !value.is_empty())

@@ -12,12 +12,12 @@ use odeon_actors::partition::{IsrChanger, RoutingTable};
 use odeon_actors::peer_links::PeerLinks;
 use odeon_actors::producer_ids::ProducerIds;
 use odeon_actors::quota::ReplicationQuotas;
-use odeon_console::{Console, ConsoleArguments, Sources};
+use odeon_console::{Console, ConsoleArguments, Metrics, Sources};
 use odeon_gateway::connection::ConnectionLimits;
 use odeon_gateway::http::HttpAccess;
 use odeon_gateway::listener::ListenerArguments;
 use odeon_gateway::login::Logins;
-use odeon_gateway::metrics::{self, RequestMetrics};
+use odeon_gateway::metrics::RequestMetrics;
 use odeon_gateway::quotas::ClientQuotas;
 use odeon_gateway::session::{FetchSessions, PARTITIONS_MAX};
 use odeon_gateway::telemetry::Telemetry;
@@ -80,6 +80,7 @@ pub(super) struct TreeArguments {
 pub(super) struct RunningTree {
     pub(super) handle: NodeHandle,
     pub(super) gateway: Arc<GatewayState>,
+    pub(super) metrics: Metrics,
     pub(super) root: RootSupervisor,
     pub(super) listeners: Vec<(String, SocketAddr)>,
     pub(super) console: Option<SocketAddr>,
@@ -179,9 +180,10 @@ pub(super) async fn start_tree(
     // The root is needed by the console below it: its handle is known before it runs.
     let root_handle = new_handle();
     let connect = connect.map(|prepared| NodeWorker::new(prepared, &gateway, life));
+    let metrics = super::metrics::start(&gateway, connect.as_ref(), &parts.health, &watch);
     let edge = edge(
         &parts,
-        &gateway,
+        (&gateway, metrics.clone()),
         connect.clone(),
         &root_handle,
         watch.clone(),
@@ -203,6 +205,7 @@ pub(super) async fn start_tree(
     Ok(RunningTree {
         handle,
         gateway,
+        metrics,
         root,
         listeners,
         console,
@@ -334,7 +337,7 @@ fn endpoints(parts: &TreeArguments) -> Vec<Endpoint> {
 
 fn edge(
     parts: &TreeArguments,
-    gateway: &Arc<GatewayState>,
+    (gateway, metrics): (&Arc<GatewayState>, Metrics),
     connect: Option<NodeWorker>,
     root: &SupervisorHandle,
     status: Watch<BrokerStatus>,
@@ -352,16 +355,7 @@ fn edge(
     };
     let arguments: Vec<_> = parts.bound.iter().map(listener).collect();
     let sources = Sources {
-        metrics: {
-            let gateway = gateway.clone();
-            Arc::new(move || {
-                gateway.metrics.prometheus()
-                    + &gateway.logins.prometheus()
-                    + &metrics::of_logs(&gateway.node.logs)
-                    + &gateway.tls.prometheus()
-                    + &acls::metrics(&gateway)
-            })
-        },
+        metrics,
         clients: {
             let gateway = gateway.clone();
             Arc::new(move || {

@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use odeon_kernel::supervisor::{Backoff, ChildSpec, Fatal, Restart, Shutdown};
+use odeon_kernel::supervisor::{
+    Backoff, ChildSpec, Fatal, MessageCounter, Restart, Shutdown, spawn_counted,
+};
 use odeon_kernel::task::catch_panic;
 use odeon_kernel::{Isolated, TaskGuard, locks, watch};
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
@@ -45,6 +47,8 @@ pub(super) struct Progress {
     pub(super) threads: Vec<Isolated>,
     /// The topics used since `Membership` last asked.
     topics: BTreeSet<Arc<str>>,
+    /// Counts the task's records as its actor's messages.
+    messages: MessageCounter,
 }
 
 impl Task {
@@ -59,6 +63,7 @@ impl Task {
             health: Health::new(epoch),
             threads: Vec::new(),
             topics: BTreeSet::new(),
+            messages: MessageCounter::default(),
         });
         let notify = Box::new(notify);
         Arc::new(Self {
@@ -87,8 +92,8 @@ impl Task {
         };
         let task = Arc::clone(self);
         let start = move |parent| {
-            let spawning =
-                ConnectorWorker::spawn_linked(None, ConnectorWorker, Arc::clone(&task), parent);
+            task.progress().messages = MessageCounter::current();
+            let spawning = spawn_counted(ConnectorWorker, Arc::clone(&task), parent);
             async { Ok(spawning.await?) }
         };
         let spec = ChildSpec::new(self.actor_name(), Restart::Transient, start);
@@ -127,7 +132,10 @@ impl Task {
             |status: &TaskStatus| (status.state, status.is_retrying, status.error.clone());
         let mut progress = self.progress();
         let before = summary(progress.health.status());
+        let records = progress.health.status().counters.records;
         let result = change(&mut progress.health);
+        let committed = progress.health.status().counters.records - records;
+        progress.messages.add(committed);
         if summary(progress.health.status()) != before {
             (self.notify)();
         }

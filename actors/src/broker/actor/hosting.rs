@@ -213,7 +213,17 @@ impl BrokerState {
     ) -> Arc<PartitionView> {
         let (topic, topic_id) = (which.topic.clone(), which.topic_id);
         let (partition, reader) = (which.partition, log.reader());
-        let view = PartitionView::new(topic, topic_id, partition, leader_epoch, reader, config);
+        let (routing, image) = (&self.arguments.routing, self.arguments.image.get());
+        let traffic = routing.traffic().register(topic_id, &topic, &image);
+        let view = PartitionView::new(
+            topic,
+            topic_id,
+            partition,
+            leader_epoch,
+            reader,
+            config,
+            traffic,
+        );
         view.throttle(self.arguments.node_id, config);
         Arc::new(view)
     }

@@ -73,6 +73,8 @@ struct Unwritten {
     producer_id: i64,
     acks: Acks,
     owed: Owed,
+    /// Its bytes and records; `None` for a duplicate or a transaction marker.
+    traffic: Option<(u64, u64)>,
 }
 
 /// An acknowledgement that is owed.

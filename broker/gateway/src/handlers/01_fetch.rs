@@ -130,6 +130,9 @@ fn respond(
     let mut endpoints = Vec::new();
     let mut capacity = parts.len();
     for part in parts {
+        if let Ok(source) = &part.source {
+            source.view.traffic.fetched(part.read.records.len());
+        }
         let told = part.told();
         let Part {
             wanted,

@@ -31,6 +31,9 @@ impl Leading {
         }
         let is_stamped = self.stamp(&mut batch);
         let producer_id = batch.header().producer_id;
+        let is_marker = matches!(origin, Origin::Marker { .. });
+        let records = batch.header().record_count.unsigned_abs();
+        let traffic = (batch.size_bytes() as u64, u64::from(records));
         let staged = match self.stage(batch, origin) {
             Ok(staged) => staged,
             Err(refusal) => {
@@ -50,6 +53,7 @@ impl Leading {
             producer_id,
             acks,
             owed: Owed { appended, reply },
+            traffic: (!is_marker && !staged.duplicate).then_some(traffic),
         });
         if self.unwritten.len() == 1 {
             // Lands behind all appends that are queued now: they become one write.
@@ -93,7 +97,16 @@ impl Leading {
         let now = self.arguments.clock.monotonic();
         self.decide.written(log_end, now);
         self.arguments.view.publish_log_end();
-        for Unwritten { acks, owed, .. } in batches {
+        for Unwritten {
+            acks,
+            owed,
+            traffic,
+            ..
+        } in batches
+        {
+            if let Some((bytes, records)) = traffic {
+                self.arguments.view.traffic.written(bytes, records);
+            }
             match acks {
                 Acks::All => self.decide.wait(owed.appended.last_offset, owed),
                 Acks::None | Acks::Leader => {

@@ -1,0 +1,215 @@
+//! The lag of the consumer groups that this node coordinates.
+//!
+//! ```text
+//! coordinators on this node --- committed offsets, a page at a time ---+
+//!                                                                      +--> lag by group and topic
+//! each partition's leader ----- high watermarks, from its views -------+
+//! ```
+//!
+//! The offsets are read first, so a high watermark is never older than the offset that it is compared with. If a
+//! leader does not respond, or runs a release without this service, a replica on this node stands in for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use odeon_kernel::clock::timeout;
+use odeon_mesh::{MAX_MESSAGE_BYTES, Mesh};
+use odeon_metadata::{MetadataImage, NO_LEADER};
+use odeon_model::{NodeId, Offset, PartitionId, TopicId, Uuid};
+
+use crate::group::{GroupHandle, GroupProgress};
+use crate::node::NodeHandle;
+use crate::partition::RoutingTable;
+
+/// The service's name in the mesh.
+const SERVICE: &str = "high-watermarks";
+/// The most partitions in one call. The leader reads them without yielding.
+const PARTITIONS_PER_CALL: usize = 2_000;
+/// How long the coordinators may take to respond, and then the leaders.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A topic's id and a partition's index.
+type Key = ([u8; 16], PartitionId);
+type HighWatermarks = BTreeMap<Key, Offset>;
+
+/// The groups that a node coordinates.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Lags {
+    /// The groups, in no particular order.
+    pub groups: Vec<GroupLag>,
+    /// Coordinators whose groups are missing, because they are loading or did not respond in time.
+    pub unavailable_coordinators: usize,
+    /// Committed offsets for which no high watermark was found.
+    pub unknown_partitions: usize,
+}
+
+/// One group's state and lag.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct GroupLag {
+    /// The group id.
+    pub id: Arc<str>,
+    /// Kafka's name of the group's state, such as `Stable`.
+    pub state: &'static str,
+    /// The number of members.
+    pub members: usize,
+    /// The existing topics in which it has committed offsets, by name.
+    pub topics: Vec<TopicLag>,
+}
+
+/// A group's progress in one topic, over the partitions for which it has committed an offset.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct TopicLag {
+    /// The topic's name.
+    pub topic: Arc<str>,
+    /// The sum of the committed offsets.
+    pub committed: u64,
+    /// The sum of the high watermarks minus the committed offsets; `None` if a high watermark is unknown.
+    pub lag: Option<u64>,
+}
+
+/// Serves the high watermarks of the partitions that this node leads to other nodes.
+pub fn serve(mesh: &dyn Mesh, routing: Arc<RoutingTable>) {
+    let respond = move |_, keys: Vec<Key>| {
+        let of = |(topic, partition): &Key| routing.get(Uuid(*topic), *partition);
+        let routes = keys.iter().map(of);
+        let found: Vec<_> = routes
+            .map(|route| Some(route?.view.high_watermark()))
+            .collect();
+        std::future::ready(Ok(found))
+    };
+    odeon_mesh::serve(mesh, SERVICE, MAX_MESSAGE_BYTES, respond);
+}
+
+/// Measures the lag of the groups that this node coordinates. It waits for other actors and nodes for at most two
+/// seconds. Cancel safe.
+pub async fn measure(node: &NodeHandle) -> Lags {
+    let coordinators = node.groups.all();
+    let reading = coordinators
+        .iter()
+        .map(|(_, coordinator)| timeout(&*node.clock, TIMEOUT, read_groups(coordinator)));
+    let (mut groups, mut lags) = (Vec::new(), Lags::default());
+    for read in join_all(reading).await {
+        match read {
+            Ok(Some(read)) => groups.extend(read),
+            _ => lags.unavailable_coordinators += 1,
+        }
+    }
+    let (groups, image) = (Arc::new(groups), node.image.get());
+    let leaders = {
+        let (groups, image) = (Arc::clone(&groups), Arc::clone(&image));
+        let plan = move || partitions_by_leader(&groups, &image);
+        node.blocking.run(plan).await
+    };
+    let asking = leaders.iter().map(|(id, keys)| ask_leader(node, *id, keys));
+    let found = join_all(asking).await;
+    let routing = Arc::clone(&node.routing);
+    let compare = move || {
+        let remote: HighWatermarks = found.into_iter().flatten().collect();
+        let high_watermark = |topic: TopicId, partition| {
+            let local = || Some(routing.view(topic, partition)?.high_watermark());
+            remote.get(&(topic.0, partition)).copied().or_else(local)
+        };
+        for group in groups.iter() {
+            lags.add(group, &image, high_watermark);
+        }
+        lags
+    };
+    node.blocking.run(compare).await
+}
+
+async fn read_groups(coordinator: &GroupHandle) -> Option<Vec<GroupProgress>> {
+    let mut groups: Vec<GroupProgress> = Vec::new();
+    loop {
+        let after = groups.last().map(|group| Arc::clone(&group.id));
+        let page = coordinator.progress(after).await.ok()?;
+        if page.is_empty() {
+            return Some(groups);
+        }
+        groups.extend(page);
+    }
+}
+
+/// All partitions of the topics in which the groups have offsets.
+fn partitions_by_leader(
+    groups: &[GroupProgress],
+    image: &MetadataImage,
+) -> BTreeMap<NodeId, Vec<Key>> {
+    let offsets = groups.iter().flat_map(|group| &group.offsets);
+    let names: BTreeSet<&str> = offsets.map(|(topic, _)| &**topic).collect();
+    let mut leaders = BTreeMap::<_, Vec<_>>::new();
+    for topic in names.into_iter().filter_map(|name| image.topic(name)) {
+        for (index, partition) in &topic.partitions {
+            let keys = leaders.entry(partition.leader).or_default();
+            keys.push((topic.id.0, *index));
+        }
+    }
+    leaders.remove(&NO_LEADER);
+    leaders
+}
+
+/// The high watermarks that another node reports in time.
+async fn ask_leader(node: &NodeHandle, leader: NodeId, keys: &[Key]) -> Vec<(Key, Offset)> {
+    let mut found = Vec::new();
+    if leader == node.node_id {
+        return found;
+    }
+    let deadline = node.clock.monotonic() + TIMEOUT;
+    for keys in keys.chunks(PARTITIONS_PER_CALL) {
+        let left = deadline.saturating_sub(node.clock.monotonic());
+        let call = odeon_mesh::call(&*node.mesh, leader, SERVICE, keys, left, MAX_MESSAGE_BYTES);
+        let offsets: Vec<Option<Offset>> = match call.await {
+            Ok(offsets) => offsets,
+            Err(error) => {
+                tracing::debug!(%error, leader, "request for high watermarks failed");
+                break;
+            }
+        };
+        let pairs = keys.iter().zip(offsets);
+        found.extend(pairs.filter_map(|(key, offset)| Some((*key, offset?))));
+    }
+    found
+}
+
+impl Lags {
+    fn add(
+        &mut self,
+        group: &GroupProgress,
+        image: &MetadataImage,
+        high_watermark: impl Fn(TopicId, PartitionId) -> Option<Offset>,
+    ) {
+        let mut topics = Vec::new();
+        for (name, offsets) in &group.offsets {
+            let Some(topic) = image.topic(name) else {
+                continue;
+            };
+            let (mut committed, mut lag) = (0_u64, Some(0_u64));
+            // A client may commit any number. Kafka's tools treat a negative one as no offset.
+            let offsets = offsets.iter().filter(|(partition, offset)| {
+                *offset >= 0 && topic.partition(*partition).is_some()
+            });
+            for &(partition, offset) in offsets {
+                committed = committed.saturating_add(offset.unsigned_abs());
+                let end = high_watermark(topic.id, partition);
+                self.unknown_partitions += usize::from(end.is_none());
+                let behind = end.map(|end| end.saturating_sub(offset).max(0).unsigned_abs());
+                lag = lag.zip(behind).map(|(lag, more)| lag.saturating_add(more));
+            }
+            topics.push(TopicLag {
+                topic: Arc::clone(name),
+                committed,
+                lag,
+            });
+        }
+        self.groups.push(GroupLag {
+            id: Arc::clone(&group.id),
+            state: group.state,
+            members: group.members,
+            topics,
+        });
+    }
+}

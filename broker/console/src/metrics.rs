@@ -1,0 +1,108 @@
+//! A node's metrics in Prometheus' text format.
+//!
+//! Nothing is registered or kept between scrapes. A scrape reads the node's counters, the metadata image and the
+//! partitions' views, so the series of a deleted topic, group or connector are gone with it. It sends no message to a
+//! partition, and its work runs on the blocking pool.
+
+use std::fmt;
+use std::sync::Arc;
+
+use odeon_actors::lag::{self, Lags};
+use odeon_connect::Worker;
+use odeon_gateway::GatewayState;
+use tokio::sync::Mutex;
+
+mod connectors;
+mod exposition;
+mod groups;
+mod node;
+mod partitions;
+mod process;
+
+use exposition::Exposition;
+
+/// What a node's metrics say about its health.
+#[derive(Debug, Clone, Copy)]
+pub struct Readiness {
+    /// Whether the node serves, as `/health` reports it.
+    pub is_ready: bool,
+    /// Whether the node has recently led the metadata quorum or heard from its leader.
+    pub has_quorum_leader: bool,
+}
+
+/// Collects a node's metrics. Cheap to clone.
+#[derive(Clone)]
+pub struct Metrics(Arc<Sources>);
+
+struct Sources {
+    gateway: Arc<GatewayState>,
+    connect: Option<Worker>,
+    readiness: Box<dyn Fn() -> Readiness + Send + Sync>,
+    /// Scrapes take turns, so that many of them cannot occupy more than one core.
+    turn: Arc<Mutex<()>>,
+}
+
+impl Metrics {
+    /// The metrics of the node behind `gateway`, and of its Connect worker.
+    pub fn new(
+        gateway: Arc<GatewayState>,
+        connect: Option<Worker>,
+        readiness: impl Fn() -> Readiness + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(Sources {
+            gateway,
+            connect,
+            readiness: Box::new(readiness),
+            turn: Arc::default(),
+        }))
+    }
+
+    /// Returns all metrics in Prometheus' text format. Cancel safe.
+    pub async fn scrape(self) -> String {
+        let turn = Arc::clone(&self.0.turn).lock_owned().await;
+        let node = self.0.gateway.node.clone();
+        let lags = lag::measure(&node).await;
+        let render = move || {
+            let _turn = turn;
+            self.0.render(lags)
+        };
+        node.blocking.run(render).await
+    }
+}
+
+impl Sources {
+    fn render(&self, lags: Lags) -> String {
+        let (gateway, node) = (&*self.gateway, &self.gateway.node);
+        let limit = |kind: &str| {
+            let limit = node.broker_number(&format!("odeon.metrics.max.{kind}"));
+            limit.and_then(|limit| limit.try_into().ok()).unwrap_or(0)
+        };
+        let tasks = self.connect.as_ref().map(Worker::task_metrics);
+        let out = &mut Exposition::default();
+        node::cluster(out, node, (self.readiness)());
+        let omitted = [
+            ("topics", partitions::write(out, gateway, limit("topics"))),
+            ("groups", groups::write(out, lags, limit("groups"))),
+            (
+                "connectors",
+                connectors::write(out, &tasks.unwrap_or_default(), limit("connectors")),
+            ),
+        ];
+        node::requests(out, gateway);
+        node::actors(out, node);
+        process::write(out);
+        out.gauges(
+            "odeon_metrics_omitted",
+            "Topics, groups or connectors that have no series because of an `odeon.metrics.max` limit.",
+            ["kind"],
+            omitted.map(|(kind, count)| ([kind], count as f64)),
+        );
+        out.take()
+    }
+}
+
+impl fmt::Debug for Metrics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Metrics").finish_non_exhaustive()
+    }
+}
