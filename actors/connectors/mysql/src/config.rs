@@ -21,6 +21,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("gtid.source.includes", ""),
 ];
 
+/// Captures the changes of a MySQL or MariaDB server from its binary log.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 pub(crate) struct Config {
     #[serde(flatten)]
