@@ -1,10 +1,49 @@
-//! Finds the ACLs that were probably meant to allow an access but do not match it.
+//! Explains a decision, and finds the ACLs that were probably meant to allow an access but do not match it.
 
 use std::fmt;
 
-use odeon_model::acl::{Acl, AclPatternType, AclPermission, EVERY_PRINCIPAL};
+use odeon_model::acl::AclOperation::{Create, Delete, IdempotentWrite, Write};
+use odeon_model::acl::AclResourceType::{Cluster, Topic};
+use odeon_model::acl::{Acl, AclPatternType, AclPermission, CLUSTER_NAME, EVERY_PRINCIPAL};
 
-use super::verdict::{Access, covers_host, decides};
+use super::AclIndex;
+use super::verdict::{Access, Verdict, covers_host, decides};
+
+impl AclIndex {
+    /// Whether the access is allowed, the reason, and the ACL that decided. Like the handlers, it accepts a broader
+    /// right in place of the one that is named.
+    pub fn explain(&self, access: Access<'_>) -> (bool, String, Option<&Acl>) {
+        let mut verdict = self.verdict(access);
+        match (access.resource_type, access.operation) {
+            _ if verdict.is_allowed() => {}
+            (Topic, Create | Delete) => {
+                let on_cluster = self.verdict(Access {
+                    resource_type: Cluster,
+                    name: CLUSTER_NAME,
+                    ..access
+                });
+                if on_cluster == Verdict::Unprotected {
+                    let reason = "no ACL matches the cluster, so allow.everyone.if.no.acl.found allows it for \
+                                  every topic";
+                    return (true, reason.to_owned(), None);
+                } else if on_cluster.is_allowed() {
+                    verdict = on_cluster;
+                }
+            }
+            (Cluster, IdempotentWrite)
+                if self.allows_any(access.principal, access.host, Write, Topic) =>
+            {
+                return (true, "the user may write to a topic".to_owned(), None);
+            }
+            _ => {}
+        }
+        let deciding = match verdict {
+            Verdict::AllowedBy(acl) | Verdict::DeniedBy(acl) => Some(acl),
+            _ => None,
+        };
+        (verdict.is_allowed(), verdict.to_string(), deciding)
+    }
+}
 
 /// The one way in which an ACL fails to match an access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,11 +3,9 @@
 use std::net::IpAddr;
 
 use clap::Args;
-use odeon_client::AclOperation::{All, Create, Delete, IdempotentWrite, Write};
-use odeon_client::AclResourceType::{Cluster, Topic};
+use odeon_client::AclOperation::All;
 use odeon_client::{Acl, AclFilter, AclOperation, AclSettings};
-use odeon_model::acl::CLUSTER_NAME;
-use odeon_security::acl::{Access, AclIndex, AclPolicy, Verdict, near_misses};
+use odeon_security::acl::{Access, AclIndex, AclPolicy, near_misses};
 use serde_json::json;
 
 use super::text::{self, NamedResource, acl_json, parse_principal};
@@ -57,7 +55,7 @@ pub(super) async fn run(args: ExplainArgs) -> Result<(), Failure> {
         name: &args.resource.name,
     };
     let index = AclIndex::of(policy(settings.as_ref()), acls.clone());
-    let (is_allowed, reason, deciding) = decide(&index, access);
+    let (is_allowed, reason, deciding) = index.explain(access);
     let mut misses = near_misses(&acls, access);
     misses.truncate(if is_allowed { 0 } else { MAX_NEAR_MISSES });
     let fix = (!is_allowed).then(|| match deciding {
@@ -134,37 +132,4 @@ fn policy(settings: Option<&AclSettings>) -> AclPolicy {
         super_users: settings.super_users.clone(),
         allow_if_no_acl: settings.allow_if_no_acl,
     })
-}
-
-/// Whether the access is allowed, the reason, and the ACL that decided. Like the handlers, it accepts a broader right
-/// in place of the one that is named.
-fn decide<'a>(index: &'a AclIndex, access: Access<'_>) -> (bool, String, Option<&'a Acl>) {
-    let mut verdict = index.verdict(access);
-    match (access.resource_type, access.operation) {
-        _ if verdict.is_allowed() => {}
-        (Topic, Create | Delete) => {
-            let on_cluster = index.verdict(Access {
-                resource_type: Cluster,
-                name: CLUSTER_NAME,
-                ..access
-            });
-            if on_cluster == Verdict::Unprotected {
-                let reason = "no ACL matches the cluster, so allow.everyone.if.no.acl.found allows it for every topic";
-                return (true, reason.to_owned(), None);
-            } else if on_cluster.is_allowed() {
-                verdict = on_cluster;
-            }
-        }
-        (Cluster, IdempotentWrite)
-            if index.allows_any(access.principal, access.host, Write, Topic) =>
-        {
-            return (true, "the user may write to a topic".to_owned(), None);
-        }
-        _ => {}
-    }
-    let deciding = match verdict {
-        Verdict::AllowedBy(acl) | Verdict::DeniedBy(acl) => Some(acl),
-        _ => None,
-    };
-    (verdict.is_allowed(), verdict.to_string(), deciding)
 }
