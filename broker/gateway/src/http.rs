@@ -1,7 +1,7 @@
 //! TLS, logins and authorization for a node's HTTP ports. The servers themselves are in `odeon-console`.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use odeon_security::sasl::Mechanism;
@@ -15,10 +15,14 @@ use crate::login::{ListenerSasl, LoginError};
 use crate::tls::{self, ListenerTls, TlsListeners};
 use crate::{Operation, Resource};
 
+mod relay;
+mod sessions;
 mod settings;
 mod worker_tls;
 
-pub use settings::HttpSettings;
+pub use relay::Relayed;
+pub use sessions::Login;
+pub use settings::{ConsoleMode, HttpSettings};
 pub(crate) use settings::{OWN_STORE, has_own_store};
 pub(crate) use worker_tls::WORKER_STORE;
 pub use worker_tls::WorkerTls;
@@ -89,6 +93,15 @@ impl Rejection {
     }
 }
 
+impl From<LoginError> for Rejection {
+    fn from(error: LoginError) -> Self {
+        match error {
+            LoginError::Busy | LoginError::CatchingUp => Self::new(503, error.to_string()),
+            _ => Self::new(401, "the login failed"),
+        }
+    }
+}
+
 /// The security of one HTTP port.
 #[derive(Debug)]
 pub struct HttpAccess {
@@ -98,6 +111,7 @@ pub struct HttpAccess {
     /// `None` if the port serves plain HTTP.
     tls: Option<Arc<ListenerTls>>,
     sasl: Option<Arc<ListenerSasl>>,
+    sessions: Mutex<sessions::Sessions>,
 }
 
 impl HttpAccess {
@@ -111,8 +125,14 @@ impl HttpAccess {
             sasl: listener.and_then(|name| gateway.logins.listener(name)),
             is_loopback: address.ip().to_canonical().is_loopback(),
             gateway: gateway.clone(),
+            sessions: Mutex::default(),
             settings,
         })
+    }
+
+    /// Returns the gateway that serves the port's requests.
+    pub fn gateway(&self) -> &Arc<GatewayState> {
+        &self.gateway
     }
 
     /// Returns the settings of the node's HTTP ports.
@@ -169,13 +189,7 @@ impl HttpAccess {
     ) -> Result<Caller, Rejection> {
         self.check_channel(channel)?;
         let host = address.to_canonical().to_string();
-        let is_private = channel.is_encrypted || self.is_loopback;
-        let principal = match (&self.sasl, authorization, &channel.principal) {
-            (Some(_), ..) if !is_private => {
-                let message = "a login is required, but this port accepts passwords and tokens only over TLS or on a \
-                               loopback address; see odeon.http.tls";
-                return Err(Rejection::new(403, message));
-            }
+        let principal = match (self.sasl_for(channel)?, authorization, &channel.principal) {
             (Some(sasl), Some(header), _) => self.log_in(sasl, &host, header).await?,
             (_, _, Some(principal)) => principal.clone(),
             _ if !self.requires_login() => ANONYMOUS.to_owned(),
@@ -183,6 +197,16 @@ impl HttpAccess {
             (None, ..) => return Err(Rejection::new(403, "a client certificate is required")),
         };
         Ok(Caller { principal, host })
+    }
+
+    /// The port's users, if it has any. Fails if their passwords and tokens would cross a network in clear text.
+    fn sasl_for(&self, channel: &Channel) -> Result<Option<&ListenerSasl>, Rejection> {
+        if self.sasl.is_some() && !channel.is_encrypted && !self.is_loopback {
+            let message = "a login is required, but this port accepts passwords and tokens only over TLS or on a \
+                           loopback address; see odeon.http.tls";
+            return Err(Rejection::new(403, message));
+        }
+        Ok(self.sasl.as_deref())
     }
 
     async fn log_in(
@@ -204,13 +228,7 @@ impl HttpAccess {
                 return Err(Rejection::new(401, message));
             }
         };
-        match result {
-            Ok(identity) => Ok(identity.principal),
-            Err(error @ (LoginError::Busy | LoginError::CatchingUp)) => {
-                Err(Rejection::new(503, error.to_string()))
-            }
-            Err(_) => Err(Rejection::new(401, "the login failed")),
-        }
+        Ok(result?.principal)
     }
 
     /// The values of `WWW-Authenticate` in a response with status 401.
@@ -235,6 +253,18 @@ impl HttpAccess {
         }
         let message = format!("{} lacks {operation:?} on the cluster", caller.principal);
         Err(Rejection::new(403, message))
+    }
+
+    /// Whether `caller` may perform an operation on a resource that it named. A denial is audited.
+    pub fn allows(&self, caller: &Caller, operation: Operation, resource: Resource<'_>) -> bool {
+        self.gateway.allows(caller.origin(), operation, resource)
+    }
+
+    /// Like [`HttpAccess::allows`], for an optional part of a response. A denial is not audited.
+    pub fn shows(&self, caller: &Caller, operation: Operation, resource: Resource<'_>) -> bool {
+        let (gateway, requester) = (&self.gateway, caller.origin().requester());
+        (gateway.authorizer).allows_unnamed(requester, operation, resource)
+            || gateway.acls.as_ref().is_some_and(|acls| acls.only_logs())
     }
 
     /// Writes to the audit log that `caller` killed an actor.
@@ -282,6 +312,11 @@ async fn handshake(
 }
 
 impl Caller {
+    /// A caller whom another node has identified.
+    pub fn new(principal: String, host: String) -> Self {
+        Self { principal, host }
+    }
+
     fn origin(&self) -> Origin<'_> {
         Origin {
             principal: &self.principal,

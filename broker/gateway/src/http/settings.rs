@@ -1,6 +1,7 @@
 //! The `odeon.http.*` settings, and what the listeners' security means for the HTTP ports.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use odeon_model::config::{BrokerConfig, Listener};
 use odeon_tls::TlsSettings;
@@ -13,6 +14,22 @@ const CLIENT_AUTH: &str = "odeon.http.ssl.client.auth";
 const LISTENER: &str = "odeon.http.listener.name";
 const HOSTS: &str = "odeon.http.allowed.hosts";
 const TLS: &str = "odeon.http.tls";
+const CONSOLE_MODE: &str = "odeon.http.console.mode";
+const CONSOLE_OPEN: &str = "odeon.http.console.open";
+/// The default of `odeon.http.console.session.ms`.
+const SESSION_MS: u64 = 43_200_000;
+
+/// What the console's pages and JSON API may do (`odeon.http.console.mode`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ConsoleMode {
+    /// Everything that the user may do.
+    ReadWrite,
+    /// No changes.
+    ReadOnly,
+    /// They are not served.
+    Off,
+}
 
 /// How a node's HTTP ports are secured.
 #[derive(Debug, Clone)]
@@ -27,6 +44,10 @@ pub struct HttpSettings {
     has_passwords: bool,
     is_metrics_open: bool,
     allowed_hosts: Vec<String>,
+    console_mode: ConsoleMode,
+    is_console_open: bool,
+    /// How long a login to the console lasts.
+    pub(super) session: Duration,
 }
 
 impl HttpSettings {
@@ -51,6 +72,8 @@ impl HttpSettings {
         };
         let hosts = text(config, HOSTS).unwrap_or_default().split(',');
         let hosts = hosts.map(str::trim).filter(|host| !host.is_empty());
+        let session_ms = text(config, "odeon.http.console.session.ms");
+        let session_ms = session_ms.and_then(|text| text.parse().ok());
         Self {
             listener: listener.map(|one| one.name.clone()),
             store,
@@ -61,6 +84,13 @@ impl HttpSettings {
             has_passwords: listener.is_some_and(|one| one.protocol.uses_sasl()),
             is_metrics_open: is(config, "odeon.http.metrics.open", "true"),
             allowed_hosts: hosts.map(str::to_owned).collect(),
+            console_mode: match text(config, CONSOLE_MODE) {
+                None | Some("read-write") => ConsoleMode::ReadWrite,
+                Some("read-only") => ConsoleMode::ReadOnly,
+                Some(_) => ConsoleMode::Off,
+            },
+            is_console_open: is(config, CONSOLE_OPEN, "true"),
+            session: Duration::from_millis(session_ms.unwrap_or(SESSION_MS)),
         }
     }
 
@@ -94,6 +124,11 @@ impl HttpSettings {
         if asks_for_certificates && text(config, TRUST_STORE).is_none() {
             return Err(format!("{CLIENT_AUTH} needs {TRUST_STORE}"));
         }
+        if settings.is_console_open && settings.requires_login {
+            return Err(format!(
+                "{CONSOLE_OPEN}=true cannot be honoured: this node's console requires a login"
+            ));
+        }
         let is_name = |host: &&String| {
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
             host.bytes().all(is_allowed)
@@ -114,6 +149,16 @@ impl HttpSettings {
     /// Whether `/metrics` needs no login (`odeon.http.metrics.open`).
     pub fn is_metrics_open(&self) -> bool {
         self.is_metrics_open
+    }
+
+    /// What the console's pages and JSON API may do.
+    pub fn console_mode(&self) -> ConsoleMode {
+        self.console_mode
+    }
+
+    /// Whether other hosts may use the console's pages and JSON API without a login (`odeon.http.console.open`).
+    pub fn is_console_open(&self) -> bool {
+        self.is_console_open
     }
 
     /// The names in `odeon.http.allowed.hosts`.
