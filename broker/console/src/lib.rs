@@ -1,21 +1,22 @@
-//! The console: health, metrics and the live tree of actors over HTTP.
+//! The console: web pages and a JSON API for the whole cluster, and a node's health, metrics and tree of actors.
 //!
 //! | path | what |
 //! |---|---|
-//! | `/` | what is here |
+//! | `/` | the overview for a browser, otherwise a list of these paths |
+//! | `/api/v1/...` | the JSON API, which is also the source of the pages |
 //! | `/health` | 200 while the node serves, otherwise 503 with the reason |
 //! | `/metrics` | Prometheus text |
 //! | `/clients` | what clients measure themselves and push (KIP-714), as Prometheus text |
 //! | `/tree` | the supervision tree as JSON |
 //! | `POST /kill` | kills the actor that `{"actor": "Roles/Broker/..."}` names; for developers |
 //!
-//! The console reads views and changes nothing, except that it kills actors where
-//! `odeon.developer.kill.actors` allows it: whoever kills one sees what its supervisor makes of it. No web
-//! page can have a browser do that. One that listens on this machine only is found by address or as
-//! `localhost`, for another site's name may be made to lead here too.
+//! The pages and the API act as their user through the gateway's handlers, on whichever node serves a request: see
+//! [`NodeAgent`]. The other paths only read this node's views, except that `/kill` kills actors where
+//! `odeon.developer.kill.actors` allows it. On loopback, the `Host` must be an address or `localhost`, because another
+//! site can make its own name resolve there.
 //!
 //! On a secured node, every path but `/health` goes through [`HttpAccess`]: `/kill` needs Alter on the cluster, and
-//! the others Describe.
+//! `/metrics`, `/clients` and `/tree` need Describe.
 //!
 //! actix-web runs on an actix-rt system of its own thread, so that a slow reader of `/metrics` stalls
 //! nobody.
@@ -34,14 +35,19 @@ use odeon_kernel::supervisor::{SupervisionNode, SupervisorHandle};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use serde_json::{Value, json};
 
+mod agent;
+mod api;
 mod connect_rest;
 mod guard;
 mod kill;
+mod link;
 mod listen;
 mod metrics;
 mod server;
+mod site;
 mod starting;
 
+pub use agent::NodeAgent;
 pub use connect_rest::ConnectRest;
 pub use listen::PortSecurity;
 pub use metrics::{Metrics, Readiness};
@@ -89,6 +95,10 @@ pub struct ConsoleArguments {
     pub sources: Sources,
     /// Its TLS, logins and authorization.
     pub access: Arc<HttpAccess>,
+    /// Its way to the gateways of the cluster.
+    pub agent: Arc<NodeAgent>,
+    /// The node's Connect worker, if it runs one.
+    pub worker: Option<odeon_connect::Worker>,
 }
 
 /// A console gets no messages but its server's end.
@@ -133,7 +143,8 @@ impl Actor for Console {
     ) -> Result<ConsoleState, ActorProcessingErr> {
         let socket = arguments.socket.try_clone()?;
         server::start("odeon-console", myself, move || {
-            serve(socket, arguments.sources, arguments.access)
+            let api = api::Api::new(arguments.access, arguments.agent, arguments.worker);
+            serve(socket, arguments.sources, api)
         })
         .await
     }
@@ -151,10 +162,11 @@ impl Actor for Console {
 fn serve(
     socket: std::net::TcpListener,
     sources: Sources,
-    access: Arc<HttpAccess>,
+    api: Arc<api::Api>,
 ) -> std::io::Result<Server> {
+    let (access, is_loopback) = (api.access.clone(), socket.local_addr()?.ip().is_loopback());
     let names = access.settings().allowed_hosts().to_vec();
-    let checks_host = socket.local_addr()?.ip().is_loopback() || !names.is_empty();
+    let checks_host = is_loopback || !names.is_empty();
     let (sources, guarded) = (web::Data::new(sources), web::Data::from(access.clone()));
     let routes = move |config: &mut web::ServiceConfig| {
         let names = names.clone();
@@ -172,6 +184,7 @@ fn serve(
         config
             .app_data(sources.clone())
             .app_data(guarded.clone())
+            .service(site::scope(api.clone(), is_loopback))
             .service(routes);
     };
     listen::serve(

@@ -62,15 +62,20 @@ pub(crate) fn has_own_host(request: &RequestHead, names: &[String]) -> bool {
     host.is_none_or(|host| host.to_str().is_ok_and(|host| is_own_name(host, names)))
 }
 
-/// Whether a `Host` is an address, `localhost` or one of `names`, with or without a port.
-fn is_own_name(host: &str, names: &[String]) -> bool {
+/// The name or address in a `Host` header, without its port and brackets.
+pub(crate) fn host_name(host: &str) -> &str {
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     };
-    let address = name.trim_start_matches('[').trim_end_matches(']');
+    name.trim_start_matches('[').trim_end_matches(']')
+}
+
+/// Whether a `Host` is an address, `localhost` or one of `names`, with or without a port.
+fn is_own_name(host: &str, names: &[String]) -> bool {
+    let name = host_name(host);
     name.eq_ignore_ascii_case("localhost")
-        || address.parse::<IpAddr>().is_ok()
+        || name.parse::<IpAddr>().is_ok()
         || names.iter().any(|own| own.eq_ignore_ascii_case(name))
 }
 

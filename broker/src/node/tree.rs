@@ -12,7 +12,7 @@ use odeon_actors::partition::{IsrChanger, RoutingTable};
 use odeon_actors::peer_links::PeerLinks;
 use odeon_actors::producer_ids::ProducerIds;
 use odeon_actors::quota::ReplicationQuotas;
-use odeon_console::{Console, ConsoleArguments, Metrics, Sources};
+use odeon_console::{Console, ConsoleArguments, Metrics, NodeAgent, Sources};
 use odeon_gateway::connection::ConnectionLimits;
 use odeon_gateway::http::HttpAccess;
 use odeon_gateway::listener::ListenerArguments;
@@ -370,7 +370,10 @@ fn edge(
         tree: root.clone(),
         may_kill: parts.config.developer_kill_actors,
     };
+    let agent = NodeAgent::start(gateway, root.clone());
     let console = parts.console.as_ref().map(|listening| ConsoleArguments {
+        agent,
+        worker: connect.as_ref().map(|connect| connect.worker.clone()),
         socket: listening.socket(),
         sources,
         access: HttpAccess::new(gateway, listening.address()),

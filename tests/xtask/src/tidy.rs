@@ -75,7 +75,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "odeon-console",
         &[
-            "gateway", "actors", "metadata", "connect", "client", "kernel", "model",
+            "gateway", "actors", "metadata", "connect", "client", "kernel", "model", "mesh",
+            "protocol", "records", "security",
         ],
     ),
     (

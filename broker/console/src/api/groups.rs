@@ -1,0 +1,299 @@
+//! Consumer groups, their lag, and resetting their offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::StreamExt;
+use futures_util::future::{join, join_all};
+use odeon_client::{DescribedGroup, GroupMember, OffsetTarget, TopicPartition};
+use odeon_gateway::Resource;
+use odeon_model::{ErrorCode, PartitionId};
+use odeon_protocol::messages::ListGroupsRequest;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::offsets::{END, Leaders, Offsets};
+use super::records::Place;
+use super::{ApiError, Call, Outcome, history, routes, topics};
+
+const LIST_GROUPS_VERSION: i16 = 5;
+/// How many groups of a list are described concurrently.
+const CONCURRENT_GROUPS: usize = 25;
+
+struct Group {
+    described: DescribedGroup,
+    /// The partitions that are committed or assigned, with their committed offsets.
+    offsets: BTreeMap<TopicPartition, Option<i64>>,
+}
+
+impl Group {
+    async fn load(call: &Call, id: &str) -> Result<Self, ApiError> {
+        let admin = call.admin().await?;
+        let (described, committed) = join(
+            Box::pin(admin.describe_group(id)),
+            Box::pin(admin.group_offsets(id)),
+        )
+        .await;
+        let (described, committed) = (call.check(described)?, call.check(committed)?);
+        let assigned = described.members.iter().flat_map(|one| &one.assignment);
+        let mut offsets: BTreeMap<_, _> = assigned.map(|one| (one.clone(), None)).collect();
+        offsets.extend(
+            committed
+                .into_iter()
+                .map(|(key, one)| (key, Some(one.offset))),
+        );
+        Ok(Self { described, offsets })
+    }
+
+    fn topics(&self) -> BTreeSet<&str> {
+        self.offsets.keys().map(|one| &*one.topic).collect()
+    }
+
+    /// The lag of a partition that has a committed offset, if its end is known.
+    fn lag(&self, partition: &TopicPartition, ends: &Offsets) -> Option<u64> {
+        let committed = (*self.offsets.get(partition)?)?;
+        Some(
+            ends.get(partition)?
+                .saturating_sub(committed)
+                .max(0)
+                .unsigned_abs(),
+        )
+    }
+
+    /// The sum over the partitions that have a committed offset. Unknown if the lag of one is.
+    fn total_lag(
+        &self,
+        partitions: &mut dyn Iterator<Item = &TopicPartition>,
+        ends: &Offsets,
+    ) -> Option<u64> {
+        let committed = partitions.filter(|one| matches!(self.offsets.get(*one), Some(Some(_))));
+        committed
+            .map(|one| self.lag(one, ends))
+            .try_fold(0, |sum: u64, lag| sum.checked_add(lag?))
+    }
+}
+
+/// Finds the end offsets of partitions.
+async fn ends(call: &Call, partitions: BTreeSet<&TopicPartition>) -> Result<Offsets, ApiError> {
+    let mut topics: Vec<&str> = partitions.iter().map(|one| &*one.topic).collect();
+    topics.dedup();
+    // A member's assignment can name topics that the caller may not see.
+    topics.retain(|topic| call.may(odeon_gateway::Operation::Describe, Resource::topic(topic)));
+    let client = call.client().await?;
+    call.check(Box::pin(client.admin().describe_topics(&topics)).await)?;
+    let leaders = Leaders::of(&client.cluster(), partitions.into_iter().cloned().collect());
+    Ok(leaders.offsets(call, END, false).await)
+}
+
+pub(super) async fn list(call: &Call) -> Outcome {
+    let mut paging = call.target.paging()?;
+    let (cluster, request) = (call.client().await?.cluster(), ListGroupsRequest::default());
+    let brokers = cluster.brokers.keys();
+    let requests = brokers.map(|id| call.link.call(*id, LIST_GROUPS_VERSION, &request));
+    let mut listed = BTreeMap::new();
+    for response in join_all(requests)
+        .await
+        .into_iter()
+        .filter_map(|one| call.optional(one))
+    {
+        if response.error_code != 0 {
+            let code = ErrorCode::from_code(response.error_code);
+            call.warn(ApiError::of_code("some groups are missing", code).message);
+        }
+        let matching = response
+            .groups
+            .into_iter()
+            .filter(|one| paging.matches(&one.group_id));
+        listed.extend(matching.map(|group| (group.group_id.clone(), group)));
+    }
+    let listed: Vec<_> = listed.into_values().collect();
+    let shown = paging.select(&listed);
+    let groups: Vec<Option<Group>> = futures_util::stream::iter(shown)
+        .map(|one| Box::pin(Group::load(call, &one.group_id)))
+        .buffered(CONCURRENT_GROUPS)
+        .map(|group| call.optional(group))
+        .collect()
+        .await;
+    let partitions = groups.iter().flatten().flat_map(|one| one.offsets.keys());
+    let ends = ends(call, partitions.collect()).await?;
+    let items = shown.iter().zip(&groups).map(|(listed, group)| {
+        let group = group.as_ref();
+        let lag = group.and_then(|group| group.total_lag(&mut group.offsets.keys(), &ends));
+        history::record(call, "groups", &listed.group_id, lag, None);
+        json!({
+            "id": listed.group_id,
+            "state": listed.group_state,
+            "type": listed.group_type,
+            "protocol_type": listed.protocol_type,
+            "members": group.map(|group| group.described.members.len()),
+            "topics": group.map(Group::topics).unwrap_or_default(),
+            "lag": lag,
+        })
+    });
+    Ok(paging.json(items.collect(), call.warnings()))
+}
+
+pub(super) async fn describe(call: &Call, id: &str) -> Outcome {
+    let group = Group::load(call, id).await?;
+    let ends = ends(call, group.offsets.keys().collect()).await?;
+    let member = |member: &GroupMember| {
+        let mut by_topic: BTreeMap<&str, BTreeSet<PartitionId>> = BTreeMap::new();
+        for one in &member.assignment {
+            by_topic
+                .entry(&one.topic)
+                .or_default()
+                .insert(one.partition);
+        }
+        let assignment = (by_topic.iter())
+            .map(|(topic, partitions)| json!({"topic": topic, "partitions": partitions}));
+        json!({
+            "member_id": member.member_id,
+            "instance_id": member.instance_id,
+            "client_id": member.client_id,
+            "host": member.host,
+            "partitions": member.assignment.len(),
+            "lag": group.total_lag(&mut member.assignment.iter(), &ends),
+            "assignment": assignment.collect::<Value>(),
+        })
+    };
+    let partitions: Vec<_> = group.offsets.keys().collect();
+    let topics = partitions
+        .chunk_by(|a, b| a.topic == b.topic)
+        .map(|partitions| {
+            let lag = group.total_lag(&mut partitions.iter().copied(), &ends);
+            json!({"topic": partitions[0].topic, "partitions": partitions.len(), "lag": lag})
+        });
+    let lag = group.total_lag(&mut group.offsets.keys(), &ends);
+    let points = history::record(call, "groups", id, lag, None);
+    history::watch(call, "groups", id);
+    Ok(json!({
+        "id": id,
+        "state": group.described.state,
+        "assignor": group.described.assignor,
+        "lag": lag,
+        "allowed": call.allowed(Resource::group(id)),
+        "members": group.described.members.iter().map(member).collect::<Value>(),
+        "topics": topics.collect::<Value>(),
+        "history": points.iter().map(history::Point::json).collect::<Value>(),
+        "warnings": call.warnings(),
+    }))
+}
+
+pub(super) async fn offsets(call: &Call, id: &str) -> Outcome {
+    let (mut paging, group) = (call.target.paging()?, Group::load(call, id).await?);
+    let matching: Vec<_> = (group.offsets.keys())
+        .filter(|one| paging.matches(&one.topic))
+        .collect();
+    let shown = paging.select(&matching);
+    let ends = ends(call, shown.iter().copied().collect()).await?;
+    let owners: BTreeMap<_, _> = (group.described.members.iter())
+        .flat_map(|member| member.assignment.iter().map(move |one| (one, member)))
+        .collect();
+    let items = shown.iter().map(|&partition| {
+        let owner = owners.get(partition);
+        json!({
+            "topic": partition.topic,
+            "partition": partition.partition,
+            "offset": group.offsets[partition],
+            "end_offset": ends.get(partition),
+            "lag": group.lag(partition, &ends),
+            "member_id": owner.map(|member| &member.member_id),
+            "client_id": owner.map(|member| &member.client_id),
+        })
+    });
+    Ok(paging.json(items.collect(), call.warnings()))
+}
+
+pub(super) async fn delete(call: &Call, id: &str) -> Outcome {
+    call.check(Box::pin(call.admin().await?.delete_group(id)).await)?;
+    history::forget(call, "groups", id);
+    Ok(json!({}))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Reset {
+    to: Option<Value>,
+    shift: Option<i64>,
+    topic: Option<String>,
+    partitions: Option<Vec<PartitionId>>,
+    #[serde(default)]
+    dry_run: bool,
+}
+
+impl Reset {
+    fn target(&self) -> Result<OffsetTarget, ApiError> {
+        let place = match (&self.to, self.shift) {
+            (Some(Value::String(text)), None) => Place::parse(text)?,
+            (Some(other), None) => Place::parse(&other.to_string())?,
+            (None, Some(count)) => return Ok(OffsetTarget::Shift(count)),
+            _ => return Err(ApiError::invalid("a reset needs either to or shift")),
+        };
+        Ok(match place {
+            Place::Beginning => OffsetTarget::Earliest,
+            Place::End => OffsetTarget::Latest,
+            Place::Offset(offset) => OffsetTarget::Offset(offset),
+            Place::Time(time_ms) => OffsetTarget::Timestamp(time_ms),
+        })
+    }
+
+    /// Empty for all partitions that the group has committed.
+    async fn partitions(&self, call: &Call) -> Result<BTreeSet<TopicPartition>, ApiError> {
+        let topic = match (&self.topic, &self.partitions) {
+            (None, None) => return Ok(BTreeSet::new()),
+            (None, Some(_)) => return Err(ApiError::invalid("partitions needs a topic")),
+            (_, Some(indexes)) if indexes.is_empty() => {
+                return Err(ApiError::invalid("partitions must not be empty"));
+            }
+            (Some(name), _) => call.topic(name).await?,
+        };
+        let Some(indexes) = &self.partitions else {
+            return Ok(topics::partitions_of(&topic).collect());
+        };
+        let partitions = indexes.iter().map(|&index| {
+            let id = TopicPartition::new(topic.name.clone(), index);
+            match topic.partition(index) {
+                Some(_) => Ok(id),
+                None => Err(ApiError::new(404, format!("there is no partition {id}"))),
+            }
+        });
+        partitions.collect()
+    }
+}
+
+pub(super) async fn reset(call: &Call, id: &str) -> Outcome {
+    let reset: Reset = call.body()?;
+    if !reset.dry_run {
+        routes::check_writable(call)?;
+    }
+    let (target, partitions) = (reset.target()?, reset.partitions(call).await?);
+    let admin = call.admin().await?;
+    let plan = call.check(Box::pin(admin.plan_offset_reset(id, &partitions, target)).await)?;
+    if plan.changes.is_empty() {
+        return Err(ApiError::new(
+            404,
+            "the group has no committed offsets; name a topic",
+        ));
+    }
+    if !reset.dry_run {
+        if plan.active_members > 0 {
+            let message = "the group has active members; stop its consumers first";
+            return Err(ApiError::new(409, message));
+        }
+        call.check(Box::pin(admin.apply_offset_reset(&plan)).await)?;
+    }
+    let changes = plan.changes.iter().map(|change| {
+        json!({
+            "topic": change.partition.topic,
+            "partition": change.partition.partition,
+            "old_offset": change.old_offset,
+            "new_offset": change.new_offset,
+            "start_offset": change.start_offset,
+            "end_offset": change.end_offset,
+        })
+    });
+    Ok(json!({
+        "applied": !reset.dry_run,
+        "active_members": plan.active_members,
+        "changes": changes.collect::<Value>(),
+    }))
+}

@@ -1,0 +1,379 @@
+//! Reading records: browsing, filtering and following.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use futures_util::future::join_all;
+use odeon_client::{RecordView, Topic, TopicPartition};
+use odeon_gateway::{Operation, Resource};
+use odeon_model::{ErrorCode, NodeId, PartitionId};
+use odeon_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use odeon_protocol::messages::{FetchRequest, FetchResponse};
+use serde_json::{Value, json};
+
+use super::offsets::{END, Leaders, START};
+use super::target::{DEFAULT_ITEMS, MAX_ITEMS};
+use super::{ApiError, Call, MAX_FOLLOWERS, Outcome};
+
+mod batches;
+mod position;
+mod scan;
+
+pub(super) use position::Place;
+use position::{Cursor, MAX_PARTITIONS};
+use scan::{Need, Scan};
+
+/// The last version that names topics.
+const FETCH_VERSION: i16 = 12;
+/// The most that one fetch returns, unless a batch is larger.
+const FETCH_BYTES: i32 = 4 << 20;
+/// A scan makes no further fetch after this time.
+const SCAN_TIME: Duration = Duration::from_secs(3);
+const MAX_WAIT_MS: usize = 30_000;
+/// How often a request that waits checks for new records.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// What to read of a topic.
+pub(super) struct Reader<'a> {
+    call: &'a Call,
+    topic: &'a str,
+    limit: usize,
+    filter: &'a str,
+    is_committed: bool,
+}
+
+/// The records of one response.
+struct Page {
+    scan: Scan,
+    follow: Cursor,
+}
+
+pub(super) async fn list(call: &Call, topic: &str) -> Outcome {
+    read(call, topic, false, &|_, _| true).await
+}
+
+/// Reads by the request's parameters. `extend` may add to a record's JSON, and returns whether to keep it.
+pub(super) async fn read(
+    call: &Call,
+    topic: &str,
+    is_committed_by_default: bool,
+    extend: &dyn Fn(&RecordView, &mut Value) -> bool,
+) -> Outcome {
+    let target = &call.target;
+    let mut isolations = ["read_uncommitted", "read_committed"];
+    isolations.rotate_left(is_committed_by_default.into());
+    let reader = Reader {
+        limit: (target.number("limit", 1..=MAX_ITEMS)?).unwrap_or(DEFAULT_ITEMS),
+        filter: target.needle("filter")?,
+        is_committed: target.choice("isolation", &isolations)? == "read_committed",
+        ..Reader::new(call, topic)?
+    };
+    let truncate = target.number("truncate", 0..=i32::MAX as usize)?;
+    let wait_ms = target.number("wait_ms", 0..=MAX_WAIT_MS)?.unwrap_or(0);
+    let cursor = Box::pin(reader.first_cursor()).await?;
+    let wait = Duration::from_millis(wait_ms as u64);
+    let Page { scan, follow } = Box::pin(reader.wait_for_page(cursor, wait)).await?;
+    let records = scan.taken.iter().filter_map(|(partition, record)| {
+        let mut json = record_json(*partition, record, truncate.unwrap_or(usize::MAX));
+        extend(record, &mut json).then_some(json)
+    });
+    let mut page = json!({
+        "next": scan.cursor().to_string(),
+        "follow": follow.to_string(),
+        "more": scan.has_more(),
+        "scanned": scan.scanned_records,
+        "warnings": call.warnings(),
+    });
+    page["records"] = records.collect();
+    Ok(page)
+}
+
+impl<'a> Reader<'a> {
+    /// A reader of single committed records. Fails unless the caller may read the topic, even if it is empty.
+    pub(super) fn new(call: &'a Call, topic: &'a str) -> Result<Self, ApiError> {
+        if !(call.api.access).allows(&call.caller, Operation::Read, Resource::topic(topic)) {
+            let what = format!("read topic '{topic}'");
+            return Err(ApiError::of_code(what, ErrorCode::TopicAuthorizationFailed));
+        }
+        Ok(Self {
+            call,
+            topic,
+            limit: 1,
+            filter: "",
+            is_committed: true,
+        })
+    }
+
+    /// Returns the record at an offset.
+    pub(super) async fn one(
+        &self,
+        partition: PartitionId,
+        offset: i64,
+    ) -> Result<RecordView, ApiError> {
+        let cursor = Cursor {
+            is_backward: false,
+            offsets: [(partition, offset.max(0))].into(),
+        };
+        let mut page = Box::pin(self.page(&cursor)).await?;
+        let found = page.scan.taken.pop().map(|(_, record)| record);
+        found.filter(|one| one.offset == offset).ok_or_else(|| {
+            let topic = self.topic;
+            match self.call.warnings().pop() {
+                Some(warning) => ApiError::new(503, warning),
+                None => ApiError::new(
+                    404,
+                    format!("{topic}-{partition} has no record at {offset}"),
+                ),
+            }
+        })
+    }
+
+    async fn first_cursor(&self) -> Result<Cursor, ApiError> {
+        let (call, target) = (self.call, &self.call.target);
+        match (
+            target.text("cursor"),
+            target.text("from").or(target.text("partition")),
+        ) {
+            (Some(cursor), None) => return Cursor::parse(cursor),
+            (Some(_), Some(_)) => {
+                return Err(ApiError::invalid("cursor replaces from and partition"));
+            }
+            (None, _) => {}
+        }
+        let from = target
+            .text("from")
+            .filter(|from| !from.eq_ignore_ascii_case("newest"));
+        let place = from.map(Place::parse).transpose()?;
+        let topic = call.topic(self.topic).await?;
+        let partitions = match target.text("partition") {
+            Some(list) => position::parse_partitions(list)?,
+            None => {
+                if topic.partitions.len() > MAX_PARTITIONS {
+                    call.warn(format!(
+                        "only the first {MAX_PARTITIONS} partitions were read; select others with partition"
+                    ));
+                }
+                topic
+                    .partitions
+                    .iter()
+                    .take(MAX_PARTITIONS)
+                    .map(|one| one.index)
+                    .collect()
+            }
+        };
+        let everywhere = |offset| partitions.iter().map(|one| (*one, offset)).collect();
+        Ok(Cursor {
+            is_backward: place.is_none(),
+            offsets: match place {
+                None | Some(Place::End) => everywhere(END),
+                Some(Place::Beginning) => everywhere(START),
+                Some(Place::Offset(offset)) => everywhere(offset),
+                Some(Place::Time(time_ms)) => self.offsets_at(&topic, &partitions, time_ms).await?,
+            },
+        })
+    }
+
+    async fn offsets_at(
+        &self,
+        topic: &Topic,
+        partitions: &BTreeSet<PartitionId>,
+        time_ms: i64,
+    ) -> Result<BTreeMap<PartitionId, i64>, ApiError> {
+        let leaders = self.leaders(topic, partitions).await?;
+        // The ends come first, so that no record that is written in between is skipped.
+        let ends = leaders.offsets(self.call, END, self.is_committed).await;
+        let found = leaders.offsets(self.call, time_ms, self.is_committed).await;
+        let resolve = |&index| {
+            let partition = TopicPartition::new(topic.name.clone(), index);
+            match (found.get(&partition), ends.get(&partition)) {
+                (Some(&offset @ 0..), _) | (Some(_), Some(&offset)) => Ok((index, offset)),
+                _ => Err(ApiError::new(
+                    503,
+                    format!("partition {partition} is not available"),
+                )),
+            }
+        };
+        partitions.iter().map(resolve).collect()
+    }
+
+    async fn leaders(
+        &self,
+        topic: &Topic,
+        partitions: &BTreeSet<PartitionId>,
+    ) -> Result<Leaders, ApiError> {
+        let mut ids = Vec::new();
+        for &index in partitions {
+            let id = TopicPartition::new(topic.name.clone(), index);
+            match topic.partition(index) {
+                None => return Err(ApiError::new(404, format!("there is no partition {id}"))),
+                Some(one) if one.leader.is_none() => self.call.warn(format!("{id} has no leader")),
+                Some(_) => ids.push(id),
+            }
+        }
+        Ok(Leaders::of(&self.call.client().await?.cluster(), ids))
+    }
+
+    async fn wait_for_page(&self, mut cursor: Cursor, wait: Duration) -> Result<Page, ApiError> {
+        let clock = &self.call.gateway().node.clock;
+        let (deadline, mut follower) = (clock.monotonic() + wait, None);
+        loop {
+            let page = self.page(&cursor).await?;
+            let left = deadline.saturating_sub(clock.monotonic());
+            let is_idle = page.scan.taken.is_empty() && !page.scan.is_spent();
+            if cursor.is_backward || !is_idle || left.is_zero() {
+                return Ok(page);
+            }
+            if follower.is_none() {
+                follower = Some(self.call.api.followers.try_acquire().map_err(|_| {
+                    ApiError::new(
+                        429,
+                        format!("{MAX_FOLLOWERS} requests already wait for records"),
+                    )
+                })?);
+            }
+            cursor = page.scan.cursor();
+            clock.sleep(left.min(POLL_INTERVAL)).await;
+        }
+    }
+
+    async fn page(&self, cursor: &Cursor) -> Result<Page, ApiError> {
+        let (call, topic) = (self.call, self.call.topic(self.topic).await?);
+        let leaders = self
+            .leaders(&topic, &cursor.offsets.keys().copied().collect())
+            .await?;
+        let (starts, ends) = leaders.bounds(call, self.is_committed).await;
+        let bounds: BTreeMap<_, _> = (starts.iter())
+            .filter_map(|(one, start)| Some((one.partition, (*start, *ends.get(one)?))))
+            .collect();
+        let end = |index: &PartitionId| (*index, bounds.get(index).map_or(END, |bounds| bounds.1));
+        let follow = Cursor {
+            is_backward: false,
+            offsets: cursor.offsets.keys().map(end).collect(),
+        };
+        let mut scan = Scan::new(cursor, &bounds, self.limit, self.filter);
+        let mut needs = scan.advance();
+        if !needs.is_empty() {
+            let _permit = call.api.scans.acquire().await;
+            let clock = &call.gateway().node.clock;
+            let deadline = clock.monotonic() + SCAN_TIME;
+            while !needs.is_empty() && clock.monotonic() < deadline {
+                self.fetch(&topic, needs, &mut scan).await?;
+                needs = scan.advance();
+            }
+        }
+        scan.finish();
+        Ok(Page { scan, follow })
+    }
+
+    async fn fetch(
+        &self,
+        topic: &Topic,
+        needs: Vec<Need>,
+        scan: &mut Scan,
+    ) -> Result<(), ApiError> {
+        let mut by_leader: BTreeMap<NodeId, Vec<Need>> = BTreeMap::new();
+        for need in needs {
+            let leader = topic.partition(need.partition).and_then(|one| one.leader);
+            by_leader
+                .entry(leader.unwrap_or(-1))
+                .or_default()
+                .push(need);
+        }
+        let fetches = (by_leader.iter()).map(|(leader, needs)| self.fetch_from(*leader, needs));
+        for (needs, response) in by_leader.values().zip(join_all(fetches).await) {
+            let response = match response {
+                Err(error) if error.status == 429 && scan.scanned_records == 0 => {
+                    return Err(error);
+                }
+                response => self.call.optional(response),
+            };
+            let topics = response.into_iter().flat_map(|response| response.responses);
+            let mut missing: BTreeSet<_> = needs.iter().map(|need| need.partition).collect();
+            for one in topics.flat_map(|topic| topic.partitions) {
+                let index = one.partition_index;
+                let what = || format!("read {}-{index}", topic.name);
+                match ErrorCode::from_code(one.error_code) {
+                    ErrorCode::None => drop(missing.remove(&index)),
+                    code @ ErrorCode::TopicAuthorizationFailed => {
+                        return Err(ApiError::of_code(what(), code));
+                    }
+                    code => self.call.warn(ApiError::of_code(what(), code).message),
+                }
+                let aborted = one.aborted_transactions.unwrap_or_default();
+                if !scan.is_spent()
+                    && let Some(error) =
+                        scan.absorb(index, one.records.unwrap_or_default(), aborted)
+                {
+                    self.call
+                        .warn(format!("{}: skipped a batch: {error}", what()));
+                }
+                // The thread also serves health checks.
+                tokio::task::yield_now().await;
+            }
+            missing
+                .into_iter()
+                .for_each(|partition| scan.fail(partition));
+        }
+        Ok(())
+    }
+
+    async fn fetch_from(&self, leader: NodeId, needs: &[Need]) -> Result<FetchResponse, ApiError> {
+        let partitions = needs.iter().map(|need| FetchPartition {
+            partition: need.partition,
+            fetch_offset: need.offset,
+            partition_max_bytes: i32::try_from(need.max_bytes).unwrap_or(FETCH_BYTES),
+            ..Default::default()
+        });
+        let request = FetchRequest {
+            max_bytes: FETCH_BYTES,
+            isolation_level: self.is_committed.into(),
+            topics: vec![FetchTopic {
+                topic: self.topic.to_owned(),
+                partitions: partitions.collect(),
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        self.call.link.call(leader, FETCH_VERSION, &request).await
+    }
+}
+
+fn record_json(partition: PartitionId, record: &RecordView, max_bytes: usize) -> Value {
+    let data =
+        |bytes: Option<&[u8]>| bytes.map_or(Value::Null, |bytes| data_json(bytes, max_bytes));
+    let headers = record.headers.iter().map(|header| {
+        let key = String::from_utf8_lossy(&header.key[..header.key.len().min(max_bytes.max(256))]);
+        Value::from_iter([
+            ("key", key.into()),
+            ("value", data(header.value.as_deref())),
+        ])
+    });
+    Value::from_iter([
+        ("partition", Value::from(partition)),
+        ("offset", record.offset.into()),
+        ("timestamp_ms", record.timestamp.into()),
+        ("key", data(record.key.as_deref())),
+        ("value", data(record.value.as_deref())),
+        ("headers", headers.collect()),
+    ])
+}
+
+fn data_json(bytes: &[u8], max_bytes: usize) -> Value {
+    let is_binary = |one: char| one.is_control() && !matches!(one, '\t' | '\n' | '\r');
+    let content = match str::from_utf8(bytes) {
+        Ok(text) if !text.contains(is_binary) => {
+            ("text", text[..text.floor_char_boundary(max_bytes)].into())
+        }
+        _ => {
+            let shown = &bytes[..bytes.len().min(max_bytes)];
+            ("base64", Value::from(BASE64_STANDARD.encode(shown)))
+        }
+    };
+    let is_truncated = bytes.len() > max_bytes;
+    Value::from_iter([
+        content,
+        ("size", bytes.len().into()),
+        ("truncated", is_truncated.into()),
+    ])
+}

@@ -1,0 +1,323 @@
+//! Merges the records of several partitions by timestamp, forwards or backwards. Does no I/O.
+//!
+//! Each partition is a lane with a buffer of matching records. A record is taken only when every lane that has more to
+//! read has one buffered, so the caller fetches for the empty lanes and takes records in turns. A log can only be read
+//! forwards, so a backward lane reads a window of offsets before its position, and then the window before that.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use bytes::Bytes;
+use memchr::memmem::Finder;
+use odeon_model::PartitionId;
+use odeon_protocol::messages::fetch_response::AbortedTransaction;
+use odeon_records::{RecordView, RecordsError};
+
+use super::batches::{self, Batch};
+use super::position::Cursor;
+
+/// The bytes that one request examines.
+const MAX_SCANNED_BYTES: usize = 32 << 20;
+/// A response ends with the record that exceeds this.
+const MAX_RETURNED_BYTES: usize = 4 << 20;
+/// What a record or header counts as, besides its data.
+const OVERHEAD_BYTES: usize = 64;
+/// The most that one fetch returns for a partition, unless a batch is larger.
+const MAX_PARTITION_BYTES: usize = 1 << 20;
+const MIN_PARTITION_BYTES: usize = 16 << 10;
+
+#[derive(Debug)]
+struct Lane {
+    start: i64,
+    end: i64,
+    /// The boundary between what has been scanned and what has not.
+    position: i64,
+    /// When reading backwards, how many offsets the next fetch covers.
+    window: i64,
+    fetch_bytes: usize,
+    /// In the order of output.
+    buffer: VecDeque<RecordView>,
+    has_failed: bool,
+}
+
+/// A fetch that a lane needs.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Need {
+    pub(super) partition: PartitionId,
+    pub(super) offset: i64,
+    pub(super) max_bytes: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Scan {
+    is_backward: bool,
+    limit: usize,
+    /// In lower case.
+    filter: Option<Finder<'static>>,
+    lanes: BTreeMap<PartitionId, Lane>,
+    /// The cursor's offsets of partitions whose leader did not report their bounds.
+    unavailable: BTreeMap<PartitionId, i64>,
+    pub(super) taken: Vec<(PartitionId, RecordView)>,
+    taken_bytes: usize,
+    pub(super) scanned_records: u64,
+    scanned_bytes: usize,
+}
+
+impl Scan {
+    /// `bounds` has the start and end offsets of the partitions that can be read.
+    pub(super) fn new(
+        cursor: &Cursor,
+        bounds: &BTreeMap<PartitionId, (i64, i64)>,
+        limit: usize,
+        filter: &str,
+    ) -> Self {
+        let (mut lanes, mut unavailable) = (BTreeMap::new(), BTreeMap::new());
+        let count = bounds.len().max(1);
+        for (&partition, &offset) in &cursor.offsets {
+            let Some(&(start, end)) = bounds.get(&partition) else {
+                unavailable.insert(partition, offset);
+                continue;
+            };
+            let lane = Lane {
+                start,
+                end,
+                position: match offset {
+                    crate::api::offsets::END => end,
+                    offset if cursor.is_backward => offset.min(end).max(start),
+                    offset => offset.max(start),
+                },
+                window: (2 * limit / count).clamp(1, limit) as i64,
+                fetch_bytes: (MAX_PARTITION_BYTES / count).max(MIN_PARTITION_BYTES),
+                buffer: VecDeque::new(),
+                has_failed: false,
+            };
+            lanes.insert(partition, lane);
+        }
+        Self {
+            is_backward: cursor.is_backward,
+            limit,
+            filter: (!filter.is_empty())
+                .then(|| Finder::new(&filter.to_ascii_lowercase()).into_owned()),
+            lanes,
+            unavailable,
+            taken: Vec::new(),
+            taken_bytes: 0,
+            scanned_records: 0,
+            scanned_bytes: 0,
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.taken.len() >= self.limit || self.taken_bytes >= MAX_RETURNED_BYTES
+    }
+
+    /// Takes the records that are certain to come next, and returns the fetches to make. None means that it is done.
+    pub(super) fn advance(&mut self) -> Vec<Need> {
+        while !self.is_full() && !self.is_spent() {
+            let needs: Vec<_> = (self.lanes.iter())
+                .filter(|(_, lane)| lane.buffer.is_empty() && !lane.has_failed)
+                .filter(|(_, lane)| lane.has_unscanned(self.is_backward))
+                .map(|(&partition, lane)| Need {
+                    partition,
+                    offset: lane.fetch_offset(self.is_backward),
+                    max_bytes: lane.fetch_bytes,
+                })
+                .collect();
+            if !needs.is_empty() || !self.take_one() {
+                return needs;
+            }
+        }
+        Vec::new()
+    }
+
+    /// Takes what is buffered, although a lane that has not been read far enough may have records that come first.
+    pub(super) fn finish(&mut self) {
+        while !self.is_full() && self.take_one() {}
+    }
+
+    fn take_one(&mut self) -> bool {
+        let is_backward = self.is_backward;
+        let heads = self.lanes.iter_mut().filter_map(|(&partition, lane)| {
+            let time = lane.buffer.front()?.timestamp;
+            Some((if is_backward { !time } else { time }, partition, lane))
+        });
+        let first = heads.min_by_key(|(order, ..)| *order);
+        let record = first.and_then(|(_, id, lane)| Some((id, lane.buffer.pop_front()?)));
+        self.taken_bytes += record.as_ref().map_or(0, |(_, record)| weight(record));
+        record.map(|record| self.taken.push(record)).is_some()
+    }
+
+    /// Stops reading a partition. The cursor keeps its position.
+    pub(super) fn fail(&mut self, partition: PartitionId) {
+        if let Some(lane) = self.lanes.get_mut(&partition) {
+            lane.has_failed = true;
+        }
+    }
+
+    /// Takes in the response to a [`Need`]. A batch that cannot be decoded is skipped, and its error returned.
+    pub(super) fn absorb(
+        &mut self,
+        partition: PartitionId,
+        batches: Bytes,
+        aborted: Vec<AbortedTransaction>,
+    ) -> Option<RecordsError> {
+        let mut lane = self.lanes.remove(&partition)?;
+        let (batches, corruption) = batches::split(batches, aborted);
+        lane.has_failed = corruption.is_some();
+        let failure = match self.is_backward {
+            true => self.read_backward(&mut lane, &batches),
+            false => self.read_forward(&mut lane, &batches),
+        };
+        lane.fetch_bytes = (lane.fetch_bytes * 4).min(MAX_PARTITION_BYTES);
+        self.lanes.insert(partition, lane);
+        corruption.or(failure)
+    }
+
+    fn read_forward(&mut self, lane: &mut Lane, batches: &[Batch]) -> Option<RecordsError> {
+        let mut failure = None;
+        for batch in batches {
+            let offsets = lane.position..lane.end;
+            let (found, error) = self.matches_in(batch, offsets, self.limit - lane.buffer.len());
+            failure = failure.or(error);
+            lane.buffer.extend(found);
+            if let Some(last) = lane.buffer.get(self.limit - 1) {
+                lane.position = last.offset + 1;
+                break;
+            }
+            lane.position = lane.position.max(batch.offsets.end.min(lane.end));
+            if lane.position >= lane.end || self.is_spent() {
+                break;
+            }
+        }
+        failure
+    }
+
+    fn read_backward(&mut self, lane: &mut Lane, batches: &[Batch]) -> Option<RecordsError> {
+        let window = lane.fetch_offset(true)..lane.position;
+        let reached = batches.last()?.offsets.end;
+        if reached < window.end {
+            self.scanned_bytes += batches.iter().map(Batch::size_bytes).sum::<usize>();
+            if lane.fetch_bytes == MAX_PARTITION_BYTES {
+                // Half of what fits leaves room for batches of uneven size.
+                lane.window = ((reached - window.start) / 2).max(1);
+            }
+            return None;
+        }
+        let mut failure = None;
+        for batch in batches
+            .iter()
+            .rev()
+            .filter(|one| one.offsets.start < window.end)
+        {
+            let room = self.limit - lane.buffer.len();
+            let (found, error) = self.matches_in(batch, window.clone(), room);
+            failure = failure.or(error);
+            lane.buffer.extend(found.into_iter().rev());
+            let last = lane.buffer.get(self.limit - 1);
+            if last.is_some() || self.is_spent() {
+                let start = batch.offsets.start.max(window.start);
+                lane.position = last.map_or(start, |last| last.offset);
+                return failure;
+            }
+        }
+        (lane.position, lane.window) = (window.start, lane.window.saturating_mul(4));
+        failure
+    }
+
+    /// The matching records of a batch at `offsets`: the first `room`, or the last when reading backwards.
+    fn matches_in(
+        &mut self,
+        batch: &Batch,
+        offsets: Range<i64>,
+        room: usize,
+    ) -> (VecDeque<RecordView>, Option<RecordsError>) {
+        let (mut found, mut scratch, mut bytes) = (VecDeque::new(), Vec::new(), 0);
+        let decoded = batch.decode(MAX_SCANNED_BYTES, &mut |record| {
+            bytes += weight(&record);
+            let continues = record.offset + 1 < offsets.end;
+            if offsets.contains(&record.offset) {
+                self.scanned_records += 1;
+                if matches(self.filter.as_ref(), &record, &mut scratch) {
+                    found.push_back(record);
+                }
+                if found.len() > room {
+                    found.pop_front();
+                }
+            }
+            continues && (self.is_backward || found.len() < room)
+        });
+        self.scanned_bytes += bytes.max(batch.size_bytes());
+        found.iter_mut().for_each(detach);
+        (found, decoded.err())
+    }
+
+    /// Whether the scan has examined as much as it may.
+    pub(super) fn is_spent(&self) -> bool {
+        self.scanned_bytes >= MAX_SCANNED_BYTES
+    }
+
+    /// Whether any partition has records after those that were taken.
+    pub(super) fn has_more(&self) -> bool {
+        let mut lanes = self.lanes.values();
+        lanes.any(|lane| !lane.buffer.is_empty() || lane.has_unscanned(self.is_backward))
+    }
+
+    /// Where to continue after the records that were taken.
+    pub(super) fn cursor(&self) -> Cursor {
+        let mut offsets = self.unavailable.clone();
+        offsets.extend(self.lanes.iter().map(|(&partition, lane)| {
+            let head = lane.buffer.front();
+            let before_head = head.map(|head| head.offset + i64::from(self.is_backward));
+            (partition, before_head.unwrap_or(lane.position))
+        }));
+        Cursor {
+            is_backward: self.is_backward,
+            offsets,
+        }
+    }
+}
+
+impl Lane {
+    fn has_unscanned(&self, is_backward: bool) -> bool {
+        match is_backward {
+            true => self.position > self.start,
+            false => self.position < self.end,
+        }
+    }
+
+    fn fetch_offset(&self, is_backward: bool) -> i64 {
+        match is_backward {
+            true => self.position.saturating_sub(self.window).max(self.start),
+            false => self.position,
+        }
+    }
+}
+
+fn weight(record: &RecordView) -> usize {
+    record.size_bytes + OVERHEAD_BYTES * (1 + record.headers.len())
+}
+
+fn matches(filter: Option<&Finder<'_>>, record: &RecordView, scratch: &mut Vec<u8>) -> bool {
+    let Some(filter) = filter else { return true };
+    let headers = (record.headers.iter()).flat_map(|one| [Some(&one.key), one.value.as_ref()]);
+    let fields = [record.key.as_ref(), record.value.as_ref()].into_iter();
+    fields.chain(headers).flatten().any(|field| {
+        scratch.clear();
+        scratch.extend_from_slice(field);
+        scratch.make_ascii_lowercase();
+        filter.find(scratch).is_some()
+    })
+}
+
+/// Copies a record's data, so that it does not keep its batch in memory.
+fn detach(record: &mut RecordView) {
+    let headers =
+        (record.headers.iter_mut()).flat_map(|one| [Some(&mut one.key), one.value.as_mut()]);
+    let fields = [record.key.as_mut(), record.value.as_mut()].into_iter();
+    for field in fields.chain(headers).flatten() {
+        *field = Bytes::copy_from_slice(field);
+    }
+}
+
+#[cfg(test)]
+mod tests;
