@@ -105,7 +105,6 @@ impl Api {
 }
 
 /// Returns a resource, such as `/api/v1/topics?page=2`, as the sender of `request` may see it.
-#[allow(dead_code, reason = "for the pages")]
 pub(crate) async fn get(request: &HttpRequest, target: &str) -> Outcome {
     let api = Api::of(request)?;
     let identified = identify(&api, request).await?;

@@ -43,6 +43,7 @@ mod kill;
 mod link;
 mod listen;
 mod metrics;
+mod pages;
 mod server;
 mod site;
 mod starting;

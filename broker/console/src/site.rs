@@ -47,6 +47,7 @@ pub(crate) fn scope(api: Arc<Api>, is_loopback: bool) -> impl HttpServiceFactory
         .wrap(headers)
         .app_data(web::Data::from(api))
         .route("/api/{path:.*}", web::route().to(api::serve))
+        .configure(crate::pages::routes)
 }
 
 fn header(request: &RequestHead, name: impl AsHeaderName) -> Option<&str> {
