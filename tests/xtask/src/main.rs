@@ -13,6 +13,7 @@ mod compat;
 mod connect;
 mod connect_data;
 mod connectors;
+mod console;
 mod counts;
 mod crash;
 mod failover;
@@ -62,6 +63,8 @@ enum Command {
     Connect(connect::Arguments),
     /// Test the connectors against real servers, which it installs
     Connectors(connectors::Arguments),
+    /// Test the web console in headless Chromium, which it installs
+    Console(console::Arguments),
     /// Test and measure Streams with real processes
     #[command(subcommand)]
     Streams(streams::Suite),
@@ -167,6 +170,7 @@ fn main() -> ExitCode {
         Command::Acls(arguments) => acls::run(&arguments),
         Command::Connect(arguments) => connect::run(&arguments),
         Command::Connectors(arguments) => connectors::run(&arguments),
+        Command::Console(arguments) => console::run(&arguments),
         Command::Streams(suite) => streams::run(&suite),
         Command::StreamsTwin { crash } => streams::twin(crash),
         Command::Kerberos(arguments) => kerberos::run(&arguments),

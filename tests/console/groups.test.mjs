@@ -1,0 +1,72 @@
+// Groups: members, lag, and resetting offsets.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+
+import { click, fill, row, see, submit, suite } from "./support/browser.mjs";
+
+const { cluster, scenario } = await suite();
+
+await cluster.cli("topic create orders --partitions 1");
+await cluster.cli("produce orders", "record\n".repeat(100));
+await cluster.cli("consume orders --group billing --from beginning --until-end");
+
+const nextOffset = () => cluster.cli("consume orders --group billing --max 1 --format %o");
+
+scenario("the lag grows without a reload, and is drawn over time", async (page) => {
+  await page.goto("/groups");
+  await see(row(page, "billing"), "Empty");
+  await page.getByRole("link", { name: "billing" }).click();
+  await see(page, "lag 0");
+  await cluster.cli("produce orders", "record\n".repeat(25));
+  await see(page, "lag 25");
+  await page.getByRole("img", { name: "Lag over time" }).waitFor();
+  await see(page.locator(".legend"), "25");
+});
+
+scenario("a preview changes nothing, and a changed form needs a new preview", async (page) => {
+  await page.goto("/groups/billing");
+  await click(page, "Reset offsets");
+  await submit(page, "Preview", { "Move to": "The beginning" });
+  await see(page, "Records to read again: 100. Records to skip: 0.");
+  assert.equal(await nextOffset(), "100");
+  await fill(page.getByRole("dialog"), { "Move to": "An offset", Offset: "40" });
+  assert.equal(await page.getByRole("button", { name: "Apply" }).count(), 0);
+  await submit(page, "Preview");
+  await submit(page, "Apply");
+  await see(page, "lag 85");
+  assert.equal(await nextOffset(), "40");
+});
+
+scenario("offsets are shifted, and moved to a time", async (page) => {
+  await page.goto("/groups/billing");
+  for (const [values, expected] of [
+    [{ "Move to": "A time", Time: "2020-01-01T00:00" }, "lag 125"],
+    [{ "Move to": "A relative offset", "Shift by": "5", Topic: "orders", Partitions: "0" }, "lag 120"],
+  ]) {
+    await click(page, "Reset offsets");
+    await submit(page, "Preview", values);
+    await submit(page, "Apply");
+    await see(page, expected);
+  }
+});
+
+scenario("a group with a member shows it, and is neither reset nor deleted", async (page) => {
+  const consumer = cluster.background("consume orders --group billing");
+  await page.goto("/groups/billing");
+  await see(page.locator("h1"), "Stable");
+  await see(row(page, "127.0.0.1"), "orders");
+  await click(page, "Reset offsets");
+  await submit(page, "Preview");
+  await see(page, "The group has active members");
+  await submit(page, "Cancel");
+  await click(page, "Delete group");
+  await submit(page, "Delete group");
+  await see(page.getByRole("dialog").getByRole("alert"), /member|empty/i);
+
+  consumer.kill("SIGINT");
+  await once(consumer, "exit");
+  await see(page.locator("h1"), "Empty");
+  await submit(page, "Delete group");
+  await see(page, "No consumer groups yet");
+});

@@ -1,0 +1,84 @@
+// The topic list, and creating, changing and deleting a topic. The command line confirms each change.
+
+import assert from "node:assert/strict";
+
+import { click, fill, row, see, submit, suite } from "./support/browser.mjs";
+import { eventually } from "./support/cluster.mjs";
+
+const { cluster, scenario } = await suite();
+
+function described(pattern) {
+  return eventually(async () => assert.match(await cluster.cli("topic describe orders"), pattern));
+}
+
+scenario("an empty cluster says how to start", async (page) => {
+  for (const [path, text] of [
+    ["/", "The cluster is healthy"],
+    ["/topics", "No topics yet"],
+    ["/groups", "No consumer groups yet"],
+    ["/connectors", "No connectors yet"],
+    ["/users", "No users yet"],
+    ["/acls", "ACLs are not enforced"],
+    ["/topics/missing", "Not found"],
+  ]) {
+    await page.goto(path);
+    await see(page, text);
+  }
+});
+
+scenario("a topic is created after the form's error is corrected", async (page) => {
+  await page.goto("/topics");
+  await click(page, "Create topic");
+  await submit(page, "Create", { Name: "orders", Partitions: "3", Replicas: "4", Retention: "1 day" });
+  await see(page.getByRole("dialog").getByRole("alert"), /replica/i);
+  await submit(page, "Create", { Replicas: "3", "Other configs": "max.message.bytes = 500000\n" });
+  await see(page, "Created the topic orders.");
+  await see(page, "This topic has no records");
+  await described(/retention\.ms\W+86400000/);
+  await described(/max\.message\.bytes\W+500000/);
+});
+
+scenario("a config is changed and reset", async (page) => {
+  await page.goto("/topics/orders/configs?search=retention.ms");
+  await click(page, "Edit retention.ms");
+  await submit(page, "Save", { Value: "soon" });
+  await see(page.getByRole("dialog").getByRole("alert"), "soon");
+  await submit(page, "Save", { Value: "7200000" });
+  await see(row(page, "7200000"), "2 h");
+  await described(/retention\.ms\W+7200000/);
+  await click(row(page, "7200000"), "Reset");
+  await submit(page, "Reset");
+  await see(page, "604800000");
+});
+
+scenario("partitions are added, and shown in pages", async (page) => {
+  await page.goto("/topics/orders/partitions");
+  await click(page, "Add partitions");
+  await submit(page, "Add", { "New total": "52" });
+  await see(page, "Page 1 of 2");
+  await page.getByRole("link", { name: "Next" }).click();
+  await see(page, "Page 2 of 2");
+  assert.equal(await row(page, "Node").count(), 2);
+  assert.equal(await page.locator(".replica").count(), 6);
+});
+
+scenario("the list follows the search as it is typed, and shows a new topic without a reload", async (page) => {
+  await page.goto("/topics");
+  await fill(page, { "Search topics": "PAY" });
+  await see(page, "No topics match");
+  await cluster.cli("topic create payments");
+  await row(page, "payments").waitFor();
+  assert.equal(await row(page, "orders").count(), 0);
+  assert.match(page.url(), /search=PAY/);
+});
+
+scenario("a topic is deleted only after its name is typed", async (page) => {
+  await page.goto("/topics/orders");
+  await click(page, "Delete topic");
+  await submit(page, "Delete topic", { "Type the name": "order" });
+  await see(page, "Type orders to confirm.");
+  assert.match(await cluster.cli("topic list"), /orders/);
+  await submit(page, "Delete topic", { "Type the name": "orders" });
+  await see(page, "Deleted the topic orders.");
+  await eventually(async () => assert.doesNotMatch(await cluster.cli("topic list"), /orders/));
+});
