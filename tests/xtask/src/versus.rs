@@ -1,20 +1,21 @@
-//! `cargo xtask versus`: Apache Kafka and Odeon in turn on this machine, loaded by the same native
-//! client, as a table of ratios; `--gate` judges them.
+//! `cargo xtask versus`: Apache Kafka and Odeon in turn on this machine, under the same load.
 //!
-//! How it keeps from fooling itself: both run all the while and are loaded one after the other, five
-//! times, in alternating order; Kafka's compiler is warm first; the page cache grows into memory that
-//! is kept for it, so that neither pays for what the host has taken back (`memory.rs`);
-//! and what others took of the processors meanwhile stands beside the figures.
+//! By default it measures an ordinary service's load with default settings (`service.rs`). `--peak` floods few
+//! partitions with librdkafka instead (`rows.rs`), and `--gate` runs both and fails if a goal is missed.
+//!
+//! Both brokers run all the time and are loaded in alternating order, with the same congestion control
+//! (`namespace.rs`). Kafka's JIT compiler is warmed up first. For the peak loads, the page cache grows into memory that
+//! is kept for it (`memory.rs`). The CPU time that other processes took is shown beside the figures.
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::Args;
 
 use crate::compat::broker::{fresh, kafka_jars};
-use crate::compat::given_odeon;
+use crate::compat::{self, given_odeon};
 use crate::nodes::Make;
 use crate::sh::{self, Result};
 
@@ -25,12 +26,14 @@ mod gate;
 mod idle;
 mod load;
 mod memory;
+mod namespace;
 mod ops;
 pub(crate) mod profile;
 mod progress;
 mod rival;
 mod rivals;
 mod rows;
+mod service;
 mod soak;
 mod stats;
 mod table;
@@ -40,15 +43,25 @@ pub(crate) use load::PAGE_CACHE;
 use memory::WarmMemory;
 use progress::Progress;
 use rows::Row;
+use service::Service;
 pub(crate) use stats::Spread;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// Only the row of this name, or those whose names have it in them
+    /// Only the rows whose names contain this; the service load's begin with "service"
     row: Option<String>,
-    /// The rows that are judged, and the judgement; fails if one falls short
+    /// The peak loads and the start-up times instead of the service load; mostly in page-cache mode
+    #[arg(long)]
+    peak: bool,
+    /// The service load and the peak loads that have goals; fails if a goal is missed
     #[arg(long)]
     gate: bool,
+    /// Measure the profile-guided build of `cargo xtask dist` instead of `cargo build --release`
+    #[arg(long)]
+    guided: bool,
+    /// Leave Kafka out of the service load
+    #[arg(long, conflicts_with_all = ["gate", "peak"])]
+    no_kafka: bool,
     /// Our client, librdkafka and Java's client on a node of ours instead, each row in turn
     #[arg(long, conflicts_with_all = ["ops", "curves", "idle", "soak", "list"])]
     clients: bool,
@@ -67,18 +80,57 @@ pub(crate) struct Arguments {
     /// Only TLS on both brokers, with kcat as the client
     #[arg(long, conflicts_with_all = ["row", "ops", "gate", "curves", "idle", "soak", "clients", "list"])]
     tls: bool,
-    /// With --tls, also compare plaintext with this other binary of Odeon
-    #[arg(long, value_name = "BINARY", requires = "tls")]
+    /// Another binary of Odeon to compare with; in the peak loads it takes Kafka's place
+    #[arg(long, value_name = "BINARY", conflicts_with_all = ["gate", "ops", "curves", "idle", "soak", "clients"])]
     baseline: Option<PathBuf>,
     /// Name the rows instead
     #[arg(long)]
     list: bool,
-    /// How often each is measured on both
-    #[arg(long, default_value_t = 5)]
-    pairs: usize,
-    /// How long a producer is measured; a flood ends at 950 MB
-    #[arg(long, default_value_t = 1.5)]
-    seconds: f64,
+    /// How often each row is measured on each broker [default: 3 for the service load, otherwise 5]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    pairs: Option<u16>,
+    /// How long each run is measured; a peak load also ends at 950 MB [default: 4 for the service load, otherwise 1.5]
+    #[arg(long, value_parser = positive_seconds)]
+    seconds: Option<f64>,
+}
+
+fn positive_seconds(text: &str) -> std::result::Result<f64, &'static str> {
+    let seconds = text
+        .parse()
+        .ok()
+        .filter(|seconds| (0.1..=3600.0).contains(seconds));
+    seconds.ok_or("expected a number from 0.1 to 3600")
+}
+
+impl Arguments {
+    fn pairs(&self) -> usize {
+        self.pairs.map_or(5, usize::from)
+    }
+
+    fn seconds(&self) -> f64 {
+        self.seconds.unwrap_or(1.5)
+    }
+
+    /// Whether an option selects a measurement that is neither the service load nor the peak loads.
+    fn is_special(&self) -> bool {
+        self.clients || self.ops || self.curves || self.idle || self.soak.is_some()
+    }
+
+    /// The selected rows of the service load and of the peak loads.
+    fn rows(&self) -> (Vec<service::Row>, Vec<&'static Row>) {
+        let part = self.row.as_deref().unwrap_or_default();
+        let (mut service, mut peak) = (service::named(part), rows::named(part));
+        service.retain(|_| !self.peak && !self.is_special());
+        let has_peak =
+            self.peak || self.gate || self.list || self.row.is_some() || self.is_special();
+        peak.retain(|row| has_peak && (!self.gate || row.is_judged()));
+        (service, peak)
+    }
+
+    /// Whether the start-up times follow the peak loads.
+    fn has_ops(&self) -> bool {
+        self.row.is_none() && self.baseline.is_none()
+    }
 }
 
 /// What the measurements need.
@@ -88,6 +140,8 @@ struct Bench {
     load: PathBuf,
     /// Our node and command line.
     odeon: PathBuf,
+    /// Another binary of ours, which takes Kafka's place.
+    baseline: Option<PathBuf>,
     /// Apache Kafka's.
     jars: PathBuf,
     /// Where data goes, on the disk that is measured.
@@ -99,33 +153,90 @@ struct Bench {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let mut rows = rows::named(arguments.row.as_deref().unwrap_or_default());
-    rows.retain(|row| !arguments.gate || row.is_judged());
-    if rows.is_empty() && !arguments.clients {
+    let (service_rows, peak_rows) = arguments.rows();
+    if service_rows.is_empty() && peak_rows.is_empty() && !arguments.clients {
         return Err("no row has that in its name; --list names them".into());
     }
-    let (pairs, seconds) = (arguments.pairs.max(1), arguments.seconds);
+    let (pairs, seconds) = (arguments.pairs(), arguments.seconds());
     if arguments.list {
-        for row in rows {
+        service_rows
+            .iter()
+            .for_each(|row| println!("{}", row.name()));
+        for row in peak_rows {
             println!("{}: {:.1} min", row.name, row.minutes(pairs, seconds));
         }
         return Ok(());
     }
-    let odeon = given_odeon().map_or_else(dist::build, Ok)?;
+    let odeon = binary(arguments)?;
+    let baseline = arguments.baseline.as_deref().map(existing).transpose()?;
     if arguments.tls {
-        return tls::run(&odeon, arguments.baseline.as_deref(), pairs);
+        return tls::run(&odeon, baseline.as_deref(), pairs);
     }
-    let bench = prepare(odeon, pairs, seconds, minutes(arguments, &rows))?;
-    let measured = measure(arguments, &bench, &rows);
-    if measured.is_ok() {
+    // The namespace has no network, so everything is fetched and built first.
+    let has_peak = !peak_rows.is_empty() || arguments.clients;
+    let has_kafka = !arguments.no_kafka || has_peak;
+    let jars = has_kafka
+        .then(|| kafka_jars(&sh::target().join("compat")))
+        .transpose()?;
+    let program = (!service_rows.is_empty())
+        .then(service::program)
+        .transpose()?;
+    has_peak.then(load::program).transpose()?;
+    if namespace::rerun_with_reno(("ODEON_BINARY", &odeon))? {
+        return Ok(());
+    }
+    let build = if arguments.guided {
+        " (profile-guided)"
+    } else {
+        ""
+    };
+    let congestion_control = namespace::congestion_control();
+    println!(
+        "Odeon: {}{build}. Default congestion control: {congestion_control}.\n",
+        odeon.display()
+    );
+    let mut missed = 0;
+    if let Some(program) = &program {
+        let home = fresh(&std::path::absolute(sh::target().join("versus/data"))?)?;
+        let service = Service {
+            program,
+            odeon: &odeon,
+            baseline: baseline.as_deref(),
+            jars: jars.filter(|_| !arguments.no_kafka),
+            home: &home,
+            rounds: arguments.pairs.map_or(service::ROUNDS, usize::from),
+            seconds: arguments.seconds.unwrap_or(service::SECONDS),
+        };
+        missed += service.measure(&service_rows)?;
+        fs::remove_dir_all(&home)?;
+    }
+    if has_peak {
+        let mut bench = prepare(odeon, pairs, seconds, minutes(arguments, &peak_rows))?;
+        bench.baseline = baseline;
+        missed += measure(arguments, &bench, &peak_rows)?;
         fs::remove_dir_all(&bench.home)?;
     }
-    measured
+    judged(arguments, missed)
+}
+
+/// The binary to measure: the one that `ODEON_BINARY` names, or a build of this checkout.
+fn binary(arguments: &Arguments) -> Result<PathBuf> {
+    match given_odeon() {
+        Some(given) => existing(&given),
+        None if arguments.guided => dist::build(),
+        None => compat::odeon("release"),
+    }
+}
+
+/// The absolute path of a binary, since nodes start in directories of their own.
+fn existing(binary: &Path) -> Result<PathBuf> {
+    let found = binary.canonicalize();
+    found.map_err(|error| format!("{}: {error}", binary.display()).into())
 }
 
 /// How long it takes, roughly.
 fn minutes(arguments: &Arguments, rows: &[&Row]) -> f64 {
-    let pairs = arguments.pairs.max(1);
+    let pairs = arguments.pairs();
     if arguments.clients {
         return clients::minutes(pairs);
     }
@@ -138,9 +249,11 @@ fn minutes(arguments: &Arguments, rows: &[&Row]) -> f64 {
     if let Some(minutes) = arguments.soak {
         return soak::MORE_MINUTES + minutes;
     }
-    let rows = rows.iter().map(|row| row.minutes(pairs, arguments.seconds));
+    let rows = rows
+        .iter()
+        .map(|row| row.minutes(pairs, arguments.seconds()));
     let rows = if arguments.ops { 0.0 } else { rows.sum() };
-    let ops = if arguments.row.is_none() {
+    let ops = if arguments.has_ops() {
         ops::minutes(pairs, !arguments.gate)
     } else {
         0.0
@@ -148,19 +261,20 @@ fn minutes(arguments: &Arguments, rows: &[&Row]) -> f64 {
     rows + ops
 }
 
-fn measure(arguments: &Arguments, bench: &Bench, rows: &[&Row]) -> Result<()> {
+/// Measures everything but the service load, and returns how many goals are missed.
+fn measure(arguments: &Arguments, bench: &Bench, rows: &[&Row]) -> Result<usize> {
     if arguments.clients {
         let part = arguments.row.as_deref().unwrap_or_default();
-        return judged(arguments, clients::measure(bench, part)?);
+        return clients::measure(bench, part);
     }
     if arguments.curves {
-        return curves::measure(bench);
+        return curves::measure(bench).map(|()| 0);
     }
     if arguments.idle {
-        return idle::measure(bench);
+        return idle::measure(bench).map(|()| 0);
     }
     if let Some(minutes) = arguments.soak {
-        return soak::run(bench, minutes);
+        return soak::run(bench, minutes).map(|()| 0);
     }
     let mut lines = Vec::new();
     let sizes: &[usize] = if arguments.ops { &[] } else { &[1, 3] };
@@ -172,14 +286,24 @@ fn measure(arguments: &Arguments, bench: &Bench, rows: &[&Row]) -> Result<()> {
         }
     }
     if !lines.is_empty() {
-        println!("{}", table::markdown(&lines));
+        println!(
+            "Peak loads. Unless a row says \"on disk\", Odeon uses page-cache mode, which is not its default."
+        );
+        if bench.baseline.is_some() {
+            println!(
+                "The baseline is in Kafka's place.\n\n{}",
+                table::markdown(&lines)
+            );
+            return Ok(0);
+        }
+        println!("\n{}", table::markdown(&lines));
         picture(bench, "chart", &table::json(&lines))?;
     }
     let mut missed = gate::judge(&lines);
-    if arguments.row.is_none() {
+    if arguments.has_ops() {
         missed += ops::measure(bench, !arguments.gate)?;
     }
-    judged(arguments, missed)
+    Ok(missed)
 }
 
 /// What falls short is an error only where it is asked for.
@@ -214,6 +338,7 @@ fn prepare(odeon: PathBuf, pairs: usize, seconds: f64, minutes: f64) -> Result<B
     Ok(Bench {
         load: load::program()?,
         odeon,
+        baseline: None,
         jars,
         home: fresh(&home.join("data"))?,
         pairs,
@@ -226,8 +351,9 @@ fn prepare(odeon: PathBuf, pairs: usize, seconds: f64, minutes: f64) -> Result<B
 impl Bench {
     /// Kafka first: it has to get warm.
     fn makes(&self) -> [Make; 2] {
+        let kafka = Make::Kafka(self.jars.clone());
         [
-            Make::Kafka(self.jars.clone()),
+            self.baseline.clone().map_or(kafka, Make::Odeon),
             Make::Odeon(self.odeon.clone()),
         ]
     }

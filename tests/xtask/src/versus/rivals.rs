@@ -33,8 +33,10 @@ pub(crate) fn measure(bench: &Bench, nodes: usize, rows: &[&Row]) -> Result<Vec<
         ],
         lines: Vec::new(),
     };
-    bench.progress.say("warming up");
-    rivals.warm_up(rows)?;
+    if bench.baseline.is_none() {
+        bench.progress.say("warming up");
+        rivals.warm_up(rows)?;
+    }
     eprintln!("{}", table::HEAD);
     for row in rows {
         bench.progress.say(row.name);
@@ -98,6 +100,7 @@ impl Rivals<'_> {
         };
         let mut pairs: Vec<[Vec<Sample>; 2]> = Vec::new();
         let mut bare = Vec::new();
+        let has_floor = row.has_floor() && self.bench.baseline.is_none();
         for pair in 0..self.bench.pairs {
             let mut both = [Vec::new(), Vec::new()];
             // Who is first changes: what one leaves behind hits both.
@@ -105,7 +108,7 @@ impl Rivals<'_> {
                 let rival = (pair + turn) % 2;
                 both[rival] = self.both[rival].run(row, &row.load, rate, None)?;
             }
-            if row.has_floor() {
+            if has_floor {
                 let floor = load::bare(self.bench, row.load.seconds(self.bench.seconds))?;
                 bare.push([both[0][0].clone(), floor]);
             }
@@ -126,7 +129,7 @@ impl Rivals<'_> {
                 limits: row.limits.get(at).copied().unwrap_or_default(),
             });
         }
-        if row.has_floor() {
+        if has_floor {
             self.lines.push(Line {
                 name: "end to end, bare threads in place of Odeon and its clients".to_owned(),
                 nodes: row.nodes,

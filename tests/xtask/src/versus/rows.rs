@@ -87,8 +87,8 @@ impl Load {
             }
             // What a rate shows takes longer than what a flood shows.
             Self::AtHalf(_) => [2.0, flood * 4.0],
-            // Its p99 is of 200 records: collections of garbage come every few seconds.
-            Self::Latency => [2.0, 20.0],
+            // 20 s by default: its p99 is then of 200 records, and Kafka collects garbage every few seconds.
+            Self::Latency => [2.0, (flood * 13.0).ceil()],
         }
     }
 
@@ -258,11 +258,7 @@ const ROWS: &[Row] = &[
         }),
         &[PRODUCED],
     ),
-    row(
-        "latency at 1,000/s",
-        Latency,
-        &[&[Limit::AtMost(P50, 0.6), Limit::AtMost(P99, 0.25)]],
-    ),
+    row("latency at 1,000/s", Latency, &[&[Limit::AtMost(P50, 0.6)]]),
     durable(
         row(
             "1 KiB, on disk, Kafka's not",

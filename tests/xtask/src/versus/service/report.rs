@@ -1,0 +1,186 @@
+//! The tables of the service load, and whether its goals are met.
+
+use super::Row;
+use super::rows::Goal;
+use super::run::Sample;
+use crate::versus::gate::verdict;
+use crate::versus::stats::Spread;
+
+/// A broker and its settings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum System {
+    Odeon,
+    /// The binary of `--baseline`.
+    Baseline,
+    Kafka,
+    /// A topic of Odeon with Kafka's durability.
+    PageCache,
+}
+
+impl System {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Odeon => "Odeon",
+            Self::Baseline => "baseline",
+            Self::Kafka => "Kafka",
+            Self::PageCache => "Odeon, page-cache",
+        }
+    }
+
+    /// The system whose nodes it runs on.
+    pub(super) fn cluster(self) -> Self {
+        match self {
+            Self::PageCache => Self::Odeon,
+            other => other,
+        }
+    }
+}
+
+/// All runs of one row.
+#[derive(Debug)]
+pub(super) struct Measured {
+    pub(super) row: Row,
+    pub(super) samples: Vec<(System, Vec<Sample>)>,
+}
+
+type Metric = fn(&Sample) -> f64;
+
+const RATE: Metric = |sample| sample.figures.records as f64 / sample.figures.seconds;
+const P99: Metric = |sample| sample.figures.end_to_end_p99_ms;
+const CPU: Metric = |sample| sample.broker_cores * 1e6 / RATE(sample);
+const PAUSE: Metric = |sample| sample.figures.ack_max_ms;
+
+const COLUMNS: &[(&str, Metric)] = &[
+    ("Records/s", RATE),
+    ("End-to-end p50, ms", |sample| {
+        sample.figures.end_to_end_p50_ms
+    }),
+    ("End-to-end p99, ms", P99),
+    ("Ack p99, ms", |sample| sample.figures.ack_p99_ms),
+    ("Broker CPU, µs/record", CPU),
+    ("Memory, MB", |sample| sample.peak_mb),
+    ("Other load, cores", |sample| sample.other_cores),
+];
+const FAILOVER_COLUMNS: &[(&str, Metric)] = &[("Longest wait for an ack, ms", PAUSE)];
+
+impl Measured {
+    fn spread(&self, system: System, metric: Metric) -> Option<Spread> {
+        let (_, samples) = self.samples.iter().find(|(one, _)| *one == system)?;
+        Spread::of(samples.iter().map(metric))
+    }
+
+    /// Odeon's median over that of `other`.
+    fn ratio(&self, other: System, metric: Metric) -> Option<f64> {
+        Some(self.spread(System::Odeon, metric)?.median / self.spread(other, metric)?.median)
+    }
+
+    fn columns(&self) -> &'static [(&'static str, Metric)] {
+        if self.row.kills {
+            FAILOVER_COLUMNS
+        } else {
+            COLUMNS
+        }
+    }
+}
+
+/// A row's lines in its table: each system's medians, with their ranges.
+pub(super) fn lines(measured: &Measured) -> String {
+    let line = |(system, _): &(System, _)| {
+        let spreads = measured.columns().iter();
+        let spreads = spreads.filter_map(|(_, metric)| measured.spread(*system, *metric));
+        let cells: Vec<String> = spreads.map(|spread| spread.to_string()).collect();
+        format!(
+            "| {} | {} | {} |\n",
+            measured.row.load(),
+            system.name(),
+            cells.join(" | ")
+        )
+    };
+    measured.samples.iter().map(line).collect()
+}
+
+/// One Markdown table for each cluster size, and one for the failover.
+pub(super) fn tables(all: &[Measured]) -> String {
+    let table = |rows: &[Measured]| {
+        let names: Vec<&str> = rows[0].columns().iter().map(|(name, _)| *name).collect();
+        let (nodes, rule) = (rows[0].row.nodes, "--:|".repeat(names.len()));
+        let body: String = rows.iter().map(lines).collect();
+        format!(
+            "| Load (nodes: {nodes}) | Broker | {} |\n|---|---|{rule}\n{body}\n",
+            names.join(" | ")
+        )
+    };
+    let kind = |measured: &Measured| (measured.row.nodes, measured.row.kills);
+    all.chunk_by(|a, b| kind(a) == kind(b)).map(table).collect()
+}
+
+/// For each goal whose systems were measured: whether it is met, and a line that says so.
+pub(super) fn verdicts(measured: &Measured) -> Vec<(bool, String)> {
+    let judge = |goal: &Goal| {
+        let (what, figure, bound) = match *goal {
+            Goal::P99 => ("p99 over Kafka's", measured.ratio(System::Kafka, P99)?, 1.0),
+            Goal::Cpu(share) => (
+                "CPU over Kafka's",
+                measured.ratio(System::Kafka, CPU)?,
+                share,
+            ),
+            Goal::Rate => (
+                "rate over Kafka's",
+                measured.ratio(System::Kafka, RATE)?,
+                1.0,
+            ),
+            Goal::P99OfPageCache => (
+                "p99 over page-cache mode's",
+                measured.ratio(System::PageCache, P99)?,
+                2.0,
+            ),
+            Goal::Pause(ms) => (
+                "longest wait, ms",
+                measured.spread(System::Odeon, PAUSE)?.most,
+                ms,
+            ),
+        };
+        let (is_met, words) = match goal {
+            Goal::Rate => (figure >= bound, "at least"),
+            _ => (figure <= bound, "at most"),
+        };
+        Some((
+            is_met,
+            verdict(is_met, &measured.row.name(), what, figure, words, bound),
+        ))
+    };
+    measured.row.goals.iter().filter_map(judge).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::versus::service::run::Figures;
+
+    #[test]
+    fn goals_compare_medians_and_skip_systems_that_were_not_measured() {
+        let sample = |end_to_end_p99_ms, broker_cores| Sample {
+            figures: Figures {
+                records: 4_000,
+                seconds: 4.0,
+                end_to_end_p99_ms,
+                ..Figures::default()
+            },
+            broker_cores,
+            ..Sample::default()
+        };
+        let odeon = vec![sample(8.0, 0.06), sample(90.0, 0.06), sample(9.0, 0.06)];
+        let mut measured = Measured {
+            row: crate::versus::service::named("1 node, franz-go, 6 partitions")[0],
+            samples: vec![(System::Odeon, odeon)],
+        };
+        assert_eq!(verdicts(&measured), []);
+        measured
+            .samples
+            .push((System::Kafka, vec![sample(10.0, 0.1)]));
+        let [(true, p99), (false, cpu)] = &verdicts(&measured)[..] else {
+            panic!("{:?}", verdicts(&measured));
+        };
+        assert!(p99.ends_with("0.900 (at most 1)") && cpu.ends_with("0.600 (at most 0.5)"));
+    }
+}
