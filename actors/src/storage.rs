@@ -8,6 +8,7 @@
 //! Logs are scrubbed: read bit by bit, so that damage is found while other replicas can repair it.
 //! Retention and checkpoints run by Kafka's intervals, and the folders of deleted logs go when they are
 //! due. A closed segment asks for a checkpoint as soon as it is on disk: after a crash it is not read again.
+//! A task for each directory syncs the segments that its journal covers, and then retires the journal's file.
 //! What a leader must do to its log is a message to that leader; one with nothing to do gets none.
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::partition::RoutingTable;
 
+mod journals;
 mod scrubbing;
 
 use scrubbing::Scrubbing;
@@ -81,6 +83,7 @@ pub struct StorageState {
     /// Comes back when the next deleted log is due.
     returns: Option<TaskGuard<()>>,
     _timers: [TaskGuard<()>; 5],
+    _journals: Vec<TaskGuard<()>>,
 }
 
 /// How often a little is scrubbed.
@@ -225,6 +228,7 @@ impl Actor for Storage {
             sealed,
         ];
         Ok(StorageState {
+            _journals: journals::start(&arguments),
             arguments,
             scrubbing: Scrubbing::default(),
             returns: None,

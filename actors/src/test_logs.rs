@@ -20,6 +20,7 @@ pub(crate) fn manager(disk: &SimDisk, clock: &SharedClock) -> Arc<LogManager> {
         max_open_files: 100,
         recovery_threads: 1,
         sync_later_bytes: u64::MAX,
+        journal_bytes: 64 << 10,
     };
     let rng = Arc::new(Rng::from_seed(1));
     Arc::new(LogManager::open(config, Arc::new(disk.clone()), clock.clone(), rng).unwrap())

@@ -1,5 +1,5 @@
-//! File I/O shared by all logs: the cache of open files, read buffers, index and checkpoint files, and the health,
-//! free space and concurrency limits of a directory's disk.
+//! File I/O shared by all logs: the cache of open files, read buffers, index and checkpoint files, the journal, and
+//! the health, free space and concurrency limits of a directory's disk.
 
 pub(crate) mod buffers;
 pub(crate) mod checkpoints;
@@ -7,5 +7,6 @@ pub(crate) mod dir;
 pub(crate) mod disk_headroom;
 pub(crate) mod files;
 pub(crate) mod index;
+pub(crate) mod journal;
 pub(crate) mod stalls;
 pub(crate) mod topic_id;

@@ -1,8 +1,10 @@
-//! File names and file formats, which are Apache Kafka's. Each module describes the layout that it reads or writes.
+//! File names and file formats, which are Apache Kafka's except for the journal. Each module describes the layout
+//! that it reads or writes.
 
 pub(crate) mod checkpoint;
 pub(crate) mod epoch_cache;
 pub(crate) mod index_entry;
+pub(crate) mod journal;
 pub(crate) mod meta;
 pub(crate) mod names;
 pub(crate) mod producer_snapshot;

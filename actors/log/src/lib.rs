@@ -14,7 +14,7 @@
 //! | layer | contents |
 //! |---|---|
 //! | `format` | file names and file formats |
-//! | `file_io` | open files, buffers, index and checkpoint files, and the I/O state of a disk |
+//! | `file_io` | open files, buffers, index and checkpoint files, the journal, and the I/O state of a disk |
 //! | `partition` | one partition's log: append, read, recovery, retention, compaction |
 //! | `directories` | the log directories: loading, creating, moving and deleting logs |
 //! | `tools` | offline inspection of log files |
@@ -40,6 +40,7 @@ pub use directories::source::{LogSource, SourceLock, SourceReport};
 pub use error::{LogError, Result, later_if_full};
 pub use file_io::buffers::Buffer;
 pub use file_io::dir::{DirState, Lane};
+pub use file_io::journal::{CommittedEntries, JournalCommit};
 pub use file_io::stalls::Stalls;
 pub use format::epoch_cache::{EpochCache, EpochEntry};
 pub use format::meta::MetaProperties;
@@ -47,6 +48,7 @@ pub use format::producer_state::{BatchMeta, ProducerEntry, ProducerStates};
 pub use format::txn_index::AbortedTxn;
 pub use lease::Lease;
 pub use partition::compaction::{Cleaned, Cleaning, CleaningLimits, CleaningStep, Dirt};
+pub use partition::journaling::Journaled;
 pub use partition::log::{Log, LogView};
 pub use partition::one_batch::BatchPiece;
 pub use partition::part::{LogPart, PART_BYTES_MAX};

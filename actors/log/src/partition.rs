@@ -1,6 +1,7 @@
 //! One partition's log: its segments, its writer and readers, recovery, retention and compaction.
 
 pub(crate) mod compaction;
+pub(crate) mod journaling;
 pub(crate) mod last_stable_offset;
 pub(crate) mod log;
 mod log_start;

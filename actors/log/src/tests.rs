@@ -11,6 +11,7 @@ mod failed_sync;
 mod faulty;
 mod full_disk;
 mod interop;
+mod journal;
 mod many;
 mod model;
 mod moving;
@@ -66,6 +67,7 @@ fn try_manager_at(disk: SharedDisk, clock: SharedClock, dir: &Path) -> Result<Lo
         max_open_files: 100,
         recovery_threads: 2,
         sync_later_bytes: 1_000,
+        journal_bytes: 64 << 10,
     };
     LogManager::open(config, disk, clock, Arc::new(Rng::from_seed(1)))
 }

@@ -1,9 +1,10 @@
 //! How leaders and followers have their logs synced: only so many syncs run in a log directory beside
-//! each other, and what is written while one waits for its turn is covered by it.
+//! each other, and what is written while one waits for its turn is covered by it. Small appends go to the directory's
+//! journal instead, where one commit serves all logs that are waiting.
 
 use odeon_kernel::budget::Permit;
 use odeon_kernel::{Blocking, SharedClock, spawn};
-use odeon_log::{Lane, LogError, LogWriter, Retained, SyncDone};
+use odeon_log::{JournalCommit, Journaled, Lane, LogError, LogWriter, Retained, SyncDone};
 use odeon_model::Offset;
 use odeon_model::config::{Durability, TopicConfig};
 use ractor::{ActorRef, Message};
@@ -100,6 +101,16 @@ pub(super) fn begin<M>(
 where
     M: Message + From<SyncNews>,
 {
+    let actor = to.clone();
+    let on_done = move |done| drop(actor.cast(SyncNews::Done(done).into()));
+    match writer.sync_in_journal(on_done)? {
+        Journaled::No => {}
+        Journaled::Queued => return Ok(true),
+        Journaled::Commit(commit) => {
+            spawn(run_commits(commit, blocking));
+            return Ok(true);
+        }
+    }
     let slots = writer.log().directory().slots(lane).clone();
     if let Some(slot) = slots.try_acquire(1) {
         return run(writer, Turn(slot), blocking, to);
@@ -111,6 +122,15 @@ where
         let _ = to.cast(SyncNews::Turn(Turn(slot)).into());
     });
     Ok(true)
+}
+
+/// Commits a journal until no entry is waiting. The task serves all logs of the directory, so it does not end with
+/// the actor that started it.
+async fn run_commits(first: JournalCommit, blocking: Blocking) {
+    let mut next = Some(first);
+    while let Some(commit) = next {
+        next = blocking.run(move || commit.run()).await.notify();
+    }
 }
 
 /// Runs the sync whose turn it is; false if there is nothing to sync.

@@ -42,6 +42,13 @@ pub fn request_bytes(configured: i64) -> u64 {
     bytes.unwrap_or(DEFAULT_REQUEST_BYTES)
 }
 
+/// The maximum size of each log directory's journal, in bytes (`odeon.log.journal.bytes`).
+pub fn journal_bytes(statics: &ConfigMap) -> u64 {
+    let value = BrokerLayers::of_statics(statics).value("odeon.log.journal.bytes");
+    let bytes = value.and_then(|value| value.as_i64());
+    bytes.map_or(0, i64::unsigned_abs)
+}
+
 /// Returns the values in force of the settings that Odeon may not use as Kafka would.
 pub fn values_in_force(statics: &ConfigMap) -> Vec<(&'static str, String)> {
     let value = |key| BrokerLayers::of_statics(statics).value(key);

@@ -27,6 +27,9 @@ const OPEN_FILES: usize = 100_000;
 /// Disks write so much in a tenth of a second: nobody should wait for more before they are served.
 const SYNC_LATER_BYTES: u64 = 32 << 20;
 
+/// Simulations write little, and their journals must fill up too.
+const SIMULATED_JOURNAL_BYTES: u64 = 32 << 10;
+
 /// A listener and its socket.
 #[derive(Debug, Clone)]
 pub(super) struct Bound {
@@ -72,6 +75,17 @@ pub(super) async fn bind_one(name: &str, host: &str, port: u16) -> Result<Listen
         })
 }
 
+/// Returns the maximum size of each log directory's journal.
+fn journal_bytes(config: &BrokerConfig, disk: &SharedDisk, is_real: bool) -> u64 {
+    let configured = odeon_actors::settings::journal_bytes(&config.properties);
+    match (disk.needs_reserve(), is_real) {
+        // No later process reads this disk.
+        (false, _) => 0,
+        (true, true) => configured,
+        (true, false) => configured.min(SIMULATED_JOURNAL_BYTES),
+    }
+}
+
 /// Opens and loads the log directories. Blocks; `blocking` says whether threads may help.
 pub(super) fn logs(
     blocking: Blocking,
@@ -94,6 +108,7 @@ pub(super) fn logs(
             max_open_files: (descriptor_limit() / 2).min(OPEN_FILES),
             recovery_threads: if is_real { threads.unwrap_or(1) } else { 1 },
             sync_later_bytes: if is_real { SYNC_LATER_BYTES } else { 0 },
+            journal_bytes: journal_bytes(config, disk, is_real),
         },
         disk.clone(),
         clock,
@@ -112,6 +127,7 @@ pub(super) fn logs(
     tracing::info!(
         logs = loaded.loaded,
         recovered = loaded.recovered.len(),
+        journaled = loaded.journaled,
         unclean_dirs = loaded.unclean_dirs,
         "loaded the partition logs"
     );

@@ -106,6 +106,7 @@ fn open(disk: &SimDisk) -> odeon_log::Result<LogManager> {
         max_open_files: 100,
         recovery_threads: 1,
         sync_later_bytes: 1_000,
+        journal_bytes: 0,
     };
     let disk: SharedDisk = Arc::new(disk.clone());
     LogManager::open(config, disk, clock(), Arc::new(Rng::from_seed(1)))

@@ -236,3 +236,21 @@ fn a_disk_that_does_not_sync_is_found() {
 fn a_recovery_that_trusts_pages_whose_sync_failed_is_found() {
     finds(Plant::Bug(Bug::TrustedPageCache), 26);
 }
+
+#[test]
+#[ignore = "quick with optimizations only: cargo xtask sim --bugs"]
+fn a_journal_that_is_not_synced_is_found() {
+    finds(Plant::Bug(Bug::UnsyncedJournal), 0);
+}
+
+#[test]
+#[ignore = "quick with optimizations only: cargo xtask sim --bugs"]
+fn a_journal_file_that_is_reused_too_early_is_found() {
+    finds(Plant::Bug(Bug::EarlyJournalReuse), 0);
+}
+
+#[test]
+#[ignore = "quick with optimizations only: cargo xtask sim --bugs"]
+fn a_replay_past_a_truncation_is_found() {
+    finds(Plant::Bug(Bug::ReplayPastTruncation), 0);
+}

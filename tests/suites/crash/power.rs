@@ -96,6 +96,7 @@ impl Run {
             max_open_files: 20,
             recovery_threads: 1,
             sync_later_bytes: 1_000,
+            journal_bytes: 0,
         };
         let rng = Arc::new(Rng::from_seed(self.rng.next_u64()));
         LogManager::open(config, Arc::new(self.disk.clone()), self.clock.clone(), rng)

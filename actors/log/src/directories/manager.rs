@@ -36,6 +36,7 @@ mod closing;
 mod dir;
 mod failed;
 mod homes;
+mod journals;
 mod loading;
 mod losses;
 mod moving;
@@ -71,6 +72,9 @@ pub struct ManagerConfig {
     /// A log that has so much to recover is served before that is on disk; durable acknowledgements wait
     /// for it. Others are synced together before anything is served.
     pub sync_later_bytes: u64,
+    /// The maximum size of each directory's journal (`odeon.log.journal.bytes`); 0 disables it. An existing journal
+    /// is replayed in either case.
+    pub journal_bytes: u64,
 }
 
 /// The cluster that the first of the directories names which names any.
@@ -101,6 +105,7 @@ pub struct LogManager {
     defaults: LogConfig,
     recovery_threads: usize,
     sync_later_bytes: u64,
+    journal_bytes: u64,
     cluster_id: Mutex<Option<String>>,
     dirs: Vec<Dir>,
     logs: RwLock<HashMap<TopicPartition, Log>>,
@@ -164,6 +169,7 @@ impl LogManager {
             defaults: config.defaults,
             recovery_threads: config.recovery_threads,
             sync_later_bytes: config.sync_later_bytes,
+            journal_bytes: config.journal_bytes,
             cluster_id: Mutex::new(cluster_id),
             dirs,
             logs: RwLock::default(),
@@ -342,11 +348,15 @@ impl LogManager {
         Ok(log)
     }
 
-    /// Forgets what the checkpoints know of an earlier log of that name.
+    /// Forgets what the checkpoints and the journal know of an earlier log of that name.
     fn make_way(&self, dir: &Dir, partition: &TopicPartition) -> Result<()> {
         let (logs, failed) = (read(&self.logs), lock(&dir.failed));
         let is_there = |known: &_| logs.contains_key(known) || failed.contains_key(known);
-        let result = dir.state.checkpoints.make_way(partition, is_there);
+        let fenced = dir
+            .state
+            .journal
+            .fence_with(partition, |known| !is_there(known));
+        let result = fenced.and_then(|()| dir.state.checkpoints.make_way(partition, is_there));
         if let Err(error) = &result {
             dir.state.judge(error);
         }

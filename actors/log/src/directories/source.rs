@@ -8,7 +8,7 @@ use odeon_model::{LeaderEpoch, Offset, TopicPartition, Uuid};
 
 use crate::error::{At, LogError, Result};
 use crate::format::checkpoint::{self, LOG_START, RECOVERY_POINT};
-use crate::format::meta::{CLEAN_SHUTDOWN, LOCK};
+use crate::format::meta::{CLEAN_SHUTDOWN, LOCK, has_journal};
 use crate::format::names::{
     LOG, SNAPSHOT, SWAP, TXN_INDEX, parse_dir_name, parse_offset, parse_stray_dir_name,
 };
@@ -131,8 +131,18 @@ impl LogSource {
     ///
     /// # Errors
     /// `Corrupt` for anything that a killed writer cannot have left: all but an unfinished end behind
-    /// the recovery point. Also for batches older than format 2. `Io`.
+    /// the recovery point. Also for batches older than format 2. `JournalNotReplayed`; `Io`.
     pub fn check(&self, disk: &SharedDisk, progress: &mut dyn FnMut(u64)) -> Result<SourceReport> {
+        // A stray was synced when it was set aside.
+        let name = self
+            .folder
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy();
+        if parse_dir_name(&name).is_some() && has_journal(disk, self.root()) {
+            let dir = self.root().to_owned();
+            return Err(LogError::JournalNotReplayed { dir });
+        }
         let segments = segments(disk, &self.folder)?;
         let mut report = SourceReport::default();
         let mut end = segments.first().map_or(0, |(base, _)| *base);

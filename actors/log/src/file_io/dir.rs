@@ -13,6 +13,7 @@ use odeon_model::{TopicPartition, Uuid};
 use crate::error::{LogError, Result};
 use crate::file_io::checkpoints::Checkpoints;
 use crate::file_io::disk_headroom::{self, Room};
+use crate::file_io::journal::Journal;
 use crate::file_io::stalls::Stalls;
 
 /// Syncs that run on a directory beside each other: more only queue in the file system's journal.
@@ -59,6 +60,7 @@ pub struct DirState {
     stalls: Stalls,
     sealed: Signal,
     pub(crate) checkpoints: Checkpoints,
+    pub(crate) journal: Journal,
     /// The logs are being closed: no compaction replaces segments any more.
     pub(crate) swaps_are_over: Mutex<bool>,
     /// Compacted logs that closed a segment since somebody asked.
@@ -71,6 +73,7 @@ impl DirState {
         let reserve = Arc::new(SpaceReserve::new(disk.clone(), path.clone()));
         Self {
             checkpoints: Checkpoints::new(disk.clone(), path.clone(), reserve.clone()),
+            journal: Journal::new(disk.clone(), path.clone(), reserve.clone()),
             path,
             id,
             offline,
@@ -127,9 +130,15 @@ impl DirState {
         is_free(&self.prompt) && is_free(&self.behind) && is_free(&self.upkeep)
     }
 
-    /// Rings when a closed segment is on disk: a checkpoint spares the next recovery from reading it.
+    /// Notified when a closed segment is on disk or a journal file is retired: a checkpoint then shortens the next
+    /// recovery.
     pub fn sealed(&self) -> &Signal {
         &self.sealed
+    }
+
+    /// Notified when [`LogManager::retire_journal_step`](crate::LogManager::retire_journal_step) has work.
+    pub fn journal_file_closed(&self) -> &Signal {
+        &self.journal.file_closed
     }
 
     /// The logs in it.

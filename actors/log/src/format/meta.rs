@@ -1,7 +1,7 @@
 //! Whose a log directory is.
 //!
 //! ```text
-//! meta.properties      version=1
+//! meta.properties      version=1                             `1-with-journal` while the directory has a journal
 //!                      cluster.id=4L6g3nShT-eMCtK--X86sw     missing until the node has joined one
 //!                      node.id=1
 //!                      directory.id=ggqSzwxVCEP5CZ1Ldbr7wg
@@ -16,10 +16,29 @@ use odeon_model::{NodeId, Uuid};
 
 use crate::error::{At, LogError, Result};
 use crate::format::checkpoint::read_text;
+use crate::format::journal;
 
 pub(crate) const META: &str = "meta.properties";
 pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 pub(crate) const LOCK: &str = ".lock";
+
+const VERSION: &str = "1";
+/// Releases without a journal, and Apache Kafka, reject this version. They would start without the records that only
+/// the journal has.
+const VERSION_WITH_JOURNAL: &str = "1-with-journal";
+
+/// Returns whether a log directory has journal files.
+pub(crate) fn has_journal(disk: &SharedDisk, dir: &Path) -> bool {
+    let mut names = journal::FILES.iter();
+    names.any(|name| disk.exists(&dir.join(name)))
+}
+
+fn version_of(disk: &SharedDisk, dir: &Path) -> &'static str {
+    match has_journal(disk, dir) {
+        true => VERSION_WITH_JOURNAL,
+        false => VERSION,
+    }
+}
 
 /// The content of `meta.properties`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,6 +57,18 @@ impl MetaProperties {
     /// # Errors
     /// `Corrupt` if a key is missing or malformed, `WrongOwner` for an unknown version, `Io`.
     pub fn read(disk: &SharedDisk, dir: &Path) -> Result<Option<Self>> {
+        Ok(Self::read_with_version(disk, dir)?.map(|(meta, _)| meta))
+    }
+
+    /// Durably makes the file's version say whether the directory has a journal, unless it does already.
+    pub(crate) fn update_version(disk: &SharedDisk, dir: &Path) -> Result<()> {
+        match Self::read_with_version(disk, dir)? {
+            Some((meta, version)) if version != version_of(disk, dir) => meta.write(disk, dir),
+            _ => Ok(()),
+        }
+    }
+
+    fn read_with_version(disk: &SharedDisk, dir: &Path) -> Result<Option<(Self, String)>> {
         let path = dir.join(META);
         let Some(text) = read_text(disk, &path)? else {
             return Ok(None);
@@ -53,8 +84,8 @@ impl MetaProperties {
                 .map(|(_, value)| value.trim().replace('\\', ""))
         };
         let version = value("version").unwrap_or_default();
-        if version != "1" {
-            let (key, wanted) = ("version", "1".to_owned());
+        if version != VERSION && version != VERSION_WITH_JOURNAL {
+            let (key, wanted) = ("version", VERSION.to_owned());
             return Err(LogError::WrongOwner {
                 path,
                 key,
@@ -74,11 +105,12 @@ impl MetaProperties {
                 .map_err(|_| corrupt("directory.id is not a valid id"))?,
             None => Uuid::ZERO,
         };
-        Ok(Some(Self {
+        let meta = Self {
             cluster_id,
             node_id: node_id.ok_or_else(|| corrupt("node.id is missing or not a number"))?,
             directory_id,
-        }))
+        };
+        Ok(Some((meta, version)))
     }
 
     /// Writes a directory's file, durably.
@@ -90,8 +122,10 @@ impl MetaProperties {
         let cluster_id = self.cluster_id.iter();
         let cluster_id: String = cluster_id.map(|id| format!("cluster.id={id}\n")).collect();
         let text = format!(
-            "version=1\n{cluster_id}node.id={}\ndirectory.id={}\n",
-            self.node_id, self.directory_id
+            "version={}\n{cluster_id}node.id={}\ndirectory.id={}\n",
+            version_of(disk, dir),
+            self.node_id,
+            self.directory_id
         );
         disk.write_atomic(&path, text.as_bytes())
             .at("writing", &path)

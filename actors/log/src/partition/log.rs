@@ -34,6 +34,8 @@ pub struct LogView {
     pub(crate) flushed: AtomicI64,
     pub(crate) high_watermark: AtomicI64,
     pub(crate) recovery_point: AtomicI64,
+    /// The end of the last committed journal entry since the log was loaded or truncated.
+    pub(crate) journaled: AtomicI64,
     pub(crate) unstable: Unstable,
 }
 
@@ -69,7 +71,13 @@ impl LogView {
         self.unstable.first_offset()
     }
 
-    /// On disk up to here in every mode: where recovery begins.
+    /// The log survives a power loss up to here in every mode, in its segments or in the journal.
+    pub fn durable_end(&self) -> Offset {
+        let journaled = self.journaled.load(Ordering::Acquire);
+        journaled.max(self.recovery_point())
+    }
+
+    /// The segments are synced up to here: where recovery begins.
     pub fn recovery_point(&self) -> Offset {
         self.recovery_point.load(Ordering::Acquire)
     }

@@ -27,6 +27,7 @@ use crate::partition::shared::Unsynced;
 mod epochs;
 mod producers;
 mod remake;
+mod replay;
 mod rewriting;
 mod syncing;
 mod tidy;
@@ -34,6 +35,7 @@ mod tidy;
 use epochs::{load_epochs, note_epoch};
 pub(crate) use producers::{Rebuilt, rebuild_producers};
 pub(crate) use remake::remake;
+pub(crate) use replay::replay;
 use rewriting::TailRewriter;
 use tidy::{offset_of, tidy};
 

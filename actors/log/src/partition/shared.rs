@@ -17,6 +17,7 @@ use crate::format::epoch_cache::EpochCache;
 use crate::format::producer_state::{ProducerEntry, ProducerStates};
 use crate::format::txn_index::TxnStep;
 use crate::lease::Lease;
+use crate::partition::journaling::AppendCopy;
 use crate::partition::log::LogView;
 use crate::partition::positions::Positions;
 use crate::partition::preallocation::{Growth, Reserve};
@@ -110,6 +111,8 @@ pub(crate) struct Core {
     /// What the sync that runs now covers, and its ticket.
     pub(crate) syncing: Option<(u64, Unsynced)>,
     pub(crate) tickets: u64,
+    /// The latest appends in `unsynced`, for the journal.
+    pub(crate) append_copy: Option<AppendCopy>,
     pub(crate) reserve: Reserve,
     pub(crate) growth: Growth,
     pub(crate) deletions: Vec<Deletion>,
@@ -120,6 +123,15 @@ pub(crate) struct Core {
 }
 
 impl Core {
+    /// Hands all unsynced work to a new sync. Returns its ticket and the work.
+    pub(crate) fn begin_sync(&mut self) -> (u64, &Unsynced) {
+        self.append_copy = None;
+        self.tickets += 1;
+        let work = std::mem::take(&mut self.unsynced);
+        let (ticket, work) = self.syncing.insert((self.tickets, work));
+        (*ticket, work)
+    }
+
     /// Returns all that is not known to be durable, including the work of a sync in flight.
     pub(crate) fn all_unsynced(&self) -> Unsynced {
         let mut work = self.unsynced.clone();

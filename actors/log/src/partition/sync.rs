@@ -37,13 +37,36 @@ pub struct SyncJob {
     dir: Arc<DirState>,
 }
 
-/// The outcome of a [`SyncJob`], for [`LogWriter::complete_sync`].
+/// The outcome of a [`SyncJob`] or of [`LogWriter::sync_in_journal`], for [`LogWriter::complete_sync`].
 #[derive(Debug)]
 #[must_use = "the writer must hear of it"]
 pub struct SyncDone {
     ticket: u64,
     target: Offset,
-    result: Result<()>,
+    result: Result<Medium>,
+}
+
+/// Where a sync has made its appends durable.
+#[derive(Debug, Clone, Copy)]
+enum Medium {
+    Segments,
+    Journal,
+    /// The journal declined them.
+    Nowhere,
+}
+
+impl SyncDone {
+    pub(crate) fn of_journal(ticket: u64, target: Offset, is_durable: bool) -> Self {
+        let medium = match is_durable {
+            true => Medium::Journal,
+            false => Medium::Nowhere,
+        };
+        Self {
+            ticket,
+            target,
+            result: Ok(medium),
+        }
+    }
 }
 
 impl SyncJob {
@@ -63,13 +86,14 @@ impl SyncJob {
         SyncDone {
             ticket: self.ticket,
             target: self.target,
-            result,
+            result: result.map(|()| Medium::Segments),
         }
     }
 }
 
-/// Syncs `work`, after any other sync of the log. A failure, whatever its code, takes `dir` offline before the next
-/// sync starts, because that one would succeed without writing the pages.
+/// Syncs `work` and what only the journal has made durable, after any other sync of the log. A failure, whatever its
+/// code, takes `dir` offline before the next sync starts,
+/// because that one would succeed without writing the pages.
 pub(crate) fn sync_all(shared: &Shared, dir: &DirState, work: &Unsynced) -> Result<()> {
     let _one_at_a_time = lock(&shared.fsync);
     dir.check()?;
@@ -89,7 +113,9 @@ pub(crate) fn sync_all(shared: &Shared, dir: &DirState, work: &Unsynced) -> Resu
 /// Not the epochs: recovery finds those behind the recovery point in the batches, and they are
 /// written before that moves.
 fn sync_files(shared: &Shared, work: &Unsynced) -> Result<()> {
-    for segment in &work.segments {
+    let mut journaled = shared.journaled_segments();
+    journaled.retain(|one| !work.segments.iter().any(|other| Arc::ptr_eq(one, other)));
+    for segment in journaled.iter().chain(&work.segments) {
         let sync = || {
             segment
                 .log
@@ -150,16 +176,13 @@ impl LogWriter {
         if core.syncing.is_some() || core.unsynced.is_empty() {
             return Ok(None);
         }
-        let work = std::mem::take(&mut core.unsynced);
         let target = self.shared.view.log_end();
-        core.tickets += 1;
-        let ticket = core.tickets;
-        core.syncing = Some((ticket, work.clone()));
+        let (ticket, work) = core.begin_sync();
         Ok(Some(SyncJob {
             shared: self.shared.clone(),
             ticket,
             target,
-            work,
+            work: work.clone(),
             dir: self.shared.dir(),
         }))
     }
@@ -192,19 +215,27 @@ impl LogWriter {
     /// a newer writer must be made.
     pub fn complete_sync(&mut self, done: SyncDone) -> Result<Offset> {
         // The job's own error tells more than "offline", which follows from it.
-        done.result?;
+        let medium = done.result?;
         let mut core = self.core()?;
         let view = &self.shared.view;
         let is_it = |(ticket, _): &mut (u64, Unsynced)| *ticket == done.ticket;
         let Some((_, work)) = core.syncing.take_if(is_it) else {
             // Truncated meanwhile: its target is meaningless.
-            return Ok(view.recovery_point());
+            return Ok(view.durable_end());
         };
-        view.recovery_point.fetch_max(done.target, Ordering::AcqRel);
+        let reached = match medium {
+            Medium::Segments => &view.recovery_point,
+            Medium::Journal => &view.journaled,
+            Medium::Nowhere => {
+                core.unsynced.merge(work);
+                return Ok(view.durable_end());
+            }
+        };
+        reached.fetch_max(done.target, Ordering::AcqRel);
         view.flushed.fetch_max(done.target, Ordering::AcqRel);
         if !work.sealed.is_empty() {
             self.shared.dir().sealed().notify();
         }
-        Ok(view.recovery_point())
+        Ok(view.durable_end())
     }
 }

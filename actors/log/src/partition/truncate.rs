@@ -26,6 +26,7 @@ impl LogWriter {
         if offset >= self.shared.view.log_end() {
             return Ok(self.shared.view.log_end());
         }
+        self.shared.judge(self.shared.leave_journal(&mut core))?;
         if offset
             < self
                 .shared
@@ -91,6 +92,7 @@ impl LogWriter {
         // Before the end is published: whoever reads below it must find it steady.
         view.log_start.fetch_min(end, Ordering::AcqRel);
         view.durable_log_start.fetch_min(end, Ordering::AcqRel);
+        view.journaled.store(0, Ordering::Release);
         view.log_end.store(end, Ordering::Release);
         view.flushed.fetch_min(end, Ordering::AcqRel);
         view.recovery_point.fetch_min(end, Ordering::AcqRel);
@@ -151,6 +153,7 @@ impl LogWriter {
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> Result<()> {
         let mut core = self.core()?;
         self.shared.unstage(&mut core);
+        self.shared.judge(self.shared.leave_journal(&mut core))?;
         let result = self.start_anew(&mut core, offset);
         self.judge_cut(result).map(|_| ())
     }

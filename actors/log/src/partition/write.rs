@@ -177,6 +177,8 @@ impl LogWriter {
             position += header.size_bytes() as u64;
             end = header.next_offset();
         }
+        let (place, offsets) = ((active.base_offset, start), shared.view.log_end()..end);
+        shared.copy_for_journal(core, config, place, offsets, &slices);
         active.set_size(position);
         shared
             .positions

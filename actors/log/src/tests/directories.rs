@@ -52,6 +52,7 @@ impl Dirs {
             max_open_files,
             recovery_threads: 2,
             sync_later_bytes: u64::MAX,
+            journal_bytes: 64 << 10,
         };
         let disk = Arc::new(FaultyDisk {
             faults: self.faults.clone(),

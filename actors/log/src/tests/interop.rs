@@ -57,6 +57,7 @@ fn a_directory_of_apache_kafka_is_taken_over() {
             max_open_files: 100,
             recovery_threads: 2,
             sync_later_bytes: u64::MAX,
+            journal_bytes: 0,
         };
         let rng = Arc::new(Rng::from_entropy());
         let manager = LogManager::open(config, disk.clone(), clock(), rng).unwrap();

@@ -29,6 +29,7 @@ impl Two {
             max_open_files: 50,
             recovery_threads: 2,
             sync_later_bytes: 1_000,
+            journal_bytes: 64 << 10,
         };
         let rng = Arc::new(Rng::from_seed(1));
         let manager = LogManager::open(config, Arc::new(disk.clone()), clock(), rng)?;
@@ -296,5 +297,21 @@ fn a_move_whose_first_sync_lacked_descriptors_syncs_all_before_it_is_done() {
     let two = Two::on(disk).unwrap();
     let log = two.manager.get(&partition()).unwrap();
     assert_eq!(log.directory().path(), Path::new("/b"));
+    check(&log, RECORDS);
+}
+
+#[test]
+fn segments_of_a_resumed_move_are_reopened_under_the_logs_new_path() {
+    let (two, log, writer) = Two::filled();
+    two.begin();
+    two.step();
+    let Two { disk, manager } = two;
+    drop((log, writer, manager));
+    disk.kill_process();
+    let two = Two::on(disk).unwrap();
+    two.finish();
+    let log = two.manager.get(&partition()).unwrap();
+    // As the cache of open files does.
+    log.shared.segments().iter().for_each(|one| one.close());
     check(&log, RECORDS);
 }

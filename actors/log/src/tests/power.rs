@@ -309,3 +309,12 @@ fn a_lost_tail_of_a_compacted_log_is_no_gap_unless_the_log_may_be_of_apache_kafk
         assert_eq!(read_from(&log.reader(), 0), [(0, 1)]);
     }
 }
+
+#[test]
+fn a_log_directory_whose_creation_was_never_synced_survives_a_power_cut() {
+    let (disk, path) = (SimDisk::new(clock()), Path::new("/var/data"));
+    disk.create_dir_all(path).unwrap();
+    drop(manager_on(Arc::new(disk.clone()), path));
+    disk.power_cut_losing_all();
+    assert!(disk.exists(&path.join("meta.properties")));
+}

@@ -205,7 +205,7 @@ impl Following {
             leader_epoch: self.arguments.leader_epoch,
             log_start: view.durable_log_start(),
             log_end,
-            flushed: view.recovery_point().min(log_end),
+            flushed: view.durable_end().min(log_end),
             last_epoch,
             has_bytes: self.state.has_bytes(),
             heard: self.heard,

@@ -192,7 +192,7 @@ impl Actor for PartitionLeader {
         }
         let begins = Beginning {
             log_end: offsets.log_end(),
-            flushed: offsets.recovery_point(),
+            flushed: offsets.durable_end(),
             high_watermark: offsets.high_watermark(),
         };
         let decide = LeaderState::new(replicas, Rules::from(&*arguments.config), begins);

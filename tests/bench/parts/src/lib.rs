@@ -51,6 +51,7 @@ pub fn open(dir: &Path) -> LogManager {
         max_open_files: 1_000,
         recovery_threads: 2,
         sync_later_bytes: 16 << 20,
+        journal_bytes: 0,
     };
     let (disk, clock) = (Arc::new(RealDisk), Arc::new(SystemClock::default()));
     let manager = LogManager::open(config, disk, clock, Arc::new(Rng::from_seed(1)));

@@ -26,11 +26,12 @@ async fn wait_for(world: &World, condition: impl Fn() -> bool) -> bool {
 /// One sync fails, so its pages stay readable but are never written. The node exits, restarts from its page cache
 /// and continues, and then loses power.
 pub async fn failed_sync(world: &World, id: NodeId) {
-    let (op, path) = match world.rng.below(8) {
+    let (op, path) = match world.rng.below(10) {
         0 => (DiskOp::SyncDir, ""),
         1 => (DiskOp::SyncData, "index"),
         2 => (DiskOp::SyncData, ".raft"),
         3 => (DiskOp::SyncData, ""),
+        4 | 5 => (DiskOp::SyncData, "odeon-journal-"),
         _ => (DiskOp::SyncData, ".log"),
     };
     let cluster = &world.cluster;

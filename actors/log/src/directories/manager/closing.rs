@@ -75,15 +75,20 @@ impl LogManager {
     /// Directories stay locked until the manager is dropped. How many directories are clean.
     pub fn shutdown(&self, broker_epoch: i64) -> usize {
         let mut clean = 0;
-        for dir in self.directories() {
-            *lock(&dir.swaps_are_over) = true;
+        for dir in &self.dirs {
+            *lock(&dir.state.swaps_are_over) = true;
+            if let Err(error) = self.finish_replay(dir) {
+                dir.state.judge(&error);
+            }
+            // Commits and retirements rely on syncs, which are deferred from here on.
+            dir.state.journal.stop();
         }
         for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
             let outcome = self
                 .together(dir, &self.logs_in(dir), Log::close)
                 .and_then(|()| self.checkpoint_dir(dir))
                 .and_then(|()| {
-                    if !lock(&dir.failed).is_empty() {
+                    if !self.remove_journal(dir)? || !lock(&dir.failed).is_empty() {
                         return Ok(());
                     }
                     let path = dir.state.path().join(CLEAN_SHUTDOWN);

@@ -1,6 +1,6 @@
 //! One of the manager's directories: its lock, its owner and its checkpoints.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -12,6 +12,7 @@ use super::ManagerConfig;
 use crate::error::{At, LogError, Result};
 use crate::file_io::dir::DirState;
 use crate::file_io::files::remove_if_there;
+use crate::format::journal::Entry;
 use crate::format::meta::{CLEAN_SHUTDOWN, LOCK, MetaProperties};
 
 /// Why a log is not loaded.
@@ -33,6 +34,8 @@ pub(super) struct Dir {
     pub(super) previous_epoch: i64,
     /// Logs that could not be loaded. What is known of them is kept.
     pub(super) failed: Mutex<HashMap<TopicPartition, LoadFailure>>,
+    /// The journal entries of an earlier process that have not been written to their segments yet.
+    pub(super) unreplayed: Mutex<BTreeMap<TopicPartition, Vec<Entry>>>,
     #[expect(dead_code, reason = "held until the manager is dropped")]
     pub(super) lock: Option<Box<dyn DirLock>>,
     /// To sync all of it at once.
@@ -53,6 +56,7 @@ impl Dir {
             lock,
             tree,
             failed: Mutex::default(),
+            unreplayed: Mutex::default(),
         }
     }
 }
@@ -117,6 +121,13 @@ pub fn claim(
 ) -> Result<Uuid> {
     make_durably(disk, path)?;
     let found = MetaProperties::read(disk, path)?;
+    if found.is_none() {
+        // An earlier process may have ended between creating the directory and syncing its parents. They need not be
+        // readable if somebody else created it.
+        for parent in path.ancestors().skip(1) {
+            let _ = disk.sync_dir(parent);
+        }
+    }
     let mut meta = found.clone().unwrap_or(MetaProperties {
         cluster_id: None,
         node_id,

@@ -71,6 +71,7 @@ impl LogManager {
         let end = log.view().log_end();
         let correct = || {
             if lost_synced {
+                dir.state.journal.fence(partition)?;
                 checkpoints.set_one(LOST_RECORDS, partition, end)?;
             }
             if checkpoints.get(HIGH_WATERMARK, partition) > Some(end) {

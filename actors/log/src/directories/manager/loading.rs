@@ -34,6 +34,8 @@ pub struct LoadSummary {
     pub failed: Vec<(TopicPartition, LogError)>,
     /// Directories that had not been closed properly.
     pub unclean_dirs: usize,
+    /// Logs for which a journal had entries.
+    pub journaled: usize,
     /// What recovery did, for the logs where it did something.
     pub recovered: Vec<(TopicPartition, RecoveryReport)>,
 }
@@ -71,12 +73,21 @@ impl LogManager {
         summary: &mut LoadSummary,
     ) -> Result<Vec<(TopicPartition, PathBuf)>> {
         let root = dir.state.path();
+        *lock(&dir.unreplayed) = dir.state.journal.read()?;
+        summary.journaled += lock(&dir.unreplayed).len();
         self.gather.hold(dir.tree.as_deref());
         let loaded = self.load_logs(dir, summary);
         let settled = self.gather.settle(dir.tree.as_deref());
         let copies = loaded?;
         settled.at("syncing", root)?;
         self.note_losses(dir, summary)?;
+        self.finish_replay(dir)?;
+        // If the journal has to stay, its entries must not overwrite what is appended in place of lost records.
+        for (partition, _) in summary.recovered.iter().filter(|(_, log)| log.lost_synced) {
+            if self.journaled_log(&dir.state, partition).is_some() {
+                dir.state.journal.fence(partition)?;
+            }
+        }
         // Before anyone appends: no entry may claim more than was found.
         let saved = self.save_epochs_together(dir);
         match saved.and_then(|()| self.checkpoint_dir(dir)) {
@@ -167,6 +178,7 @@ impl LogManager {
         dir: &Dir,
         partition: &TopicPartition,
     ) -> Result<Option<(Log, RecoveryReport)>> {
+        let journaled_end = self.replay(dir, partition)?;
         let path = dir.state.path().join(dir_name(partition));
         let topic_id = checkpoint::read_topic_id(&self.disk, &path);
         let other = self.get(partition);
@@ -205,7 +217,7 @@ impl LogManager {
         let place = self.place(path);
         let checkpoints = &dir.state.checkpoints;
         let known = Known {
-            clean: dir.clean,
+            clean: dir.clean && journaled_end.is_none(),
             recovery_point: checkpoints.get(RECOVERY_POINT, partition),
             log_start: checkpoints.get(LOG_START, partition),
             high_watermark: checkpoints.get(HIGH_WATERMARK, partition),
@@ -216,7 +228,17 @@ impl LogManager {
         let recovered = dir
             .state
             .with_reserve(|| load(&place, &self.defaults, known))?;
-        let report = recovered.report;
+        let mut report = recovered.report;
+        if let Some(journaled_end) = journaled_end.filter(|end| *end > recovered.log_end) {
+            tracing::error!(
+                %partition,
+                end = recovered.log_end,
+                journaled_end,
+                "data loss: the log ends before its last journal entry, so records that were synced to disk \
+                 are missing"
+            );
+            report.lost_synced = true;
+        }
         let topic_id = topic_id.unwrap_or(Uuid::ZERO);
         let log = self.assemble(
             partition,

@@ -27,6 +27,7 @@ use crate::format::names::{DELETE_DIR, FUTURE_DIR, dir_name, retired_dir_name};
 use crate::lease::Lease;
 use crate::partition::log::Log;
 use crate::partition::recovery::{Known, Recovered, load};
+use crate::partition::segment::Place;
 use crate::partition::writer::LogWriter;
 
 mod copying;
@@ -110,7 +111,7 @@ impl LogManager {
             self.discard(&dir.state, path, partition);
             return Err(error);
         }
-        self.add_future(&current, dir, path, recovered)?;
+        self.add_future(&current, dir, self.place(path), recovered)?;
         self.moves.notify();
         Ok(true)
     }
@@ -278,6 +279,7 @@ impl LogManager {
         let (partition, view) = (current.partition(), current.view());
         let dir = future.log.directory();
         // What an earlier log of that name had there is nothing of this one's.
+        dir.journal.fence(partition)?;
         dir.checkpoints.lower(partition, 0)?;
         dir.checkpoints
             .set(partition, view.log_start()..view.log_end())?;
@@ -336,10 +338,12 @@ impl LogManager {
         let is_its = matches!(topic_id, Ok(Some(found)) if found == wanted);
         let is_elsewhere = !Arc::ptr_eq(&current.directory(), &dir.state);
         let is_first = !lock(&self.futures).contains_key(partition);
+        // The segments must share the log's place, or they would keep the copy's name after the move.
+        let place = self.place(path.clone());
         let resumed = match is_its && is_elsewhere && is_first {
             false => Ok(false),
-            true => load(&self.place(path.clone()), &self.defaults, Known::default())
-                .and_then(|recovered| self.add_future(&current, dir, path.clone(), recovered))
+            true => load(&place, &self.defaults, Known::default())
+                .and_then(|recovered| self.add_future(&current, dir, place, recovered))
                 .map(|()| true),
         };
         match resumed {
@@ -361,12 +365,12 @@ impl LogManager {
         &self,
         current: &Log,
         dir: &Dir,
-        path: PathBuf,
+        place: Place,
         recovered: Recovered,
     ) -> Result<()> {
         let partition = current.partition().clone();
         let config = crate::config::LogConfig::clone(&current.config());
-        let (place, topic_id) = (self.place(path), current.topic_id());
+        let topic_id = current.topic_id();
         let log = self.assemble(&partition, topic_id, place, dir, config, recovered);
         let lease = Lease {
             leader_epoch: 0,

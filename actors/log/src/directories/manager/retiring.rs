@@ -12,7 +12,7 @@ use odeon_model::TopicPartition;
 
 use super::LogManager;
 use super::dir::LoadFailure;
-use crate::error::{At, LogError, Result};
+use crate::error::{At, LogError, Result, later_if_full};
 use crate::file_io::dir::DirState;
 use crate::format::names::{DELETE_DIR, STRAY_DIR, dir_name, retired_dir_name};
 
@@ -67,6 +67,13 @@ impl LogManager {
     /// # Errors
     /// `NoSuchLog`; `Io`, which takes the directory offline.
     pub fn set_aside(&self, partition: &TopicPartition) -> Result<PathBuf> {
+        // Replay does not reach a stray, so its segments must not depend on the journal.
+        if let Some(log) = self
+            .get(partition)
+            .filter(|log| log.shared.check_usable().is_ok())
+        {
+            later_if_full(log.sync_segments(log.view().durable_end()))?;
+        }
         Ok(self.retire(partition, STRAY_DIR)?.1)
     }
 

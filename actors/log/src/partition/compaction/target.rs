@@ -152,6 +152,7 @@ impl Target {
         {
             return Ok(None);
         }
+        log.shared.leave_journal(&mut core)?;
         let delay_ms = log.config().file_delete_delay_ms.max(0).unsigned_abs();
         let due = clock.monotonic() + Duration::from_millis(delay_ms);
         self.is_in_place = true;

@@ -34,7 +34,7 @@ impl Following {
     /// Starts a sync if the topic's settings or the leader ask for one, or enough has gathered.
     pub(super) fn sync(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
         let view = self.arguments.log.view();
-        if (view.recovery_point() + 1..=view.log_end()).contains(&self.sync_to) {
+        if (view.durable_end() + 1..=view.log_end()).contains(&self.sync_to) {
             return self.start_sync(myself, Lane::Prompt);
         }
         let is_durable = self.arguments.config.durability == Durability::Fsync;

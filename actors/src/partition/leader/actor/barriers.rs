@@ -32,7 +32,7 @@ impl Leading {
 
     /// Returns whether a barrier is waiting for the leader's own disk.
     pub(super) fn barrier_needs_sync(&self) -> bool {
-        let synced = || self.arguments.log.view().recovery_point();
+        let synced = || self.arguments.log.view().durable_end();
         self.barriers
             .last()
             .is_some_and(|last| last.target > synced())
@@ -43,7 +43,7 @@ impl Leading {
         if self.barriers.is_empty() {
             return;
         }
-        let own = self.arguments.log.view().recovery_point();
+        let own = self.arguments.log.view().durable_end();
         let Some(synced) = self.decide.synced_everywhere(own) else {
             return;
         };

@@ -92,6 +92,7 @@ impl Shared {
         core.reserve = std::mem::take(&mut theirs.reserve);
         core.last_snapshot = theirs.last_snapshot;
         core.deletions.clear();
+        core.append_copy = None;
         core.touched = true;
         // A sync in progress publishes nothing of its own; one that is awaited finds something to do.
         let is_awaited = core.syncing.take().is_some() || !core.unsynced.is_empty();

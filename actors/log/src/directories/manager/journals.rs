@@ -1,0 +1,123 @@
+//! The directories' journals: replay at a start, retirement of their files, and removal at a clean shutdown.
+
+use std::sync::Arc;
+
+use odeon_kernel::locks::lock;
+use odeon_kernel::sim::{Bug, is_planted};
+use odeon_model::{Offset, TopicPartition};
+
+use super::LogManager;
+use super::dir::Dir;
+use crate::error::{LogError, Result};
+use crate::file_io::dir::DirState;
+use crate::file_io::journal::{Phase, Retirement};
+use crate::format::checkpoint::{self, RECOVERY_POINT};
+use crate::format::names::dir_name;
+use crate::partition::log::Log;
+use crate::partition::recovery::replay;
+
+impl LogManager {
+    /// Replays a partition's entries, if the journal has any. Returns the offset that its log must then reach.
+    pub(super) fn replay(&self, dir: &Dir, partition: &TopicPartition) -> Result<Option<Offset>> {
+        let Some(mut entries) = lock(&dir.unreplayed).get(partition).cloned() else {
+            return Ok(None);
+        };
+        let path = dir.state.path().join(dir_name(partition));
+        // Fences already exclude the entries of an earlier log. This covers a folder that an operator has replaced.
+        if let Ok(Some(topic_id)) = checkpoint::read_topic_id(&self.disk, &path) {
+            entries.retain(|entry| entry.topic_id == topic_id || entry.topic_id.is_zero());
+        }
+        let recovery_point = dir.state.checkpoints.get(RECOVERY_POINT, partition);
+        let place = self.place(path);
+        let write = || replay(&place, &entries, recovery_point.unwrap_or(0));
+        dir.state.with_reserve(write)?;
+        lock(&dir.unreplayed).remove(partition);
+        Ok(entries.last().map(|entry| entry.end_offset))
+    }
+
+    /// Removes the journal of an earlier process and starts a new one, unless a log still lacks the disk space for
+    /// its replay. All that was replayed must have been synced.
+    pub(super) fn finish_replay(&self, dir: &Dir) -> Result<()> {
+        let journal = &dir.state.journal;
+        let is_stopping = lock(&journal.retiring);
+        if *is_stopping || journal.phase() != Phase::Replaying {
+            return Ok(());
+        }
+        let _no_log_is_loading = lock(&self.changes);
+        let mut unreplayed = lock(&dir.unreplayed);
+        unreplayed.retain(|partition, _| lock(&dir.failed).contains_key(partition));
+        if unreplayed.is_empty() {
+            dir.state.check()?;
+            journal.remove()?;
+            journal.enable(self.journal_bytes, self.rng.next_u64() as u32);
+        }
+        Ok(())
+    }
+
+    /// Closes the active file of a directory's journal before it is full, so that the recovery points of slow logs
+    /// advance too. Call it periodically. Blocks.
+    pub fn rotate_journal(&self, state: &Arc<DirState>) {
+        if let Some(dir) = self.dirs.iter().find(|dir| Arc::ptr_eq(&dir.state, state))
+            && let Err(error) = self.finish_replay(dir)
+        {
+            state.judge(&error);
+        }
+        state.journal.close_active();
+    }
+
+    /// Takes one step towards freeing a closed file of a directory's journal: syncs one log, or retires the file.
+    /// Returns whether to call it again now. See [`DirState::journal_file_closed`]. Blocks.
+    pub fn retire_journal_step(&self, dir: &Arc<DirState>) -> bool {
+        let is_stopping = lock(&dir.journal.retiring);
+        if *is_stopping || dir.is_offline() {
+            return false;
+        }
+        let result = match dir.journal.next_retirement_step() {
+            None => return false,
+            Some(Retirement::Sync(partition, end)) => {
+                let log = self.journaled_log(dir, &partition);
+                let log = log.filter(|_| !is_planted(Bug::EarlyJournalReuse));
+                let synced = log.map_or(Ok(()), |log| log.sync_segments(end));
+                synced.map(|()| dir.journal.log_synced())
+            }
+            // A checkpoint of the new recovery points shortens the next recovery.
+            Some(Retirement::Finish) => {
+                let retired = dir.journal.retire_oldest(dir);
+                retired.map(|()| dir.sealed().notify())
+            }
+        };
+        if let Err(error) = &result {
+            // A closed log is usually being deleted, and is gone at the next attempt.
+            if !matches!(error, LogError::Closed { .. }) {
+                tracing::warn!(dir = %dir.path().display(), %error, "failed to retire a journal file");
+            }
+            dir.judge(error);
+        }
+        result.is_ok()
+    }
+
+    /// Returns a partition's log if it is still in `dir`. If not, its deletion or its move is durable.
+    pub(super) fn journaled_log(
+        &self,
+        dir: &Arc<DirState>,
+        partition: &TopicPartition,
+    ) -> Option<Log> {
+        let log = self.get(partition);
+        log.filter(|log| Arc::ptr_eq(&log.directory(), dir))
+    }
+
+    /// Removes the journal of a directory whose logs have been closed. Returns whether it is gone.
+    pub(super) fn remove_journal(&self, dir: &Dir) -> Result<bool> {
+        let journal = &dir.state.journal;
+        dir.state.check()?;
+        let is_synced = |(partition, end): &(TopicPartition, Offset)| {
+            let log = self.journaled_log(&dir.state, partition);
+            log.is_none_or(|log| log.view().recovery_point() >= *end)
+        };
+        match journal.phase() {
+            Phase::Unread => Ok(!journal.has_files()),
+            Phase::Open if journal.logs().iter().all(is_synced) => journal.remove().map(|()| true),
+            Phase::Open | Phase::Replaying => Ok(false),
+        }
+    }
+}

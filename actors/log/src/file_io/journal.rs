@@ -1,0 +1,210 @@
+//! A log directory's write-ahead journal: one fsync makes small appends to many logs durable.
+//!
+//! A log writes to its segment as usual and submits a copy of the bytes. A commit writes all submitted copies to the
+//! active journal file and syncs it. When that file is full, commits continue in the other one, the segments are
+//! synced in the background, and the full file is retired. After a crash, replay writes the copies to the segments
+//! again before recovery reads them.
+//!
+//! # Invariants
+//! 1. An entry continues what is already durable of its log, in a segment whose name is durable.
+//! 2. A file is retired only after the segments of its entries have been synced.
+//! 3. Before a log's bytes change other than by an append, and before another log takes its name, its entries are
+//!    fenced: replay then ignores them. A log that stays is synced first.
+//! 4. The journal may decline any entry. The log then syncs its segment, as it does without a journal.
+//!
+//! Locks are taken in the order `retiring`, a log's `core`, `fences`, `files`, `queue`. Only `queue` is taken on
+//! async threads, and no I/O is done under it.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use odeon_kernel::Signal;
+use odeon_kernel::disk::{SharedDisk, SpaceReserve};
+use odeon_kernel::locks::lock;
+use odeon_model::{Offset, TopicPartition};
+
+use crate::error::{LogError, Result};
+use crate::format::checkpoint::{self, Table};
+use crate::format::journal::{Entry, FENCES, Sequence};
+
+mod commit;
+mod loading;
+mod rotation;
+
+pub use commit::{CommittedEntries, JournalCommit};
+use rotation::Files;
+pub(crate) use rotation::Retirement;
+
+/// After this number of consecutive syncs by one log, the journal is bypassed: it would save no fsync.
+const LONE_SYNCS: u32 = 16;
+
+/// Receives whether an entry was committed.
+pub(crate) type OnCommit = Box<dyn FnOnce(bool) + Send>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Phase {
+    /// The directory has not been loaded.
+    #[default]
+    Unread,
+    /// The files of an earlier process are still needed. They may have entries of any partition.
+    Replaying,
+    /// Only this process has written to the files.
+    Open,
+}
+
+struct Submitted {
+    entry: Entry,
+    on_commit: OnCommit,
+}
+
+impl std::fmt::Debug for Submitted {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Submitted({})", self.entry.sequence)
+    }
+}
+
+/// The last entry of a log that is neither retired nor fenced.
+#[derive(Debug, Clone, Copy)]
+struct LastEntry {
+    sequence: Sequence,
+    end_offset: Offset,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    phase: Phase,
+    /// Whether entries are accepted.
+    is_enabled: bool,
+    submitted: Vec<Submitted>,
+    /// Whether a [`JournalCommit`] exists.
+    has_committer: bool,
+    last_sequence: Sequence,
+    /// No live file has an entry up to this one.
+    retired_through: Sequence,
+    logs: BTreeMap<TopicPartition, LastEntry>,
+    /// The log that synced last, and how many more of its syncs would use the journal.
+    last_syncer: Option<(u64, u32)>,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    disk: SharedDisk,
+    dir: PathBuf,
+    reserve: Arc<SpaceReserve>,
+    /// Whether the journal is enabled and several logs are syncing.
+    is_in_use: AtomicBool,
+    queue: Mutex<Queue>,
+    files: Mutex<Files>,
+    /// The content of the fences' file.
+    fences: Mutex<Table>,
+    /// Held during a step of a retirement. True once the directory is shutting down.
+    pub(crate) retiring: Mutex<bool>,
+    /// Notified when a file is ready to be retired.
+    pub(crate) file_closed: Signal,
+}
+
+impl Journal {
+    pub(crate) fn new(disk: SharedDisk, dir: PathBuf, reserve: Arc<SpaceReserve>) -> Self {
+        Self {
+            disk,
+            dir,
+            reserve,
+            is_in_use: AtomicBool::new(false),
+            queue: Mutex::default(),
+            files: Mutex::default(),
+            fences: Mutex::default(),
+            retiring: Mutex::default(),
+            file_closed: Signal::new(),
+        }
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        lock(&self.queue).phase
+    }
+
+    /// Returns whether logs should keep copies of their appends.
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.is_in_use.load(Ordering::Relaxed)
+    }
+
+    /// Records that the log with this id needs a sync, by either way.
+    pub(crate) fn note_sync(&self, log: u64) {
+        let mut queue = lock(&self.queue);
+        let left = match queue.last_syncer {
+            None => 0,
+            Some((last, left)) if last == log => left.saturating_sub(1),
+            Some(_) => LONE_SYNCS,
+        };
+        queue.last_syncer = Some((log, left));
+        let is_in_use = queue.is_enabled && left > 0;
+        self.is_in_use.store(is_in_use, Ordering::Relaxed);
+    }
+
+    /// Numbers an entry and queues it. Returns whether the caller must start a [`JournalCommit`].
+    pub(crate) fn submit(&self, mut entry: Entry, on_commit: OnCommit) -> bool {
+        let mut queue = lock(&self.queue);
+        queue.last_sequence += 1;
+        entry.sequence = queue.last_sequence;
+        let last = LastEntry {
+            sequence: entry.sequence,
+            end_offset: entry.end_offset,
+        };
+        queue.logs.insert(entry.partition.clone(), last);
+        queue.submitted.push(Submitted { entry, on_commit });
+        !std::mem::replace(&mut queue.has_committer, true)
+    }
+
+    /// Returns whether a replay could find entries of this partition.
+    pub(crate) fn may_have_entries(&self, partition: &TopicPartition) -> bool {
+        let queue = lock(&self.queue);
+        queue.phase == Phase::Replaying || queue.logs.contains_key(partition)
+    }
+
+    /// Returns the logs that have entries, each with the end offset of its last one.
+    pub(crate) fn logs(&self) -> Vec<(TopicPartition, Offset)> {
+        let queue = lock(&self.queue);
+        let ends = queue.logs.iter();
+        ends.map(|(partition, last)| (partition.clone(), last.end_offset))
+            .collect()
+    }
+
+    /// Durably invalidates all entries that were submitted for `partition`, including those that are still queued.
+    /// The caller prevents further entries for it until this returns. Blocks.
+    pub(crate) fn fence(&self, partition: &TopicPartition) -> Result<()> {
+        self.fence_with(partition, |_| false)
+    }
+
+    /// As [`Journal::fence`]. If that needs a write, it also fences the logs that are gone, so that one write
+    /// suffices for all partitions of a topic that is created again.
+    pub(crate) fn fence_with(
+        &self,
+        partition: &TopicPartition,
+        is_gone: impl Fn(&TopicPartition) -> bool,
+    ) -> Result<()> {
+        if !self.may_have_entries(partition) {
+            return Ok(());
+        }
+        let mut fences = lock(&self.fences);
+        let others = self.logs().into_iter().map(|(other, _)| other);
+        let mut fenced: Vec<_> = others.filter(is_gone).collect();
+        fenced.push(partition.clone());
+        let (last, retired) = {
+            let queue = lock(&self.queue);
+            (queue.last_sequence, queue.retired_through)
+        };
+        let mut table = fences.clone();
+        table.retain(|_, fence| *fence > retired);
+        table.extend(fenced.iter().map(|partition| (partition.clone(), last)));
+        let write = || checkpoint::write_offsets(&self.disk, &self.dir.join(FENCES), &table);
+        self.reserve.retry(LogError::is_out_of_room, write)?;
+        *fences = table;
+        let mut queue = lock(&self.queue);
+        for partition in &fenced {
+            queue.logs.remove(partition);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,166 @@
+//! Group commit: one write and one fsync for all submitted entries.
+
+use std::io::IoSlice;
+use std::sync::Arc;
+
+use odeon_kernel::locks::lock;
+use odeon_kernel::sim::{Bug, is_planted};
+
+use super::rotation::ActiveFile;
+use super::{Journal, Submitted};
+use crate::error::{At, Result};
+use crate::file_io::dir::DirState;
+use crate::format::journal::{FILES, HEADER_BYTES};
+
+/// A file grows by at most this number of zeros at a time. An fsync of blocks that were written before needs no
+/// commit of the file system's own journal, which halves its time.
+const GROWTH_BYTES: u64 = 256 << 10;
+
+/// The right and the duty to commit a journal's submitted entries. A journal has at most one.
+#[derive(Debug)]
+#[must_use = "entries wait until the commit has run"]
+pub struct JournalCommit {
+    /// `None` once the right has been given up.
+    dir: Option<Arc<DirState>>,
+}
+
+/// The result of a [`JournalCommit`].
+#[derive(Debug)]
+#[must_use = "the logs wait for their results"]
+pub struct CommittedEntries {
+    commit: JournalCommit,
+    entries: Vec<Submitted>,
+    /// The number of entries, from the first, that are durable. The others were declined.
+    durable: usize,
+}
+
+impl JournalCommit {
+    pub(crate) fn new(dir: Arc<DirState>) -> Self {
+        Self { dir: Some(dir) }
+    }
+
+    /// Writes and syncs the submitted entries. Those for which there is no space are declined. Any other failure
+    /// takes the directory offline. Blocks.
+    pub fn run(self) -> CommittedEntries {
+        let (mut entries, mut durable) = (Vec::new(), 0);
+        if let Some(dir) = &self.dir {
+            entries = std::mem::take(&mut lock(&dir.journal.queue).submitted);
+            durable = dir.journal.commit(dir, &entries).unwrap_or_else(|error| {
+                dir.judge(&error);
+                0
+            });
+        }
+        CommittedEntries {
+            commit: self,
+            entries,
+            durable,
+        }
+    }
+}
+
+impl Drop for JournalCommit {
+    /// Lets the next entry start a commit if this one's task was cancelled.
+    fn drop(&mut self) {
+        let Some(dir) = &self.dir else {
+            return;
+        };
+        lock(&dir.journal.queue).has_committer = false;
+        if std::thread::panicking() {
+            dir.fail("a commit of the journal panicked");
+        }
+    }
+}
+
+impl CommittedEntries {
+    /// Reports the results to the logs. Returns the next commit if more entries have been submitted. Does no I/O.
+    pub fn notify(self) -> Option<JournalCommit> {
+        let mut commit = self.commit;
+        for (index, submitted) in self.entries.into_iter().enumerate() {
+            (submitted.on_commit)(index < self.durable);
+        }
+        let dir = commit.dir.take()?;
+        let has_more = {
+            let mut queue = lock(&dir.journal.queue);
+            queue.has_committer = !queue.submitted.is_empty();
+            queue.has_committer
+        };
+        has_more.then(|| JournalCommit::new(dir))
+    }
+}
+
+impl Journal {
+    /// Returns the number of entries, from the first, that it made durable.
+    fn commit(&self, dir: &DirState, entries: &[Submitted]) -> Result<usize> {
+        let mut files = lock(&self.files);
+        dir.check()?;
+        let Some(first) = entries.first().filter(|_| lock(&self.queue).is_enabled) else {
+            return Ok(0);
+        };
+        let size_bytes: usize = entries.iter().map(|one| one.entry.size_bytes()).sum();
+        let limit = files.limit_bytes;
+        let sequence = first.entry.sequence;
+        let Some(active) = self.file_for(&mut files, sequence, size_bytes as u64)? else {
+            return Ok(0);
+        };
+        let mut buffer = Vec::with_capacity(HEADER_BYTES + size_bytes);
+        if active.position == 0 {
+            active.header.encode(&mut buffer);
+        }
+        let mut count = 0;
+        for Submitted { entry, .. } in entries {
+            if active.position + (buffer.len() + entry.size_bytes()) as u64 > limit {
+                break;
+            }
+            entry.encode(active.header.salt, &mut buffer);
+            // Also if the write fails, because some of it may reach the file.
+            active.last_sequence = entry.sequence;
+            count += 1;
+        }
+        if count > 0 {
+            self.write(dir, active, buffer, limit)?;
+        }
+        Ok(count)
+    }
+
+    fn write(
+        &self,
+        dir: &DirState,
+        active: &mut ActiveFile,
+        mut buffer: Vec<u8>,
+        limit: u64,
+    ) -> Result<()> {
+        let (slot, path) = (&mut active.slot, &self.dir);
+        let end = active.position + buffer.len() as u64;
+        let mut len = slot.len;
+        if end > len {
+            len = (end + end.min(GROWTH_BYTES)).min(limit);
+            let space = || self.disk.space_bytes(path);
+            let taken = dir.room.take(len - slot.len, space);
+            taken.at("extending the journal in", path)?;
+            buffer.resize((len - active.position) as usize, 0);
+        }
+        let slices = [IoSlice::new(&buffer)];
+        let written = slot.file.write_all_at(&slices, active.position);
+        written.at("writing the journal in", path)?;
+        slot.len = len;
+        if !is_planted(Bug::UnsyncedJournal) {
+            let synced = slot.file.sync_data();
+            self.check_synced(dir, FILES[slot.index], synced)?;
+        }
+        active.position = end;
+        Ok(())
+    }
+
+    /// Takes the directory offline after a failed fsync, whatever its code: a later one would skip the pages.
+    pub(super) fn check_synced(
+        &self,
+        dir: &DirState,
+        name: &str,
+        synced: std::io::Result<()>,
+    ) -> Result<()> {
+        synced.or_else(|error| {
+            let failed = Err(error).at("syncing", &self.dir.join(name));
+            failed.inspect_err(|error| dir.fail(&format!("fsync failed: {error}")))
+        })
+    }
+}

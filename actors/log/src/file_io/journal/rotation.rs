@@ -1,0 +1,185 @@
+//! The life of the journal's two files: free, active, closed, and free again after their retirement.
+
+use std::collections::VecDeque;
+use std::io::IoSlice;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use odeon_kernel::disk::{DiskFile, OpenMode};
+use odeon_kernel::locks::lock;
+use odeon_model::{Offset, TopicPartition};
+
+use super::Journal;
+use crate::error::{At, Result};
+use crate::file_io::dir::DirState;
+use crate::format::journal::{FILES, HEADER_BYTES, Header, Sequence};
+use crate::format::meta::MetaProperties;
+
+/// An open journal file whose name is durable.
+#[derive(Debug)]
+pub(super) struct Slot {
+    /// Its index in [`FILES`].
+    pub(super) index: usize,
+    pub(super) file: Arc<dyn DiskFile>,
+    pub(super) len: u64,
+}
+
+/// The file that commits write to.
+#[derive(Debug)]
+pub(super) struct ActiveFile {
+    pub(super) slot: Slot,
+    pub(super) header: Header,
+    /// The end of what is committed; 0 before the header is.
+    pub(super) position: u64,
+    pub(super) last_sequence: Sequence,
+}
+
+/// A file that waits for its segments to be synced.
+#[derive(Debug)]
+struct ClosedFile {
+    slot: Slot,
+    last_sequence: Sequence,
+    /// The logs that may not be synced yet, with the offsets that their segments must reach.
+    logs: Vec<(TopicPartition, Offset)>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Files {
+    /// The maximum size of each file.
+    pub(super) limit_bytes: u64,
+    /// A random number from which the salts are derived.
+    secret: u32,
+    /// The number of files that have been created.
+    created: usize,
+    free: Vec<Slot>,
+    active: Option<ActiveFile>,
+    /// Oldest first.
+    closed: VecDeque<ClosedFile>,
+}
+
+impl Files {
+    pub(super) fn new(limit_bytes: u64, secret: u32) -> Self {
+        Self {
+            limit_bytes,
+            secret,
+            ..Self::default()
+        }
+    }
+}
+
+/// The next step in retiring the oldest closed file.
+#[derive(Debug)]
+pub(crate) enum Retirement {
+    /// Sync this log up to the offset, and then call [`Journal::log_synced`].
+    Sync(TopicPartition, Offset),
+    /// Call [`Journal::retire_oldest`].
+    Finish,
+}
+
+impl Journal {
+    /// Returns the file for a commit of `size_bytes` that starts with `sequence`; `None` if both files are closed.
+    pub(super) fn file_for<'a>(
+        &self,
+        files: &'a mut Files,
+        sequence: Sequence,
+        size_bytes: u64,
+    ) -> Result<Option<&'a mut ActiveFile>> {
+        let position = files.active.as_ref().map_or(0, |active| active.position);
+        if position > 0 && position + size_bytes > files.limit_bytes {
+            self.close(files);
+        }
+        if files.active.is_none() {
+            if files.free.is_empty() && files.created < FILES.len() {
+                files.free.push(self.create(files.created)?);
+                files.created += 1;
+            }
+            let header = Header {
+                salt: files.secret.wrapping_add(sequence as u32),
+                first_sequence: sequence,
+            };
+            files.active = files.free.pop().map(|slot| ActiveFile {
+                slot,
+                header,
+                position: 0,
+                last_sequence: sequence,
+            });
+        }
+        Ok(files.active.as_mut())
+    }
+
+    fn create(&self, index: usize) -> Result<Slot> {
+        let path = self.dir.join(FILES[index]);
+        let file = self.disk.open(&path, OpenMode::Create);
+        let file = file.at("creating", &path)?;
+        MetaProperties::update_version(&self.disk, &self.dir)?;
+        self.disk.sync_dir(&self.dir).at("syncing", &self.dir)?;
+        Ok(Slot {
+            index,
+            file,
+            len: 0,
+        })
+    }
+
+    fn close(&self, files: &mut Files) {
+        if let Some(active) = files.active.take() {
+            files.closed.push_back(ClosedFile {
+                slot: active.slot,
+                last_sequence: active.last_sequence,
+                logs: self.logs(),
+            });
+            self.file_closed.notify();
+        }
+    }
+
+    /// Closes the active file before it is full, unless the other file is still being retired. Blocks.
+    pub(crate) fn close_active(&self) {
+        let mut files = lock(&self.files);
+        if files.closed.is_empty() {
+            self.close(&mut files);
+        }
+    }
+
+    /// Declines all further entries and ends retirements. Waits for a commit or a retirement step in flight.
+    pub(crate) fn stop(&self) {
+        *lock(&self.retiring) = true;
+        let _no_commit = lock(&self.files);
+        lock(&self.queue).is_enabled = false;
+        self.is_in_use.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns the next step, if a file is closed. The caller holds `retiring` until it has taken the step.
+    pub(crate) fn next_retirement_step(&self) -> Option<Retirement> {
+        let files = lock(&self.files);
+        Some(match files.closed.front()?.logs.last() {
+            Some((partition, end)) => Retirement::Sync(partition.clone(), *end),
+            None => Retirement::Finish,
+        })
+    }
+
+    /// Completes a [`Retirement::Sync`].
+    pub(crate) fn log_synced(&self) {
+        if let Some(oldest) = lock(&self.files).closed.front_mut() {
+            oldest.logs.pop();
+        }
+    }
+
+    /// Durably erases the header of the oldest closed file, and frees the file. Commits continue meanwhile. Blocks.
+    pub(crate) fn retire_oldest(&self, dir: &DirState) -> Result<()> {
+        let file_of = |oldest: &ClosedFile| (oldest.slot.file.clone(), FILES[oldest.slot.index]);
+        let Some((file, name)) = lock(&self.files).closed.front().map(file_of) else {
+            return Ok(());
+        };
+        let erased = file.write_all_at(&[IoSlice::new(&[0; HEADER_BYTES])], 0);
+        erased.at("writing", &self.dir.join(name))?;
+        self.check_synced(dir, name, file.sync_data())?;
+        let mut files = lock(&self.files);
+        if let Some(retired) = files.closed.pop_front() {
+            let mut queue = lock(&self.queue);
+            queue.retired_through = retired.last_sequence;
+            let is_live = |sequence| sequence > retired.last_sequence;
+            queue.logs.retain(|_, last| is_live(last.sequence));
+            files.free.push(retired.slot);
+        }
+        Ok(())
+    }
+}

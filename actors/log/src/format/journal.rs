@@ -1,0 +1,171 @@
+//! The files of a log directory's write-ahead journal. The format is Odeon's own; integers are big-endian.
+//!
+//! ```text
+//! odeon-journal-0, odeon-journal-1
+//!   header   "ODEONJNL"  version: u32 = 1  salt: u32  first sequence: u64  CRC-32C of these: u32
+//!            All zeros in a file that has no live entries.
+//!   entry    length of the body: u32  CRC-32C of the body, XOR the salt: u32
+//!     body   sequence: u64  topic id: [u8; 16]  partition: u32  base offset of the segment: u64
+//!            position in the segment: u32  end offset: u64  topic length: u8  topic  record batches
+//!
+//! odeon-journal-fences    an offset checkpoint; the entries of a partition up to its number are invalid
+//! ```
+//!
+//! The files are overwritten in place, so zeros, a torn entry or entries of an earlier use follow the last entry.
+//! Each use has another salt, which clients cannot know. Neither an old entry nor a record's content therefore
+//! passes as a live entry.
+
+use bytes::{Buf, BufMut, Bytes};
+use crc_fast::crc32_iscsi as crc32c;
+use odeon_model::{Offset, TopicPartition, Uuid};
+
+use crate::format::names::is_legal_topic;
+
+pub(crate) const FILES: [&str; 2] = ["odeon-journal-0", "odeon-journal-1"];
+pub(crate) const FENCES: &str = "odeon-journal-fences";
+pub(crate) const HEADER_BYTES: usize = 28;
+
+const MAGIC: &[u8; 8] = b"ODEONJNL";
+const VERSION: u32 = 1;
+const FRAME_BYTES: usize = 8;
+/// The size of a body without its topic and batches.
+const FIXED_BYTES: usize = 49;
+
+/// Numbers a journal's entries in the order of their submission, from 1.
+pub(crate) type Sequence = i64;
+
+/// The start of a file with live entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Header {
+    pub(crate) salt: u32,
+    pub(crate) first_sequence: Sequence,
+}
+
+/// Why a file's entries cannot be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NoHeader {
+    /// The file is new or retired.
+    Unused,
+    /// The header is incomplete or corrupt.
+    Invalid,
+    /// A later release wrote the file.
+    Version(u32),
+}
+
+impl Header {
+    pub(crate) fn encode(self, out: &mut Vec<u8>) {
+        let start = out.len();
+        out.put_slice(MAGIC);
+        out.put_u32(VERSION);
+        out.put_u32(self.salt);
+        out.put_i64(self.first_sequence);
+        let crc = crc32c(&out[start..]);
+        out.put_u32(crc);
+    }
+
+    /// Parses the start of a file.
+    pub(crate) fn parse(file: &[u8]) -> Result<Self, NoHeader> {
+        if file.iter().take(HEADER_BYTES).all(|byte| *byte == 0) {
+            return Err(NoHeader::Unused);
+        }
+        let header = file.get(..HEADER_BYTES).ok_or(NoHeader::Invalid)?;
+        let (checked, mut crc) = header.split_at(HEADER_BYTES - 4);
+        let fields = checked.strip_prefix(MAGIC);
+        let fields = fields.filter(|_| crc.get_u32() == crc32c(checked));
+        let mut fields = fields.ok_or(NoHeader::Invalid)?;
+        match fields.get_u32() {
+            VERSION => Ok(Self {
+                salt: fields.get_u32(),
+                first_sequence: fields.get_i64(),
+            }),
+            other => Err(NoHeader::Version(other)),
+        }
+    }
+}
+
+/// A copy of bytes that were appended to a segment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) sequence: Sequence,
+    pub(crate) partition: TopicPartition,
+    pub(crate) topic_id: Uuid,
+    /// The base offset that names the segment.
+    pub(crate) segment: Offset,
+    /// Where `batches` start in the segment.
+    pub(crate) position: u32,
+    /// The offset after the last batch.
+    pub(crate) end_offset: Offset,
+    pub(crate) batches: Bytes,
+}
+
+impl Entry {
+    /// Returns the size in a journal file.
+    pub(crate) fn size_bytes(&self) -> usize {
+        FRAME_BYTES + FIXED_BYTES + self.partition.topic.len() + self.batches.len()
+    }
+
+    /// Appends the entry to `out`. Topic names have at most 249 bytes, and entries are far smaller than 4 GiB.
+    pub(crate) fn encode(&self, salt: u32, out: &mut Vec<u8>) {
+        out.put_u32((self.size_bytes() - FRAME_BYTES) as u32);
+        out.put_u32(0);
+        let body = out.len();
+        out.put_i64(self.sequence);
+        out.put_slice(&self.topic_id.0);
+        out.put_i32(self.partition.partition);
+        out.put_i64(self.segment);
+        out.put_u32(self.position);
+        out.put_i64(self.end_offset);
+        out.put_u8(self.partition.topic.len() as u8);
+        out.put_slice(self.partition.topic.as_bytes());
+        out.put_slice(&self.batches);
+        let crc = crc32c(&out[body..]) ^ salt;
+        out[body - 4..body].copy_from_slice(&crc.to_be_bytes());
+    }
+
+    /// Takes one entry from the start of `rest`.
+    fn parse(rest: &mut Bytes, salt: u32) -> Option<Self> {
+        let length = rest.try_get_u32().ok()? as usize;
+        let crc = rest.try_get_u32().ok()?;
+        if !(FIXED_BYTES..=rest.len()).contains(&length) {
+            return None;
+        }
+        let mut body = rest.split_to(length);
+        if crc32c(&body) ^ salt != crc {
+            return None;
+        }
+        let sequence = body.get_i64();
+        let topic_id = Uuid(body.get_u128().to_be_bytes());
+        let (index, segment) = (body.get_i32(), body.get_i64());
+        let (position, end_offset) = (body.get_u32(), body.get_i64());
+        let topic_bytes = usize::from(body.get_u8());
+        let topic = std::str::from_utf8(body.get(..topic_bytes)?).ok()?;
+        if !is_legal_topic(topic) || index < 0 || !(0..end_offset).contains(&segment) {
+            return None;
+        }
+        Some(Self {
+            sequence,
+            partition: TopicPartition::new(topic, index),
+            topic_id,
+            segment,
+            position,
+            end_offset,
+            batches: body.slice(topic_bytes..),
+        })
+    }
+}
+
+/// Returns the live entries of a file that starts with `header`. They end at the first entry that is invalid or out
+/// of sequence.
+pub(crate) fn entries(header: Header, file: &Bytes) -> impl Iterator<Item = Entry> + use<> {
+    let mut rest = file.slice(HEADER_BYTES.min(file.len())..);
+    let mut next = header.first_sequence.max(1);
+    let entries = std::iter::from_fn(move || {
+        let entry = Entry::parse(&mut rest, header.salt).filter(|entry| entry.sequence >= next)?;
+        next = entry.sequence.checked_add(1)?;
+        Some(entry)
+    });
+    entries.fuse()
+}
+
+#[cfg(test)]
+mod tests;
