@@ -17,6 +17,7 @@ mod failover_metadata;
 mod idle_sessions;
 mod killed;
 mod members;
+mod metrics;
 mod moves;
 
 /// Runs a test on several threads, as nodes have them. With `RUST_LOG` set, what these say is printed.
