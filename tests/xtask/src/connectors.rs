@@ -3,7 +3,7 @@
 //! The suites are the modules of `tests/connectors`, which start and stop the servers. This installs them, builds the
 //! binary and runs the tests.
 
-mod install;
+pub(crate) mod install;
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -91,9 +91,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             .filter(|suite| !matches!(suite, Suite::Chaos | Suite::Bench))
             .collect(),
     };
-    let default = || sh::target().join("servers");
-    let servers = std::env::var_os("ODEON_SERVERS_DIR").map_or_else(default, PathBuf::from);
-    let servers = std::path::absolute(servers)?;
+    let servers = install::directory()?;
     for server in suites.iter().flat_map(|suite| suite.servers()) {
         server.install(&servers)?;
     }

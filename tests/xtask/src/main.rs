@@ -20,6 +20,7 @@ mod failover;
 mod fuzz;
 mod groups;
 mod kerberos;
+mod monitoring;
 mod nodes;
 mod package;
 mod portable;
@@ -74,6 +75,8 @@ enum Command {
         #[arg(long)]
         crash: bool,
     },
+    /// Check the metrics, alert rules and dashboard against a real Prometheus, which it installs
+    Monitoring(monitoring::Arguments),
     /// Log in with Kerberos: the Java client and librdkafka, against a KDC on the loopback interface
     Kerberos(kerberos::Arguments),
     /// Take over directories that Apache Kafka wrote, cleanly stopped and killed
@@ -173,6 +176,7 @@ fn main() -> ExitCode {
         Command::Console(arguments) => console::run(&arguments),
         Command::Streams(suite) => streams::run(&suite),
         Command::StreamsTwin { crash } => streams::twin(crash),
+        Command::Monitoring(arguments) => monitoring::run(&arguments),
         Command::Kerberos(arguments) => kerberos::run(&arguments),
         Command::Adopt => adopt::run(),
         Command::Crash { kills, seed } => crash::kills(kills, seed),

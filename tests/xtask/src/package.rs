@@ -124,6 +124,14 @@ fn stage(binary: &Path, root: &Path, prefix: &Path) -> Result<()> {
     ] {
         write(&to, &fs::read(from)?, 0o644)?;
     }
+    for file in ["alerts.yml", "dashboard.json", "prometheus.yml"] {
+        let contents = fs::read(packaging("monitoring").join(file))?;
+        write(
+            &prefix.join("share/odeon/monitoring").join(file),
+            &contents,
+            0o644,
+        )?;
+    }
     let mut copy = Command::new("cp");
     sh::run(
         copy.arg("-R")

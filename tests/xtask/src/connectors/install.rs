@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::sh::{self, Result};
@@ -11,13 +11,14 @@ use crate::sh::{self, Result};
 const INSTALLED: &str = ".installed";
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Server {
+pub(crate) enum Server {
     Postgres,
     MySql,
     MariaDb,
     Minio,
     OpenSearch,
     Mosquitto,
+    Prometheus,
     Sysbench,
     /// Not a server: it reads the S3 sink's Parquet objects.
     Pyarrow,
@@ -41,6 +42,7 @@ impl Server {
             Self::Minio => ("minio", conda_forge, "minio-server"),
             Self::OpenSearch => ("opensearch", opensearch, "opensearch=3"),
             Self::Mosquitto => ("mosquitto", conda_forge, "mosquitto=2"),
+            Self::Prometheus => ("prometheus", debian, "prometheus"),
             Self::Pyarrow => ("pyarrow", pypi, "pyarrow==21.0.0"),
             Self::MariaDb => (
                 "mariadb",
@@ -56,7 +58,7 @@ impl Server {
     }
 
     /// Installs the server below `servers`, unless it is there.
-    pub(super) fn install(self, servers: &Path) -> Result<()> {
+    pub(crate) fn install(self, servers: &Path) -> Result<()> {
         let (name, installer, packages) = self.recipe();
         let prefix = servers.join(name);
         fs::create_dir_all(servers)?;
@@ -70,6 +72,13 @@ impl Server {
         installer(&prefix, packages)?;
         Ok(fs::write(prefix.join(INSTALLED), packages)?)
     }
+}
+
+/// Where servers are installed.
+pub(crate) fn directory() -> Result<PathBuf> {
+    let default = || sh::target().join("servers");
+    let servers = std::env::var_os("ODEON_SERVERS_DIR").map_or_else(default, PathBuf::from);
+    Ok(std::path::absolute(servers)?)
 }
 
 /// The tests of root run the servers as `nobody`, who must be able to reach their files.
@@ -150,7 +159,7 @@ fn opensearch(prefix: &Path, packages: &str) -> Result<()> {
 fn debian(prefix: &Path, packages: &str) -> Result<()> {
     require(
         "apt-get",
-        "MariaDB and sysbench come from the packages of Debian 12",
+        "MariaDB, Prometheus and sysbench come from the packages of Debian 12",
     )?;
     let downloads = prefix.join("downloads");
     fs::create_dir_all(&downloads)?;
