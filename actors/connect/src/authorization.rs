@@ -194,6 +194,14 @@ impl Rights {
         self.check(Describe, Cluster, CLUSTER_NAME)
     }
 
+    pub(crate) fn check_describe_cluster_configs(&self) -> Result<(), Denied> {
+        self.check(AclOperation::DescribeConfigs, Cluster, CLUSTER_NAME)
+    }
+
+    pub(crate) fn check_alter_cluster_configs(&self) -> Result<(), Denied> {
+        self.check(AlterConfigs, Cluster, CLUSTER_NAME)
+    }
+
     /// Checks the place of a connector's offsets: a sink's group, or a source's own offsets topic.
     pub(crate) fn check_state(
         &self,

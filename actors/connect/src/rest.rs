@@ -23,6 +23,7 @@ use crate::worker::Shared;
 mod changes;
 mod credentials;
 mod details;
+mod loggers;
 mod offsets;
 mod permissions;
 mod plugins;
@@ -275,14 +276,9 @@ async fn route(worker: &Arc<Shared>, request: &Request) -> Outcome {
         ("PUT", ["connector-plugins", class, "config", "validate"]) => {
             plugins::validate(worker, class, request).await
         }
-        ("GET", ["admin", "loggers"]) => ok(json!({})),
-        ("GET", ["admin", "loggers", logger]) => {
-            Err(Response::error(404, format!("Logger {logger} not found.")))
-        }
-        ("PUT", ["admin", "loggers", _]) => Err(Response::error(
-            501,
-            "Log levels cannot be changed at run time; set RUST_LOG and restart the worker",
-        )),
+        ("GET", ["admin", "loggers"]) => loggers::get(&caller, None),
+        ("GET", ["admin", "loggers", logger]) => loggers::get(&caller, Some(logger)),
+        ("PUT", ["admin", "loggers", logger]) => loggers::put(&caller, logger, request),
         ("GET", ["odeon", "connectors", name]) => {
             permissions::check_alter(worker, &caller, name)?;
             Box::pin(details::connector(worker, name)).await

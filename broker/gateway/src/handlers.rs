@@ -138,6 +138,7 @@ mod durable;
 mod failover_hold;
 pub mod groups;
 mod identity;
+mod loggers;
 pub mod lookup;
 pub(crate) mod mutations;
 mod produce_limits;

@@ -1,7 +1,11 @@
-//! Logs: to standard error, as `RUST_LOG` says.
+//! Logs: to standard error, as `RUST_LOG` says until an operator changes the levels.
 
+use std::collections::BTreeMap;
 use std::io::IsTerminal;
+use std::sync::Mutex;
 
+use odeon_kernel::log_levels::{self, LogLevels, LoggerLevel};
+use odeon_kernel::{Clock, SystemClock, locks};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
@@ -9,11 +13,13 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use super::Failure;
 use super::printable::printable;
 
+mod levels;
+
+use levels::Levels;
+
 /// A node tells what it does; a client command only what is wrong.
 const NODE: &str = "warn,odeon=info,openraft=error";
 const CLIENT: &str = "warn";
-/// It writes the cluster's cookie at debug level, and calls every end of a link a warning.
-const NEVER: &str = "ractor_cluster=error";
 
 /// Starts logging for this process.
 pub(super) fn start(is_node: bool) -> Result<(), Failure> {
@@ -21,16 +27,61 @@ pub(super) fn start(is_node: bool) -> Result<(), Failure> {
         .ok()
         .filter(|text| !text.trim().is_empty());
     let default = if is_node { NODE } else { CLIENT };
-    let filter = filter(wanted.as_deref().unwrap_or(default))?;
-    tracing_subscriber::fmt()
+    let wanted = wanted.as_deref().unwrap_or(default);
+    let invalid = |error| Failure::usage(format!("RUST_LOG is not valid: {error}"));
+    EnvFilter::try_new(wanted).map_err(invalid)?;
+    let levels = Levels::new(wanted);
+    let filter = EnvFilter::try_new(levels.directives()).map_err(invalid)?;
+    let subscriber = tracing_subscriber::fmt()
         .fmt_fields(PrintableFields)
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         // It would panic where standard error is full or closed, and that is no reason to end.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal())
-        .init();
+        .with_filter_reloading();
+    let handle = subscriber.reload_handle();
+    subscriber.init();
+    log_levels::install(ProcessLevels {
+        levels: Mutex::new(levels),
+        apply: Box::new(move |filter| handle.reload(filter).map_err(|error| error.to_string())),
+    });
     Ok(())
+}
+
+/// Changes the filter of the running process.
+struct ProcessLevels {
+    levels: Mutex<Levels>,
+    apply: Box<dyn Fn(EnvFilter) -> Result<(), String> + Send + Sync>,
+}
+
+impl LogLevels for ProcessLevels {
+    fn levels(&self) -> BTreeMap<String, LoggerLevel> {
+        locks::lock(&self.levels).loggers()
+    }
+
+    fn change(&self, changes: &[(&str, Option<&str>)], validate_only: bool) -> Result<(), String> {
+        let mut current = locks::lock(&self.levels);
+        let (mut next, now_ms) = (current.clone(), SystemClock::new().now_ms());
+        for (logger, level) in changes {
+            next.set(logger, *level, now_ms)?;
+        }
+        if validate_only {
+            return Ok(());
+        }
+        let directives = next.directives();
+        if directives != current.directives() {
+            let filter = EnvFilter::try_new(&directives).map_err(|error| error.to_string())?;
+            // Before the change, which may silence this logger.
+            tracing::warn!(
+                filter = directives,
+                "log levels changed until the next restart"
+            );
+            (self.apply)(filter)?;
+        }
+        *current = next;
+        Ok(())
+    }
 }
 
 /// Keeps every event on one line, whatever ids its message and fields contain.
@@ -45,26 +96,5 @@ impl<'writer> FormatFields<'writer> for PrintableFields {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
         writer.write_str(&printable(&text))
-    }
-}
-
-fn filter(text: &str) -> Result<EnvFilter, Failure> {
-    let filter = EnvFilter::try_new(text)
-        .map_err(|error| Failure::usage(format!("RUST_LOG is not valid: {error}")))?;
-    let never = NEVER.parse().expect("a constant that parses");
-    Ok(filter.add_directive(never))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_cookie_is_never_logged() {
-        let shown = filter("trace").unwrap().to_string();
-        assert!(shown.contains("ractor_cluster=error"), "{shown}");
-        let shown = filter("ractor_cluster=debug,warn").unwrap().to_string();
-        assert!(!shown.contains("ractor_cluster=debug"), "{shown}");
-        assert!(filter("odeon=nonsense").is_err());
     }
 }

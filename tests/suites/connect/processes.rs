@@ -1,6 +1,6 @@
 //! The binary: nodes, `odeon connect` and `odeon connector`.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
@@ -305,4 +305,41 @@ async fn the_custom_sink_example_joins_a_stock_node_and_gets_its_tasks() {
         "--set=value.converter=StringConverter",
     ]);
     assert_eq!(worker.next_line(), "HELLO\n");
+}
+
+#[test]
+fn log_levels_are_shown_and_changed_through_the_rest_api() {
+    let dir = TempDir::new().unwrap();
+    let node = Process::start(dir.path(), NODE);
+    let address = node.address("connect").trim_start_matches("http://");
+    let send = |method: &str, route: &str, body: &str| {
+        let mut stream = std::net::TcpStream::connect(address).unwrap();
+        let headers =
+            format!("Host: {address}\r\nConnection: close\r\nContent-Type: application/json");
+        let start = format!("{method} /admin/loggers{route} HTTP/1.1");
+        write!(
+            stream,
+            "{start}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        )
+        .unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
+        (
+            head[9..12].to_owned(),
+            serde_json::from_str::<Value>(body).unwrap(),
+        )
+    };
+    let debug = r#"{"level": "DEBUG"}"#;
+    assert_eq!(
+        send("GET", "", "").1["odeon_log"],
+        json!({"level": "INFO", "last_modified": null})
+    );
+    assert_eq!(send("PUT", "/odeon_log", debug).1, json!(["odeon_log"]));
+    assert_eq!(send("GET", "/odeon_log", "").1["level"], "DEBUG");
+    assert_eq!(send("GET", "/nothing", "").0, "404");
+    assert_eq!(send("PUT", "/ractor_cluster", debug).0, "400");
+    assert_eq!(send("PUT", "/odeon?scope=cluster", debug).0, "400");
+    assert_eq!(send("PUT", "/odeon", "{}").0, "400");
 }

@@ -6,7 +6,7 @@
 //! | 3 | type and documentation |
 //! | 4 | flexible |
 //!
-//! Deviations: levels of loggers are not there, so that kind of resource is refused with INVALID_REQUEST.
+//! Deviations: loggers are named after Rust modules, not Java classes.
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
@@ -36,6 +36,8 @@ pub const VERSIONS: RangeInclusive<i16> = 1..=4;
 const MAX_RESPONSE_BYTES: usize = 128 << 20;
 /// What each config is charged even if the request's keys leave it out, which bounds the time as well.
 const RESOLVED_BYTES: usize = 32;
+/// The same for all loggers of a broker together.
+const LOGGERS_BYTES: usize = 64 << 10;
 /// How many resources are described without a permit, and between two yields to other tasks.
 const FEW_RESOURCES: usize = 100;
 const TOO_LARGE: &str = "The response is too large; describe fewer resources in one request.";
@@ -60,6 +62,13 @@ pub async fn handle(
     let (synonyms, docs) = (request.include_synonyms, request.include_documentation);
     let (mut results, mut used_bytes) = (Vec::with_capacity(request.resources.len()), 0);
     for resource in request.resources {
+        let is_logger = resource.resource_type == ConfigResourceType::BrokerLogger.code();
+        if is_logger && used_bytes < MAX_RESPONSE_BYTES {
+            let result = super::loggers::describe(context, resource);
+            used_bytes += LOGGERS_BYTES + result.configs.iter().map(memory_bytes).sum::<usize>();
+            results.push(result);
+            continue;
+        }
         let described = match used_bytes < MAX_RESPONSE_BYTES {
             true => describe(context, &image, &resource),
             false => Err((ErrorCode::InvalidRequest, TOO_LARGE.to_owned())),

@@ -5,7 +5,7 @@
 //! | 0 | the oldest served (KIP-339) |
 //! | 1 | flexible |
 //!
-//! Deviations: none known.
+//! Deviations: deleting a log level restores the level at startup, also for the root logger.
 
 use std::ops::RangeInclusive;
 

@@ -5,7 +5,7 @@
 //! | 0 | the oldest served: subscriptions for client metrics (KIP-1000) |
 //! | 1 | all kinds of resources (KIP-1142) |
 //!
-//! Deviations: levels of loggers are not there, so no broker is named for them.
+//! Deviations: none known.
 
 use std::ops::RangeInclusive;
 
@@ -69,11 +69,10 @@ pub async fn handle(
 fn names(image: &MetadataImage, kind: ConfigResourceType) -> Vec<String> {
     match kind {
         ConfigResourceType::Topic => image.topics().map(|topic| topic.name.to_string()).collect(),
-        ConfigResourceType::Broker => {
+        ConfigResourceType::Broker | ConfigResourceType::BrokerLogger => {
             let live = image.brokers().filter(|broker| !broker.fenced);
             live.map(|broker| broker.id.to_string()).collect()
         }
-        ConfigResourceType::BrokerLogger => Vec::new(),
         ConfigResourceType::ClientMetrics | ConfigResourceType::Group => {
             let set = image.configs_of(kind);
             set.map(|(name, _)| name.to_string()).collect()

@@ -43,6 +43,18 @@ pub async fn alter(
     let (mut resources, mut places) = (Vec::new(), Vec::new());
     let mut changes_tls = false;
     for asked in asked {
+        if asked.resource_type == ConfigResourceType::BrokerLogger.code() && !replace_all {
+            let name = &asked.resource_name;
+            let result = super::loggers::alter(context, name, asked.operations, validate_only);
+            let (code, message) = result.err().unzip();
+            answers.push(Answer {
+                resource_type: asked.resource_type,
+                resource_name: asked.resource_name,
+                code: code.unwrap_or(ErrorCode::None),
+                message,
+            });
+            continue;
+        }
         let mut resource = resource(context, asked.resource_type, &asked.resource_name);
         if let (Ok(allowed), Ok(operations)) = (&resource, &asked.operations) {
             match tls::check_alteration(&context.gateway, allowed, operations, replace_all).await {
