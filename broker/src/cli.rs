@@ -1,20 +1,19 @@
 //! The command line: `odeon` runs a node, and its subcommands are a Kafka client.
 //!
 //! Results go to standard output and everything else to standard error. Exit codes: 0 for success, 1 for a
-//! failure, 2 for an invalid command line or configuration, 130 when interrupted.
+//! failure, 2 for an invalid command line or configuration, 130 when interrupted. `cluster health` adds 3 and 4.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
-use odeon_client::{Client, parse_addresses};
+use clap::{Parser, Subcommand};
 use odeon_connect::Plugin;
 
 mod acl;
+mod bench;
 mod cluster;
-mod command_config;
 mod completions;
 mod connect;
+mod connection;
 mod connector;
 mod consume;
 mod diagnosis;
@@ -28,16 +27,25 @@ mod logging;
 mod node;
 mod offset_spec;
 mod output;
+mod partition;
+mod placement;
 mod printable;
 mod produce;
+mod profile;
+mod quota;
+mod reassignment;
 mod secure;
+mod selection;
 mod signal;
 mod start;
 mod text_file;
 mod text_stream;
 mod topic;
+mod transaction;
+mod units;
 mod user;
 
+use connection::ClusterArgs;
 use failure::Failure;
 
 const EXAMPLES: &str = "\
@@ -48,7 +56,8 @@ Examples:
   odeon topic create orders --partitions 12
   seq 1000 | odeon produce orders
   odeon consume orders --from beginning --until-end
-  odeon group describe billing";
+  odeon group describe billing
+  odeon cluster health";
 
 /// A Kafka-compatible broker, and a command-line client for any Kafka cluster.
 ///
@@ -72,9 +81,12 @@ struct Cli {
 enum Command {
     /// Start a node (the default).
     Start(start::StartArgs),
-    /// Create, list, describe, alter, delete and import topics.
+    /// Create, list, describe, alter, delete and import topics, and delete records.
     #[command(subcommand)]
     Topic(topic::TopicCommand),
+    /// Reassign partitions and elect their leaders.
+    #[command(subcommand)]
+    Partition(partition::PartitionCommand),
     /// Send each line of standard input or a file to a topic as one record.
     Produce(produce::ProduceArgs),
     /// Read records from topics and print them.
@@ -82,12 +94,18 @@ enum Command {
     /// List, describe and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// List, describe and abort transactions, and find those that hang.
+    #[command(subcommand)]
+    Transaction(transaction::TransactionCommand),
     /// Add, list and remove users who log in with SCRAM.
     #[command(subcommand)]
     User(user::UserCommand),
     /// Add, list, remove and explain ACLs.
     #[command(subcommand)]
     Acl(acl::AclCommand),
+    /// List, set and remove client quotas.
+    #[command(subcommand)]
+    Quota(quota::QuotaCommand),
     /// Print the principal as which the cluster knows this client.
     Whoami(acl::WhoamiArgs),
     /// Create, inspect and control connectors.
@@ -95,12 +113,17 @@ enum Command {
     Connector(connector::ConnectorCommand),
     /// Run a Connect worker without a broker.
     Connect(connect::ConnectArgs),
-    /// Show the status of the cluster.
+    /// Check the health of the cluster, change its settings and log levels, and rebalance it.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// List, drain and decommission nodes, or kill an actor to test recovery.
     #[command(subcommand)]
     Node(node::NodeCommand),
+    /// Measure throughput and latency with a short load test.
+    Bench(bench::BenchArgs),
+    /// Save the addresses and credentials of clusters under names.
+    #[command(subcommand)]
+    Profile(profile::ProfileCommand),
     /// Create the certificates, secrets and settings of a secured cluster.
     #[command(subcommand)]
     Secure(secure::SecureCommand),
@@ -108,42 +131,6 @@ enum Command {
     DumpLog(dump_log::DumpLogArgs),
     /// Print a shell completion script.
     Completions(completions::CompletionsArgs),
-}
-
-/// Connection options for all client commands.
-#[derive(Debug, Clone, Args)]
-struct ClusterArgs {
-    /// Brokers to connect to first (bootstrap.servers). The client discovers the others from them [default:
-    /// those of --command-config, or 127.0.0.1:9092].
-    #[arg(long, short = 'b', value_name = "HOST:PORT,...")]
-    bootstrap: Option<String>,
-    /// A Kafka client's properties file, for TLS and SASL. Values may refer to ${env:NAME}, ${file:PATH:KEY} and
-    /// ${directory:PATH:FILE} [default: the file that ODEON_COMMAND_CONFIG names].
-    #[arg(long, value_name = "FILE")]
-    command_config: Option<std::path::PathBuf>,
-    /// How long to retry a request before failing, in seconds (1 to 86400).
-    #[arg(
-        long,
-        value_name = "SECONDS",
-        default_value_t = 30,
-        value_parser = clap::value_parser!(u64).range(1..=86_400)
-    )]
-    timeout: u64,
-}
-
-impl ClusterArgs {
-    async fn connect(&self) -> Result<Client, Failure> {
-        let mut config = command_config::read(self.command_config.as_deref())?;
-        if self.bootstrap.is_some() || config.bootstrap.is_empty() {
-            config.bootstrap =
-                parse_addresses(self.bootstrap.as_deref().unwrap_or("127.0.0.1:9092"))?;
-        }
-        let timeout = Duration::from_secs(self.timeout);
-        config.api_timeout = timeout;
-        config.request_timeout = timeout;
-        config.connect_timeout = config.connect_timeout.min(timeout);
-        diagnosis::connect(config).await
-    }
 }
 
 /// Runs the command line of this process to its end.
@@ -201,8 +188,13 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
         Command::User(command) => interruptible(user::run(command)).await,
         Command::Acl(command) => interruptible(acl::run(command)).await,
         Command::Whoami(args) => interruptible(acl::whoami(args)).await,
-        Command::Cluster(command) => interruptible(cluster::run(command)).await,
-        Command::Node(command) => interruptible(node::run(command)).await,
+        Command::Cluster(command) => cluster::run(command).await,
+        Command::Node(command) => node::run(command).await,
+        Command::Partition(command) => partition::run(command).await,
+        Command::Transaction(command) => interruptible(transaction::run(command)).await,
+        Command::Quota(command) => interruptible(quota::run(command)).await,
+        Command::Bench(args) => Box::pin(bench::run(args)).await,
+        Command::Profile(command) => profile::run(command),
         Command::Secure(command) => secure::run(command),
         Command::DumpLog(args) => dump_log::run(&args),
         Command::Completions(args) => completions::run(&args),
@@ -210,11 +202,25 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
 }
 
 /// A command that may simply stop in the middle.
-async fn interruptible(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    let mut interrupts = signal::Interrupts::new()?;
-    tokio::select! {
-        result = work => result,
-        _ = interrupts.next() => Err(Failure::interrupted()),
+fn interruptible(
+    work: impl Future<Output = Result<(), Failure>>,
+) -> impl Future<Output = Result<(), Failure>> {
+    interruptible_with("", work)
+}
+
+/// The same, with a hint on what an interrupt leaves behind.
+fn interruptible_with(
+    hint: &'static str,
+    work: impl Future<Output = Result<(), Failure>>,
+) -> impl Future<Output = Result<(), Failure>> {
+    let work = Box::pin(work);
+    async move {
+        let mut interrupts = signal::Interrupts::new()?;
+        tokio::select! {
+            biased;
+            _ = interrupts.next() => Err(Failure::interrupted().hint(hint)),
+            result = work => result,
+        }
     }
 }
 

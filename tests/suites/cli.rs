@@ -11,6 +11,11 @@ use std::time::{Duration, Instant};
 use odeon_tests::process::{NodeProcess, binary};
 use serde_json::Value;
 
+mod administration;
+mod profiles;
+mod scale_out;
+mod transactions;
+
 /// Runs the binary to its end with this input.
 pub fn odeon(arguments: &[&str], input: &str) -> Output {
     let mut child = Command::new(binary())
@@ -69,6 +74,18 @@ impl Shell {
 
     fn json(&self, line: &str) -> Value {
         serde_json::from_str(&self.ok(line, "")).unwrap()
+    }
+}
+
+/// Polls until a condition holds.
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !holds() {
+        assert!(
+            started.elapsed() < Duration::from_secs(60),
+            "timed out waiting until {what}"
+        );
+        std::thread::sleep(Duration::from_millis(20));
     }
 }
 

@@ -1,4 +1,4 @@
-//! `odeon cluster`: how the cluster is.
+//! `odeon cluster`: the state and the settings of the whole cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,12 +10,26 @@ use odeon_kernel::{Clock, SystemClock, TaskGuard};
 use odeon_model::NodeId;
 use serde_json::{Value, json};
 
-use super::{ClusterArgs, Failure, output};
+use super::reassignment::INTERRUPTED;
+use super::{ClusterArgs, Failure, interruptible, interruptible_with, output};
+
+mod config;
+mod health;
+mod rebalance;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
     /// Show the nodes, leader counts, under-replicated partitions and the state of the metadata quorum.
     Status(StatusArgs),
+    /// Check the cluster, name its problems, and exit with a code that says how bad they are.
+    Health(health::HealthArgs),
+    /// Spread replicas and leaders evenly over the nodes, for example after adding one.
+    Rebalance(rebalance::RebalanceArgs),
+    /// Show and change the settings of running nodes.
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
+    /// Show or change the log levels of running nodes. A change lasts until the node restarts.
+    LogLevel(config::LogLevelArgs),
 }
 
 #[derive(Debug, Args)]
@@ -28,7 +42,18 @@ pub(super) struct StatusArgs {
 }
 
 pub(super) async fn run(command: ClusterCommand) -> Result<(), Failure> {
-    let ClusterCommand::Status(args) = command;
+    match command {
+        ClusterCommand::Status(args) => interruptible(status(args)).await,
+        ClusterCommand::Health(args) => interruptible(health::run(args)).await,
+        ClusterCommand::Rebalance(args) => {
+            interruptible_with(INTERRUPTED, rebalance::run(args)).await
+        }
+        ClusterCommand::Config(command) => interruptible(config::run(command)).await,
+        ClusterCommand::LogLevel(args) => interruptible(config::log_level(args)).await,
+    }
+}
+
+async fn status(args: StatusArgs) -> Result<(), Failure> {
     let client = args.cluster.connect().await?;
     let status = Status::ask(&client.admin()).await?;
     if args.json {

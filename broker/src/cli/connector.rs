@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use odeon_kernel::Blocking;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Failure, output, text_file};
 
@@ -59,6 +59,9 @@ pub(super) struct NameArgs {
     name: String,
     #[command(flatten)]
     api: ApiArgs,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(Debug, Args)]
@@ -152,7 +155,12 @@ fn print(
 
 fn change(args: &NameArgs, method: &str, route: &str, verb: &str) -> Result<(), Failure> {
     Api::new(&args.api)?.send(method, &(path(&args.name) + route), None)?;
-    output::line(&format!("{verb} connector {}", show::printable(&args.name)))
+    let result = json!({"connector": args.name, "result": verb});
+    output::result(
+        args.json,
+        &result,
+        &format!("{verb} connector {}", args.name),
+    )
 }
 
 fn plugins(args: &PluginsArgs) -> Result<(), Failure> {
@@ -184,9 +192,15 @@ fn reset_offsets(args: &ResetArgs) -> Result<(), Failure> {
         serde_json::from_str::<Value>(&text_file::read(file)?).map_err(invalid)
     });
     let wanted = wanted.transpose()?;
+    let verb = if wanted.is_some() { "set" } else { "deleted" };
+    let mut result = json!({"connector": name, "result": verb, "executed": args.execute});
     if !args.execute {
-        show::offsets(&wanted.clone().map_or_else(|| api.get(&route), Ok)?)?;
-        let verb = if wanted.is_some() { "set" } else { "deleted" };
+        let offsets = wanted.map_or_else(|| api.get(&route), Ok)?;
+        result["offsets"] = offsets.get("offsets").cloned().into();
+        match args.connector.json {
+            true => output::json(&result)?,
+            false => show::offsets(&offsets)?,
+        }
         output::note(&format!(
             "Nothing was changed. With --execute these offsets are {verb}."
         ));
@@ -201,9 +215,6 @@ fn reset_offsets(args: &ResetArgs) -> Result<(), Failure> {
         &route,
         wanted.as_ref(),
     )?;
-    let verb = if wanted.is_some() { "set" } else { "deleted" };
-    output::line(&format!(
-        "{verb} the offsets of connector {}",
-        show::printable(name)
-    ))
+    let text = format!("{verb} the offsets of connector {name}");
+    output::result(args.connector.json, &result, &text)
 }

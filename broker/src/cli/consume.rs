@@ -12,7 +12,7 @@ use odeon_kernel::{Clock, SystemClock};
 use odeon_model::TopicPartition;
 
 use super::format::{FORMAT_HELP, Format, write_json};
-use super::offset_spec::{PLACE_HELP, Place, offsets_at};
+use super::offset_spec::{PLACE_HELP, Place};
 use super::output::{self, Output};
 use super::signal::Interrupts;
 use super::{ClusterArgs, Failure};
@@ -304,7 +304,10 @@ async fn starts(
     }
     let Some(spec) = from.spec() else {
         let partitions = partitions.into_iter().collect();
-        let offsets = offsets_at(&client.admin(), &partitions, from).await?;
+        let offsets = client
+            .admin()
+            .resolve_offsets(&partitions, from.target())
+            .await?;
         let starts = offsets.into_iter();
         return Ok(starts
             .map(|(one, offset)| (one, Start::At(offset)))

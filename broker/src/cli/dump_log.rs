@@ -9,13 +9,18 @@ use bytes::Bytes;
 use clap::Args;
 use odeon_actors::{group, transaction};
 use odeon_kernel::{RealDisk, SharedDisk};
-use odeon_log::{Dumped, ProducerEntry, dump};
-use odeon_records::{BatchHeader, ControlRecord, Limits, RecordView, TimestampType, records};
+use odeon_log::{Dumped, dump};
+use odeon_records::{BatchHeader, ControlRecord, Limits, RecordView, records};
+use serde_json::json;
 
 use super::Failure;
 use super::output::Output;
+use super::printable::printable_json;
 
+mod fields;
 mod piped;
+
+use fields::{Fields, batch_fields, entry_fields, timestamp_name};
 
 const DUMP_HELP: &str = "\
 Examples:
@@ -46,6 +51,9 @@ pub(super) struct DumpLogArgs {
     /// Print only the faults that are found.
     #[arg(long, short = 'q')]
     quiet: bool,
+    /// Print each line as a JSON object, whose `type` is file, batch, record, entry or fault.
+    #[arg(long)]
+    json: bool,
 }
 
 pub(super) fn run(args: &DumpLogArgs) -> Result<(), Failure> {
@@ -103,9 +111,21 @@ impl Printer<'_> {
         self.files += 1;
         self.file = file.display().to_string();
         if !self.args.quiet {
-            let text = format!("Dumping {}", self.file);
-            self.line(&text);
+            self.line(&match self.args.json {
+                true => printable_json(&json!({"type": "file", "file": self.file})),
+                false => format!("Dumping {}", self.file),
+            });
         }
+    }
+
+    fn fields(&mut self, kind: &str, fields: Fields) {
+        self.line(&match (self.args.json, kind) {
+            (true, _) => {
+                printable_json(&fields.into_iter().chain([("type", kind.into())]).collect())
+            }
+            (false, "record") => format!("| {}", fields::text(&fields)),
+            (false, _) => fields::text(&fields),
+        });
     }
 
     #[expect(
@@ -127,8 +147,10 @@ impl Printer<'_> {
 
     fn fault(&mut self, what: &str) {
         self.faults += 1;
-        let text = format!("FAULT {}: {what}", self.file);
-        self.line(&text);
+        self.line(&match self.args.json {
+            true => printable_json(&json!({"type": "fault", "file": self.file, "message": what})),
+            false => format!("FAULT {}: {what}", self.file),
+        });
     }
 
     fn show(&mut self, dumped: &Dumped) {
@@ -140,7 +162,7 @@ impl Printer<'_> {
                 bytes,
             } => {
                 if !self.args.quiet {
-                    self.line(&batch_line(*position, header));
+                    self.fields("batch", batch_fields(*position, header));
                 }
                 let decodes = self.args.offsets_decoder || self.args.transaction_log_decoder;
                 if self.args.deep || decodes {
@@ -148,7 +170,7 @@ impl Printer<'_> {
                 }
             }
             _ if self.args.quiet => {}
-            other => self.line(&entry_line(other)),
+            other => self.fields("entry", entry_fields(other)),
         }
     }
 
@@ -156,8 +178,7 @@ impl Printer<'_> {
         for (index, record) in (0..).zip(records(bytes, Limits::default())) {
             match record {
                 Ok(record) if !self.args.quiet => {
-                    let text = self.record_line(header, &record, index);
-                    self.line(&text);
+                    self.fields("record", self.record_fields(header, &record, index));
                 }
                 Ok(_) => {}
                 Err(error) => {
@@ -170,30 +191,27 @@ impl Printer<'_> {
         }
     }
 
-    fn record_line(&self, header: &BatchHeader, record: &RecordView, index: i32) -> String {
+    fn record_fields(&self, header: &BatchHeader, record: &RecordView, index: i32) -> Fields {
         let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(-1, |bytes| bytes.len() as i64);
-        let mut text = format!(
-            "| offset: {} {}: {} keySize: {} valueSize: {}",
-            record.offset,
-            timestamp_name(header),
-            record.timestamp,
-            size(&record.key),
-            size(&record.value)
-        );
+        let mut fields: Fields = vec![
+            ("offset", record.offset.into()),
+            (timestamp_name(header), record.timestamp.into()),
+            ("keySize", size(&record.key).into()),
+            ("valueSize", size(&record.value).into()),
+        ];
         if header.base_sequence >= 0 {
             let delta = i32::try_from(record.offset - header.base_offset).unwrap_or(index);
             let sequence = header.base_sequence.wrapping_add(delta) & i32::MAX;
-            text.push_str(&format!(" sequence: {sequence}"));
+            fields.push(("sequence", sequence.into()));
         }
         let names = record.headers.iter();
-        let names: Vec<_> = names
-            .map(|header| String::from_utf8_lossy(&header.key))
-            .collect();
-        text.push_str(&format!(" headerKeys: [{}]", names.join(",")));
+        let names = names.map(|header| String::from_utf8_lossy(&header.key));
+        fields.push(("headerKeys", names.collect()));
         if header.is_control() {
             let control = ControlRecord::parse(record.key.as_deref(), record.value.as_deref());
             let shown = control.map_or_else(|error| error.to_string(), |it| format!("{it:?}"));
-            return format!("{text} control: {shown}");
+            fields.push(("control", shown.into()));
+            return fields;
         }
         let words = record.key.as_ref().and_then(|key| {
             let value = record.value.as_ref();
@@ -211,97 +229,19 @@ impl Printer<'_> {
                 Ok(None) => "unknown record type".to_owned(),
                 Err(error) => format!("cannot decode the record: {error}"),
             };
-            return format!("{text} {words}");
+            fields.push(("decoded", words.into()));
+            return fields;
         }
         if self.file.contains("__cluster_metadata-") {
             // Kafka's metadata records hold SCRAM keys and passwords.
-            return format!("{text} payload: [hidden]");
+            fields.push(("payload", "[hidden]".into()));
+            return fields;
         }
         for (name, bytes) in [("key", &record.key), ("payload", &record.value)] {
             if let Some(bytes) = bytes {
-                text.push_str(&format!(" {name}: {}", String::from_utf8_lossy(bytes)));
+                fields.push((name, String::from_utf8_lossy(bytes).into()));
             }
         }
-        text
+        fields
     }
-}
-
-fn timestamp_name(header: &BatchHeader) -> &'static str {
-    match header.timestamp_type() {
-        TimestampType::CreateTime => "CreateTime",
-        TimestampType::LogAppendTime => "LogAppendTime",
-    }
-}
-
-fn batch_line(position: u64, header: &BatchHeader) -> String {
-    let codec = match header.compression() {
-        Ok(compression) => compression.name().to_owned(),
-        Err(error) => error.to_string(),
-    };
-    let horizon = header
-        .delete_horizon_ms()
-        .map_or_else(|| "none".to_owned(), |ms| ms.to_string());
-    format!(
-        "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} producerId: {} \
-         producerEpoch: {} partitionLeaderEpoch: {} isTransactional: {} isControl: {} \
-         deleteHorizonMs: {horizon} position: {position} {}: {} size: {} magic: 2 \
-         compresscodec: {codec} crc: {} isvalid: true",
-        header.base_offset,
-        header.last_offset(),
-        header.record_count,
-        header.base_sequence,
-        header.last_sequence(),
-        header.producer_id,
-        header.producer_epoch,
-        header.partition_leader_epoch,
-        header.is_transactional(),
-        header.is_control(),
-        timestamp_name(header),
-        header.max_timestamp,
-        header.size_bytes(),
-        header.crc,
-    )
-}
-
-fn entry_line(dumped: &Dumped) -> String {
-    match dumped {
-        Dumped::Position { offset, position } => format!("offset: {offset} position: {position}"),
-        Dumped::Time { timestamp, offset } => format!("timestamp: {timestamp} offset: {offset}"),
-        Dumped::Aborted(txn) => format!(
-            "producerId: {} firstOffset: {} lastOffset: {} lastStableOffset: {}",
-            txn.producer_id, txn.first_offset, txn.last_offset, txn.last_stable_offset
-        ),
-        Dumped::Producer { producer_id, entry } => producer_line(*producer_id, entry),
-        Dumped::Epoch(entry) => {
-            format!("epoch: {} startOffset: {}", entry.epoch, entry.start_offset)
-        }
-        Dumped::TopicId(id) => format!("topicId: {id}"),
-        Dumped::Checkpoint { partition, offset } => format!("{partition} offset: {offset}"),
-        // Shown elsewhere.
-        Dumped::Batch { .. } | Dumped::Fault(_) => String::new(),
-    }
-}
-
-fn producer_line(producer_id: i64, entry: &ProducerEntry) -> String {
-    let batches = entry.batches().iter();
-    let batches: Vec<_> = batches
-        .map(|batch| {
-            let first = batch.last_offset - i64::from(batch.offset_delta);
-            format!(
-                "{first}..={} to sequence {}",
-                batch.last_offset, batch.last_sequence
-            )
-        })
-        .collect();
-    let open = entry
-        .current_txn_first_offset
-        .map_or_else(|| "none".to_owned(), |offset| offset.to_string());
-    format!(
-        "producerId: {producer_id} producerEpoch: {} coordinatorEpoch: {} \
-         currentTxnFirstOffset: {open} lastTimestamp: {} batches: [{}]",
-        entry.epoch,
-        entry.coordinator_epoch,
-        entry.last_timestamp,
-        batches.join(", ")
-    )
 }

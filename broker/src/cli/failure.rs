@@ -46,6 +46,21 @@ impl Failure {
         }
     }
 
+    /// An exit code for a result that the command has already printed.
+    pub(crate) fn silent(code: u8) -> Self {
+        Self {
+            code,
+            ..Self::new("")
+        }
+    }
+
+    /// Becomes the failure that ends a command with several, and reports the previous one.
+    pub(crate) fn supersede(self, last: &mut Option<Self>) {
+        if let Some(previous) = last.replace(self) {
+            let _ = previous.report();
+        }
+    }
+
     /// With a line that says what to do about it.
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
@@ -86,7 +101,9 @@ impl Failure {
 
     /// Tells it on standard error.
     pub(crate) fn report(self) -> ExitCode {
-        output::note(&format!("odeon: {}", printable(&self.message)));
+        if !self.message.is_empty() {
+            output::note(&format!("odeon: {}", printable(&self.message)));
+        }
         for line in &self.details {
             output::note(&format!("       {line}"));
         }
@@ -116,7 +133,7 @@ impl From<ClientError> for Failure {
             ClientError::Connect { .. } | ClientError::NoBroker { .. } => failure
                 .hint("Check that a node is running there. `odeon` starts one; --bootstrap selects another address."),
             ClientError::Disconnected { .. } => {
-                failure.hint("If the listener requires TLS or a login, give their settings with --command-config.")
+                failure.hint("If the listener requires TLS or a login, give their settings with a profile or --command-config.")
             }
             _ => failure,
         }

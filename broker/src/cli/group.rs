@@ -1,14 +1,17 @@
 //! `odeon group`: list, describe, delete, reset-offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use clap::{Args, Subcommand};
-use odeon_client::{Admin, Client, CommittedOffset, DescribedGroup, Isolation, OffsetSpec};
+use clap::{ArgGroup, Args, Subcommand};
+use odeon_client::{Admin, CommittedOffset, DescribedGroup, Isolation, OffsetSpec, OffsetTarget};
 use odeon_model::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
-use super::offset_spec::{PLACE_HELP, Place, offsets_at};
+use super::offset_spec::{PLACE_HELP, Place};
 use super::printable::printable;
+use super::selection::{self, PARTITIONS};
+use super::units::parse_duration;
 use super::{ClusterArgs, Failure, output};
 
 #[derive(Debug, Subcommand)]
@@ -50,9 +53,13 @@ pub(super) struct DeleteArgs {
     groups: Vec<String>,
     #[command(flatten)]
     cluster: ClusterArgs,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("target").required(true))]
 pub(super) struct ResetArgs {
     /// Id of the group. The group must have no active members.
     group: String,
@@ -60,10 +67,21 @@ pub(super) struct ResetArgs {
     cluster: ClusterArgs,
     /// Topic to reset, optionally with a list of partitions. Can be repeated [default: all partitions for which
     /// the group has committed offsets].
-    #[arg(long = "topic", short = 't', value_name = "TOPIC[:NUMBER,...]")]
+    #[arg(long = "topic", short = 't', value_name = PARTITIONS)]
     topics: Vec<String>,
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, help = to_help())]
-    to: Place,
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, group = "target", help = to_help())]
+    to: Option<Place>,
+    /// Reset to the first record that is at most this old, such as 30m or 2d.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, group = "target")]
+    by_duration: Option<Duration>,
+    /// Add this number to each committed offset: a negative one to read records again, a positive one to skip them.
+    #[arg(
+        long,
+        value_name = "COUNT",
+        allow_negative_numbers = true,
+        group = "target"
+    )]
+    shift_by: Option<i64>,
     /// Commit the new offsets instead of only showing them.
     #[arg(long)]
     execute: bool,
@@ -245,102 +263,79 @@ fn to_json(group: &DescribedGroup, shares: &[Share]) -> Value {
 
 async fn delete(args: DeleteArgs) -> Result<(), Failure> {
     let admin = args.cluster.connect().await?.admin();
-    let mut failure: Option<Failure> = None;
+    let (mut failure, mut results) = (None, Vec::new());
     for group in &args.groups {
         match admin.delete_group(group).await {
+            Ok(()) if args.json => results.push(json!({"group": group, "deleted": true})),
             Ok(()) => output::line(&format!("{}: deleted", printable(group)))?,
-            Err(error) => {
-                if let Some(before) = failure.take() {
-                    let _ = before.report();
-                }
-                failure = Some(error.into());
-            }
+            Err(error) => Failure::from(error).supersede(&mut failure),
         }
+    }
+    if args.json {
+        output::json(&results.into())?;
     }
     failure.map_or(Ok(()), Err)
 }
 
 async fn reset(args: ResetArgs) -> Result<(), Failure> {
-    let client = args.cluster.connect().await?;
-    let admin = client.admin();
-    let committed = match admin.group_offsets(&args.group).await {
-        // A group may be made by setting its first offsets.
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
-        result => result?,
+    let target = match (args.to, args.by_duration) {
+        (Some(place), _) => place.target(),
+        (None, Some(age)) => OffsetTarget::Ago(age),
+        (None, None) => OffsetTarget::Shift(args.shift_by.unwrap_or(0)),
     };
-    let partitions = partitions(&client, &args.topics, &committed).await?;
-    if partitions.is_empty() {
+    let client = args.cluster.connect().await?;
+    let (admin, partitions) = (
+        client.admin(),
+        selection::named(&client, &args.topics).await?,
+    );
+    let plan = admin
+        .plan_offset_reset(&args.group, &partitions, target)
+        .await?;
+    if plan.changes.is_empty() {
         let message = format!(
             "group '{}' has no committed offsets; select topics with --topic",
             args.group
         );
         return Err(Failure::usage(message));
     }
-    let offsets = offsets_at(&admin, &partitions, args.to).await?;
-    if args.execute {
-        admin.alter_group_offsets(&args.group, &offsets).await?;
+    if plan.active_members > 0 {
+        let members = output::count(plan.active_members, "active member");
+        output::note(&format!(
+            "warning: the group has {members}, which must stop before a reset"
+        ));
     }
-    let old = |partition: &TopicPartition| committed.get(partition).map(|one| one.offset);
+    if args.execute {
+        admin.apply_offset_reset(&plan).await?;
+    }
     if args.json {
-        let offsets = offsets.iter().map(|(partition, offset)| {
+        let offsets = plan.changes.iter().map(|one| {
             json!({
-                "topic": &*partition.topic,
-                "partition": partition.partition,
-                "old_offset": old(partition),
-                "new_offset": offset,
+                "topic": &*one.partition.topic,
+                "partition": one.partition.partition,
+                "old_offset": one.old_offset,
+                "new_offset": one.new_offset,
+                "new_lag": one.end_offset - one.new_offset,
                 "executed": args.execute,
             })
         });
         return output::json(&offsets.collect());
     }
-    let rows: Vec<_> = offsets
-        .iter()
-        .map(|(partition, offset)| {
-            vec![
-                partition.topic.to_string(),
-                partition.partition.to_string(),
-                old(partition).map_or("-".to_owned(), |offset| offset.to_string()),
-                offset.to_string(),
-            ]
-        })
-        .collect();
-    output::table(&["TOPIC", "PARTITION", "OLD", "NEW"], &rows)?;
+    let rows = plan.changes.iter().map(|one| {
+        vec![
+            one.partition.topic.to_string(),
+            one.partition.partition.to_string(),
+            one.old_offset
+                .map_or("-".to_owned(), |offset| offset.to_string()),
+            one.new_offset.to_string(),
+            (one.end_offset - one.new_offset).to_string(),
+        ]
+    });
+    output::table(
+        &["TOPIC", "PARTITION", "OLD", "NEW", "NEW LAG"],
+        &rows.collect::<Vec<_>>(),
+    )?;
     if !args.execute {
         output::note("Nothing was changed. Add --execute to commit these offsets.");
     }
     Ok(())
-}
-
-/// The partitions that `--topic` names, or all that have offsets.
-async fn partitions(
-    client: &Client,
-    topics: &[String],
-    committed: &BTreeMap<TopicPartition, CommittedOffset>,
-) -> Result<BTreeSet<TopicPartition>, Failure> {
-    if topics.is_empty() {
-        return Ok(committed.keys().cloned().collect());
-    }
-    let mut partitions = BTreeSet::new();
-    for text in topics {
-        let (name, numbers) = match text.split_once(':') {
-            Some((name, numbers)) => (name, Some(numbers)),
-            None => (text.as_str(), None),
-        };
-        let topic = client.topic(name, false).await?;
-        let Some(numbers) = numbers else {
-            let all = topic.partitions.iter();
-            partitions.extend(all.map(|one| TopicPartition::new(name, one.index)));
-            continue;
-        };
-        for number in numbers.split(',') {
-            let index = number.trim().parse().ok();
-            let found = index
-                .and_then(|index| topic.partition(index))
-                .ok_or_else(|| {
-                    Failure::usage(format!("topic '{name}' has no partition '{number}'"))
-                })?;
-            partitions.insert(TopicPartition::new(name, found.index));
-        }
-    }
-    Ok(partitions)
 }

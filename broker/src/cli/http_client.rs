@@ -1,6 +1,5 @@
 //! The HTTP client of the commands that use a node's console or Connect's REST API.
 
-use std::path::Path;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -9,7 +8,7 @@ use odeon_model::config::ConfigMap;
 use odeon_sasl::jaas;
 use odeon_tls::{TlsContext, TlsSettings};
 
-use super::{Failure, command_config};
+use super::Failure;
 
 /// An agent for one server, and the login for it.
 pub(super) struct HttpClient {
@@ -23,7 +22,7 @@ impl HttpClient {
     /// about TLS. `login` replaces the file's.
     pub(super) fn new(
         url: &str,
-        command_config: Option<&Path>,
+        properties: &ConfigMap,
         login: Option<String>,
         timeout: Duration,
     ) -> Result<Self, Failure> {
@@ -34,18 +33,17 @@ impl HttpClient {
             .proxy(None)
             .max_redirects(0)
             .build();
-        let properties = command_config::properties(command_config)?;
         let is_encrypted = url.starts_with("https://");
         let authorization = match login {
             Some(login) => Some(login),
-            None => authorization(&properties)?,
+            None => authorization(properties)?,
         };
         if authorization.is_some() && !is_encrypted && !is_loopback(url) {
             let message = format!("the login is not sent to {url}, which is not encrypted");
             return Err(Failure::usage(message).hint("Use an https:// address."));
         }
         let tls = || {
-            let settings = TlsSettings::of_client(&properties)?;
+            let settings = TlsSettings::of_client(properties)?;
             TlsContext::load(&settings, &settings.read_files()?)?.client_config()
         };
         let agent = match is_encrypted {

@@ -1,11 +1,10 @@
 //! Places in a partition, as people name them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use odeon_client::{Admin, Isolation, OffsetSpec};
-use odeon_model::TopicPartition;
+use odeon_client::{OffsetSpec, OffsetTarget};
 
-use super::Failure;
+use super::units::parse_duration;
 
 /// A place in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,62 +19,37 @@ pub(super) enum Place {
     BeforeEnd(i64),
     /// The first record of this time or later, in ms since 1970.
     Time(i64),
+    /// The first record that is at most this old.
+    Ago(Duration),
 }
 
 /// The forms of a place, for `--help`.
 pub(super) const PLACE_HELP: &str = "`beginning`, `end`, an offset, \
-     `-N` for N offsets before the end, \
+     `-N` for N offsets before the end, a duration such as `-2h` for that long ago, \
      `@MS` for a Unix time in \
      milliseconds, or a time such as 2026-11-22T09:30:00Z";
 
 impl Place {
-    /// What to ask the cluster to find the place; nothing where [`offsets_at`] counts.
+    /// What to ask the cluster to find the place; nothing if it has to be calculated.
     pub(super) fn spec(self) -> Option<OffsetSpec> {
         match self {
             Self::Beginning => Some(OffsetSpec::Earliest),
             Self::End => Some(OffsetSpec::Latest),
             Self::Time(time_ms) => Some(OffsetSpec::Timestamp(time_ms)),
-            Self::Offset(_) | Self::BeforeEnd(_) => None,
+            Self::Offset(_) | Self::BeforeEnd(_) | Self::Ago(_) => None,
         }
     }
-}
 
-/// The offsets of a place; an offset outside the log becomes the nearest one inside.
-pub(super) async fn offsets_at(
-    admin: &Admin,
-    partitions: &BTreeSet<TopicPartition>,
-    place: Place,
-) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let ask = |spec| partitions.iter().map(|one| (one.clone(), spec)).collect();
-    let isolation = Isolation::default();
-    let begins = admin
-        .list_offsets(&ask(OffsetSpec::Earliest), isolation)
-        .await?;
-    let ends = admin
-        .list_offsets(&ask(OffsetSpec::Latest), isolation)
-        .await?;
-    let found = match place.spec() {
-        Some(spec) => admin.list_offsets(&ask(spec), isolation).await?,
-        None => BTreeMap::new(),
-    };
-    let offsets = partitions.iter().map(|partition| {
-        let offset = |found: &BTreeMap<_, Option<odeon_client::FoundOffset>>| {
-            found
-                .get(partition)
-                .copied()
-                .flatten()
-                .map(|found| found.offset)
-        };
-        let (begin, end) = (offset(&begins).unwrap_or(0), offset(&ends).unwrap_or(0));
-        let wanted = match place {
-            Place::Offset(offset) => offset,
-            Place::BeforeEnd(count) => end.saturating_sub(count),
-            // No record is that late: the end.
-            _ => offset(&found).unwrap_or(end),
-        };
-        (partition.clone(), wanted.clamp(begin, end.max(begin)))
-    });
-    Ok(offsets.collect())
+    pub(super) fn target(self) -> OffsetTarget {
+        match self {
+            Self::Beginning => OffsetTarget::Earliest,
+            Self::End => OffsetTarget::Latest,
+            Self::Offset(offset) => OffsetTarget::Offset(offset),
+            Self::BeforeEnd(count) => OffsetTarget::BeforeEnd(count),
+            Self::Time(time_ms) => OffsetTarget::Timestamp(time_ms),
+            Self::Ago(age) => OffsetTarget::Ago(age),
+        }
+    }
 }
 
 impl std::str::FromStr for Place {
@@ -96,6 +70,9 @@ impl std::str::FromStr for Place {
                 0.. => Self::Offset(number),
                 _ => Self::BeforeEnd(number.checked_neg().ok_or_else(|| wrong(text))?),
             });
+        }
+        if let Some(age) = text.strip_prefix('-') {
+            return parse_duration(age).map(Self::Ago).map_err(|_| wrong(text));
         }
         parse_time(text).map(Self::Time).ok_or_else(|| wrong(text))
     }
@@ -175,6 +152,7 @@ mod tests {
             ("0", Place::Offset(0)),
             ("42", Place::Offset(42)),
             ("-5", Place::BeforeEnd(5)),
+            ("-1h30m", Place::Ago(Duration::from_secs(5400))),
             ("@1700000000000", Place::Time(1_700_000_000_000)),
             ("1970-01-01", Place::Time(0)),
             ("1970-01-01T00:00:01Z", Place::Time(1_000)),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use odeon_kernel::system::has_reader;
+use serde_json::Value;
 
 use super::Failure;
 use super::printable::{printable, printable_json, printable_lines};
@@ -91,10 +92,77 @@ fn render(heads: &[&str], rows: &[Vec<String>]) -> String {
 }
 
 /// Prints a value as JSON, on one line.
-pub(super) fn json(value: &serde_json::Value) -> Result<(), Failure> {
+pub(super) fn json(value: &Value) -> Result<(), Failure> {
     let mut out = Output::new();
     out.write(format!("{}\n", printable_json(value)).as_bytes())?;
     out.flush()
+}
+
+/// Prints a command's result as JSON or as one line of text.
+pub(super) fn result(as_json: bool, value: &Value, text: &str) -> Result<(), Failure> {
+    match as_json {
+        true => json(value),
+        false => line(&printable(text)),
+    }
+}
+
+/// Prints objects as a JSON array, or some of their fields as a table. A table shows the fields that end in `_bytes`
+/// and `_ms` with units.
+pub(super) fn objects(as_json: bool, fields: &[&str], objects: Vec<Value>) -> Result<(), Failure> {
+    if as_json {
+        return json(&Value::Array(objects));
+    }
+    let head = |field: &&str| {
+        let name = field.trim_end_matches("_bytes").trim_end_matches("_ms");
+        name.replace('_', " ").to_uppercase()
+    };
+    let heads: Vec<String> = fields.iter().map(head).collect();
+    let row = |object: &Value| {
+        fields
+            .iter()
+            .map(|field| cell(field, &object[field]))
+            .collect()
+    };
+    let rows: Vec<Vec<String>> = objects.iter().map(row).collect();
+    table(&heads.iter().map(String::as_str).collect::<Vec<_>>(), &rows)
+}
+
+/// Like [`objects`], with a sentence in place of an empty table.
+pub(super) fn objects_or(
+    as_json: bool,
+    fields: &[&str],
+    all: Vec<Value>,
+    empty: &str,
+) -> Result<(), Failure> {
+    match all.is_empty() && !as_json {
+        true => line(empty),
+        false => objects(as_json, fields, all),
+    }
+}
+
+fn cell(field: &str, value: &Value) -> String {
+    match (value, value.as_u64()) {
+        (_, Some(bytes)) if field.ends_with("_bytes") => HumanBytes(bytes).to_string(),
+        (_, Some(ms)) if field.ends_with("_ms") => {
+            let rounded = if ms < 1000 { ms } else { ms - ms % 1000 };
+            humantime::format_duration(Duration::from_millis(rounded)).to_string()
+        }
+        (Value::Null, _) => "-".to_owned(),
+        (Value::Bool(is_set), _) => if *is_set { "yes" } else { "no" }.to_owned(),
+        (Value::String(text), _) => text.clone(),
+        (Value::Array(items), _) => items
+            .iter()
+            .map(|item| cell("", item))
+            .collect::<Vec<_>>()
+            .join(","),
+        (Value::Object(_), _) => format!("{}-{}", cell("", &value["topic"]), value["partition"]),
+        (Value::Number(number), _) => number.to_string(),
+    }
+}
+
+/// `1 partition`, `2 partitions`.
+pub(super) fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Says something on standard error; nobody has to be there to read it.
@@ -126,7 +194,7 @@ pub(super) fn progress(bytes: Option<u64>) -> ProgressBar {
 /// The same for so many partitions.
 pub(super) fn partitions(count: usize) -> ProgressBar {
     let bar = ProgressBar::new(count as u64);
-    on_terminal(bar, "{bar:30} {pos}/{len} partitions {elapsed}")
+    on_terminal(bar, "{bar:30} {pos}/{len} partitions {elapsed} {msg}")
 }
 
 fn on_terminal(bar: ProgressBar, template: &str) -> ProgressBar {

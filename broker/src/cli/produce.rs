@@ -21,7 +21,7 @@ const MAX_PENDING: usize = 100_000;
 
 /// The acknowledgements that the producer waits for.
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum AcksArg {
+pub(super) enum AcksArg {
     /// Do not wait for an acknowledgement; records may be lost.
     #[value(name = "0")]
     Zero,
@@ -31,6 +31,16 @@ enum AcksArg {
     /// Wait for all in-sync replicas.
     #[value(name = "all", alias = "-1")]
     All,
+}
+
+impl From<AcksArg> for Acks {
+    fn from(acks: AcksArg) -> Self {
+        match acks {
+            AcksArg::Zero => Self::None,
+            AcksArg::One => Self::Leader,
+            AcksArg::All => Self::All,
+        }
+    }
 }
 
 #[derive(Debug, Args)]
@@ -92,7 +102,7 @@ fn parse_separator(text: &str) -> Result<Separator, String> {
     Ok(Separator(bytes))
 }
 
-fn parse_codec(text: &str) -> Result<Compression, String> {
+pub(super) fn parse_codec(text: &str) -> Result<Compression, String> {
     let unknown = || "expected none, gzip, snappy, lz4 or zstd".to_owned();
     Compression::from_name(text).ok_or_else(unknown)
 }
@@ -257,15 +267,11 @@ async fn pump(
 }
 
 fn config(args: &ProduceArgs) -> ProducerConfig {
-    let timeout = Duration::from_secs(args.cluster.timeout);
+    let timeout = args.cluster.timeout();
     // A record's key, headers and framing come on top of its line.
     let largest = args.max_record_bytes.saturating_add(64 * 1024);
     ProducerConfig {
-        acks: match args.acks {
-            AcksArg::Zero => Acks::None,
-            AcksArg::One => Acks::Leader,
-            AcksArg::All => Acks::All,
-        },
+        acks: args.acks.into(),
         compression: Codec::from(args.compression),
         linger: Duration::from_millis(args.linger_ms),
         batch_bytes: args.batch_bytes.max(1),

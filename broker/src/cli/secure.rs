@@ -63,6 +63,9 @@ struct CommonArgs {
     /// How long a certificate is valid, in days (1 to 7300). The authority is valid for 20 years.
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=7_300))]
     days: u32,
+    /// Print the paths of the new files as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 pub(super) fn run(command: SecureCommand) -> Result<(), Failure> {
@@ -126,6 +129,9 @@ fn init(args: &InitArgs) -> Result<(), Failure> {
         commands += &format!("  odeon start --config {config}    # on {}\n", node.host);
     }
     write_all(dir, &files)?;
+    if args.common.json {
+        return print_json(dir, &files, validity.end);
+    }
     let copy = if nodes.len() > 1 {
         "Copy each node's directory to the same path on its machine. "
     } else {
@@ -188,6 +194,9 @@ fn issue(args: &IssueArgs) -> Result<(), Failure> {
         ]);
     }
     write_all(dir, &files)?;
+    if args.common.json {
+        return print_json(dir, &files, validity.end);
+    }
     let paths: String = files
         .iter()
         .map(|(file, _)| format!("\n  {dir}/{file}"))
@@ -196,6 +205,16 @@ fn issue(args: &IssueArgs) -> Result<(), Failure> {
         "Issued a certificate for CN={name}, which expires at {}:{paths}",
         format_time(validity.end)
     ))
+}
+
+fn print_json(dir: &str, files: &[(String, String)], expires: i64) -> Result<(), Failure> {
+    let paths: Vec<_> = files
+        .iter()
+        .map(|(file, _)| format!("{dir}/{file}"))
+        .collect();
+    output::json(
+        &serde_json::json!({"directory": dir, "files": paths, "expires_ms": expires * 1000}),
+    )
 }
 
 impl CommonArgs {

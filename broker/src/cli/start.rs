@@ -65,11 +65,22 @@ pub(super) struct StartArgs {
         long,
         value_name = "HOST:PORT,...",
         requires = "node",
+        group = "membership",
         conflicts_with_all = ["config", "listen"]
     )]
     cluster: Option<String>,
-    /// Position of this node in the --cluster list, starting at 1.
-    #[arg(long, short = 'n', value_name = "NUMBER", requires = "cluster")]
+    /// Run as an additional broker of the cluster that was started with this --cluster list. The node stores
+    /// partitions, and is not a controller. Needs --node and --listen.
+    #[arg(
+        long,
+        value_name = "HOST:PORT,...",
+        requires_all = ["node", "listen"],
+        group = "membership",
+        conflicts_with_all = ["config", "ephemeral", "container"]
+    )]
+    join: Option<String>,
+    /// Position of this node in the --cluster list, starting at 1. With --join, a higher number that no node has.
+    #[arg(long, short = 'n', value_name = "NUMBER", requires = "membership")]
     node: Option<u32>,
     /// Address of the HTTP console (health, metrics), or `off` [default: 127.0.0.1:9644, or a free port when
     /// --listen has port 0].
@@ -113,6 +124,7 @@ pub(super) fn node_config(
         data,
         listen: None,
         cluster: None,
+        join: None,
         node: None,
         console: None,
         connect: None,

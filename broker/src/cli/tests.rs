@@ -51,6 +51,70 @@ fn every_command_explains_itself() {
 }
 
 #[test]
+fn every_command_has_json_output() {
+    fn visit(command: &clap::Command, path: &str) -> usize {
+        let path = format!("{path} {}", command.get_name());
+        let has_json = command
+            .get_arguments()
+            .any(|one| one.get_long() == Some("json"));
+        assert!(
+            has_json || command.is_subcommand_required_set(),
+            "{path} has no --json"
+        );
+        usize::from(has_json)
+            + command
+                .get_subcommands()
+                .map(|one| visit(one, &path))
+                .sum::<usize>()
+    }
+    assert!(visit(&Cli::command(), "") > 60);
+}
+
+#[test]
+fn sizes_have_decimal_and_binary_units() {
+    for (text, bytes) in [
+        ("7", 7),
+        ("50MB", 50_000_000),
+        ("1.5 kib", 1536),
+        ("2Mi/s", 2 << 20),
+    ] {
+        assert_eq!(units::parse_bytes(text), Ok(bytes), "{text}");
+    }
+    for text in ["", "0", "-1", "MB", "1,5MB", "1e3", "1PB", "9999999999GB"] {
+        assert!(units::parse_bytes(text).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn mutated_sizes_and_positions_are_rejected_or_in_range() {
+    let rng = odeon_kernel::Rng::from_seed(1);
+    let pick = |count: usize| rng.below(count as u64) as usize;
+    let pieces = [
+        "-",
+        ".",
+        "é",
+        " ",
+        "/s",
+        "h",
+        "years",
+        "GiB",
+        "0",
+        "18446744073709551615",
+    ];
+    for _ in 0..5_000 {
+        let mut text = ["1.5GiB/s", "-1h30m", "-5", "@17"][pick(4)].to_owned();
+        text.insert_str(pick(text.len() + 1), pieces[pick(pieces.len())]);
+        text.push_str(["", pieces[pick(pieces.len())]][pick(2)]);
+        if let Ok(bytes) = units::parse_bytes(&text) {
+            assert!((1..=10_u64.pow(15)).contains(&bytes), "{text}");
+        }
+        if let Ok(offset_spec::Place::Ago(_)) = text.parse() {
+            assert!(text.starts_with('-'), "{text}");
+        }
+    }
+}
+
+#[test]
 fn what_makes_no_sense_is_refused() {
     for line in [
         "odeon nonsense",
@@ -64,6 +128,19 @@ fn what_makes_no_sense_is_refused() {
         "odeon consume t --from yesterday",
         "odeon consume t --group g --partitions 1",
         "odeon group reset-offsets g",
+        "odeon group reset-offsets g --to end --shift-by 1",
+        "odeon group reset-offsets g --by-duration 5",
+        "odeon topic list --profile p --command-config f",
+        "odeon partition reassign t",
+        "odeon partition reassign --replicas 1",
+        "odeon partition elect --execute",
+        "odeon quota set producer_byte_rate=1",
+        "odeon quota set --user u speed=1",
+        "odeon quota unset --all",
+        "odeon quota unset --user u",
+        "odeon transaction abort --partition t:0",
+        "odeon bench --duration 2h",
+        "odeon bench --record-size 7",
         "odeon --data x topic list",
     ] {
         assert!(parse(line).is_err(), "{line}");

@@ -32,14 +32,18 @@ fn unreadable(path: &Path, reason: impl std::fmt::Display) -> Failure {
 
 /// Reads the bytes of a configuration file.
 pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
+    read_bytes_up_to(path, MAX_BYTES)
+}
+
+fn read_bytes_up_to(path: &Path, limit: usize) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
-    let mut input = open(path)?.0.take(MAX_BYTES as u64 + 1);
+    let mut input = open(path)?.0.take(limit as u64 + 1);
     input
         .read_to_end(&mut bytes)
         .map_err(|error| unreadable(path, error))?;
-    if bytes.len() > MAX_BYTES {
+    if bytes.len() > limit {
         return Err(Failure::usage(format!(
-            "{} is larger than the limit of {MAX_BYTES} bytes",
+            "{} is larger than the limit of {limit} bytes",
             path.display()
         )));
     }
@@ -48,7 +52,12 @@ pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
 
 /// Reads the text of a configuration file.
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    let bytes = read_bytes(path)?;
+    read_up_to(path, MAX_BYTES)
+}
+
+/// Reads the text of a file that has at most `limit` bytes.
+pub(super) fn read_up_to(path: &Path, limit: usize) -> Result<String, Failure> {
+    let bytes = read_bytes_up_to(path, limit)?;
     if is_utf32(&bytes) {
         return Err(unreadable(path, "it is UTF-32 text; save it as UTF-8"));
     }

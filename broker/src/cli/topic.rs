@@ -1,17 +1,16 @@
 //! `odeon topic`: create, list, describe, alter, delete.
 
 use clap::{Args, Subcommand};
-use odeon_client::{Admin, ConfigChange, ConfigEntry, NewTopic, Topic};
+use odeon_client::{Admin, ClientError, ConfigChange, NewTopic, Topic};
 use odeon_model::ErrorCode;
 use serde_json::{Value, json};
 
 use super::printable::printable;
 use super::{ClusterArgs, Failure, interruptible, output};
 
-/// What acks=all means for a topic.
-const DURABILITY: &str = "odeon.acks.durability";
-
 mod adopt;
+mod delete_records;
+mod describe;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TopicCommand {
@@ -19,12 +18,14 @@ pub(super) enum TopicCommand {
     Create(CreateArgs),
     /// List topics.
     List(ListArgs),
-    /// Show the partitions, leaders, replicas and configuration of topics.
-    Describe(DescribeArgs),
+    /// Show the partitions, leaders, replicas, offsets, sizes and configuration of topics.
+    Describe(describe::DescribeArgs),
     /// Add partitions to a topic, or change its configuration.
     Alter(AlterArgs),
     /// Delete topics and all their records.
     Delete(DeleteArgs),
+    /// Delete the oldest records of partitions. Without --execute, only shows the new start offsets.
+    DeleteRecords(delete_records::DeleteRecordsArgs),
     /// Import topics from Apache Kafka's log directories.
     Adopt(adopt::AdoptArgs),
 }
@@ -69,21 +70,6 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct DescribeArgs {
-    /// Names of the topics to describe.
-    #[arg(required = true, value_name = "TOPIC")]
-    names: Vec<String>,
-    #[command(flatten)]
-    cluster: ClusterArgs,
-    /// Show all configuration properties, including inherited defaults.
-    #[arg(long)]
-    all_configs: bool,
-    /// Print the topics as JSON.
-    #[arg(long)]
-    json: bool,
-}
-
-#[derive(Debug, Args)]
 pub(super) struct AlterArgs {
     /// Name of the topic.
     #[arg(value_name = "TOPIC")]
@@ -99,6 +85,9 @@ pub(super) struct AlterArgs {
     /// Reset a topic configuration property to its default. Can be repeated.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(Debug, Args)]
@@ -111,6 +100,9 @@ pub(super) struct DeleteArgs {
     /// Do not fail if a topic does not exist.
     #[arg(long)]
     if_exists: bool,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 /// Reads `KEY=VALUE`.
@@ -126,9 +118,10 @@ pub(super) async fn run(command: TopicCommand) -> Result<(), Failure> {
     match command {
         TopicCommand::Create(args) => interruptible(create(args)).await,
         TopicCommand::List(args) => interruptible(list(args)).await,
-        TopicCommand::Describe(args) => interruptible(describe(args)).await,
+        TopicCommand::Describe(args) => interruptible(describe::run(args)).await,
         TopicCommand::Alter(args) => interruptible(alter(args)).await,
         TopicCommand::Delete(args) => interruptible(delete(args)).await,
+        TopicCommand::DeleteRecords(args) => interruptible(delete_records::run(args)).await,
         // It sees to signals itself: a topic is taken over whole.
         TopicCommand::Adopt(args) => Box::pin(adopt::run(args)).await,
     }
@@ -184,7 +177,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
                     output::line(&format!("{name}: already exists"))?;
                 }
             }
-            Err(error) => failure = last(failure, error.into()),
+            Err(error) => Failure::from(error).supersede(&mut failure),
         }
     }
     if args.json {
@@ -200,14 +193,6 @@ fn shown((partitions, replicas): (i32, i16)) -> String {
         plural(partitions),
         plural(i32::from(replicas))
     )
-}
-
-/// Reports all failures but the last, which ends the command.
-fn last(before: Option<Failure>, failure: Failure) -> Option<Failure> {
-    if let Some(before) = before {
-        let _ = before.report();
-    }
-    Some(failure)
 }
 
 async fn list(args: ListArgs) -> Result<(), Failure> {
@@ -246,96 +231,10 @@ fn replication_factor(topic: &Topic) -> usize {
     topic.partitions.first().map_or(0, |one| one.replicas.len())
 }
 
-async fn describe(args: DescribeArgs) -> Result<(), Failure> {
-    let admin = args.cluster.connect().await?.admin();
-    let names: Vec<_> = args.names.iter().map(String::as_str).collect();
-    let mut failure = None;
-    let mut described = Vec::new();
-    for (_, result) in admin.describe_topics(&names).await? {
-        match result {
-            Ok(topic) => {
-                let mut configs = admin.topic_configs(&topic.name).await?;
-                // What an acknowledgement is worth is never a secret.
-                configs.retain(|one| args.all_configs || one.is_set || one.name == DURABILITY);
-                if args.json {
-                    described.push(to_json(&topic, &configs));
-                } else {
-                    print(&topic, &configs)?;
-                }
-            }
-            Err(error) => failure = last(failure, error.into()),
-        }
-    }
-    if args.json {
-        output::json(&Value::Array(described))?;
-    }
-    failure.map_or(Ok(()), Err)
-}
-
-fn to_json(topic: &Topic, configs: &[ConfigEntry]) -> Value {
-    let partitions = topic.partitions.iter().map(|one| {
-        json!({
-            "partition": one.index,
-            "leader": one.leader,
-            "leader_epoch": one.leader_epoch,
-            "replicas": one.replicas,
-            "isr": one.isr,
-            "offline": one.offline_replicas,
-        })
-    });
-    let configs = configs
-        .iter()
-        .map(|one| (one.name.clone(), json!(one.value)));
-    json!({
-        "topic": &*topic.name,
-        "id": topic.id.to_string(),
-        "internal": topic.internal,
-        "partitions": partitions.collect::<Vec<_>>(),
-        "configs": configs.collect::<serde_json::Map<_, _>>(),
-    })
-}
-
-fn print(topic: &Topic, configs: &[ConfigEntry]) -> Result<(), Failure> {
-    let counts = (
-        i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
-        i16::try_from(replication_factor(topic)).unwrap_or(i16::MAX),
-    );
-    output::line(&format!("{} ({}): {}", topic.name, topic.id, shown(counts)))?;
-    for config in configs {
-        let value = match &config.value {
-            _ if config.is_sensitive => "[hidden]",
-            Some(value) => value,
-            None => "",
-        };
-        output::line(&printable(&format!("  {} = {value}", config.name)))?;
-    }
-    let list = |ids: &[i32]| {
-        ids.iter()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(",")
-    };
-    let rows: Vec<_> = topic
-        .partitions
-        .iter()
-        .map(|one| {
-            vec![
-                format!("  {}", one.index),
-                one.leader.map_or("none".to_owned(), |id| id.to_string()),
-                one.leader_epoch.to_string(),
-                list(&one.replicas),
-                list(&one.isr),
-            ]
-        })
-        .collect();
-    output::table(
-        &["  PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN SYNC"],
-        &rows,
-    )
-}
-
 async fn alter(args: AlterArgs) -> Result<(), Failure> {
     warn_of_ignored(&args.set);
+    let keys: Vec<_> = args.set.iter().map(|(key, _)| key).collect();
+    let result = json!({"topic": args.name, "partitions": args.partitions, "set": keys, "unset": args.unset});
     let sets = args.set.into_iter();
     let mut changes: Vec<_> = sets
         .map(|(key, value)| ConfigChange::Set(key, value))
@@ -353,23 +252,27 @@ async fn alter(args: AlterArgs) -> Result<(), Failure> {
     if let Some(count) = args.partitions {
         admin.create_partitions(&args.name, count).await?;
     }
-    output::line(&format!("{}: changed", args.name))
+    output::result(args.json, &result, &format!("{}: changed", args.name))
 }
 
 async fn delete(args: DeleteArgs) -> Result<(), Failure> {
     let admin = args.cluster.connect().await?.admin();
     let names: Vec<_> = args.names.iter().map(String::as_str).collect();
-    let mut failure = None;
+    let (mut failure, mut results) = (None, Vec::new());
     for (name, result) in admin.delete_topics(&names).await? {
+        let is_missing =
+            |error: &ClientError| error.code() == Some(ErrorCode::UnknownTopicOrPartition);
         match result {
-            Ok(()) => output::line(&format!("{name}: deleted"))?,
-            Err(error)
-                if args.if_exists && error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
-            {
-                output::line(&format!("{}: does not exist", printable(&name)))?;
+            Err(error) if !(args.if_exists && is_missing(&error)) => {
+                Failure::from(error).supersede(&mut failure)
             }
-            Err(error) => failure = last(failure, error.into()),
+            _ if args.json => results.push(json!({"topic": name, "deleted": result.is_ok()})),
+            Ok(()) => output::line(&format!("{name}: deleted"))?,
+            Err(_) => output::line(&format!("{}: does not exist", printable(&name)))?,
         }
+    }
+    if args.json {
+        output::json(&results.into())?;
     }
     failure.map_or(Ok(()), Err)
 }

@@ -39,6 +39,9 @@ pub(super) struct AddArgs {
     #[arg(long, value_name = "NUMBER", default_value_t = 4_096)]
     #[arg(value_parser = clap::value_parser!(u32).range(4_096..=16_384))]
     iterations: u32,
+    /// Print the result, with a random password, as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(Debug, Args)]
@@ -59,6 +62,9 @@ pub(super) struct RemoveArgs {
     /// Remove only the credential for SCRAM-SHA-256 or SCRAM-SHA-512 [default: both].
     #[arg(long, value_name = "MECHANISM", value_parser = parse_mechanism)]
     mechanism: Option<ScramHash>,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 fn parse_mechanism(text: &str) -> Result<ScramHash, &'static str> {
@@ -93,6 +99,13 @@ async fn add(args: AddArgs) -> Result<(), Failure> {
             .set_scram_password(&args.name, hash, &password, args.iterations)
             .await?;
     }
+    if args.json {
+        let set: Vec<_> = mechanisms(args.mechanism)
+            .map(ScramHash::mechanism)
+            .collect();
+        let password = is_random.then_some(&password);
+        return output::json(&json!({"user": args.name, "mechanisms": set, "password": password}));
+    }
     if is_random {
         output::note(&format!(
             "Set a random password for user {}. It is shown only now:",
@@ -113,11 +126,16 @@ fn given_password(args: &AddArgs) -> Result<Option<String>, Failure> {
         })?,
         (None, None) => return Ok(None),
     };
+    one_line_password(&text).map(Some)
+}
+
+/// The password in the text of a file or variable.
+pub(super) fn one_line_password(text: &str) -> Result<String, Failure> {
     match text.trim_end_matches(['\r', '\n']) {
         password if password.is_empty() || password.contains(['\r', '\n']) => Err(Failure::usage(
             "the password must be one line that is not empty",
         )),
-        password => Ok(Some(password.to_owned())),
+        password => Ok(password.to_owned()),
     }
 }
 
@@ -163,6 +181,9 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     if removed.is_empty() {
         let failure = Failure::new(format!("user {} has no such SCRAM credential", args.name));
         return Err(failure.hint("`odeon user list` shows the users."));
+    }
+    if args.json {
+        return output::json(&json!({"user": args.name, "removed": removed}));
     }
     output::note(&format!(
         "Removed user {} from {}.",

@@ -7,30 +7,27 @@ use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
+use crate::cli::connection::{ConfigFileArgs, Service};
 use crate::cli::http_client::{HttpClient, basic};
 use crate::cli::{Failure, text_file};
 
+const DEFAULT_URL: &str = "http://127.0.0.1:8083";
 /// The largest response that is read.
 const MAX_RESPONSE_BYTES: u64 = 256 << 20;
 
 /// How to reach a worker.
 #[derive(Debug, Args)]
+#[allow(rustdoc::bare_urls, reason = "the comments are the text of --help")]
 pub(super) struct ApiArgs {
-    /// The REST API of any worker. A node prints its address when it is ready.
-    #[arg(
-        long,
-        short = 'u',
-        value_name = "URL",
-        default_value = "http://127.0.0.1:8083"
-    )]
-    url: String,
+    /// The REST API of any worker. A node prints its address when it is ready [default: ODEON_CONNECT_URL, the
+    /// profile's odeon.connect.url, or http://127.0.0.1:8083].
+    #[arg(long, short = 'u', value_name = "URL")]
+    url: Option<String>,
     /// A file with a `user:password` line, for a worker that requires credentials.
     #[arg(long, value_name = "FILE")]
     credentials: Option<PathBuf>,
-    /// A Kafka client's properties file with the login and, for an https:// URL, the TLS stores [default: the file in
-    /// ODEON_COMMAND_CONFIG].
-    #[arg(long, value_name = "FILE")]
-    command_config: Option<PathBuf>,
+    #[command(flatten)]
+    file: ConfigFileArgs,
     /// How long to wait, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
@@ -54,7 +51,11 @@ pub(super) struct Api {
 
 impl Api {
     pub(super) fn new(args: &ApiArgs) -> Result<Self, Failure> {
-        let url = args.url.trim_end_matches('/');
+        let settings = args.file.settings(Service::Connect, args.url.as_deref())?;
+        let url = settings
+            .address()
+            .unwrap_or(DEFAULT_URL)
+            .trim_end_matches('/');
         let scheme = if url.starts_with("https://") {
             "https://"
         } else {
@@ -76,8 +77,12 @@ impl Api {
         });
         let timeout = Duration::from_secs(args.timeout);
         let url = format!("{scheme}{address}");
-        let file = args.command_config.as_deref();
-        let client = HttpClient::new(&url, file, authorization.transpose()?, timeout)?;
+        let client = HttpClient::new(
+            &url,
+            &settings.properties,
+            authorization.transpose()?,
+            timeout,
+        )?;
         Ok(Self {
             agent: client.agent,
             url,

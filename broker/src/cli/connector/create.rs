@@ -63,6 +63,9 @@ struct ConfigArgs {
     no_wait: bool,
     #[command(flatten)]
     api: ApiArgs,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 /// A file's content as the body of `POST /connectors`.
@@ -151,22 +154,42 @@ pub(super) fn update(args: &UpdateArgs) -> Result<(), Failure> {
 
 /// Prints the warnings about a stored configuration, and waits until its tasks run or fail.
 fn report(api: &Api, args: &ConfigArgs, name: &str, verb: &str) -> Result<(), Failure> {
-    output::line(&format!("{verb} connector {}", printable(name)))?;
+    if !args.json {
+        output::line(&format!("{verb} connector {}", printable(name)))?;
+    }
     let details = api
         .get(&format!("/odeon{}", path(name)))
         .unwrap_or_default();
-    for warning in items(&details["warnings"]) {
+    let warnings: Vec<_> = items(&details["warnings"]).collect();
+    for warning in &warnings {
         output::note(&format!("warning: {}", text(warning)));
     }
-    if args.no_wait {
-        return Ok(());
+    let running = if args.no_wait {
+        Ok(None)
+    } else {
+        wait_for_tasks(api, name)
+    };
+    if args.json {
+        let count = running.as_ref().ok();
+        output::json(
+            &json!({"connector": name, "result": verb, "warnings": warnings, "running_tasks": count}),
+        )?;
     }
+    match running? {
+        Some(1) if !args.json => output::line("1 task is running"),
+        Some(count) if !args.json => output::line(&format!("{count} tasks are running")),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the number of running tasks, or `None` if the connector is not meant to run.
+fn wait_for_tasks(api: &Api, name: &str) -> Result<Option<usize>, Failure> {
     let hint = "The connector is stored. `odeon connector describe` shows it, and `update` or `delete` changes it.";
     let (clock, mut stable) = (SystemClock::new(), 0);
     while clock.monotonic() < api.timeout {
         let status = api.get(&format!("{}/status", path(name)))?;
         if status["connector"]["state"] != "RUNNING" {
-            return Ok(());
+            return Ok(None);
         }
         if let Some(task) = items(&status["tasks"]).find(|task| task["trace"].is_string()) {
             let (id, state, trace) = (&task["id"], text(&task["state"]), text(&task["trace"]));
@@ -176,10 +199,7 @@ fn report(api: &Api, args: &ConfigArgs, name: &str, verb: &str) -> Result<(), Fa
         let all_run = count > 0 && items(&status["tasks"]).all(|task| task["state"] == "RUNNING");
         stable = if all_run { stable + 1 } else { 0 };
         if stable == STABLE_POLLS {
-            return output::line(&format!(
-                "{count} {} running",
-                if count == 1 { "task is" } else { "tasks are" }
-            ));
+            return Ok(Some(count));
         }
         std::thread::sleep(POLL_INTERVAL);
     }

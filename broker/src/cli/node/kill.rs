@@ -1,12 +1,13 @@
 //! `odeon node kill-actor`: asks a node's console to end an actor.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
 use odeon_kernel::Blocking;
+use odeon_model::config::ConfigMap;
 use serde_json::{Value, json};
 
+use super::super::connection::{ConfigFileArgs, Service};
 use super::super::http_client::HttpClient;
 use super::super::printable::printable;
 use super::super::start::{DEFAULT_CONSOLE, console_address};
@@ -23,12 +24,12 @@ pub(in crate::cli) struct KillActorArgs {
     /// Path of the actor in the supervision tree, without the root: names separated by `/`.
     #[arg(value_name = "PATH")]
     path: String,
-    /// Address of the node's console, after https:// if it uses TLS.
-    #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_CONSOLE)]
-    console: String,
-    /// A Kafka client's properties file with the login and the TLS stores [default: the file in ODEON_COMMAND_CONFIG].
-    #[arg(long, value_name = "FILE")]
-    command_config: Option<PathBuf>,
+    /// Address of the node's console, after https:// if it uses TLS [default: ODEON_CONSOLE_URL, the profile's
+    /// odeon.console.url, or 127.0.0.1:9644].
+    #[arg(long, value_name = "HOST:PORT")]
+    console: Option<String>,
+    #[command(flatten)]
+    file: ConfigFileArgs,
     /// Print the result as JSON.
     #[arg(long)]
     json: bool,
@@ -38,16 +39,24 @@ pub(in crate::cli) struct KillActorArgs {
 const LIMIT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
-    let url = match args.console.strip_prefix("https://") {
-        Some(address) => format!(
-            "https://{}",
-            console_address(address.trim_end_matches('/'))?
+    let settings = args
+        .file
+        .settings(Service::Console, args.console.as_deref())?;
+    let given = settings
+        .address()
+        .unwrap_or(DEFAULT_CONSOLE)
+        .trim_end_matches('/')
+        .to_owned();
+    let url = match given.strip_prefix("https://") {
+        Some(address) => format!("https://{}", console_address(address)?),
+        None => format!(
+            "http://{}",
+            console_address(given.trim_start_matches("http://"))?
         ),
-        None => format!("http://{}", console_address(&args.console)?),
     };
-    let (console, path, file) = (url.clone(), args.path, args.command_config);
+    let (console, path) = (url.clone(), args.path);
     let (status, answer) = Blocking::Pool
-        .run(move || ask(&console, file.as_deref(), &path))
+        .run(move || ask(&console, &settings.properties, &path))
         .await?;
     if status == 200 {
         let killed = answer["killed"].as_str().unwrap_or_default();
@@ -60,8 +69,7 @@ pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
     let failure = Failure::new(match error {
         Some(error) => error.to_owned(),
         None => format!(
-            "{} responded with HTTP status {status}; check that this is the address of an Odeon console",
-            args.console
+            "{given} responded with HTTP status {status}; check that this is the address of an Odeon console"
         ),
     });
     Err(match status {
@@ -75,8 +83,8 @@ pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
 }
 
 /// Sends the request; the answer's status and body.
-fn ask(url: &str, file: Option<&Path>, path: &str) -> Result<(u16, Value), Failure> {
-    let client = HttpClient::new(url, file, None, LIMIT)?;
+fn ask(url: &str, properties: &ConfigMap, path: &str) -> Result<(u16, Value), Failure> {
+    let client = HttpClient::new(url, properties, None, LIMIT)?;
     let console = url.trim_start_matches("http://");
     let failed = |error: ureq::Error| {
         Failure::new(format!("cannot reach the console at {console}: {error}")).hint(

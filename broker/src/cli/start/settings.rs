@@ -3,7 +3,7 @@
 use super::*;
 use crate::cli::text_file;
 
-/// The settings that `--cluster` and `--node` decide.
+/// The settings that `--cluster` or `--join`, and `--node`, decide.
 const CLUSTER_KEYS: [&str; 7] = [
     "broker.id",
     "controller.listener.names",
@@ -45,6 +45,10 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
         None if let (Some(nodes), Some(node)) = (&args.cluster, args.node) => {
             wanted.retain(|key, _| !CLUSTER_KEYS.contains(&key.as_str()));
             one_of_many(nodes, node, args.data.as_deref())?
+        }
+        None if let (Some(nodes), Some(node)) = (&args.join, args.node) => {
+            wanted.retain(|key, _| !CLUSTER_KEYS.contains(&key.as_str()));
+            additional_broker(nodes, node, &address, args.data.as_deref())?
         }
         // The variables are a whole configuration. A standalone node's single replicas would not suit a cluster.
         None if names_quorum => ConfigMap::from([("log.dirs".to_owned(), data.to_owned())]),
@@ -169,6 +173,29 @@ fn one_of_many(nodes: &str, node: u32, data: Option<&str>) -> Result<ConfigMap, 
         ))
         .hint("Ports must be from 1 to 65534.")
     })
+}
+
+/// The settings of a node of `--join`. It has the same defaults for topics as the nodes that it joins.
+fn additional_broker(
+    nodes: &str,
+    node: u32,
+    listen: &HostPort,
+    data: Option<&str>,
+) -> Result<ConfigMap, Failure> {
+    let count = parse_addresses(nodes)?.len();
+    if node as usize <= count {
+        let failure = Failure::usage(format!(
+            "--node must be higher than {count}, the last node of --join"
+        ));
+        return Err(failure.hint("The nodes of the list itself start with --cluster."));
+    }
+    let default_data = format!("{DEFAULT_DATA}-{node}");
+    let mut properties = one_of_many(nodes, 1, Some(data.unwrap_or(&default_data)))?;
+    properties.insert("node.id".to_owned(), node.to_string());
+    properties.insert("process.roles".to_owned(), "broker".to_owned());
+    properties.insert("listeners".to_owned(), String::new());
+    listen_at(&mut properties, listen)?;
+    Ok(properties)
 }
 
 fn console(text: Option<&str>, listen: Option<&HostPort>) -> Result<Option<HostPort>, Failure> {

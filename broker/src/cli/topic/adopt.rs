@@ -13,7 +13,7 @@ use odeon_kernel::{RealDisk, SharedDisk};
 use odeon_log::{LogError, LogSource};
 use serde_json::json;
 
-use super::{last, parse_pair};
+use super::parse_pair;
 use crate::cli::signal::Interrupts;
 use crate::cli::{Failure, output, start};
 use crate::node::{SourceCluster, TopicSettings};
@@ -186,10 +186,9 @@ async fn adopt_all(
     let (mut is_interrupted, mut with_default_retention) = (false, 0);
     for (topic, sources) in found {
         if is_interrupted {
-            failure = last(
-                failure,
-                Failure::interrupted().hint("The remaining topics were not imported."),
-            );
+            Failure::interrupted()
+                .hint("The remaining topics were not imported.")
+                .supersede(&mut failure);
             break;
         }
         let name = args.name.clone().unwrap_or_else(|| topic.clone());
@@ -232,7 +231,7 @@ async fn adopt_all(
                 results.push(to_json(&name, &adopted, &settings, bytes))
             }
             Ok((adopted, settings)) => print(args, &name, &adopted, &settings, bytes)?,
-            Err(error) => failure = last(failure, refused(&name, error)),
+            Err(error) => refused(&name, error).supersede(&mut failure),
         }
     }
     if with_default_retention > 0 {

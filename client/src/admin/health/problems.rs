@@ -213,3 +213,6 @@ fn list(items: &[impl Display]) -> String {
         more => format!("{} and {more} more", named.join(", ")),
     }
 }
+
+#[cfg(test)]
+mod tests;

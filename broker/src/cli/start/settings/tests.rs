@@ -233,3 +233,18 @@ fn an_invalid_value_names_its_variable() {
         "{failure}"
     );
 }
+
+#[test]
+fn a_node_that_joins_is_only_a_broker_and_has_the_defaults_of_the_cluster() {
+    let join = |node| {
+        let list = "127.0.0.1:9092,127.0.0.1:9094,127.0.0.1:9096";
+        start(&["--join", list, "--node", node, "--listen", "127.0.0.1:9098"])
+    };
+    let config = join("4").unwrap().config;
+    assert!(config.roles.broker && !config.roles.controller);
+    assert_eq!((config.node_id, config.quorum.voters.len()), (4, 3));
+    assert_eq!(config.log_dirs, ["odeon-data-4"]);
+    assert_eq!(config.offsets.topic_replication_factor, 3);
+    assert_eq!(config.network.listeners.len(), 1);
+    assert!(join("3").unwrap_err().to_string().contains("higher than 3"));
+}

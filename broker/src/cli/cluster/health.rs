@@ -1,0 +1,147 @@
+//! `odeon cluster health`.
+
+use std::time::Duration;
+
+use clap::Args;
+use odeon_client::{ClientConfig, ClusterHealth, HealthStatus};
+use odeon_kernel::clock::timeout;
+use odeon_kernel::{Clock, SystemClock};
+use serde_json::{Value, json};
+
+use crate::cli::printable::printable;
+use crate::cli::units::parse_duration;
+use crate::cli::{ClusterArgs, Failure, diagnosis, output};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  healthy
+  1  unknown: no node responds, or the user may not describe the cluster
+  2  invalid command line or configuration
+  3  degraded: everything can be read and written, but a node, replica or disk needs attention
+  4  unavailable: some partitions cannot be read or written, or there is no controller";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(in crate::cli) struct HealthArgs {
+    /// Wait up to this long for the cluster to become healthy, such as 2m.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    wait: Option<Duration>,
+    /// Print the status and the problems as JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+pub(super) async fn run(args: HealthArgs) -> Result<(), Failure> {
+    let (config, limit) = (args.cluster.client_config()?, args.cluster.node_timeout());
+    let (clock, wait) = (SystemClock::new(), args.wait.unwrap_or_default());
+    let (started, mut reported) = (clock.monotonic(), String::new());
+    let mut result = check(&config, limit).await;
+    loop {
+        let reason = match &result {
+            Ok(health) => health.problems.first().map(|one| one.message.clone()),
+            Err(failure) => Some(failure.to_string()).filter(|_| failure.is_operational()),
+        };
+        let left = wait.saturating_sub(clock.monotonic() - started);
+        let Some(reason) = reason.filter(|_| !left.is_zero()) else {
+            return report(result, args.json);
+        };
+        if reason != reported {
+            output::note(&format!("waiting: {}", printable(&reason)));
+            reported = reason;
+        }
+        let again = async {
+            clock.sleep(POLL_INTERVAL).await;
+            check(&config, limit).await
+        };
+        if let Ok(next) = timeout(
+            &clock,
+            left.min(Duration::from_secs(86_400)),
+            Box::pin(again),
+        )
+        .await
+        {
+            result = next;
+        }
+    }
+}
+
+/// Connects each time, because the node that responded last time may be the one that restarts.
+async fn check(config: &ClientConfig, limit: Duration) -> Result<ClusterHealth, Failure> {
+    let admin = diagnosis::connect(config.clone()).await?.admin();
+    Ok(Box::pin(admin.health(limit)).await?)
+}
+
+fn report(result: Result<ClusterHealth, Failure>, as_json: bool) -> Result<(), Failure> {
+    // Finding no problem means nothing if the user cannot see them.
+    let result = result.and_then(|health| match health.skipped.first() {
+        Some(error) if health.problems.is_empty() => Err(Failure::from(error.clone())
+            .hint("The check needs the permission Describe on the cluster and on all topics.")),
+        _ => Ok(health),
+    });
+    let health = match result {
+        Ok(health) => health,
+        Err(failure) => {
+            if as_json {
+                output::json(
+                    &json!({"status": "unknown", "problems": [], "error": failure.to_string()}),
+                )?;
+            }
+            return Err(failure);
+        }
+    };
+    let status = health.status();
+    let nodes = health.brokers.iter().filter(|one| !one.fenced).count();
+    let partitions: usize = health
+        .cluster
+        .topics()
+        .iter()
+        .map(|one| one.partitions.len())
+        .sum();
+    if as_json {
+        output::json(&json!({
+            "status": status.name(),
+            "live_nodes": nodes,
+            "partitions": partitions,
+            "problems": problems_json(&health),
+        }))?;
+    } else {
+        let (nodes, partitions) = (
+            output::count(nodes, "live node"),
+            output::count(partitions, "partition"),
+        );
+        output::line(&format!("{}: {nodes}, {partitions}", status.name()))?;
+        for problem in &health.problems {
+            output::line(&format!("  {}", printable(&problem.message)))?;
+        }
+    }
+    for error in &health.skipped {
+        output::note(&printable(&format!(
+            "warning: a check was skipped: {error}"
+        )));
+    }
+    match status {
+        HealthStatus::Healthy => Ok(()),
+        HealthStatus::Degraded => Err(Failure::silent(3)),
+        HealthStatus::Unavailable => Err(Failure::silent(4)),
+    }
+}
+
+fn problems_json(health: &ClusterHealth) -> Value {
+    let problems = health.problems.iter().map(|problem| {
+        let partitions = problem.partitions.iter();
+        let partitions =
+            partitions.map(|one| json!({"topic": &*one.topic, "partition": one.partition}));
+        json!({
+            "kind": problem.kind.name(),
+            "severity": problem.severity.name(),
+            "message": problem.message,
+            "nodes": problem.nodes,
+            "partitions": partitions.collect::<Value>(),
+        })
+    });
+    problems.collect()
+}

@@ -1,0 +1,276 @@
+//! Carries out reassignments: starts them, reports their progress, and cleans up after them.
+//!
+//! All state is in the cluster. A command that is interrupted leaves its current reassignments running, and the next
+//! run counts them as made and waits for them.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::Args;
+use indicatif::HumanBytes;
+use odeon_client::{Admin, ElectionType, Placement};
+use odeon_kernel::{Clock, SystemClock};
+use odeon_model::{NodeId, TopicPartition};
+use serde_json::{Value, json};
+
+use super::units::parse_bytes;
+use super::{ClusterArgs, Failure, output};
+
+mod layout;
+mod progress;
+pub(super) mod throttle;
+
+pub(super) use layout::Layout;
+use progress::Progress;
+pub(super) use progress::{copied_bytes, replica_sizes};
+
+/// How many partitions are copied at a time.
+const BATCH: usize = 100;
+/// How many partitions one request names.
+const PER_REQUEST: usize = 2_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// What a command that moves replicas says when it is interrupted.
+pub(super) const INTERRUPTED: &str = "Reassignments that have started continue, with their throttle. Run the command \
+    again to finish,\nor `odeon partition cancel` to take them back.";
+
+/// The options of the commands that carry out a plan.
+#[derive(Debug, Args)]
+pub(super) struct ExecuteArgs {
+    /// Limit the copying to this many bytes per second into and out of each node, such as 50MiB. It must be more than
+    /// producers write to the partitions that move [default: no limit].
+    #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
+    pub(super) throttle: Option<u64>,
+    /// Only show the plan. With --json, the output is a file for `odeon partition reassign --file`.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Start all reassignments and return. `odeon partition reassignments --wait` finishes the work.
+    #[arg(long, conflicts_with = "dry_run")]
+    pub(super) no_wait: bool,
+    /// Print the plan as JSON.
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+/// The change of one partition's replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Move {
+    pub(super) partition: TopicPartition,
+    pub(super) from: Vec<NodeId>,
+    pub(super) to: Vec<NodeId>,
+    /// Whether the cluster is already carrying it out.
+    pub(super) is_started: bool,
+}
+
+impl Move {
+    /// The nodes that get a copy.
+    pub(super) fn added(&self) -> impl Iterator<Item = NodeId> {
+        self.to.iter().copied().filter(|id| !self.from.contains(id))
+    }
+
+    fn placement(&self) -> Placement {
+        Placement {
+            topic: self.partition.topic.to_string(),
+            partition: self.partition.partition,
+            replicas: self.to.clone(),
+        }
+    }
+}
+
+/// Carries out moves in one cluster.
+pub(super) struct Mover {
+    pub(super) admin: Admin,
+    /// How long a move may be unable to proceed.
+    timeout: Duration,
+    node_timeout: Duration,
+    clock: SystemClock,
+}
+
+impl Mover {
+    pub(super) fn new(admin: Admin, cluster: &ClusterArgs) -> Self {
+        Self {
+            admin,
+            timeout: cluster.timeout(),
+            node_timeout: cluster.node_timeout(),
+            clock: SystemClock::new(),
+        }
+    }
+
+    /// Shows a plan and, unless it is a dry run, carries it out. Then the preferred replicas of `to_elect` lead.
+    /// Returns the plan as JSON.
+    pub(super) async fn execute(
+        &self,
+        moves: Vec<Move>,
+        to_elect: &BTreeSet<TopicPartition>,
+        args: &ExecuteArgs,
+    ) -> Result<Value, Failure> {
+        let sizes = replica_sizes(&self.admin, &moves, self.node_timeout).await?;
+        let bytes = |one: &Move| copied_bytes(one, &sizes).1;
+        let rows = moves.iter().map(|one| {
+            json!({
+                "topic": &*one.partition.topic,
+                "partition": one.partition.partition,
+                "old_replicas": one.from,
+                "replicas": one.to,
+                "copy_bytes": bytes(one),
+            })
+        });
+        let rows: Vec<Value> = rows.collect();
+        let copies: usize = moves.iter().map(|one| one.added().count()).sum();
+        let total: u64 = moves.iter().map(bytes).sum();
+        let result = json!({
+            "version": 1,
+            "partitions": rows,
+            "replicas_to_copy": copies,
+            "copy_bytes": total,
+            "executed": !args.dry_run,
+        });
+        if !args.json {
+            if args.dry_run && !rows.is_empty() {
+                let columns = [
+                    "topic",
+                    "partition",
+                    "old_replicas",
+                    "replicas",
+                    "copy_bytes",
+                ];
+                output::objects(false, &columns, rows)?;
+            }
+            output::line(&format!(
+                "{} to change, {} to copy ({})",
+                output::count(moves.len(), "partition"),
+                output::count(copies, "replica"),
+                HumanBytes(total)
+            ))?;
+        }
+        if args.dry_run {
+            output::note("Nothing was changed. Leave out --dry-run to carry out this plan.");
+        } else if args.no_wait {
+            self.start(&moves, args.throttle).await?;
+            output::note(
+                "Started. `odeon partition reassignments --wait` shows the progress and cleans up.",
+            );
+        } else {
+            self.run(moves, args.throttle).await?;
+            self.settle_leaders(to_elect).await?;
+        }
+        Ok(result)
+    }
+
+    /// Starts moves, and applies the throttle also to those that have started before.
+    pub(super) async fn start(&self, moves: &[Move], throttle: Option<u64>) -> Result<(), Failure> {
+        if let Some(rate) = throttle {
+            throttle::apply(&self.admin, moves, rate).await?;
+        }
+        let new = moves.iter().filter(|one| !one.is_started);
+        let placements: Vec<Placement> = new.map(Move::placement).collect();
+        for some in placements.chunks(PER_REQUEST) {
+            if let Err(error) = self.admin.reassign_partitions(some).await {
+                // The rejection is the error to report.
+                let _ = throttle::remove_if_idle(&self.admin, throttle.is_some()).await;
+                return Err(error.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries out moves in batches, waits for them, and removes the throttles.
+    pub(super) async fn run(
+        &self,
+        mut moves: Vec<Move>,
+        throttle: Option<u64>,
+    ) -> Result<(), Failure> {
+        let sizes = replica_sizes(&self.admin, &moves, self.node_timeout).await?;
+        let mut progress = Progress::new(&moves, &sizes, self.clock.monotonic());
+        // The first batch also has all moves that are in progress or copy nothing.
+        let is_extra = |one: &Move| one.is_started || one.added().next().is_none();
+        moves.sort_by_key(|one| !is_extra(one));
+        let started = moves.iter().filter(|one| one.is_started).count();
+        let extra = moves.iter().filter(|one| is_extra(one)).count();
+        let (first, rest) = moves.split_at(moves.len().min(extra + BATCH.saturating_sub(started)));
+        let mut previous: &[Move] = &[];
+        for batch in [first].into_iter().chain(rest.chunks(BATCH)) {
+            self.start(batch, throttle).await?;
+            if throttle.is_some() {
+                throttle::release(&self.admin, previous).await?;
+            }
+            self.wait(batch, &mut progress).await?;
+            previous = batch;
+        }
+        drop(progress);
+        throttle::remove_if_idle(&self.admin, throttle.is_some()).await
+    }
+
+    /// Changes the order of replicas, and waits until the cluster shows it where nothing is being copied.
+    pub(super) async fn reorder(&self, mut moves: Vec<Move>) -> Result<(), Failure> {
+        self.start(&moves, None).await?;
+        moves.retain(|one| !one.is_started && one.added().next().is_none());
+        let mut progress = Progress::new(&moves, &Default::default(), self.clock.monotonic());
+        self.wait(&moves, &mut progress).await
+    }
+
+    async fn wait(&self, batch: &[Move], progress: &mut Progress) -> Result<(), Failure> {
+        let (mut pending, mut movable_at) = (batch.to_vec(), self.clock.monotonic());
+        while !pending.is_empty() {
+            let layout = Layout::fetch_for(&self.admin, &pending).await?;
+            let (done, rest): (Vec<_>, _) =
+                pending.into_iter().partition(|one| layout.is_done(one));
+            pending = rest;
+            let now = self.clock.monotonic();
+            progress.finish(&done);
+            if progress.is_due(now) {
+                let sizes = replica_sizes(&self.admin, &pending, self.node_timeout).await?;
+                progress.report(&pending, &sizes, now);
+            }
+            // Copying a large partition may take any time, so only a move that cannot proceed times out.
+            match pending.iter().find_map(|one| layout.obstacle(one)) {
+                None => movable_at = now,
+                Some(obstacle) => obstacle.check(now - movable_at, self.timeout)?,
+            }
+            if !pending.is_empty() {
+                self.clock.sleep(POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Elects the preferred replicas of partitions, and waits until they lead. A replica that is catching up gets
+    /// the command's timeout.
+    pub(super) async fn settle_leaders(
+        &self,
+        partitions: &BTreeSet<TopicPartition>,
+    ) -> Result<(), Failure> {
+        let deadline = self.clock.monotonic() + self.timeout;
+        loop {
+            let cluster = self.admin.cluster().await?;
+            let is_waiting = |one: &&TopicPartition| {
+                let topic = cluster.topic(&one.topic);
+                topic
+                    .and_then(|topic| topic.partition(one.partition))
+                    .is_some_and(|now| {
+                        let preferred = now.replicas.first().copied();
+                        now.leader != preferred
+                            && preferred.is_some_and(|id| cluster.brokers.contains_key(&id))
+                    })
+            };
+            let waiting: Vec<_> = partitions.iter().filter(is_waiting).cloned().collect();
+            let Some(first) = waiting.first() else {
+                return Ok(());
+            };
+            if self.clock.monotonic() >= deadline {
+                let count = output::count(waiting.len(), "partition");
+                let message =
+                    format!("the preferred replica does not lead {count}, such as {first}");
+                return Err(
+                    Failure::new(message).hint("Run `odeon partition elect` when it is in sync.")
+                );
+            }
+            for some in waiting.chunks(PER_REQUEST) {
+                self.admin
+                    .elect_leaders(ElectionType::Preferred, some)
+                    .await?;
+            }
+            self.clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+}

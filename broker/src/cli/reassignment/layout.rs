@@ -1,0 +1,219 @@
+//! Where the replicas of a cluster are, and where they are going.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_client::{Admin, Partition, Placement, Reassignment, RegisteredBroker, Topic};
+use odeon_kernel::{Clock, SystemClock};
+use odeon_model::{ErrorCode, NodeId, TopicPartition};
+
+use super::{Move, POLL_INTERVAL};
+use crate::cli::Failure;
+use crate::cli::placement::Racks;
+
+/// How long a broker's metadata may lag behind the controller's list of reassignments.
+const METADATA_LAG: Duration = Duration::from_secs(5);
+/// How often the layout is fetched at most, to get the same one twice.
+const SNAPSHOTS: usize = 10;
+
+/// A snapshot of the nodes, the partitions and the reassignments in progress.
+pub(in crate::cli) struct Layout {
+    pub(in crate::cli) brokers: Vec<RegisteredBroker>,
+    topics: BTreeMap<Arc<str>, Arc<Topic>>,
+    reassignments: BTreeMap<TopicPartition, Reassignment>,
+}
+
+/// Why a move cannot proceed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    Cancelled(TopicPartition),
+    NoLeader(TopicPartition),
+    NodeDown(TopicPartition, NodeId),
+}
+
+impl Obstacle {
+    /// Fails if the obstacle has lasted too long.
+    pub(super) fn check(&self, duration: Duration, timeout: Duration) -> Result<(), Failure> {
+        let reason = match self {
+            Self::Cancelled(partition) if duration >= METADATA_LAG => {
+                let message = format!("the reassignment of {partition} was cancelled or replaced");
+                return Err(Failure::new(message));
+            }
+            Self::NoLeader(partition) if duration >= timeout => {
+                format!("{partition} has no leader")
+            }
+            Self::NodeDown(partition, node) if duration >= timeout => {
+                format!("node {node}, which is to hold {partition}, is down")
+            }
+            _ => return Ok(()),
+        };
+        Err(
+            Failure::new(format!("the reassignment cannot proceed: {reason}")).hint(
+                "It stays pending in the cluster. Run this command again when the nodes are back.",
+            ),
+        )
+    }
+}
+
+fn by_name(topics: Vec<Arc<Topic>>) -> BTreeMap<Arc<str>, Arc<Topic>> {
+    topics
+        .into_iter()
+        .map(|one| (one.name.clone(), one))
+        .collect()
+}
+
+impl Layout {
+    /// Fetches the layout to plan with. A reassignment that ends between two requests would look like a partition
+    /// with more replicas, so this repeats until the result is stable.
+    pub(in crate::cli) async fn fetch(admin: &Admin) -> Result<Self, Failure> {
+        let mut previous = None;
+        for _ in 0..SNAPSHOTS {
+            let layout = Self {
+                brokers: admin.brokers().await?,
+                reassignments: reassignments(admin).await?,
+                topics: by_name(admin.cluster().await?.topics()),
+            };
+            let placements = layout.targets();
+            let is_same = |before: &BTreeMap<_, _>| {
+                placements
+                    .iter()
+                    .all(|(key, now)| before.get(key).is_none_or(|old| old == now))
+            };
+            if previous.as_ref().is_some_and(is_same) {
+                return Ok(layout);
+            }
+            previous = Some(placements);
+            SystemClock::new().sleep(POLL_INTERVAL).await;
+        }
+        Err(Failure::new(
+            "the replicas keep changing; another tool seems to be reassigning partitions",
+        ))
+    }
+
+    /// Fetches what is needed to follow some moves.
+    pub(super) async fn fetch_for(admin: &Admin, moves: &[Move]) -> Result<Self, Failure> {
+        let topics: BTreeSet<&str> = moves.iter().map(|one| &*one.partition.topic).collect();
+        let reassignments = reassignments(admin).await?;
+        let brokers = admin.brokers().await?;
+        let mut described = Vec::new();
+        for (_, topic) in admin
+            .describe_topics(&topics.into_iter().collect::<Vec<_>>())
+            .await?
+        {
+            match topic {
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+                topic => described.push(topic?),
+            }
+        }
+        Ok(Self {
+            brokers,
+            topics: by_name(described),
+            reassignments,
+        })
+    }
+
+    pub(in crate::cli) fn state(&self, of: &TopicPartition) -> Option<&Partition> {
+        self.topics.get(&of.topic)?.partition(of.partition)
+    }
+
+    pub(in crate::cli) fn live(&self) -> BTreeSet<NodeId> {
+        let live = self.brokers.iter().filter(|one| !one.fenced);
+        live.map(|one| one.broker.id).collect()
+    }
+
+    pub(in crate::cli) fn racks(&self) -> Racks {
+        let brokers = self.brokers.iter().map(|one| &one.broker);
+        brokers.map(|one| (one.id, one.rack.clone())).collect()
+    }
+
+    /// Whether a node is up; a failure if it does not exist.
+    pub(in crate::cli) fn is_live(&self, node: NodeId) -> Result<bool, Failure> {
+        let found = self.brokers.iter().find(|one| one.broker.id == node);
+        let found = found.ok_or_else(|| Failure::new(format!("node {node} does not exist")))?;
+        Ok(!found.fenced)
+    }
+
+    /// The replicas of each partition once the reassignments in progress have finished.
+    fn targets(&self) -> BTreeMap<TopicPartition, Vec<NodeId>> {
+        let mut targets = BTreeMap::new();
+        for topic in self.topics.values() {
+            for one in &topic.partitions {
+                let partition = TopicPartition::new(topic.name.clone(), one.index);
+                let target = self.reassignments.get(&partition).map(Reassignment::target);
+                targets.insert(partition, target.unwrap_or_else(|| one.replicas.clone()));
+            }
+        }
+        targets
+    }
+
+    /// The starting point of a plan, which counts the reassignments in progress as finished.
+    pub(in crate::cli) fn placements(&self) -> Vec<Placement> {
+        let placements = self
+            .targets()
+            .into_iter()
+            .map(|(partition, replicas)| Placement {
+                topic: partition.topic.to_string(),
+                partition: partition.partition,
+                replicas,
+            });
+        placements.collect()
+    }
+
+    /// The moves that lead to a plan, including those of its partitions that are in progress.
+    pub(in crate::cli) fn moves_to(&self, plan: &[Placement]) -> Vec<Move> {
+        let to_move = |one: &Placement| {
+            let partition = TopicPartition::new(one.topic.as_str(), one.partition);
+            let (from, is_started) = match self.reassignments.get(&partition) {
+                Some(running) => (running.original(), running.target() == one.replicas),
+                None => {
+                    let now = self
+                        .state(&partition)
+                        .filter(|now| now.replicas != one.replicas)?;
+                    (now.replicas.clone(), false)
+                }
+            };
+            Some(Move {
+                partition,
+                from,
+                to: one.replicas.clone(),
+                is_started,
+            })
+        };
+        plan.iter().filter_map(to_move).collect()
+    }
+
+    /// Whether a move has finished, or its topic was deleted.
+    pub(super) fn is_done(&self, one: &Move) -> bool {
+        !self.reassignments.contains_key(&one.partition)
+            && self
+                .state(&one.partition)
+                .is_none_or(|now| now.replicas == one.to)
+    }
+
+    pub(super) fn obstacle(&self, one: &Move) -> Option<Obstacle> {
+        let partition = one.partition.clone();
+        let running = self.reassignments.get(&partition);
+        if running.is_none_or(|running| running.target() != one.to) {
+            return Some(Obstacle::Cancelled(partition));
+        }
+        let now = self.state(&partition)?;
+        if now.leader.is_none() {
+            return Some(Obstacle::NoLeader(partition));
+        }
+        // Once everything is copied, Kafka may also wait for a replica that stays.
+        let is_copied = one.added().all(|node| now.isr.contains(&node));
+        let mut needed = one
+            .to
+            .iter()
+            .copied()
+            .filter(|node| is_copied || !one.from.contains(node));
+        let down = needed.find(|node| !self.is_live(*node).unwrap_or(false))?;
+        Some(Obstacle::NodeDown(partition, down))
+    }
+}
+
+async fn reassignments(admin: &Admin) -> Result<BTreeMap<TopicPartition, Reassignment>, Failure> {
+    let running = admin.list_reassignments().await?.into_iter();
+    Ok(running.map(|one| (one.partition.clone(), one)).collect())
+}

@@ -1,0 +1,153 @@
+//! Replication throttles for reassignments, in the configs that `kafka-reassign-partitions.sh` uses.
+//!
+//! The topics' lists of throttled replicas are set first and removed last, so that they mark a throttle that is left
+//! to clean up. A list that is `*` and rates for the whole cluster are the operator's, and stay.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::try_join_all;
+use odeon_client::{Admin, ConfigChange, ConfigDetails, ConfigResource, ConfigSource};
+use odeon_model::{ErrorCode, NodeId};
+
+use super::Move;
+use crate::cli::{Failure, output};
+
+const LISTS: [&str; 2] = [
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+];
+const RATES: [&str; 2] = [
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+];
+/// How many topics are changed concurrently.
+const CONCURRENT_TOPICS: usize = 32;
+
+fn is_wildcard(config: &ConfigDetails) -> bool {
+    config
+        .value
+        .as_deref()
+        .is_some_and(|value| value.trim() == "*")
+}
+
+/// Limits the copying for these moves to `rate` bytes per second on each node.
+pub(super) async fn apply(admin: &Admin, moves: &[Move], rate: u64) -> Result<(), Failure> {
+    edit_lists(admin, moves, ConfigChange::Append).await?;
+    let copying = moves.iter().filter(|one| one.added().next().is_some());
+    let nodes: BTreeSet<&NodeId> = copying
+        .flat_map(|one| one.from.iter().chain(&one.to))
+        .collect();
+    let set = RATES.map(|key| ConfigChange::Set(key.to_owned(), rate.to_string()));
+    alter_nodes(admin, |node| nodes.contains(&node), &set).await
+}
+
+/// Takes finished moves off the lists, whose length is limited.
+pub(super) async fn release(admin: &Admin, moves: &[Move]) -> Result<(), Failure> {
+    edit_lists(admin, moves, ConfigChange::Subtract).await
+}
+
+async fn edit_lists(
+    admin: &Admin,
+    moves: &[Move],
+    edit: fn(String, String) -> ConfigChange,
+) -> Result<(), Failure> {
+    let mut lists: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
+    for one in moves.iter().filter(|one| one.added().next().is_some()) {
+        let entry = |node: NodeId| format!("{}:{node}", one.partition.partition);
+        let [leaders, followers] = lists.entry(&one.partition.topic).or_default();
+        leaders.extend(one.from.iter().copied().map(entry));
+        followers.extend(one.added().map(entry));
+    }
+    let topics: Vec<&str> = lists.keys().copied().collect();
+    let mut changes = Vec::new();
+    for (topic, configs) in admin.topics_configs(&topics, &LISTS).await? {
+        let configs = match configs {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
+            configs => configs?,
+        };
+        let is_all = |key: &str| {
+            configs
+                .iter()
+                .any(|one| one.name == key && is_wildcard(one))
+        };
+        let entries = LISTS
+            .into_iter()
+            .zip(lists.remove(&*topic).unwrap_or_default());
+        let entries = entries.filter(|(key, _)| !is_all(key));
+        let edits = entries.map(|(key, entries)| edit(key.to_owned(), entries.join(",")));
+        changes.push((topic, edits.collect()));
+    }
+    alter_topics(admin, changes).await
+}
+
+/// Removes the throttles of reassignments, unless some are still in progress. With `is_throttled`, the rates are
+/// removed even if no topic has a list.
+pub(in crate::cli) async fn remove_if_idle(
+    admin: &Admin,
+    is_throttled: bool,
+) -> Result<(), Failure> {
+    let topics = admin.cluster().await?.topics();
+    let topics: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
+    let mut changes = Vec::new();
+    for (topic, configs) in admin.topics_configs(&topics, &LISTS).await? {
+        // The topic may have been deleted, or be another user's.
+        let lists = configs.into_iter().flatten();
+        let lists = lists.filter(|one| one.source == ConfigSource::Topic && !is_wildcard(one));
+        let unset: Vec<_> = lists.map(|one| ConfigChange::Unset(one.name)).collect();
+        changes.extend((!unset.is_empty()).then_some((topic, unset)));
+    }
+    if changes.is_empty() && !is_throttled {
+        return Ok(());
+    }
+    if !admin.list_reassignments().await?.is_empty() {
+        output::note(
+            "Other reassignments are in progress, so the throttle stays. \
+             `odeon partition reassignments --wait` removes it after them.",
+        );
+        return Ok(());
+    }
+    let unset = RATES.map(|key| ConfigChange::Unset(key.to_owned()));
+    alter_nodes(admin, |_| true, &unset).await?;
+    alter_topics(admin, changes).await?;
+    output::note("The throttle is removed.");
+    Ok(())
+}
+
+async fn alter_topics(
+    admin: &Admin,
+    mut changes: Vec<(String, Vec<ConfigChange>)>,
+) -> Result<(), Failure> {
+    changes.retain(|(_, changes)| !changes.is_empty());
+    for some in changes.chunks(CONCURRENT_TOPICS) {
+        let requests = some
+            .iter()
+            .map(|(topic, changes)| admin.alter_topic_configs(topic, changes));
+        try_join_all(requests).await?;
+    }
+    Ok(())
+}
+
+async fn alter_nodes(
+    admin: &Admin,
+    is_selected: impl Fn(NodeId) -> bool,
+    changes: &[ConfigChange],
+) -> Result<(), Failure> {
+    for one in admin.brokers().await? {
+        let node = one.broker.id;
+        if !is_selected(node) {
+            continue;
+        }
+        match admin
+            .alter_configs(&ConfigResource::Broker(node), changes)
+            .await
+        {
+            Err(error) if one.fenced => {
+                output::note(&format!(
+                    "warning: node {node} is down and keeps its throttle rates: {error}"
+                ));
+            }
+            result => result?,
+        }
+    }
+    Ok(())
+}

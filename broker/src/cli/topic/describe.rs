@@ -1,0 +1,163 @@
+//! `odeon topic describe`.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use indicatif::HumanBytes;
+use odeon_client::{ConfigEntry, PartitionStats, Topic};
+use odeon_model::TopicPartition;
+use serde_json::{Value, json};
+
+use super::{replication_factor, shown};
+use crate::cli::printable::printable;
+use crate::cli::{ClusterArgs, Failure, output, selection};
+
+/// What acks=all means for a topic.
+const DURABILITY: &str = "odeon.acks.durability";
+
+type Stats = BTreeMap<TopicPartition, PartitionStats>;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct DescribeArgs {
+    /// Names of the topics to describe.
+    #[arg(required = true, value_name = "TOPIC")]
+    names: Vec<String>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// Show all configuration properties, including inherited defaults.
+    #[arg(long)]
+    all_configs: bool,
+    /// Print the topics as JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) async fn run(args: DescribeArgs) -> Result<(), Failure> {
+    let admin = args.cluster.connect().await?.admin();
+    let names: Vec<_> = args.names.iter().map(String::as_str).collect();
+    let results = admin.describe_topics(&names).await?;
+    let topics = results.iter().filter_map(|(_, topic)| topic.as_ref().ok());
+    let partitions: Vec<_> = topics.flat_map(|topic| selection::all_of(topic)).collect();
+    let stats = admin
+        .partition_stats(&partitions, args.cluster.node_timeout())
+        .await?;
+    let (mut failure, mut described) = (None, Vec::new());
+    for (_, result) in results {
+        match result {
+            Ok(topic) => {
+                let mut configs = admin.topic_configs(&topic.name).await?;
+                // What an acknowledgement is worth is never a secret.
+                configs.retain(|one| args.all_configs || one.is_set || one.name == DURABILITY);
+                if args.json {
+                    described.push(to_json(&topic, &configs, &stats));
+                } else {
+                    print(&topic, &configs, &stats)?;
+                }
+            }
+            Err(error) => Failure::from(error).supersede(&mut failure),
+        }
+    }
+    if args.json {
+        output::json(&Value::Array(described))?;
+    }
+    failure.map_or(Ok(()), Err)
+}
+
+/// The stats of each partition, in the order of the topic's partitions.
+fn stats_of(topic: &Topic, stats: &Stats) -> Vec<PartitionStats> {
+    let partitions = selection::all_of(topic);
+    partitions
+        .map(|one| stats.get(&one).cloned().unwrap_or_default())
+        .collect()
+}
+
+/// The size of one replica of each partition, if all are known.
+fn size_bytes(stats: &[PartitionStats]) -> Option<u64> {
+    stats.iter().map(|one| one.size_bytes).sum()
+}
+
+fn to_json(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Value {
+    let stats = stats_of(topic, stats);
+    let partitions = topic.partitions.iter().zip(&stats).map(|(one, stats)| {
+        json!({
+            "partition": one.index,
+            "leader": one.leader,
+            "leader_epoch": one.leader_epoch,
+            "replicas": one.replicas,
+            "isr": one.isr,
+            "offline": one.offline_replicas,
+            "start_offset": stats.start_offset,
+            "end_offset": stats.end_offset,
+            "size_bytes": stats.size_bytes,
+            "replica_size_bytes": stats.replica_sizes,
+        })
+    });
+    let configs = configs
+        .iter()
+        .map(|one| (one.name.clone(), json!(one.value)));
+    json!({
+        "topic": &*topic.name,
+        "id": topic.id.to_string(),
+        "internal": topic.internal,
+        "size_bytes": size_bytes(&stats),
+        "partitions": partitions.collect::<Vec<_>>(),
+        "configs": configs.collect::<serde_json::Map<_, _>>(),
+    })
+}
+
+fn print(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Result<(), Failure> {
+    let stats = stats_of(topic, stats);
+    let counts = (
+        i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
+        i16::try_from(replication_factor(topic)).unwrap_or(i16::MAX),
+    );
+    let size = size_bytes(&stats).map(|bytes| format!(", {}", HumanBytes(bytes)));
+    let heading = format!(
+        "{} ({}): {}{}",
+        topic.name,
+        topic.id,
+        shown(counts),
+        size.unwrap_or_default()
+    );
+    output::line(&printable(&heading))?;
+    for config in configs {
+        let value = match &config.value {
+            _ if config.is_sensitive => "[hidden]",
+            Some(value) => value,
+            None => "",
+        };
+        output::line(&printable(&format!("  {} = {value}", config.name)))?;
+    }
+    let list = |ids: &[i32]| {
+        ids.iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(",")
+    };
+    let offset = |offset: Option<i64>| offset.map_or("-".to_owned(), |offset| offset.to_string());
+    let rows = topic.partitions.iter().zip(&stats).map(|(one, stats)| {
+        vec![
+            format!("  {}", one.index),
+            one.leader.map_or("none".to_owned(), |id| id.to_string()),
+            one.leader_epoch.to_string(),
+            list(&one.replicas),
+            list(&one.isr),
+            offset(stats.start_offset),
+            offset(stats.end_offset),
+            stats
+                .size_bytes
+                .map_or("-".to_owned(), |bytes| HumanBytes(bytes).to_string()),
+        ]
+    });
+    let heads = [
+        "  PARTITION",
+        "LEADER",
+        "EPOCH",
+        "REPLICAS",
+        "IN SYNC",
+        "START",
+        "END",
+        "SIZE",
+    ];
+    output::table(&heads, &rows.collect::<Vec<_>>())
+}

@@ -1,0 +1,155 @@
+use odeon_model::{ErrorCode, TopicId};
+
+use super::*;
+use crate::{Broker, ClientError, HostPort, Partition};
+
+/// Topic `t`, with `min.insync.replicas=2`, on brokers 1 to 4.
+struct Facts {
+    topics: Vec<Arc<Topic>>,
+    brokers: Vec<RegisteredBroker>,
+    log_dirs: LogDirs,
+}
+
+impl Facts {
+    /// Takes the replicas and the in-sync replicas of each partition.
+    fn new(partitions: &[(&[NodeId], &[NodeId])]) -> Self {
+        let partition = |(index, (replicas, isr)): (i32, &(&[NodeId], &[NodeId]))| Partition {
+            index,
+            leader: isr.first().copied(),
+            leader_epoch: 0,
+            replicas: replicas.to_vec(),
+            isr: isr.to_vec(),
+            offline_replicas: Vec::new(),
+        };
+        let topic = Topic {
+            name: "t".into(),
+            id: TopicId::default(),
+            internal: false,
+            partitions: (0..).zip(partitions).map(partition).collect(),
+        };
+        let broker = |id| RegisteredBroker {
+            broker: Broker {
+                id,
+                address: HostPort {
+                    host: "h".to_owned(),
+                    port: 1,
+                },
+                rack: None,
+            },
+            fenced: false,
+        };
+        Self {
+            topics: vec![Arc::new(topic)],
+            brokers: (1..=4).map(broker).collect(),
+            log_dirs: LogDirs::new(),
+        }
+    }
+
+    fn observations(&self) -> Observations<'_> {
+        Observations {
+            topics: &self.topics,
+            brokers: &self.brokers,
+            has_controller: true,
+            quorum: None,
+            last_fetch_ms: BTreeMap::new(),
+            log_dirs: &self.log_dirs,
+            min_isr: [("t".to_owned(), 2)].into(),
+            adding: BTreeMap::new(),
+        }
+    }
+}
+
+fn found(observations: &Observations<'_>) -> Vec<String> {
+    let problems = observations.problems().into_iter();
+    problems
+        .map(|one| {
+            format!(
+                "{} {:?} {}",
+                one.kind.name(),
+                one.nodes,
+                one.partitions.len()
+            )
+        })
+        .collect()
+}
+
+#[test]
+fn each_partition_counts_for_its_worst_problem_and_the_worst_problem_comes_first() {
+    let facts = Facts::new(&[
+        (&[1, 2, 3], &[1, 2]),
+        (&[1, 2, 3], &[1]),
+        (&[5], &[]),
+        (&[1], &[1]),
+    ]);
+    let expected = [
+        "offline_partitions [5] 1",
+        "under_min_isr [2, 3] 1",
+        "node_down [5] 0",
+        "under_replicated [3] 1",
+    ];
+    assert_eq!(found(&facts.observations()), expected);
+}
+
+#[test]
+fn a_replica_that_is_being_added_is_not_a_problem() {
+    let facts = Facts::new(&[(&[4, 1], &[1]), (&[4, 2, 3, 1], &[1, 2])]);
+    let adding = [0, 1].map(|index| (TopicPartition::new("t", index), vec![4]));
+    let observations = Observations {
+        adding: adding.into(),
+        ..facts.observations()
+    };
+    assert_eq!(found(&observations), ["under_replicated [3] 1"]);
+}
+
+#[test]
+fn failed_and_full_disks_and_silent_nodes_are_problems_but_a_denial_is_not() {
+    let dir = |error, usable| LogDir {
+        path: "/data".to_owned(),
+        error,
+        total_bytes: Some(1000),
+        usable_bytes: Some(usable),
+        replica_sizes: BTreeMap::new(),
+    };
+    let denied = ClientError::refused(
+        "describe",
+        ErrorCode::ClusterAuthorizationFailed.code(),
+        None,
+    );
+    let mut facts = Facts::new(&[]);
+    facts.log_dirs = LogDirs::from([
+        (1, Ok(vec![dir(None, 50), dir(None, 49)])),
+        (2, Ok(vec![dir(Some(ErrorCode::KafkaStorageError), 0)])),
+        (3, Err(ClientError::Closed)),
+        (4, Err(denied)),
+    ]);
+    let expected = [
+        "disk_almost_full [1] 0",
+        "log_dir_offline [2] 0",
+        "node_unreachable [3] 0",
+    ];
+    assert_eq!(found(&facts.observations()), expected);
+}
+
+#[test]
+fn a_voter_that_has_stopped_fetching_is_behind_although_it_has_the_whole_log() {
+    let voter = |node| QuorumReplica {
+        node,
+        log_end_offset: 7,
+        last_caught_up_ms: 60_000,
+    };
+    let quorum = QuorumState {
+        leader: 1,
+        leader_epoch: 1,
+        high_watermark: 7,
+        voters: (1..=3).map(voter).collect(),
+        observers: Vec::new(),
+        addresses: Vec::new(),
+    };
+    let facts = Facts::new(&[]);
+    let observations = Observations {
+        quorum: Some(&quorum),
+        last_fetch_ms: [(2, 59_000), (3, 49_000)].into(),
+        ..facts.observations()
+    };
+    assert_eq!(found(&observations), ["voter_behind [3] 0"]);
+}
