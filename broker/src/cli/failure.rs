@@ -133,7 +133,7 @@ impl From<ClientError> for Failure {
             ClientError::Connect { .. } | ClientError::NoBroker { .. } => failure
                 .hint("Check that a node is running there. `odeon` starts one; --bootstrap selects another address."),
             ClientError::Disconnected { .. } => {
-                failure.hint("If the listener requires TLS or a login, give their settings with a profile or --command-config.")
+                failure.hint("If the listener requires TLS or a login, use a profile or --command-config.")
             }
             _ => failure,
         }
