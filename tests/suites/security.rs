@@ -6,6 +6,7 @@ pub mod acls;
 mod audit;
 mod catching_up;
 mod connect;
+mod console;
 mod delegation_tokens;
 mod http;
 mod init;

@@ -56,7 +56,8 @@ pub fn builder(protocol: &str) -> NodeBuilder {
 pub struct Http {
     address: SocketAddr,
     host: &'static str,
-    authorization: Option<String>,
+    /// Further lines of the head.
+    headers: String,
     tls: Option<Arc<odeon_tls::rustls::ClientConfig>>,
 }
 
@@ -78,16 +79,22 @@ impl Http {
         Self {
             address: ([127, 0, 0, 1], address.port()).into(),
             host: "localhost",
-            authorization: None,
+            headers: String::new(),
             tls: None,
         }
     }
 
-    fn header(&self, authorization: String) -> Self {
+    pub fn with(&self, name: &str, value: &str) -> Self {
         Self {
-            authorization: Some(authorization),
+            headers: format!("{}{name}: {value}\r\n", self.headers),
             ..self.clone()
         }
+    }
+
+    fn header(&self, authorization: String) -> Self {
+        let mut anonymous = self.clone();
+        anonymous.headers.clear();
+        anonymous.with("authorization", &authorization)
     }
 
     fn password(&self, user: &str, password: &str) -> Self {
@@ -135,15 +142,16 @@ impl Http {
         } else {
             body.to_string()
         };
-        let login = self
-            .authorization
-            .as_ref()
-            .map(|value| format!("authorization: {value}\r\n"));
+        self.send_text(method, path, "application/json", &body)
+            .await
+    }
+
+    pub async fn send_text(&self, method: &str, path: &str, media: &str, body: &str) -> Reply {
         let request = format!(
-            "{method} {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n{}content-type: application/json\r\n\
+            "{method} {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n{}content-type: {media}\r\n\
              content-length: {}\r\n\r\n{body}",
             self.host,
-            login.unwrap_or_default(),
+            self.headers,
             body.len()
         );
         let (address, tls) = (self.address, self.tls.clone());
@@ -194,7 +202,7 @@ const NO_LOGIN: [u16; 6] = [200, 401, 401, 401, 401, 401];
 const FORBIDDEN: [u16; 6] = [200, 403, 403, 403, 403, 403];
 
 /// The server that responds with 503 during the start can outlive it for a moment.
-async fn when_healthy(node: Node) -> (Node, Http) {
+pub async fn when_healthy(node: Node) -> (Node, Http) {
     let http = Http::to(node.console().unwrap());
     until("the node is healthy", async || {
         http.get("/health").await.status == 200
@@ -212,7 +220,7 @@ async fn console(builder: NodeBuilder) -> (Node, Http) {
 }
 
 /// A node whose console listens on every address.
-async fn exposed(settings: Vec<(&'static str, String)>) -> (Node, Http) {
+pub async fn exposed(settings: Vec<(&'static str, String)>) -> (Node, Http) {
     let listen = HostPort {
         host: "127.0.0.1".to_owned(),
         port: 0,

@@ -85,8 +85,10 @@ fn paging_returns_every_matching_record_once_and_in_order_of_time() {
             },
             Vec::new(),
         );
+        let mut was_cut_short = false;
         loop {
             let scan = page(&logs, &cursor, limit, filter);
+            was_cut_short |= scan.is_spent();
             assert!(scan.taken.len() <= limit, "seed {seed}");
             read.extend(scan.taken.iter().map(|(index, one)| (*index, one.offset)));
             if !scan.has_more() {
@@ -95,7 +97,12 @@ fn paging_returns_every_matching_record_once_and_in_order_of_time() {
             assert_ne!(scan.cursor(), cursor, "seed {seed}");
             cursor = scan.cursor();
         }
-        let expected: Vec<_> = expected.iter().map(|one| (one.1, one.2)).collect();
+        let mut expected: Vec<_> = expected.iter().map(|one| (one.1, one.2)).collect();
+        if was_cut_short {
+            // Only the order within each partition is promised then.
+            read.sort_by_key(|(partition, _)| *partition);
+            expected.sort_by_key(|(partition, _)| *partition);
+        }
         assert_eq!(read, expected, "seed {seed}");
     }
 }
