@@ -255,6 +255,29 @@ fn a_delta_names_what_changed_and_nothing_else() {
     assert_eq!(delta.configs, [ConfigResource::topic("t1")]);
 }
 
+/// Maps of more than 64 entries have several nodes, and an unchanged node is shared between the images.
+#[test]
+fn a_delta_has_a_single_change_wherever_it_is_among_many_topics_and_partitions() {
+    let places = (1..=200)
+        .map(|n| (n, 0))
+        .chain((1..200).map(|index| (1, index)));
+    let partitions = places.clone().map(|(n, index)| partition(n, index));
+    let before = image_of(&(1..=200).map(topic).chain(partitions).collect::<Vec<_>>());
+    for (n, index) in places {
+        let change = PartitionChangeRecord {
+            topic_id: topic_id(n),
+            partition_id: index,
+            leader: 2,
+            ..Default::default()
+        };
+        let mut after = before.clone();
+        after.apply(&change.into());
+        let topics = MetadataDelta::between(&before, &after).topics.into_iter();
+        let changed: Vec<_> = topics.map(|one| (one.topic.id, one.partitions)).collect();
+        assert_eq!(changed, [(topic_id(n), vec![index])]);
+    }
+}
+
 fn any_record() -> impl Strategy<Value = MetadataRecord> {
     let ids = || prop::collection::vec(1..4i32, 0..3);
     prop_oneof![
