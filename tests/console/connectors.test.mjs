@@ -28,10 +28,12 @@ scenario("a connector is created from its plugin's form, which shows errors at t
   await page.getByRole("link", { name: /^FileStreamSink/ }).click();
   await fill(page, { Name: "writer", topics: "orders" });
   await click(page, "Create");
-  await page.locator("[name=file][aria-invalid=true]:focus").waitFor();
+  await page.locator("[name$=file][aria-invalid=true]:focus").waitFor();
 
   await page.getByText("Other properties").click();
-  await fill(page, { file: "out.txt", Properties: "value.converter.schemas.enable=false\nodeon.test.password=secret" });
+  const others = ["value.converter=JsonConverter", "value.converter.schemas.enable=false", "db.password=secret"];
+  // A field named `dataset` would break the form that later changes the configuration.
+  await fill(page, { file: "out.txt", Properties: [...others, "dataset=shop"].join("\n") });
   await click(page, "Validate");
   await see(page, "The configuration is valid.");
   assert.doesNotMatch(await cluster.cli("connector list"), /writer/);
@@ -58,7 +60,7 @@ scenario("a change of the configuration keeps a hidden secret", async (page) => 
   await written(/"id":1/);
   assert.doesNotMatch(await (await page.request.get("/connectors/writer/config")).text(), /value="secret"/);
   const stored = await (await fetch(`${cluster.connectUrl}/connectors/writer/config`)).json();
-  assert.equal(stored["odeon.test.password"], "secret");
+  assert.equal(stored["db.password"], "secret");
 });
 
 scenario("a dead letter shows its error, and is delivered when it is sent again", async (page) => {

@@ -43,11 +43,11 @@ const page = await openTab(browser, { baseURL: cluster.url() });
 
 async function shoot(stage, shots) {
   for (const [name, url, prepare] of shots) {
+    await page.goto(url);
+    await prepare?.(page);
     for (const [device, viewport, colorScheme] of [["laptop", LAPTOP, "light"], ["phone", PHONE, "dark"]]) {
       await page.setViewportSize(viewport);
       await page.emulateMedia({ colorScheme });
-      await page.goto(url);
-      await prepare?.(page);
       await page.screenshot({ path: path.join(process.argv[2], `${device}-${stage}-${name}.png`) });
     }
   }
@@ -59,7 +59,8 @@ try {
   await logIn(page, cluster.admin, "/");
   await shoot("empty", lists);
   await addSampleData(cluster, page);
-  await shoot("data", [...DETAILS, ...lists]);
+  const showRates = (page) => see(page.locator(".rate"), "/s");
+  await shoot("data", [...DETAILS, ...lists, ["actor-search", "/actors?search=orders", showRates]]);
   await cluster.kill(3);
   await page.goto("/");
   await see(page, "Show the affected topics");

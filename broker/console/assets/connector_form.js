@@ -6,7 +6,8 @@ import { pathOf } from "./fields.js";
 
 /** @import { Fields } from "./fields.js" */
 
-const OTHERS = "other properties";
+/** What the name of a field has before its key. */
+const PREFIX = "config:";
 
 const editor = document.querySelector("form[data-form=edit-connector]");
 /** The values that the page came with. Only changes are sent, so a hidden secret stays as it is. */
@@ -17,8 +18,10 @@ const original = editor instanceof HTMLFormElement ? new FormData(editor) : new 
  * @param {Fields} fields
  */
 function changes(fields) {
-  const changed = [...fields.data].filter(([key, value]) => key !== OTHERS && value !== (original.get(key) ?? ""));
-  return Object.fromEntries([...changed.map(([key, value]) => [key, value || null]), ...fields.pairs(OTHERS)]);
+  const changed = [...fields.data]
+    .filter(([name, value]) => name.startsWith(PREFIX) && value !== (original.get(name) ?? ""))
+    .map(([name, value]) => [name.slice(PREFIX.length), value || null]);
+  return Object.fromEntries([...changed, ...fields.pairs("others")]);
 }
 
 /**
@@ -31,7 +34,7 @@ function showErrors(form, errors) {
   for (const field of form.querySelectorAll("[aria-invalid]")) field.ariaInvalid = null;
   const unplaced = [];
   for (const { key, message } of errors) {
-    const field = form.elements.namedItem(key);
+    const field = form.elements.namedItem(PREFIX + key);
     if (field instanceof HTMLElement && field.closest(".field")) {
       field.ariaInvalid = "true";
       field.after(create("small", "bad", reveal(message)));

@@ -132,8 +132,13 @@ export class Cluster {
 
   /** Creates a connector that writes to `NAME.txt`. By default, it fails at a record that is not JSON. */
   async addFileSink(name, config) {
-    const defaults = { "connector.class": "FileStreamSink", "value.converter.schemas.enable": "false" };
-    const body = JSON.stringify({ name, config: { ...defaults, file: `${name}.txt`, ...config } });
+    const defaults = {
+      "connector.class": "FileStreamSink",
+      file: `${name}.txt`,
+      "value.converter": "JsonConverter",
+      "value.converter.schemas.enable": "false",
+    };
+    const body = JSON.stringify({ name, config: { ...defaults, ...config } });
     const headers = { "content-type": "application/json" };
     if (this.admin) headers.authorization = `Basic ${btoa(`${this.admin.username}:${this.admin.password}`)}`;
     const response = await fetch(`${this.connectUrl}/connectors`, { method: "POST", headers, body });
