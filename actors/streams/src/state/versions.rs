@@ -68,6 +68,16 @@ impl Versions {
         Ok(found.and_then(|(value, written)| Some((value?, written)).filter(|_| written <= time)))
     }
 
+    /// Whether the newest version is a value with this time that replaced no other value. As in Kafka Streams, a
+    /// deletion with the same time removes that version without taking its place, so it does not end a late one.
+    fn is_only_live_version(self, key: &impl Key, time: i64, task: &mut Task<'_>) -> Flow<bool> {
+        let (from, to) = versions_until(key, i64::MAX);
+        let rows = task.scan(self.store, &from, to.as_deref(), 2)?;
+        let at_time = versions_until(key, time).0;
+        let is_newest = |(key, value): &(Bytes, Bytes)| *key == at_time && !value.is_empty();
+        Ok(rows.first().is_some_and(is_newest) && rows.get(1).is_none_or(|row| row.1.is_empty()))
+    }
+
     /// Adds a version, and deletes the key's versions that were replaced before the history begins.
     pub(crate) fn put<V: Stored>(
         self,
@@ -81,10 +91,11 @@ impl Versions {
             .iter()
             .try_for_each(|value| put_value(&mut encoded, value))
             .map_err(failed)?;
+        let is_undone = value.is_none() && self.is_only_live_version(key, time, task)?;
         task.open.put(
             self.store,
             &versions_until(key, time).0,
-            Some(&encoded),
+            (!is_undone).then_some(&encoded),
             time,
         );
         task.recycle(encoded);

@@ -262,3 +262,28 @@ fn a_foreign_key_join_deletes_its_result_although_the_response_that_says_so_is_s
     driver.resume().unwrap();
     assert_eq!(read(&mut driver, &text("out")), ["k=found", "k=-"]);
 }
+
+/// The first three cases are what Kafka Streams 4.3.1 does. In the last, it keeps the deletion.
+#[test]
+fn a_deletion_with_the_time_of_the_newest_version_stays_only_if_it_ends_an_older_value() {
+    let cases: [(&[_], &str); 4] = [
+        (&[(Some("new"), 6)], "k=x|late"),
+        (&[(Some("old"), 2), (Some("new"), 6)], "k=x|-"),
+        (&[(None, 3), (Some("new"), 6)], "k=x|late"),
+        (&[(Some("new"), 6), (None, 3)], "k=x|late"),
+    ];
+    for (versions, expected) in cases {
+        let mut driver = driver(|plan| {
+            let table = plan.versioned_table("rows", &text("b"), ms(20));
+            plan.stream(&text("a"))
+                .left_join_table(table, |left, right| pair(Some(left), right))
+                .to(&text("out"));
+        });
+        for (value, time) in versions.iter().chain(&[(None, 6), (Some("late"), 4)]) {
+            let record = crate::RawRecord::new(Some(b"k"), value.map(str::as_bytes), *time);
+            driver.send_raw("b", record).unwrap();
+        }
+        send(&mut driver, "a", "k", "x", 6);
+        assert_eq!(read(&mut driver, &text("out")), [expected], "{versions:?}");
+    }
+}
