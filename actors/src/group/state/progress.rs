@@ -11,6 +11,8 @@ use super::Groups;
 /// between pages.
 const PAGE_ENTRIES: usize = 2_000;
 
+type PartitionOffsets = Vec<(PartitionId, Offset)>;
+
 /// The state and the committed offsets of one group.
 #[derive(Debug, Clone)]
 pub(crate) struct GroupProgress {
@@ -18,7 +20,7 @@ pub(crate) struct GroupProgress {
     pub(crate) state: &'static str,
     pub(crate) members: usize,
     /// By topic name.
-    pub(crate) offsets: Vec<(Arc<str>, Vec<(PartitionId, Offset)>)>,
+    pub(crate) offsets: Vec<(Arc<str>, PartitionOffsets)>,
 }
 
 impl Groups {
