@@ -176,13 +176,10 @@ mod tests {
 
     #[test]
     fn the_logger_that_would_show_the_cookie_stays_at_error() {
-        let mut levels = Levels::new("trace,ractor_cluster=debug,ractor_cluster::node=debug");
-        assert!(levels.set("ractor_cluster", Some("DEBUG"), 0).is_err());
-        assert!(
-            levels
-                .set("ractor_cluster::node", Some("DEBUG"), 0)
-                .is_err()
-        );
+        let module = format!("{RESTRICTED}::node");
+        let mut levels = Levels::new(&format!("trace,{RESTRICTED}=debug,{module}=debug"));
+        assert!(levels.set(RESTRICTED, Some("DEBUG"), 0).is_err());
+        assert!(levels.set(&module, Some("DEBUG"), 0).is_err());
         levels.set("ractor", Some("TRACE"), 0).unwrap();
         assert_eq!(
             levels.directives(),
