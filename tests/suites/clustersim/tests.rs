@@ -248,9 +248,3 @@ fn a_journal_that_is_not_synced_is_found() {
 fn a_journal_file_that_is_reused_too_early_is_found() {
     finds(Plant::Bug(Bug::EarlyJournalReuse), 0);
 }
-
-#[test]
-#[ignore = "quick with optimizations only: cargo xtask sim --bugs"]
-fn a_replay_past_a_truncation_is_found() {
-    finds(Plant::Bug(Bug::ReplayPastTruncation), 0);
-}

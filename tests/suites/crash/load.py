@@ -233,10 +233,11 @@ class Load:
         self.reader.join()
         if sum(self.produced) != self.acks:
             self.faults.append(f"{sum(self.produced)} produced, {self.acks} acknowledged")
-        again = self.read_again()
+        again, starts = self.read_again()
         for partition, (acked, seen, retired) in enumerate(zip(self.acked, self.seen, self.retired)):
             judge(partition, acked, seen, retired, self.exact, self.faults)
-            start = again[partition].start()
+            # Retention may have overtaken the second consumer.
+            start = max(again[partition].start(), starts[partition])
             judge(partition, acked, again[partition], [(0, start)], self.exact, self.faults)
             self.compare(partition, start, again[partition])
         for group in self.groups:
@@ -255,7 +256,7 @@ class Load:
         }
 
     def read_again(self):
-        """Reads all that retention left, with another consumer."""
+        """Reads all that retention left, with another consumer. Also returns the log start offsets afterwards."""
         again = [Column() for _ in range(PARTITIONS)]
         consumer = consumer_at([ck.OFFSET_BEGINNING] * PARTITIONS)
         deadline = time.monotonic() + 120
@@ -271,7 +272,7 @@ class Load:
             if column.start() > start:
                 self.faults.append(f"{partition}: begins at {start}, the first record is at {column.start()}")
         consumer.close()
-        return again
+        return again, low
 
     def compare(self, partition, start, again):
         """What was read once is still there."""

@@ -15,6 +15,7 @@ use crate::format::journal::{FILES, HEADER_BYTES};
 /// A file grows by at most this number of zeros at a time. An fsync of blocks that were written before needs no
 /// commit of the file system's own journal, which halves its time.
 const GROWTH_BYTES: u64 = 256 << 10;
+static ZEROS: [u8; 4096] = [0; 4096];
 
 /// The right and the duty to commit a journal's submitted entries. A journal has at most one.
 #[derive(Debug)]
@@ -117,7 +118,7 @@ impl Journal {
             count += 1;
         }
         if count > 0 {
-            self.write(dir, active, buffer, limit)?;
+            self.write(dir, active, &buffer, limit)?;
         }
         Ok(count)
     }
@@ -126,20 +127,23 @@ impl Journal {
         &self,
         dir: &DirState,
         active: &mut ActiveFile,
-        mut buffer: Vec<u8>,
+        buffer: &[u8],
         limit: u64,
     ) -> Result<()> {
         let (slot, path) = (&mut active.slot, &self.dir);
         let end = active.position + buffer.len() as u64;
         let mut len = slot.len;
+        let mut slices = vec![IoSlice::new(buffer)];
         if end > len {
             len = (end + end.min(GROWTH_BYTES)).min(limit);
             let space = || self.disk.space_bytes(path);
             let taken = dir.room.take(len - slot.len, space);
             taken.at("extending the journal in", path)?;
-            buffer.resize((len - active.position) as usize, 0);
+            for start in (end..len).step_by(ZEROS.len()) {
+                let count = ZEROS.len().min((len - start) as usize);
+                slices.push(IoSlice::new(&ZEROS[..count]));
+            }
         }
-        let slices = [IoSlice::new(&buffer)];
         let written = slot.file.write_all_at(&slices, active.position);
         written.at("writing the journal in", path)?;
         slot.len = len;
