@@ -27,6 +27,7 @@ try {
     const names = Array.from({ length: Math.min(50, topics - first) }, (_, index) => `topic-${first + index}`);
     await Promise.all(names.map((name) => eventually(() => create(name, 5))));
   }
+  console.log("waiting for the replicas, and adding records, a group and a connector");
   const isHealthy = async () => assert.match(await (await page.goto("/")).text(), /The cluster is healthy/);
   await eventually(isHealthy, SETUP_MS);
   const note = "x".repeat(200);
@@ -64,8 +65,8 @@ try {
       "loaded ms": median(loads),
       "slowest ms": Math.round(Math.max(...loads)),
     };
+    console.log(path, JSON.stringify(table[path]));
   }
-  console.table(table);
   const slow = paths.filter((path) => table[path]["loaded ms"] > GOAL_MS);
   assert.deepEqual(slow, [], `the median time to load a page must be at most ${GOAL_MS} ms`);
 } finally {
