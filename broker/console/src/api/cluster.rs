@@ -200,7 +200,7 @@ pub(super) async fn overview(call: &Call) -> Outcome {
         "totals": {
             "nodes": nodes.len(),
             "nodes_up": nodes.iter().filter(|node| node["state"] == "up").count(),
-            "topics": topics.iter().filter(|topic| !topic.internal).count(),
+            "topics": topics.iter().filter(|topic| !super::topics::is_internal(topic)).count(),
             "partitions": partitions().count(),
             "under_replicated": count(topics::UNDER_REPLICATED),
             "offline": count(topics::OFFLINE),

@@ -50,7 +50,7 @@ impl Stats {
         let size = |one| self.sizes.get(&one).copied();
         json!({
             "name": topic.name,
-            "internal": topic.internal,
+            "internal": is_internal(topic),
             "partitions": topic.partitions.len(),
             "replication_factor": topic.partitions.iter().map(|one| one.replicas.len()).min(),
             "under_replicated": count(UNDER_REPLICATED),
@@ -96,6 +96,11 @@ pub(super) fn state(partition: &Partition) -> &'static str {
     }
 }
 
+/// Whether a topic belongs to the brokers or to Connect's workers. The pages hide it and offer no changes to it.
+pub(super) fn is_internal(topic: &Topic) -> bool {
+    topic.internal || topic.name.starts_with("odeon-connect-")
+}
+
 pub(super) async fn list(call: &Call) -> Outcome {
     let (target, mut paging) = (&call.target, call.target.paging()?);
     let (with_internal, only_unhealthy) = (target.flag("internal")?, target.flag("unhealthy")?);
@@ -103,7 +108,7 @@ pub(super) async fn list(call: &Call) -> Outcome {
     let admin = call.admin().await?;
     let mut topics: Vec<Arc<Topic>> = call.check(Box::pin(admin.cluster()).await)?.topics();
     topics.retain(|topic| {
-        (with_internal || !topic.internal)
+        (with_internal || !is_internal(topic))
             && paging.matches(&topic.name)
             && (!only_unhealthy || topic.partitions.iter().any(|one| state(one) != HEALTHY))
     });

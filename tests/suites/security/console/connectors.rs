@@ -51,6 +51,8 @@ async fn a_connector_is_managed_without_showing_secrets_and_its_dead_letter_is_s
     let list = api.get("/connectors").await;
     assert_eq!(list["items"][0]["dead_letter_topic"], "dead");
     assert!(!format!("{described}{list}{validated}").contains("hunter2"));
+    let topics = column(&api.get("/topics").await["items"], "/name").to_string();
+    assert!(!topics.contains("odeon-connect-"), "{topics}");
     let letters = api.get(&format!("{path}/dead-letters")).await;
     let origin = json!({"topic": "orders", "partition": 0, "offset": 0});
     assert_eq!(letters["records"][0]["origin"], origin);
