@@ -60,7 +60,11 @@ fn offsets(node: &NodeProcess) -> serde_json::Value {
 
 #[test]
 fn a_topic_of_another_log_directory_is_served_with_its_records_and_its_groups() {
-    let mut old = NodeProcess::start(&[("log.segment.bytes", "1048576")]);
+    // Like a Kafka broker, this node leaves no journal when it is killed.
+    let mut old = NodeProcess::start(&[
+        ("log.segment.bytes", "1048576"),
+        ("odeon.log.journal.bytes", "0"),
+    ]);
     let at = old.address().to_string();
     ok("topic create orders --partitions 2", &["-b", &at], "");
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
