@@ -135,7 +135,8 @@ fn last_batch(bytes: &[u8]) -> (usize, Bytes, i64) {
 
 #[test]
 fn a_node_that_loses_or_doubles_acknowledged_records_is_found_out() {
-    let mut node = NodeProcess::start(SETTINGS);
+    // A journal would restore the batch that this test removes.
+    let mut node = NodeProcess::start(&[SETTINGS, &[("odeon.log.journal.bytes", "0")]].concat());
     let shape = Shape {
         partitions: 3,
         retention_bytes: 10_000_000,

@@ -171,9 +171,14 @@ async fn resources_are_listed_by_kind_and_go_with_their_last_setting() {
         listed(&mut c, 0, &[]).await,
         std::slice::from_ref(&subscription)
     );
-    let all = [subscription, (4, "1".to_owned()), (2, "t".to_owned())];
+    let all = [
+        subscription,
+        (8, "1".to_owned()),
+        (4, "1".to_owned()),
+        (2, "t".to_owned()),
+    ];
     assert_eq!(listed(&mut c, 1, &[]).await, all);
-    assert_eq!(listed(&mut c, 1, &[2, 32]).await, all[2..]);
+    assert_eq!(listed(&mut c, 1, &[2, 32]).await, all[3..]);
 
     assert_eq!(
         alter(&mut c, "m", &[("interval.ms", None)]).await,
