@@ -122,8 +122,8 @@ pub fn claim(
     make_durably(disk, path)?;
     let found = MetaProperties::read(disk, path)?;
     if found.is_none() {
-        // An earlier process may have ended between creating the directory and syncing its parents. They need not be
-        // readable if somebody else created it.
+        // An earlier process may have ended between creating the directory and syncing its parents. Errors are
+        // ignored, because the parents may be unreadable if another user created the directory.
         for parent in path.ancestors().skip(1) {
             let _ = disk.sync_dir(parent);
         }
