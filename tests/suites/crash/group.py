@@ -104,7 +104,7 @@ class Member:
         self.group = group
         self.positions = {}
         self.changes = 0  # of what is assigned
-        self.is_committing = False
+        self.is_committing = self.is_closing = False
         self.consumer = ck.Consumer({**group.client, "on_commit": self.committed})
         self.is_cooperative = group.client["partition.assignment.strategy"].startswith("cooperative")
 
@@ -124,11 +124,16 @@ class Member:
                 next_commit = time.monotonic() + 0.2
         if not in_order:
             self.positions.clear()  # leaves without committing what it has read
+        self.close()
+
+    def close(self) -> None:
+        self.is_closing = True
         self.consumer.close()
 
     def assigned(self, consumer, assigned):
         self.changes += 1
-        group, mine = self.group, [each.partition for each in assigned]
+        # `close` delivers an assignment that arrived after the last poll, and librdkafka then fetches no offsets.
+        group, mine = self.group, [] if self.is_closing else [each.partition for each in assigned]
         if mine:
             group.assignments += 1
             known = {partition: group.committed[partition] for partition in mine}

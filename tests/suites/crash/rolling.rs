@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use odeon_tests::process::ClusterProcess;
+use odeon_tests::process::{ClusterProcess, NodeProcess};
 
 use super::load::{Load, Shape};
 
@@ -62,4 +62,13 @@ fn a_rolling_restart_fails_no_record_of_producers_at_their_defaults() {
     for node in cluster.nodes() {
         assert!(!node.log().contains("panicked"), "{}", node.log());
     }
+}
+
+/// Restarts delay rebalances, so the load's members get assignments at any time.
+#[test]
+fn a_member_of_the_load_closes_with_an_assignment_that_it_has_not_polled() {
+    let node = NodeProcess::start(&[("group.initial.rebalance.delay.ms", "0")]);
+    let shape = serde_json::json!({ "bootstrap": node.address().to_string() });
+    let faults = Load::script("late_assignment.py", &shape).ask("status");
+    assert_eq!(faults, serde_json::json!([]));
 }
