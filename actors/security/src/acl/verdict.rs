@@ -8,7 +8,7 @@ use odeon_model::acl::{
 };
 
 /// How the names of Connect's control topics start.
-const CONTROL_TOPIC_PREFIX: &str = "odeon-connect-";
+pub const CONTROL_TOPIC_PREFIX: &str = "odeon-connect-";
 
 /// An operation that a client wants to perform on a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

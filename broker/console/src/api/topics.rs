@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::future::join;
 use odeon_client::{ConfigChange, ConfigResource, NewTopic, Partition, Topic, TopicPartition};
 use odeon_gateway::{Operation, Resource};
+use odeon_security::acl::CONTROL_TOPIC_PREFIX;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -98,7 +99,7 @@ pub(super) fn state(partition: &Partition) -> &'static str {
 
 /// Whether a topic belongs to the brokers or to Connect's workers. The pages hide it and offer no changes to it.
 pub(super) fn is_internal(topic: &Topic) -> bool {
-    topic.internal || topic.name.starts_with("odeon-connect-")
+    topic.internal || topic.name.starts_with(CONTROL_TOPIC_PREFIX)
 }
 
 pub(super) async fn list(call: &Call) -> Outcome {
