@@ -2,10 +2,9 @@
 
 use std::process::ExitCode;
 
-/// Many threads allocate and free small things; this allocator is made for that.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+mod allocator;
 
 fn main() -> ExitCode {
+    allocator::configure();
     odeon::cli::run()
 }
