@@ -12,4 +12,4 @@ mod verdict;
 
 pub use explain::{Mismatch, NearMiss, near_misses};
 pub use index::{AclIndex, AclPolicy};
-pub use verdict::{Access, CONTROL_TOPIC_PREFIX, Verdict};
+pub use verdict::{Access, Verdict};

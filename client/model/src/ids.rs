@@ -156,6 +156,9 @@ impl TopicPartition {
     }
 }
 
+/// How the names of Connect's control topics start.
+pub const CONTROL_TOPIC_PREFIX: &str = "odeon-connect-";
+
 /// Whether a topic is one that a broker keeps for itself; clients may read it but not write.
 pub fn is_internal(topic: &str) -> bool {
     matches!(

@@ -11,8 +11,8 @@ mod topic_name;
 
 pub use error_code::ErrorCode;
 pub use ids::{
-    BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, TopicId,
-    TopicPartition, Uuid, is_internal,
+    BrokerEpoch, CONTROL_TOPIC_PREFIX, LeaderEpoch, NodeId, Offset, PartitionId, ProducerEpoch,
+    ProducerId, TopicId, TopicPartition, Uuid, is_internal,
 };
 pub use properties::{PropertiesError, parse_properties};
 pub use topic_name::{check_topic_name, is_topic_character, topic_name_problem};

@@ -7,6 +7,7 @@ use std::time::Duration;
 use odeon_client::{ClientConfig, HostPort, parse_address, parse_addresses};
 use odeon_connect_data::config::enabled;
 use odeon_connect_data::{ConfigError, Properties};
+use odeon_model::CONTROL_TOPIC_PREFIX;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -266,7 +267,7 @@ impl WorkerConfig {
 
     /// The topic with the group's configurations, assignments and statuses.
     pub fn control_topic(&self) -> String {
-        format!("odeon-connect-{}", self.group())
+        format!("{CONTROL_TOPIC_PREFIX}{}", self.group())
     }
 
     /// The directory that relative paths of file connectors start in.

@@ -3,12 +3,10 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use odeon_model::CONTROL_TOPIC_PREFIX;
 use odeon_model::acl::{
     Acl, AclOperation, AclPermission, AclResourceType, EVERY_PRINCIPAL, WILDCARD,
 };
-
-/// How the names of Connect's control topics start.
-pub const CONTROL_TOPIC_PREFIX: &str = "odeon-connect-";
 
 /// An operation that a client wants to perform on a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::join;
 use odeon_client::{ConfigChange, ConfigResource, NewTopic, Partition, Topic, TopicPartition};
 use odeon_gateway::{Operation, Resource};
-use odeon_security::acl::CONTROL_TOPIC_PREFIX;
+use odeon_model::CONTROL_TOPIC_PREFIX;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
