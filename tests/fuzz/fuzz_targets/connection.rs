@@ -91,6 +91,7 @@ async fn talk(node: &TestNode, bytes: Vec<u8>, requests: usize) {
     let (mut client, server) = tokio::io::duplex(64 << 10);
     let peer = Peer {
         principal: "User:ANONYMOUS".to_owned(),
+        is_delegated: false,
         host: "127.0.0.1".to_owned(),
         port: 0,
         software: OnceLock::new(),
