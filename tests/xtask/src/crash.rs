@@ -50,28 +50,27 @@ pub(crate) fn steady(minutes: u64, blocked_disk: bool) -> Result<()> {
     sh::run(&mut cargo)
 }
 
-/// Cuts the power under the log, the checkpoints and the Raft store, `seeds` times each, and under
-/// a whole node as often; each suite prints what it saw.
+/// Runs `seeds` simulated power losses each for logs, the journal, checkpoints, the Raft log and a whole node.
 pub(crate) fn power(seeds: u64) -> Result<()> {
     for mut cargo in [
-        test(&["--package", "odeon-log", "power"]),
-        test(&["--package", "odeon-quorum", "power"]),
+        test(&["--lib", "power"]),
         suite("crash::power"),
-        test(&["--package", "odeon-tests", "sim::tests"]),
+        suite("sim::tests"),
     ] {
         sh::run(cargo.env("ODEON_POWER_SEEDS", seeds.to_string()))?;
     }
     Ok(())
 }
 
-/// Of the suites, with the artefacts of `cargo test --workspace`.
+/// Runs the tests of `tests/suites` whose names contain `name`.
 pub(crate) fn suite(name: &str) -> Command {
-    test(&["--workspace", "--test", "suites", name])
+    test(&["--test", "suites", name])
 }
 
+/// `--workspace` selects the same features as `cargo test --workspace`, so that nothing is compiled again.
 fn test(what: &[&str]) -> Command {
     let mut cargo = Command::new("cargo");
-    cargo.args(["test", "--quiet"]).args(what);
+    cargo.args(["test", "--quiet", "--workspace"]).args(what);
     cargo.args(["--", "--nocapture"]);
     cargo.current_dir(sh::root());
     cargo

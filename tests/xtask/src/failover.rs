@@ -1,5 +1,5 @@
-//! `cargo xtask failover`: the failover suite with larger numbers, in release mode, with a Java
-//! producer beside it; and the same against Apache Kafka.
+//! `cargo xtask failover`: many rounds of the failover suite against release builds of the node, or against Apache
+//! Kafka, with a concurrent Java producer.
 
 use std::process::Command;
 
@@ -8,20 +8,20 @@ use clap::{Args, ValueEnum};
 use crate::compat::broker::{fresh, kafka_jars};
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
+use crate::{compat, crash};
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// How often the leader is killed, where it is the active controller too, and where it is not
+    /// The number of failures in each of two runs; in the second, the leader is not the active controller
     #[arg(long, default_value_t = 100)]
     rounds: u32,
-    /// Partitions that the victim leads
+    /// The number of partitions that the failing node leads
     #[arg(long, default_value_t = 1000)]
     partitions: u32,
-    /// What the victim suffers, one after the other
+    /// The fault to inject. Can be repeated
     #[arg(long, value_enum, default_values_t = [Fault::Kill])]
     fault: Vec<Fault>,
-    /// Rounds of the same against three nodes of Apache Kafka, which are fetched first; no links of
-    /// theirs are cut
+    /// Also measure this many failures of Apache Kafka, except with the fault `cut`
     #[arg(long, value_name = "ROUNDS", default_value_t = 0)]
     kafka: u32,
 }
@@ -32,7 +32,7 @@ enum Fault {
     Kill,
     /// SIGSTOP
     Stop,
-    /// A silent cut of all its links; takes root
+    /// A network partition that drops all packets; needs root
     Cut,
 }
 
@@ -51,11 +51,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let home = sh::root().join("target/compat");
     let jars = kafka_jars(&home)?;
     let java = format!("{}/*", jars.display());
+    let odeon = std::path::absolute(compat::odeon("release")?)?;
     for fault in &arguments.fault {
         // The active controller is among the victims, or it is the node to spare.
         for spare in ["3", "1"] {
             eprintln!("Odeon, {}", fault.name());
             let mut suite = suite(*fault, arguments.rounds, arguments.partitions);
+            suite.env("ODEON_BINARY", &odeon);
             suite.env("ODEON_FAILOVER_SPARE", spare);
             if *fault == Fault::Kill {
                 suite.env("ODEON_FAILOVER_JAVA", &java);
@@ -83,13 +85,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 }
 
 fn suite(fault: Fault, rounds: u32, partitions: u32) -> Command {
-    let mut cargo = Command::new("cargo");
+    let mut cargo = crash::suite("failover::");
     cargo
-        .args(["test", "--quiet", "--release", "--package", "odeon-tests"])
-        .args(["failover::", "--", "--nocapture"])
         .env("ODEON_FAILOVER_FAULT", fault.name())
         .env("ODEON_FAILOVER_ROUNDS", rounds.to_string())
         .env("ODEON_FAILOVER_PARTITIONS", partitions.to_string());
-    cargo.current_dir(sh::root());
     cargo
 }
