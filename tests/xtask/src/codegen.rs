@@ -25,7 +25,7 @@ pub(crate) const KAFKA_VERSION: &str = "4.4.0";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// A folder with the schemas, in any subfolders; without it they are fetched with Maven
+    /// A directory that is searched recursively for the schemas [default: fetch them with Maven]
     #[arg(long)]
     schemas: Option<PathBuf>,
 }

@@ -43,23 +43,22 @@ pub(crate) struct Arguments {
     /// The suites, by the names of their directories in tests/compat; `quick` for the five
     /// fastest, `mainjob` for the main job on real input; all suites when none is named
     clients: Vec<String>,
-    /// A broker that runs already, instead of a node of our own
+    /// Test a running broker instead of starting a node
     #[arg(long, value_name = "HOST:PORT")]
     bootstrap: Option<String>,
     /// Run the suites on Apache Kafka too, and write kafka.txt
     #[arg(long)]
     kafka: bool,
-    /// Run the suites on Apache Kafka and on nothing else, and write kafka.txt
+    /// Run the suites only on Apache Kafka, and write kafka.txt
     #[arg(long)]
     only_kafka: bool,
-    /// Run the suites against so many nodes of ours, three for instance
+    /// The number of Odeon nodes to start
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
     nodes: u8,
     /// Write what passed on Odeon to allow.txt
     #[arg(long)]
     record: bool,
-    /// Hand these to the suites' run.sh, which use them to choose among their tests; nothing is
-    /// judged or written then
+    /// Test filters for each suite's run.sh. With a filter, results are neither checked nor recorded
     #[arg(last = true)]
     only: Vec<String>,
 }

@@ -21,7 +21,7 @@ const TEST: &str = "counted::a_path_is_walked_as_often_as_it_is_told";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// Keep what was counted
+    /// Store the new counts in tests/suites/counted.txt
     #[arg(long)]
     update: bool,
 }

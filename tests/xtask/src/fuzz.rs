@@ -43,9 +43,9 @@ const SASL_SEEDS: [&str; 7] = [
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// One target; all without it
+    /// The target to run [default: all]
     target: Option<String>,
-    /// How long each one runs
+    /// How long each target runs
     #[arg(long, default_value_t = 60)]
     seconds: u64,
 }
@@ -68,18 +68,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         build(&target)?;
         rows.push(fuzz(target, arguments.seconds)?);
     }
-    println!("| target | executions | a second | MB after a minute | MB at the end | |");
+    println!("| target | executions | per second | MB after a minute | MB at the end | |");
     println!("|---|---|---|---|---|---|");
     for row in &rows {
         let warm = row.warm_mb.map_or("-".to_owned(), |mb| mb.to_string());
-        let verdict = if row.failed { "FAILED" } else { "holds" };
+        let verdict = if row.failed { "FAILED" } else { "passed" };
         let rate = row.executions / arguments.seconds.max(1);
         let (target, executions, end) = (&row.target, row.executions, row.end_mb);
         println!("| {target} | {executions} | {rate} | {warm} | {end} | {verdict} |");
     }
     if rows.iter().any(|row| row.failed) {
         let artifacts = folder("artifacts");
-        return Err(format!("what broke a target is in {}", artifacts.display()).into());
+        return Err(format!("the failing inputs are in {}", artifacts.display()).into());
     }
     Ok(())
 }

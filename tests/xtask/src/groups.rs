@@ -17,7 +17,7 @@ use crate::versus::{PAGE_CACHE, Spread};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// How often it is measured on each
+    /// The number of measurements on each broker
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
 }

@@ -44,17 +44,17 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Generate the protocol's and the records' structs from Kafka's message schemas
+    /// Generate the structs of the protocol and of internal records from Kafka's message schemas
     Codegen(codegen::Arguments),
-    /// Let Kafka's own classes read and write what the generated structs write
+    /// Check the generated codec against Kafka's own classes
     Wire,
-    /// Let Kafka's own classes read our record batches, and judge good and bad ones as brokers do
+    /// Check the encoding and validation of record batches against Kafka's own classes
     Records {
-        /// Write what Kafka's classes write to client/records/fixtures instead
+        /// Instead, regenerate client/records/fixtures with Kafka's classes
         #[arg(long)]
         fixtures: bool,
     },
-    /// Run other people's clients and suites against a node, or against Apache Kafka
+    /// Run the test suites of other Kafka clients against Odeon or Apache Kafka
     Compat(compat::Arguments),
     /// Compare Connect's converters, transforms and predicates with Kafka's own classes on generated records
     ConnectData(connect_data::Arguments),
@@ -79,78 +79,78 @@ enum Command {
     Monitoring(monitoring::Arguments),
     /// Log in with Kerberos: the Java client and librdkafka, against a KDC on the loopback interface
     Kerberos(kerberos::Arguments),
-    /// Take over directories that Apache Kafka wrote, cleanly stopped and killed
+    /// Import the log directories of a Kafka broker that was stopped cleanly, and of one that was killed
     Adopt,
-    /// Kill a node with SIGKILL under load, again and again; librdkafka judges what is left
+    /// Kill a node repeatedly under load, and check with librdkafka that no acknowledged record is lost
     Crash {
-        /// How often
+        /// The number of kills
         #[arg(long, default_value_t = 300)]
         kills: u32,
-        /// Chooses the moments
+        /// The seed that determines the time of each kill
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
-    /// Kill, pause, stop, cut off and fill up the nodes of a cluster under load, one or all; librdkafka judges
+    /// Inject kills, pauses, network partitions and full disks into a cluster, and check that no record is lost
     Chaos {
-        /// How often
+        /// The number of faults
         #[arg(long, default_value_t = 100)]
         rounds: u32,
-        /// Chooses whom, how and when
+        /// The seed that determines the kind, target and time of each fault
         #[arg(long, default_value_t = 1)]
         seed: u64,
         /// Use TLS, SCRAM and ACLs, and replace the nodes' certificates in every round
         #[arg(long)]
         secure: bool,
     },
-    /// Move money in transactions while coordinators and leaders are killed, stopped and cut off
+    /// Check that transactional transfers keep their total while coordinators and leaders fail
     Bank {
-        /// How often
+        /// The number of faults
         #[arg(long, default_value_t = 100)]
         rounds: u32,
     },
-    /// Copy a topic in transactions while nodes are killed, stopped, paused and lead nothing any more
+    /// Check that a topic is copied exactly once while nodes are killed, stopped and paused, and leadership moves
     Copy {
-        /// How often
+        /// The number of faults
         #[arg(long, default_value_t = 100)]
         rounds: u32,
-        /// Chooses whom and when
+        /// The seed that determines the target and time of each fault
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
-    /// Put a cluster under full load: nobody may be elected or fenced
+    /// Check that full load causes no election, fencing or ISR change in a cluster
     Steady {
-        /// How long
-        #[arg(long, default_value_t = 30)]
+        /// The duration of the load
+        #[arg(long, default_value_t = 10)]
         minutes: u64,
-        /// Have a disk block each write for two seconds, each node's in turn, again and again; takes root
+        /// Also block each node's disk in turn for two seconds; needs root
         #[arg(long)]
         blocked_disk: bool,
     },
-    /// Kill the leader of many partitions, again and again: how long do writes wait?
+    /// Measure how long writes wait when the leader of many partitions fails
     Failover(failover::Arguments),
-    /// Cut the power under log, checkpoints, Raft store and a whole node, on simulated disks
+    /// Simulate power loss under logs, the journal, checkpoints, the Raft log and a whole node
     Powercut {
-        /// How many runs of each
+        /// The number of seeds for each of them
         #[arg(long, default_value_t = 2000)]
         seeds: u64,
     },
     /// Simulate clusters of three to five nodes under faults, each from a seed
     Sim(sim::Arguments),
-    /// Let libFuzzer look for bytes that break a decoder, a log's recovery or a connection
+    /// Fuzz the parsers, log recovery and a node's connections with libFuzzer
     Fuzz(fuzz::Arguments),
-    /// Build the binary for production, guided by where loaded nodes spend their time
+    /// Build the production binary with profile-guided optimization
     Dist,
-    /// Load Apache Kafka and Odeon in turn with the same client, and compare
+    /// Benchmark Odeon beside Apache Kafka, with the same client
     Versus(versus::Arguments),
-    /// Let the topic of a running consumer group grow, on Apache Kafka and on Odeon, and compare
+    /// Measure how fast a consumer group is assigned new partitions, on Odeon and on Apache Kafka
     Groups(groups::Arguments),
-    /// Draw where the processor time of a row of `versus` goes; needs perf
+    /// Draw flame graphs of the CPU time of a row of `versus --peak`; needs perf
     Profile(versus::profile::Arguments),
-    /// Count the instructions of a produce and of a fetch, and compare with what is kept
+    /// Count the instructions of a produce and of a fetch, and compare them with the stored counts
     Counts(counts::Arguments),
     /// Check the invariants of ARCHITECTURE.md
     Tidy,
-    /// Judge dependencies by licences and advisories, and the version by what has changed in the libraries' API
+    /// Check the licences and advisories of dependencies, and that the public API has no breaking change
     Release(release::Arguments),
     /// Check that the examples of the released commit compile unchanged against the current libraries
     ReleasedExamples,

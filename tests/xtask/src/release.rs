@@ -18,7 +18,7 @@ pub(crate) struct Arguments {
     /// The revision that the public API is compared with
     #[arg(default_value = released::COMMIT)]
     since: String,
-    /// Only what `deny.toml` says of licences, sources and single crates: needs no advisories, and so no network
+    /// Only check the licences, sources and bans of `deny.toml`, which needs no advisory database
     #[arg(long, conflicts_with = "since")]
     licences: bool,
     /// Only compare the public API, which needs no network besides the crate registry

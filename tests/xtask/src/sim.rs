@@ -7,16 +7,16 @@ use crate::sh::{self, Result};
 /// What to simulate.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Arguments {
-    /// How many seeds; a single one also writes down all that happens
+    /// The number of seeds. A single seed also writes its history to a file
     #[arg(long, default_value_t = 100)]
     seeds: u64,
-    /// The first of them
+    /// The first seed
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// How many at once; by default as many as there are cores
+    /// The number of seeds that run concurrently [default: the number of cores]
     #[arg(long)]
     jobs: Option<usize>,
-    /// Put known bugs back instead, and see that each is found
+    /// Instead, inject known bugs and check that each is found
     #[arg(long)]
     bugs: bool,
 }

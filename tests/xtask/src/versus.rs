@@ -62,19 +62,19 @@ pub(crate) struct Arguments {
     /// Leave Kafka out of the service load
     #[arg(long, conflicts_with_all = ["gate", "peak"])]
     no_kafka: bool,
-    /// Our client, librdkafka and Java's client on a node of ours instead, each row in turn
+    /// Instead, compare odeon-client, librdkafka and the Java client on one Odeon node
     #[arg(long, conflicts_with_all = ["ops", "curves", "idle", "soak", "list"])]
     clients: bool,
-    /// Starts, recovery and thousands of partitions only
+    /// Only the times of start-up and recovery, also with thousands of partitions
     #[arg(long, conflicts_with = "row")]
     ops: bool,
-    /// What a record costs over up to 50,000 partitions and 5,000 connections only
+    /// Only the cost of a record with up to 50,000 partitions and 5,000 connections
     #[arg(long, conflicts_with_all = ["row", "ops", "gate"])]
     curves: bool,
-    /// Only what thousands of idle connections, groups, topics and partitions cost
+    /// Only the cost of thousands of idle connections, groups, topics and partitions
     #[arg(long, conflicts_with_all = ["row", "ops", "gate", "curves"])]
     idle: bool,
-    /// Only one node of ours, at half of what it bears, for so many minutes
+    /// Only a soak test of one Odeon node at half of its peak rate
     #[arg(long, value_name = "MINUTES", conflicts_with_all = ["row", "ops", "gate", "curves", "idle"])]
     soak: Option<f64>,
     /// Only TLS on both brokers, with kcat as the client
@@ -83,7 +83,7 @@ pub(crate) struct Arguments {
     /// Another binary of Odeon to compare with; in the peak loads it takes Kafka's place
     #[arg(long, value_name = "BINARY", conflicts_with_all = ["gate", "ops", "curves", "idle", "soak", "clients"])]
     baseline: Option<PathBuf>,
-    /// Name the rows instead
+    /// Instead, list the rows
     #[arg(long)]
     list: bool,
     /// How often each row is measured on each broker [default: 3 for the service load, otherwise 5]

@@ -20,9 +20,9 @@ const TOP: usize = 25;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// A row of `versus`, or enough of its name
+    /// The name of a row of `versus --peak`, or a part of it
     row: String,
-    /// Apache Kafka's instead; it shows kernel and JVM, not Java's functions
+    /// Profile Apache Kafka instead; the graphs show the kernel and the JVM, but not Java methods
     #[arg(long)]
     kafka: bool,
     /// How long a producer runs
