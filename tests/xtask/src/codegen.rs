@@ -61,9 +61,17 @@ fn find_schemas(folder: &Path, paths: &mut Vec<PathBuf>) -> Result<()> {
     Ok(())
 }
 
-/// Replaces the generated folders by `files` (paths from the project's root), formatted.
+/// Replaces the generated folders by `files` (paths from the project's root), formatted. A file with unchanged content
+/// keeps its modification time, because Cargo would otherwise rebuild the whole workspace.
 fn write_all(files: &BTreeMap<PathBuf, String>) -> Result<()> {
     let root = sh::root();
+    let paths = files.keys().map(|path| root.join(path));
+    let previous: Vec<_> = paths
+        .filter_map(|path| {
+            let modified = fs::metadata(&path).ok()?.modified().ok()?;
+            Some((fs::read(&path).ok()?, modified, path))
+        })
+        .collect();
     for folder in layout::FOLDERS {
         let folder = root.join(folder);
         if folder.exists() {
@@ -82,5 +90,11 @@ fn write_all(files: &BTreeMap<PathBuf, String>) -> Result<()> {
             rustfmt.arg(path);
         }
     }
-    sh::run(&mut rustfmt)
+    sh::run(&mut rustfmt)?;
+    for (content, modified, path) in previous {
+        if fs::read(&path)? == content {
+            fs::File::open(&path)?.set_modified(modified)?;
+        }
+    }
+    Ok(())
 }
