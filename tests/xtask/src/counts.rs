@@ -32,7 +32,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let program = build()?;
     let mut counted = BTreeMap::new();
     let (mut dearer, mut cheaper) = (Vec::new(), Vec::new());
-    println!("| path | instructions a request | kept | |\n|---|---|---|---|");
+    println!("| path | instructions per request | stored | change |\n|---|---|---|---|");
     for (path, before) in &kept {
         let [few, many] = [
             count(&program, path, ROUNDS[0])?,
@@ -55,17 +55,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         }
         return Ok(fs::write(file(), text)?);
     }
-    let told = |paths: &[&str], than: &str| {
+    let message = |paths: &[&str], direction: &str| {
         let percent = TOLERANCE * 100.0;
         let paths = paths.join(", ");
-        format!("more than {percent:.0} % {than}: {paths}. `cargo xtask counts --update` keeps it")
+        let hint = "`cargo xtask counts --update` stores the new counts";
+        format!("more than {percent:.0} % {direction} the stored count: {paths}. {hint}")
     };
     if !cheaper.is_empty() {
-        println!("{}", told(&cheaper, "below what is kept"));
+        println!("{}", message(&cheaper, "below"));
     }
     match dearer.is_empty() {
         true => Ok(()),
-        false => Err(told(&dearer, "above what is kept").into()),
+        false => Err(message(&dearer, "above").into()),
     }
 }
 
