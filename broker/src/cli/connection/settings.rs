@@ -238,7 +238,7 @@ impl Settings {
 
         let (client, mut ignored) = ClientConfig::from_properties(&properties)
             .map_err(|error| invalid(&resolved.mask(&error)))?;
-        ignored.retain(|key| key != Service::Connect.key() && key != Service::Console.key());
+        ignored.retain(|key| !is_used_for_http(key, value(&properties, service.key())));
         if !ignored.is_empty() {
             tracing::warn!(file = %origin, keys = ?ignored, "ignoring properties that have no effect");
         }
@@ -254,6 +254,14 @@ impl Settings {
 
 fn value<'a>(properties: &'a ConfigMap, key: &str) -> Option<&'a str> {
     Some(properties.get(key)?.trim()).filter(|value| !value.is_empty())
+}
+
+/// Whether a key that the Kafka client ignores belongs to the HTTP clients. With an `https://` address they read the
+/// `ssl.*` keys, whatever `security.protocol` says.
+fn is_used_for_http(key: &str, address: Option<&str>) -> bool {
+    let is_https = address.is_some_and(|address| address.starts_with("https://"));
+    let is_address = key == Service::Connect.key() || key == Service::Console.key();
+    is_address || (is_https && key.starts_with("ssl."))
 }
 
 /// Derives a missing protocol and mechanism. A password is sent without TLS only if the protocol says so.

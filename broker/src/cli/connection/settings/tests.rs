@@ -96,6 +96,16 @@ fn ambiguous_or_incomplete_settings_are_rejected() {
 }
 
 #[test]
+fn tls_keys_are_not_reported_as_ignored_with_an_https_address() {
+    let key = "ssl.truststore.location";
+    assert!(is_used_for_http(key, Some("https://worker:8443")));
+    assert!(!is_used_for_http(key, Some("http://worker:8083")));
+    assert!(!is_used_for_http(key, Some("broker:9092")));
+    assert!(!is_used_for_http(key, None));
+    assert!(!is_used_for_http("acks", Some("https://worker:8443")));
+}
+
+#[test]
 fn a_password_without_a_protocol_requires_tls() {
     let mut properties = [("sasl.password".to_owned(), "secret".to_owned())].into();
     complete_login(&mut properties);
