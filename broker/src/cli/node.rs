@@ -92,7 +92,8 @@ impl MoveArgs {
         let (node, topics) = (self.node, mover.admin.cluster().await?.topics());
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
         let leads = partitions.filter(|one| one.leader == Some(node)).count();
-        let text = format!("node {node}: {moved} partitions changed, it now leads {leads}");
+        let changed = output::count(moved, "partition");
+        let text = format!("node {node}: {changed} changed, it now leads {leads}");
         output::result(
             self.json,
             &json!({"node": node, "moved": moved, field: leads}),
@@ -127,7 +128,8 @@ async fn drain(args: MoveArgs) -> Result<(), Failure> {
     match args.report(&mover, plan.len(), "still_leads").await? {
         0 => Ok(()),
         left => Err(Failure::new(format!(
-            "node {node} still leads {left} partitions that have no other in-sync replica"
+            "node {node} still leads {} with no other in-sync replica",
+            output::count(left, "partition")
         ))),
     }
 }
@@ -167,9 +169,8 @@ async fn decommission(args: MoveArgs, throttle: Option<u64>) -> Result<(), Failu
         return output::json(&result);
     }
     let node = args.node;
-    output::line(&format!(
-        "node {node}: {count} partitions moved to other nodes"
-    ))?;
+    let moved = output::count(count, "partition");
+    output::line(&format!("node {node}: {moved} moved to other nodes"))?;
     if !fenced {
         return output::line(&format!(
             "Stop node {node}, then run this command again to unregister it."

@@ -307,8 +307,13 @@ fn print(
         if report.batches == 0 && report.torn_bytes == 0 {
             continue;
         }
+        let noun = if report.batches == 1 {
+            "batch"
+        } else {
+            "batches"
+        };
         let mut text = format!(
-            "  {index}: offsets {} to {}, {} valid batches",
+            "  {index}: offsets {} to {}, {} valid {noun}",
             report.log_start, report.log_end, report.batches
         );
         if report.torn_bytes > 0 {
