@@ -121,7 +121,7 @@ fn report(rows: &[Row]) -> Result<()> {
     }
     match faults {
         0 => Ok(()),
-        some => Err(format!("compat: {some} faults that no finding excuses").into()),
+        some => Err(format!("compat: unexpected results: {some}").into()),
     }
 }
 
