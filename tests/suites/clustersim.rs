@@ -230,7 +230,11 @@ fn run(seed: u64, record: bool, planted: Option<Plant>, work: Work) -> Outcome {
         Some(Plant::Bug(bug)) => Some(sim::plant(bug)),
         _ => None,
     };
-    let ignores_syncs = matches!(planted, Some(Plant::IgnoredSyncs));
+    let setup = Setup {
+        work,
+        ignores_syncs: matches!(planted, Some(Plant::IgnoredSyncs)),
+        has_journal: seed % 4 != 2,
+    };
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(seed)));
     let history = History::new(Arc::new(clock.clone()), record);
     let known = Arc::new(Mutex::new(Known::default()));
@@ -239,7 +243,7 @@ fn run(seed: u64, record: bool, planted: Option<Plant>, work: Work) -> Outcome {
     let scenario = {
         let (clock, rng, known) = (clock.clone(), rng.clone(), known.clone());
         async move {
-            let scenario = scenario(clock, rng, known, for_scenario, (work, ignores_syncs));
+            let scenario = scenario(clock, rng, known, for_scenario, setup);
             Box::pin(scenario).await
         }
     };
@@ -260,13 +264,22 @@ fn run(seed: u64, record: bool, planted: Option<Plant>, work: Work) -> Outcome {
     }
 }
 
+/// The parts of a run that are not drawn from its random numbers.
+#[derive(Debug, Clone, Copy)]
+struct Setup {
+    work: Work,
+    ignores_syncs: bool,
+    /// Without the journal, acknowledgements depend on the syncs of segments, which are otherwise rare.
+    has_journal: bool,
+}
+
 /// A cluster with its topics.
 async fn start(
     clock: SimClock,
     rng: Arc<Rng>,
     known: Arc<Mutex<Known>>,
     history: History,
-    work: Work,
+    setup: Setup,
 ) -> World {
     let nodes = 3 + rng.below(3) as i32;
     let latency_max_ms = [0, 1, 5, 20][rng.below(4) as usize];
@@ -279,7 +292,11 @@ async fn start(
     let builder = SETTINGS
         .iter()
         .fold(builder, |builder, (key, value)| builder.set(key, value));
-    let (topics, compacted, coordinators) = match work {
+    let builder = match setup.has_journal {
+        true => builder,
+        false => builder.set("odeon.log.journal.bytes", "0"),
+    };
+    let (topics, compacted, coordinators) = match setup.work {
         Work::Records => (vec![("orders", 2), (LATEST, 1)], LATEST, OFFSETS_TOPIC),
         Work::Money => (
             vec![(money::TOPIC, money::ACCOUNTS)],
@@ -333,10 +350,11 @@ async fn scenario(
     rng: Arc<Rng>,
     known: Arc<Mutex<Known>>,
     history: History,
-    (work, ignores_syncs): (Work, bool),
+    setup: Setup,
 ) -> Result<(), String> {
-    let mut world = start(clock, rng, known, history, work).await;
-    if ignores_syncs {
+    let work = setup.work;
+    let mut world = start(clock, rng, known, history, setup).await;
+    if setup.ignores_syncs {
         for id in world.cluster.ids() {
             let records = |path: &std::path::Path| path.to_string_lossy().contains("orders-");
             let disk = world.cluster.disk(id);

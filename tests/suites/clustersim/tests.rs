@@ -234,7 +234,7 @@ fn a_disk_that_does_not_sync_is_found() {
 #[test]
 #[ignore = "quick with optimizations only: cargo xtask sim --bugs"]
 fn a_recovery_that_trusts_pages_whose_sync_failed_is_found() {
-    finds(Plant::Bug(Bug::TrustedPageCache), 26);
+    finds(Plant::Bug(Bug::TrustedPageCache), 66);
 }
 
 #[test]
