@@ -1,6 +1,7 @@
 """Closes a member of group.py whose assignment arrived after its last poll: late_assignment.py SHAPE, with `bootstrap`.
 
-Each line on stdin gets one line of JSON with the number of assignments in which the member took partitions.
+Each line on stdin gets one line of JSON with the group's faults, and the number of assignments in which the member
+took partitions.
 """
 import itertools
 import json
@@ -43,7 +44,7 @@ def main():
             break
         assert time.monotonic() < deadline, "no assignment arrived during a close"
     for _ in sys.stdin:
-        print(json.dumps(group.assignments), flush=True)
+        print(json.dumps({"faults": load.faults, "assignments": group.assignments}), flush=True)
 
 
 main()

@@ -69,6 +69,7 @@ fn a_rolling_restart_fails_no_record_of_producers_at_their_defaults() {
 fn a_member_of_the_load_closes_with_an_assignment_that_it_has_not_polled() {
     let node = NodeProcess::start(&[("group.initial.rebalance.delay.ms", "0")]);
     let shape = serde_json::json!({ "bootstrap": node.address().to_string() });
-    let assignments_taken = Load::script("late_assignment.py", &shape).ask("status");
-    assert_eq!(assignments_taken, 0);
+    let status = Load::script("late_assignment.py", &shape).ask("status");
+    assert_eq!(status["faults"], serde_json::json!([]));
+    assert_eq!(status["assignments"], 0);
 }
