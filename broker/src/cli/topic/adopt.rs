@@ -292,15 +292,14 @@ fn print(
     bytes: u64,
 ) -> Result<(), Failure> {
     let size = indicatif::HumanBytes(bytes);
-    let count = adopted.partitions.len();
-    let plural = if count == 1 { "" } else { "s" };
+    let partitions = output::count(adopted.partitions.len(), "partition");
     let verb = if args.validate_only {
         "could be adopted"
     } else {
         "adopted"
     };
     output::line(&format!(
-        "{name}: {verb}, {count} partition{plural}, {size}, id {}",
+        "{name}: {verb}, {partitions}, {size}, id {}",
         adopted.topic_id
     ))?;
     for (index, report) in adopted.partitions.iter().enumerate() {
