@@ -60,6 +60,19 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
+    /// All kinds.
+    pub const ALL: &[Self] = &[
+        Self::NoController,
+        Self::OfflinePartitions,
+        Self::UnderMinIsr,
+        Self::NodeDown,
+        Self::NodeUnreachable,
+        Self::UnderReplicated,
+        Self::VoterBehind,
+        Self::LogDirOffline,
+        Self::DiskAlmostFull,
+    ];
+
     /// Returns a stable name in snake case, such as `under_replicated`.
     pub const fn name(self) -> &'static str {
         match self {

@@ -67,6 +67,10 @@ impl Site {
         for (written, port) in MANUAL_PORTS.iter().zip(self.ports) {
             line = line.replace(&format!(":{written}"), &format!(":{port}"));
         }
+        // The result must not depend on how full this machine's disk is.
+        if line.starts_with("cluster health") {
+            line.push_str(" --ignore disk_almost_full");
+        }
         let mut command = Command::new(binary());
         command
             .args(line.split_whitespace())
@@ -258,6 +262,7 @@ fn health_reports_a_killed_node(site: &Site, node: Running) {
         text.contains("Node 4 is down.") && text.contains("9 partitions have a replica"),
         "{text}"
     );
+    ignored_problems_are_reported_but_do_not_count(site);
     site.run("cluster status", 0);
     site.run("cluster rebalance", 1);
     assert_eq!(
@@ -267,4 +272,15 @@ fn health_reports_a_killed_node(site: &Site, node: Running) {
     site.run("cluster health --wait 1m", 0);
     site.run("partition elect", 0);
     assert!(!site.is_throttled());
+}
+
+/// Node 4 is down, and its replicas are out of sync.
+fn ignored_problems_are_reported_but_do_not_count(site: &Site) {
+    let text = site.run("cluster health --ignore node_down", 3);
+    assert!(text.contains("  ignored: Node 4 is down."), "{text}");
+    let health = site.json("cluster health --wait 1m --ignore node_down --ignore under_replicated");
+    assert_eq!(health["status"], "healthy");
+    assert_eq!(health["problems"], json!([]));
+    assert_eq!(health["ignored"][0]["kind"], "node_down");
+    site.run("cluster health --ignore node", 2);
 }

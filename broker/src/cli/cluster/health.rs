@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use odeon_client::{ClientConfig, ClusterHealth, HealthStatus};
+use clap::builder::PossibleValuesParser;
+use odeon_client::{ClientConfig, ClusterHealth, HealthProblem, HealthStatus, ProblemKind};
 use odeon_kernel::clock::timeout;
 use odeon_kernel::{Clock, SystemClock};
 use serde_json::{Value, json};
@@ -28,6 +29,9 @@ pub(in crate::cli) struct HealthArgs {
     /// Wait up to this long for the cluster to become healthy, such as 2m.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     wait: Option<Duration>,
+    /// Report problems of this kind, but leave them out of the status and the exit code. Can be repeated.
+    #[arg(long, value_name = "KIND", value_parser = kind_names())]
+    ignore: Vec<String>,
     /// Print the status and the problems as JSON.
     #[arg(long)]
     json: bool,
@@ -35,14 +39,25 @@ pub(in crate::cli) struct HealthArgs {
     cluster: ClusterArgs,
 }
 
+fn kind_names() -> PossibleValuesParser {
+    PossibleValuesParser::new(ProblemKind::ALL.iter().map(|kind| kind.name()))
+}
+
+/// The result of one check.
+struct Checked {
+    health: ClusterHealth,
+    /// The problems that `--ignore` removed from `health`.
+    ignored: Vec<HealthProblem>,
+}
+
 pub(super) async fn run(args: HealthArgs) -> Result<(), Failure> {
     let (config, limit) = (args.cluster.client_config()?, args.cluster.node_timeout());
     let (clock, wait) = (SystemClock::new(), args.wait.unwrap_or_default());
     let (started, mut reported) = (clock.monotonic(), String::new());
-    let mut result = check(&config, limit).await;
+    let mut result = check(&config, limit, &args.ignore).await;
     loop {
         let reason = match &result {
-            Ok(health) => health.problems.first().map(|one| one.message.clone()),
+            Ok(Checked { health, .. }) => health.problems.first().map(|one| one.message.clone()),
             Err(failure) => Some(failure.to_string()).filter(|_| failure.is_operational()),
         };
         let left = wait.saturating_sub(clock.monotonic() - started);
@@ -55,7 +70,7 @@ pub(super) async fn run(args: HealthArgs) -> Result<(), Failure> {
         }
         let again = async {
             clock.sleep(POLL_INTERVAL).await;
-            check(&config, limit).await
+            check(&config, limit, &args.ignore).await
         };
         if let Ok(next) = timeout(
             &clock,
@@ -70,20 +85,27 @@ pub(super) async fn run(args: HealthArgs) -> Result<(), Failure> {
 }
 
 /// Connects each time, because the node that responded last time may be the one that restarts.
-async fn check(config: &ClientConfig, limit: Duration) -> Result<ClusterHealth, Failure> {
+async fn check(
+    config: &ClientConfig,
+    limit: Duration,
+    ignore: &[String],
+) -> Result<Checked, Failure> {
     let admin = diagnosis::connect(config.clone()).await?.admin();
-    Ok(Box::pin(admin.health(limit)).await?)
+    let mut health = Box::pin(admin.health(limit)).await?;
+    let is_ignored = |one: &mut HealthProblem| ignore.iter().any(|name| name == one.kind.name());
+    let ignored = health.problems.extract_if(.., is_ignored).collect();
+    Ok(Checked { health, ignored })
 }
 
-fn report(result: Result<ClusterHealth, Failure>, as_json: bool) -> Result<(), Failure> {
+fn report(result: Result<Checked, Failure>, as_json: bool) -> Result<(), Failure> {
     // Finding no problem means nothing if the user cannot see them.
-    let result = result.and_then(|health| match health.skipped.first() {
-        Some(error) if health.problems.is_empty() => Err(Failure::from(error.clone())
+    let result = result.and_then(|checked| match checked.health.skipped.first() {
+        Some(error) if checked.health.problems.is_empty() => Err(Failure::from(error.clone())
             .hint("The check needs the permission Describe on the cluster and on all topics.")),
-        _ => Ok(health),
+        _ => Ok(checked),
     });
-    let health = match result {
-        Ok(health) => health,
+    let Checked { health, ignored } = match result {
+        Ok(checked) => checked,
         Err(failure) => {
             if as_json {
                 output::json(
@@ -106,7 +128,8 @@ fn report(result: Result<ClusterHealth, Failure>, as_json: bool) -> Result<(), F
             "status": status.name(),
             "live_nodes": nodes,
             "partitions": partitions,
-            "problems": problems_json(&health),
+            "problems": problems_json(&health.problems),
+            "ignored": problems_json(&ignored),
         }))?;
     } else {
         let (nodes, partitions) = (
@@ -116,6 +139,9 @@ fn report(result: Result<ClusterHealth, Failure>, as_json: bool) -> Result<(), F
         output::line(&format!("{}: {nodes}, {partitions}", status.name()))?;
         for problem in &health.problems {
             output::line(&format!("  {}", printable(&problem.message)))?;
+        }
+        for problem in &ignored {
+            output::line(&format!("  ignored: {}", printable(&problem.message)))?;
         }
     }
     for error in &health.skipped {
@@ -130,8 +156,8 @@ fn report(result: Result<ClusterHealth, Failure>, as_json: bool) -> Result<(), F
     }
 }
 
-fn problems_json(health: &ClusterHealth) -> Value {
-    let problems = health.problems.iter().map(|problem| {
+fn problems_json(problems: &[HealthProblem]) -> Value {
+    let problems = problems.iter().map(|problem| {
         let partitions = problem.partitions.iter();
         let partitions =
             partitions.map(|one| json!({"topic": &*one.topic, "partition": one.partition}));
