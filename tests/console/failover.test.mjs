@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { row, see, suite } from "./support/browser.mjs";
+import { row, see, seeHealthy, suite } from "./support/browser.mjs";
 import { eventually } from "./support/cluster.mjs";
 
 const { cluster, scenario } = await suite({ settings: ["odeon.developer.kill.actors=true"] });
@@ -16,14 +16,14 @@ async function watch(page, url) {
 
 scenario("the overview shows a killed node and its recovery", async (page) => {
   await watch(page, "/");
-  await see(page, "The cluster is healthy");
+  await seeHealthy(page);
   await cluster.kill(3);
   await see(row(page, "Node 3"), "Down");
   await see(page, "The cluster is degraded");
   await see(page.locator("#health"), "Show the affected topics");
   await cluster.startNode(3);
   await see(row(page, "Node 3"), /^Up$/);
-  await see(page, "The cluster is healthy");
+  await seeHealthy(page);
 });
 
 scenario("the actor tree shows a restart and a failover, and keeps its branches and focus", async (page) => {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { launch, openTab } from "./support/browser.mjs";
+import { assertHealthy, launch, openTab } from "./support/browser.mjs";
 import { Cluster, eventually } from "./support/cluster.mjs";
 
 const GOAL_MS = 300;
@@ -28,8 +28,7 @@ try {
     await Promise.all(names.map((name) => eventually(() => create(name, 5))));
   }
   console.log("waiting for the replicas, and adding records, a group and a connector");
-  const isHealthy = async () => assert.match(await (await page.goto("/")).text(), /The cluster is healthy/);
-  await eventually(isHealthy, SETUP_MS);
+  await eventually(() => page.goto("/").then(() => assertHealthy(page)), SETUP_MS);
   const note = "x".repeat(200);
   const lines = Array.from({ length: partitions }, (_, id) => `${id}\t${JSON.stringify({ id, note })}`);
   await cluster.cli("produce wide -K \\t --timeout 120", lines.join("\n"));

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { click, fill, row, see, submit, suite } from "./support/browser.mjs";
+import { click, fill, row, see, seeHealthy, submit, suite } from "./support/browser.mjs";
 import { eventually } from "./support/cluster.mjs";
 
 const { cluster, scenario } = await suite();
@@ -12,8 +12,9 @@ function described(pattern) {
 }
 
 scenario("an empty cluster says how to start", async (page) => {
+  await page.goto("/");
+  await seeHealthy(page);
   for (const [path, text] of [
-    ["/", "The cluster is healthy"],
     ["/topics", "No topics yet"],
     ["/groups", "No consumer groups yet"],
     ["/connectors", "No connectors yet"],

@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
 import { createRequire } from "node:module";
 import { after, test } from "node:test";
 
-import { Cluster, TIMEOUT_MS } from "./cluster.mjs";
+import { Cluster, eventually, TIMEOUT_MS } from "./cluster.mjs";
 
 // Only `require` searches NODE_PATH.
 const { chromium } = createRequire(import.meta.url)("playwright-core");
@@ -59,6 +59,19 @@ export async function suite(clusterOptions) {
 /** Waits until the text is visible in a page or a part of it. */
 export function see(scope, text) {
   return scope.getByText(text).filter({ visible: true }).first().waitFor();
+}
+
+/** Asserts that the overview reports no problem, except that this machine's disk may be almost full. */
+export async function assertHealthy(page) {
+  const text = await page.locator("#health").innerText();
+  const [heading, ...lines] = text.split("\n").filter(Boolean);
+  const isOnlyDiskSpace = lines.length > 0 && lines.every((line) => line.includes("is almost full"));
+  assert.equal(heading, `The cluster is ${isOnlyDiskSpace ? "degraded" : "healthy"}`, text);
+}
+
+/** Waits until `assertHealthy` holds. */
+export function seeHealthy(page) {
+  return eventually(() => assertHealthy(page));
 }
 
 export function click(scope, name) {
