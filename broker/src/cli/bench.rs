@@ -220,10 +220,10 @@ fn report(args: &BenchArgs, replicas: i16, measured: &Measured) -> Result<(), Fa
     }
     output::line(&format!(
         "{} of {} in {:.1} s; {}, replication factor {replicas}",
-        output::count(measured.records as usize, "record"),
+        output::count(measured.records, "record"),
         HumanBytes(args.record_size as u64),
         measured.produced.0.as_secs_f64(),
-        output::count(args.partitions as usize, "partition"),
+        output::count(args.partitions, "partition"),
     ))?;
     output::table(
         &[

@@ -14,7 +14,7 @@ use odeon_records::{BatchHeader, ControlRecord, Limits, RecordView, records};
 use serde_json::json;
 
 use super::Failure;
-use super::output::Output;
+use super::output::{self, Output};
 use super::printable::printable_json;
 
 mod fields;
@@ -85,15 +85,14 @@ pub(super) fn run(args: &DumpLogArgs) -> Result<(), Failure> {
         }
     }
     printer.out.flush()?;
-    let plural = |count: u64| if count == 1 { "" } else { "s" };
     let (faults, files) = (printer.faults, printer.files);
     if faults == 0 {
         return Ok(());
     }
     Err(Failure::new(format!(
-        "{faults} fault{} in {files} file{}",
-        plural(faults),
-        plural(files)
+        "{} in {}",
+        output::count(faults, "fault"),
+        output::count(files, "file")
     )))
 }
 

@@ -185,14 +185,14 @@ async fn describe(args: DescribeArgs) -> Result<(), Failure> {
         return output::json(&to_json(&group, &shares));
     }
     let count = group.members.len();
-    let plural = if count == 1 { "" } else { "s" };
+    let members = output::count(count, "member");
     let assignor = if group.assignor.is_empty() {
         "none"
     } else {
         &group.assignor
     };
     output::line(&printable(&format!(
-        "{}: {}, {count} member{plural}, assignor {assignor}",
+        "{}: {}, {members}, assignor {assignor}",
         group.group_id, group.state
     )))?;
     if count > 0 {

@@ -1,5 +1,6 @@
 //! Tables and JSON for standard output.
 
+use std::fmt::Display;
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 use std::time::Duration;
 
@@ -161,8 +162,9 @@ fn cell(field: &str, value: &Value) -> String {
 }
 
 /// `1 partition`, `2 partitions`.
-pub(super) fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+pub(super) fn count(number: impl Display, noun: &str) -> String {
+    let number = number.to_string();
+    format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
 }
 
 /// Says something on standard error; nobody has to be there to read it.
@@ -213,9 +215,8 @@ pub(super) fn summary(records: u64, bytes: u64, took: Duration) -> String {
     let seconds = took.as_secs_f64().max(0.001);
     let rate = records as f64 / seconds;
     let bytes_rate = HumanBytes((bytes as f64 / seconds) as u64);
-    let plural = if records == 1 { "" } else { "s" };
-    let size = HumanBytes(bytes);
-    format!("{records} record{plural}, {size} in {seconds:.1} s ({rate:.0}/s, {bytes_rate}/s)")
+    let (records, size) = (count(records, "record"), HumanBytes(bytes));
+    format!("{records}, {size} in {seconds:.1} s ({rate:.0}/s, {bytes_rate}/s)")
 }
 
 #[cfg(test)]

@@ -187,11 +187,10 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
 }
 
 fn shown((partitions, replicas): (i32, i16)) -> String {
-    let plural = |count: i32| if count == 1 { "" } else { "s" };
     format!(
-        "{partitions} partition{}, {replicas} replica{}",
-        plural(partitions),
-        plural(i32::from(replicas))
+        "{}, {}",
+        output::count(partitions, "partition"),
+        output::count(replicas, "replica")
     )
 }
 
