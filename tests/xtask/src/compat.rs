@@ -155,10 +155,10 @@ pub(crate) fn given_odeon() -> Option<PathBuf> {
     std::env::var_os("ODEON_BINARY").map(PathBuf::from)
 }
 
-/// The node's binary: built with that profile, unless `ODEON_BINARY` names one.
+/// Returns the absolute path of the `odeon` binary. Builds it with that profile, unless `ODEON_BINARY` names one.
 pub(crate) fn odeon(profile: &str) -> Result<PathBuf> {
     if let Some(given) = given_odeon() {
-        return Ok(given);
+        return Ok(std::path::absolute(given)?);
     }
     // The tests' profile is built as the tests are, whose artefacts are there; its directory has another name.
     let (what, folder): (&[&str], _) = match profile {

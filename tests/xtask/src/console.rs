@@ -36,11 +36,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let profile = arguments.time.map_or("dev", |_| "release");
     let script = |name: &str| sh::root().join(format!("tests/console/{name}.mjs"));
     let mut node = Command::new("node");
-    node.env(
-        "ODEON_BINARY",
-        std::path::absolute(compat::odeon(profile)?)?,
-    )
-    .env("NODE_PATH", home.join("node_modules"));
+    node.env("ODEON_BINARY", compat::odeon(profile)?)
+        .env("NODE_PATH", home.join("node_modules"));
     if let Some(directory) = &arguments.screenshots {
         node.arg(script("screenshots")).arg(directory);
     } else if let Some(partitions) = arguments.time {

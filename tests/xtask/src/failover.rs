@@ -51,7 +51,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let home = sh::root().join("target/compat");
     let jars = kafka_jars(&home)?;
     let java = format!("{}/*", jars.display());
-    let odeon = std::path::absolute(compat::odeon("release")?)?;
+    let odeon = compat::odeon("release")?;
     for fault in &arguments.fault {
         // The active controller is among the victims, or it is the node to spare.
         for spare in ["3", "1"] {

@@ -47,7 +47,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     } else {
         "dev"
     };
-    let odeon = std::path::absolute(compat::odeon(profile)?)?;
+    let odeon = compat::odeon(profile)?;
     let home = fresh(&std::path::absolute(sh::target().join("monitoring"))?)?;
     match arguments.scale {
         Some(partitions) => scale::run(&odeon, &home, partitions),

@@ -33,7 +33,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if arguments.crates {
         return crates::check();
     }
-    let binary = std::path::absolute(compat::odeon("dist")?)?;
+    let binary = compat::odeon("dist")?;
     let version = text(Command::new(&binary).arg("--version"))?;
     if version != format!("odeon {VERSION}") {
         return Err(format!("{} is {version}, not odeon {VERSION}", binary.display()).into());
