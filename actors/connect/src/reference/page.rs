@@ -10,7 +10,7 @@ use crate::plugin::Catalog;
 const INTRODUCTION: &str = "\
 # Connect reference
 
-This page is generated from the configuration structs; `ODEON_UPDATE_DOCS=1 cargo test -p odeon-connect reference` \
+This page is generated from the configuration structs; `ODEON_UPDATE_DOCS=1 cargo test --workspace --lib is_current` \
 rewrites it. `odeon connector plugins NAME` shows the same for any plugin of a running worker, including your own. \
 The connectors for databases and other servers have [their own reference](connector-reference.md).
 ";
