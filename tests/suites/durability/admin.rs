@@ -5,6 +5,9 @@ use std::sync::Arc;
 use odeon_metadata::{ConfigResource, MetadataImage};
 use odeon_model::TopicPartition;
 use odeon_protocol::messages as m;
+use odeon_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
 use odeon_tests::cluster::{Protocol, TransactionalProducer, read_committed};
 use odeon_tests::{ClusterBuilder, TestCluster};
 
@@ -266,6 +269,51 @@ fn deleted_groups_and_offsets_stay_deleted() {
     }
 }
 
+/// Aborts a producer's transaction in `orders-0`.
+fn abort_marker(producer_id: i64, producer_epoch: i16) -> WritableTxnMarker {
+    WritableTxnMarker {
+        producer_id,
+        producer_epoch,
+        topics: vec![WritableTxnMarkerTopic {
+            name: "orders".to_owned(),
+            partition_indexes: vec![0],
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
+#[test]
+fn the_markers_of_one_request_share_fsyncs() {
+    simulate(page_cache(3), |cluster| async move {
+        let orders = cluster.create_topic("orders", 1, 3).await;
+        orders.produce(0, "first").await;
+        let (leader, mut simulated_times) = (orders.leader(0).await, Vec::new());
+        for count in [1, 1_200] {
+            let request = m::WriteTxnMarkersRequest {
+                markers: (0..count).map(|id| abort_marker(id, 0)).collect(),
+                ..Default::default()
+            };
+            let started = cluster.clock().monotonic();
+            let response = cluster
+                .client("admin")
+                .call(leader, 1, &request)
+                .await
+                .unwrap();
+            simulated_times.push(cluster.clock().monotonic() - started);
+            let results = response.markers.iter();
+            let results =
+                results.map(|one| (one.producer_id, one.topics[0].partitions[0].error_code));
+            assert!(results.eq((0..count).map(|id| (id, 0))));
+        }
+        assert!(
+            simulated_times[1] < simulated_times[0] * 50,
+            "{simulated_times:?}"
+        );
+        assert_synced_everywhere(&cluster, "orders");
+    });
+}
+
 #[test]
 fn a_transaction_that_an_administrator_aborted_stays_aborted() {
     simulate(page_cache(3), |cluster| async move {
@@ -275,17 +323,11 @@ fn a_transaction_that_an_administrator_aborted_stays_aborted() {
         producer.send("orders", 0, "aborted").await.unwrap();
         orders.produce(0, "kept").await;
         let (producer_id, producer_epoch) = producer.producer();
+        // A partition that is named twice gets one marker, as the next offset shows.
+        let mut marker = abort_marker(producer_id, producer_epoch);
+        marker.topics[0].partition_indexes.push(0);
         let request = m::WriteTxnMarkersRequest {
-            markers: vec![m::write_txn_markers_request::WritableTxnMarker {
-                producer_id,
-                producer_epoch,
-                topics: vec![m::write_txn_markers_request::WritableTxnMarkerTopic {
-                    name: "orders".to_owned(),
-                    partition_indexes: vec![0],
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
+            markers: vec![marker],
             ..Default::default()
         };
         let response = cluster

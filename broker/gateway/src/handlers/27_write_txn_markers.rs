@@ -5,8 +5,7 @@
 //! | 1 | the oldest served: flexible |
 //! | 2 | the transaction's version (KIP-1228) |
 //!
-//! Brokers of this kind write markers through each other by other means; this is for tools that abort
-//! a transaction which hangs in a partition.
+//! Odeon's nodes send markers to each other over the mesh. This API is for tools that abort a hanging transaction.
 //!
 //! Deviations: none known.
 
@@ -26,11 +25,15 @@ use odeon_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use super::audited;
 use super::durable;
+use super::repeats::SeenPartitions;
 use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 1..=2;
+
+/// How many markers are written concurrently, so that they share fsyncs and replication round trips.
+const CONCURRENT_MARKERS: usize = 1_000;
 
 /// Ends transactions in partitions that this node leads.
 pub async fn handle(
@@ -40,36 +43,53 @@ pub async fn handle(
     let is_allowed = context.holds(Operation::Alter, Resource::CLUSTER)
         || context.allows_cluster(Operation::ClusterAction);
     let mut markers = Vec::with_capacity(request.markers.len());
-    for marker in request.markers {
-        let (producer_id, wanted) = (marker.producer_id, marker_of(&marker));
-        let codes = match is_allowed {
-            true => write(context, &wanted).await,
-            false => vec![ErrorCode::ClusterAuthorizationFailed; wanted.partitions.len()],
-        };
-        for ((topic, partition), code) in wanted.partitions.iter().zip(&codes) {
-            audited::audit(context, "transaction_ended", *code, |event| {
-                let event =
-                    audited::partition(event, topic, *partition).with("producer_id", producer_id);
-                event.with("result", if wanted.commit { "commit" } else { "abort" })
-            });
-        }
-        let mut codes = codes.into_iter();
-        let topics = marker.topics.into_iter().map(|topic| {
-            let partitions = topic.partition_indexes.into_iter().zip(&mut codes);
-            WritableTxnMarkerTopicResult {
-                name: topic.name,
-                partitions: partitions.map(result).collect(),
-                ..Default::default()
-            }
-        });
-        markers.push(WritableTxnMarkerResult {
-            producer_id,
-            topics: topics.collect(),
-            ..Default::default()
-        });
+    let mut pending = request.markers.into_iter();
+    while pending.len() > 0 {
+        let chunk = pending.by_ref().take(CONCURRENT_MARKERS);
+        markers.extend(
+            join_all(chunk.map(|marker| end_transaction(context, marker, is_allowed))).await,
+        );
     }
     WriteTxnMarkersResponse {
         markers,
+        ..Default::default()
+    }
+}
+
+/// Writes one marker to each of its partitions, however often it names them.
+async fn end_transaction(
+    context: &RequestContext,
+    mut marker: WritableTxnMarker,
+    is_allowed: bool,
+) -> WritableTxnMarkerResult {
+    let mut seen = SeenPartitions::default();
+    marker
+        .topics
+        .retain_mut(|topic| seen.retain_new_indexes(&topic.name, &mut topic.partition_indexes));
+    let (producer_id, wanted) = (marker.producer_id, marker_of(&marker));
+    let codes = match is_allowed {
+        true => write(context, &wanted).await,
+        false => vec![ErrorCode::ClusterAuthorizationFailed; wanted.partitions.len()],
+    };
+    for ((topic, partition), code) in wanted.partitions.iter().zip(&codes) {
+        audited::audit(context, "transaction_ended", *code, |event| {
+            let event =
+                audited::partition(event, topic, *partition).with("producer_id", producer_id);
+            event.with("result", if wanted.commit { "commit" } else { "abort" })
+        });
+    }
+    let mut codes = codes.into_iter();
+    let topics = marker.topics.into_iter().map(|topic| {
+        let partitions = topic.partition_indexes.into_iter().zip(&mut codes);
+        WritableTxnMarkerTopicResult {
+            name: topic.name,
+            partitions: partitions.map(result).collect(),
+            ..Default::default()
+        }
+    });
+    WritableTxnMarkerResult {
+        producer_id,
+        topics: topics.collect(),
         ..Default::default()
     }
 }
