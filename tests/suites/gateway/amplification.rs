@@ -169,6 +169,8 @@ async fn fill_every_array(elements: usize) {
         arrays_filled > 100,
         "only {arrays_filled} arrays were found"
     );
+    // The first connection may have been idle for longer than `connections.max.idle.ms`.
+    let mut connection = RawConnection::open(node.address()).await;
     assert_eq!(
         connection
             .call(0, &m::ApiVersionsRequest::default())
