@@ -112,7 +112,10 @@ pub fn says(bootstrap: &str, command: &[&str]) -> Result<serde_json::Value, Stri
     }
 }
 
-/// The node's binary, built when first asked for.
+/// The project's root. Cargo runs tests in another directory.
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
+/// The node's binary, built on first use. A relative `ODEON_BINARY` starts at the project's root.
 ///
 /// # Panics
 /// It does not build.
@@ -120,7 +123,7 @@ pub fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
         if let Some(given) = std::env::var_os("ODEON_BINARY") {
-            return PathBuf::from(given);
+            return Path::new(ROOT).join(given);
         }
         build(&["--bin", "odeon"]).join("odeon")
     })
@@ -147,7 +150,7 @@ fn build(what: &[&str]) -> PathBuf {
     if profile.ends_with("release") {
         cargo.arg("--release");
     }
-    cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    cargo.current_dir(ROOT);
     let status = cargo.status().expect("cargo runs");
     assert!(status.success(), "{cargo:?}: {status}");
     profile

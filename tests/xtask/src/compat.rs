@@ -150,15 +150,15 @@ fn suites(named: &[String]) -> Result<Vec<String>> {
     Ok(chosen)
 }
 
-/// The binary that `ODEON_BINARY` names, in place of one that is built.
+/// The absolute path of the binary that `ODEON_BINARY` names. A relative path starts at the project's root.
 pub(crate) fn given_odeon() -> Option<PathBuf> {
-    std::env::var_os("ODEON_BINARY").map(PathBuf::from)
+    std::env::var_os("ODEON_BINARY").map(|given| sh::root().join(given))
 }
 
 /// Returns the absolute path of the `odeon` binary. Builds it with that profile, unless `ODEON_BINARY` names one.
 pub(crate) fn odeon(profile: &str) -> Result<PathBuf> {
     if let Some(given) = given_odeon() {
-        return Ok(std::path::absolute(given)?);
+        return Ok(given);
     }
     // The tests' profile is built as the tests are, whose artefacts are there; its directory has another name.
     let (what, folder): (&[&str], _) = match profile {

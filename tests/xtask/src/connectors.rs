@@ -157,7 +157,7 @@ fn build(has_parquet: bool) -> Result<(PathBuf, PathBuf)> {
         path.ok_or(format!("cargo did not build the executable '{name}'"))
     };
     let odeon = match given {
-        Some(given) => std::path::absolute(given)?,
+        Some(given) => given,
         None => executable("odeon")?,
     };
     Ok((executable("connectors")?, odeon))

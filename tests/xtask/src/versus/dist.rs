@@ -44,7 +44,7 @@ pub(super) fn build() -> Result<PathBuf> {
     let (counts, merged) = (home.join("counts"), home.join("counts.profdata"));
     let merger = merger()?;
     eprintln!(
-        "building a node that counts, and one by its counts: up to half an hour on two cores"
+        "building an instrumented binary, then one optimized with its profile: about half an hour on two cores"
     );
     let counting = compile(&home, "profile-generate", &counts)?;
     let modified = |file: &Path| file.metadata().and_then(|known| known.modified()).ok();
@@ -82,7 +82,7 @@ fn compile(home: &Path, option: &str, path: &Path) -> Result<PathBuf> {
 
 /// Puts a cluster through all loads, acknowledged from the page cache and from the disk.
 fn train(home: &Path, odeon: &Path, load: &Path, count: usize) -> Result<()> {
-    eprintln!("loading a cluster of {count}");
+    eprintln!("recording the profile with {count} node(s)");
     let data = fresh(&home.join("data"))?;
     let nodes = Nodes::start(&data, &Make::Odeon(odeon.to_owned()), count)?;
     for (kind, settings) in [("cache", &["--config", PAGE_CACHE][..]), ("disk", &[])] {

@@ -64,7 +64,7 @@ pub(crate) fn run(bench: &Bench, minutes: f64) -> Result<()> {
         "| | MB/s | p50 ms | p99 ms | p99.9 ms | memory MB | cores | disk ms |\n|---|---|---|---|---|---|---|---|"
     );
     let third = spans.len().div_ceil(3).max(1);
-    let names = ["first third", "second, cold data read beside", "last third"];
+    let names = ["first third", "second, with cold reads", "last third"];
     for (name, spans) in names.into_iter().zip(spans.chunks(third)) {
         println!("{}", line(name, spans));
     }
