@@ -1,7 +1,4 @@
 //! A node in a process of its own: started from the binary, killed, stopped, started again.
-//!
-//! The binary is built first, into the target directory that the tests run from, unless
-//! `ODEON_BINARY` names one.
 
 // Processes are real, and so are their files and clocks.
 #![allow(clippy::disallowed_methods)]
@@ -11,19 +8,20 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::OnceLock;
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+mod binaries;
 mod cluster;
 mod faults;
 mod network;
 mod ports;
 mod volume;
 
+pub use binaries::{binary, example, target_dir};
 pub use cluster::{ClusterProcess, Surroundings};
 pub use network::{CLIENTS, Network};
 pub use ports::free_port_pairs;
@@ -70,27 +68,6 @@ impl Place {
     };
 }
 
-/// The target directory that the running test was built into.
-///
-/// # Panics
-/// The test does not run from a target directory.
-pub fn target_dir() -> PathBuf {
-    let profile = profile_dir();
-    profile
-        .parent()
-        .expect("a profile's directory has a parent")
-        .to_owned()
-}
-
-fn profile_dir() -> PathBuf {
-    let test = std::env::current_exe().expect("the test knows its own file");
-    let dir = test
-        .ancestors()
-        .nth(2)
-        .expect("tests lie in target/PROFILE/deps");
-    dir.to_owned()
-}
-
 /// What a command of the binary says as JSON, or why it fails. It has two minutes.
 ///
 /// # Errors
@@ -110,50 +87,6 @@ pub fn says(bootstrap: &str, command: &[&str]) -> Result<serde_json::Value, Stri
             Err(format!("{command:?}, {}: {said}", output.status))
         }
     }
-}
-
-/// The project's root. Cargo runs tests in another directory.
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-
-/// The node's binary, built on first use. A relative `ODEON_BINARY` starts at the project's root.
-///
-/// # Panics
-/// It does not build.
-pub fn binary() -> &'static Path {
-    static BINARY: OnceLock<PathBuf> = OnceLock::new();
-    BINARY.get_or_init(|| {
-        if let Some(given) = std::env::var_os("ODEON_BINARY") {
-            return Path::new(ROOT).join(given);
-        }
-        build(&["--bin", "odeon"]).join("odeon")
-    })
-}
-
-/// An example's binary, built with the others when one is first asked for.
-///
-/// # Panics
-/// They do not build.
-pub fn example(name: &str) -> PathBuf {
-    static EXAMPLES: OnceLock<PathBuf> = OnceLock::new();
-    let examples = EXAMPLES.get_or_init(|| build(&["--examples"]).join("examples"));
-    examples.join(name)
-}
-
-/// Builds something with the libraries that the tests were built with; the directory it is in.
-fn build(what: &[&str]) -> PathBuf {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo
-        .args(["build", "--quiet", "--workspace", "--target-dir"])
-        .arg(target_dir())
-        .args(what);
-    let profile = profile_dir();
-    if profile.ends_with("release") {
-        cargo.arg("--release");
-    }
-    cargo.current_dir(ROOT);
-    let status = cargo.status().expect("cargo runs");
-    assert!(status.success(), "{cargo:?}: {status}");
-    profile
 }
 
 impl NodeProcess {
