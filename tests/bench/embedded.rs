@@ -15,7 +15,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use odeon::Node;
-use odeon_client::{Client, ConsumerConfig, OffsetSpec, Record, Start};
+use odeon_client::{Client, ConsumerConfig, OffsetSpec, ProducerConfig, Record, Start};
 use odeon_model::TopicPartition;
 use tokio::runtime::Runtime;
 
@@ -126,7 +126,11 @@ async fn measured(work: impl Future<Output = Result<()>>) -> Result<String> {
 }
 
 async fn round_trips(client: &Client) -> Result<(u128, u128)> {
-    let producer = client.producer(Default::default())?;
+    // With the default linger, every record would wait 5 ms and hide the difference between the paths.
+    let producer = client.producer(ProducerConfig {
+        linger: Duration::ZERO,
+        ..ProducerConfig::default()
+    })?;
     let mut times_us = Vec::with_capacity(ROUND_TRIPS);
     for _ in 0..ROUND_TRIPS {
         let begun = Instant::now();
