@@ -44,7 +44,7 @@ pub(super) fn build() -> Result<PathBuf> {
     let (counts, merged) = (home.join("counts"), home.join("counts.profdata"));
     let merger = merger()?;
     eprintln!(
-        "building an instrumented binary, then one optimized with its profile: about half an hour on two cores"
+        "building an instrumented binary, then one optimized with its profile: over an hour of CPU time"
     );
     let counting = compile(&home, "profile-generate", &counts)?;
     let modified = |file: &Path| file.metadata().and_then(|known| known.modified()).ok();
