@@ -13,6 +13,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
 use odeon_actors::producer_ids::Producer;
 use odeon_actors::transaction::markers::Marker;
 use odeon_actors::transaction::message::TransactionVersion;
@@ -42,14 +43,11 @@ pub async fn handle(
 ) -> WriteTxnMarkersResponse {
     let is_allowed = context.holds(Operation::Alter, Resource::CLUSTER)
         || context.allows_cluster(Operation::ClusterAction);
-    let mut markers = Vec::with_capacity(request.markers.len());
-    let mut pending = request.markers.into_iter();
-    while pending.len() > 0 {
-        let chunk = pending.by_ref().take(CONCURRENT_MARKERS);
-        markers.extend(
-            join_all(chunk.map(|marker| end_transaction(context, marker, is_allowed))).await,
-        );
-    }
+    let markers = stream::iter(request.markers)
+        .map(|marker| end_transaction(context, marker, is_allowed))
+        .buffered(CONCURRENT_MARKERS)
+        .collect()
+        .await;
     WriteTxnMarkersResponse {
         markers,
         ..Default::default()
