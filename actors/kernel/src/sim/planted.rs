@@ -48,6 +48,16 @@ pub enum Bug {
     EarlyJournalReuse,
     /// Replay ignores the journal's fences, so it restores records that were truncated.
     ReplayPastTruncation,
+    /// A restarted replica is elected without a comparison of logs, and followers truncate committed records.
+    UncomparedLogs,
+    /// Recovery does not notice missing or corrupt files.
+    UnreportedLoss,
+    /// A voter whose metadata log is an older copy votes as if the log were complete.
+    RolledBackVoter,
+    /// A broker whose disk hangs keeps leading its partitions.
+    HungDiskLeads,
+    /// Compaction removes a tombstone after `delete.retention.ms`, although a replica has not yet received it.
+    EarlyTombstoneRemoval,
 }
 
 thread_local! {
