@@ -174,6 +174,7 @@ impl ClusterBuilder {
         };
         for id in cluster.ids() {
             cluster.slow_disk(id, None);
+            cluster.hang_disk(id, None);
         }
         cluster
     }
@@ -267,6 +268,11 @@ impl TestCluster {
     /// time. Simulated clusters only.
     pub fn slow_disk(&self, id: NodeId, delay_max: Option<Duration>) {
         pace(id).set(delay_max);
+    }
+
+    /// Makes a node's blocking work in `directory` hang, until this is called with `None`. Simulated clusters only.
+    pub fn hang_disk(&self, id: NodeId, directory: Option<&str>) {
+        pace(id).hang(directory.map(std::path::Path::new));
     }
 
     fn machine(&self, id: NodeId) -> &Machine {

@@ -7,10 +7,8 @@ use std::pin::Pin;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
-use std::time::Duration;
 
 use crate::locks;
-use crate::seams::Ambient;
 use crate::sim::Pace;
 
 /// Starts a task on the current runtime. The task is not supervised: use it only for work whose
@@ -156,15 +154,6 @@ pub enum Blocking {
     Delayed(Pace),
 }
 
-/// Lets a random short time pass.
-async fn delay(pace: Pace) {
-    let Ambient { clock, rng } = Ambient::current();
-    let at_most_us = u64::try_from(pace.delay_max().as_micros()).unwrap_or(u64::MAX);
-    clock
-        .sleep(Duration::from_micros(rng.below(at_most_us)))
-        .await;
-}
-
 impl Blocking {
     /// Runs `work` and returns what it returned. A panic inside `work` continues in the caller.
     ///
@@ -177,12 +166,7 @@ impl Blocking {
     {
         match self {
             Self::Inline => work(),
-            Self::Delayed(pace) => {
-                delay(pace).await;
-                let value = work();
-                delay(pace).await;
-                value
-            }
+            Self::Delayed(pace) => pace.run(work).await,
             Self::Pool => match tokio::task::spawn_blocking(work).await {
                 Ok(value) => value,
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),

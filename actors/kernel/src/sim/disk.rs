@@ -282,6 +282,7 @@ impl Shared {
 
     /// Counts an operation and lets hook and faults have their way with it.
     fn begin(&self, op: DiskOp, path: &Path) -> io::Result<()> {
+        super::pace::note_access(path);
         let hook = {
             let mut state = self.lock();
             *state.counts.entry(op).or_default() += 1;

@@ -101,3 +101,25 @@ fn a_library_finds_the_simulations_clock_and_randomness_and_only_inside() {
     assert_eq!((now_ms, number), (5_000, Rng::from_seed(3).next_u64()));
     assert!(Ambient::current().clock.now_ms() > 5_000);
 }
+
+#[test]
+fn only_work_in_a_hanging_directory_waits_until_the_hang_ends() {
+    use std::path::Path;
+
+    use crate::disk::Disk;
+
+    let clock = SimClock::new(0);
+    let disk = crate::sim::SimDisk::new(Arc::new(clock.clone()));
+    run(&clock.clone(), &rng(1), async move {
+        let pace = Pace::of(1);
+        pace.hang(Some(Path::new("/data")));
+        let [hung, other] = ["/data/a", "/metadata/a"].map(|path| {
+            let disk = disk.clone();
+            spawn(Blocking::Delayed(pace).run(move || disk.create_dir_all(Path::new(path))))
+        });
+        clock.sleep(Duration::from_secs(60)).await;
+        assert!(!hung.is_finished() && other.is_finished());
+        pace.hang(None);
+        hung.await.unwrap().unwrap();
+    });
+}
