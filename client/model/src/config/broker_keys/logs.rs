@@ -65,6 +65,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     int("num.partitions", text("1"), "Partitions of a topic that is created without a number.").min(1),
     int("num.recovery.threads.per.data.dir", text("2"), "Threads per log directory that recover logs at start and sync them at stop.").min(1).high().cluster_wide(),
     string("odeon.log.acks.durability", text("fsync"), "Default of the topic config `odeon.acks.durability`.").valid(Validator::OneOf(&["fsync", "page-cache"])).high().cluster_wide(),
+    long("odeon.log.cleaner.copy.lag.max.ms", text("604800000"), "How long compaction keeps expired tombstones and transaction markers for a replica or a moving copy that lacks them. A copy that stays behind for longer is rebuilt.").min(0).cluster_wide(),
     long("odeon.log.dir.io.timeout.ms", text("15000"), "A broker hands its partitions to other in-sync replicas when a write to their log directory has not completed within this time, and the active controller resigns when the same happens to the metadata log; 0 disables this.").range(0, 86_400_000),
     long("odeon.log.journal.bytes", text("134217728"), "The maximum size of each log directory's write-ahead journal, which makes small appends to many partitions durable with one fsync; 0 disables the journal.").range(0, 1_073_741_824),
     long("odeon.log.scrub.bytes.per.second", text("1048576"), "The rate, in bytes per second, at which a node reads its logs to verify their checksums, so that corruption is found while other replicas can still repair it; 0 disables this.").min(0),
