@@ -6,6 +6,7 @@ pub mod acl;
 pub mod config;
 mod error_code;
 mod ids;
+mod loss;
 mod properties;
 mod topic_name;
 
@@ -14,5 +15,6 @@ pub use ids::{
     BrokerEpoch, CONTROL_TOPIC_PREFIX, LeaderEpoch, NodeId, Offset, PartitionId, ProducerEpoch,
     ProducerId, TopicId, TopicPartition, Uuid, is_internal,
 };
+pub use loss::{LossKind, RecordLoss};
 pub use properties::{PropertiesError, parse_properties};
 pub use topic_name::{check_topic_name, is_topic_character, topic_name_problem};

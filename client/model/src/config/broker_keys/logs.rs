@@ -64,6 +64,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     int("min.insync.replicas", text("1"), "Default of the topic config `min.insync.replicas`.").min(1).high().cluster_wide(),
     int("num.partitions", text("1"), "Partitions of a topic that is created without a number.").min(1),
     int("num.recovery.threads.per.data.dir", text("2"), "Threads per log directory that recover logs at start and sync them at stop.").min(1).high().cluster_wide(),
+    long("odeon.election.wait.ms", text("10000"), "How long the controller waits for a partition's absent replicas, to compare their logs, before it elects a replica that has restarted.").min(0),
     string("odeon.log.acks.durability", text("fsync"), "Default of the topic config `odeon.acks.durability`.").valid(Validator::OneOf(&["fsync", "page-cache"])).high().cluster_wide(),
     long("odeon.log.cleaner.copy.lag.max.ms", text("604800000"), "How long compaction keeps expired tombstones and transaction markers for a replica or a moving copy that lacks them. A copy that stays behind for longer is rebuilt.").min(0).cluster_wide(),
     long("odeon.log.dir.io.timeout.ms", text("15000"), "A broker hands its partitions to other in-sync replicas when a write to their log directory has not completed within this time, and the active controller resigns when the same happens to the metadata log; 0 disables this.").range(0, 86_400_000),
