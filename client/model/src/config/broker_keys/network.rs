@@ -113,9 +113,16 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     .high()
     .cluster_wide(),
     long(
+        "odeon.queued.max.response.bytes",
+        text("-1"),
+        "Maximum bytes of responses that a node holds for clients to read; 0 or less means 512 MiB, \
+         or an eighth of the node's memory limit if that is less.",
+    ),
+    long(
         "queued.max.request.bytes",
         text("-1"),
-        "Maximum bytes of requests in flight on a node; 0 or less means 512 MiB.",
+        "Maximum bytes of requests in flight on a node; 0 or less means 512 MiB, \
+         or a quarter of the node's memory limit if that is less.",
     ),
     int(
         "queued.max.requests",
