@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 pub mod cluster;
+pub mod damage;
 pub mod node;
 pub mod process;
 pub mod proxy;

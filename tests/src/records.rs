@@ -84,6 +84,12 @@ pub fn read(set: &Bytes) -> Vec<(i64, i64, String)> {
     found
 }
 
+/// Whether a record set consists of whole batches with valid checksums.
+pub fn is_intact(set: &Bytes) -> bool {
+    split_batches(set.clone())
+        .all(|batch| batch.is_ok_and(|(_, bytes)| odeon_records::check_crc(&bytes).is_ok()))
+}
+
 /// The headers of the batches of a fetched record set.
 ///
 /// # Panics

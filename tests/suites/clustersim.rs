@@ -1,20 +1,20 @@
-//! Clusters of three to five nodes from a seed: simulated disks, network and time in one thread,
-//! clients that speak Kafka's protocol, faults, and what must hold through all of it.
+//! Simulates clusters of three to five nodes from a seed, with disks, network and time in one thread.
 //!
-//! | module | what |
+//! | Module | Contents |
 //! |---|---|
-//! | `faults` | what goes wrong, and when it is made good |
-//! | `load`, `money` | what clients do meanwhile, with records and groups or in transactions |
+//! | `setup` | the parameters that a seed selects |
+//! | `faults` | injecting and ending faults |
+//! | `load`, `money` | the clients, without and with transactions |
 //! | `entries` | their records |
-//! | `known` | what they were promised and saw |
-//! | `monitor` | what nodes show of themselves, looked at all the time |
-//! | `invariants` | what must hold, one file each |
+//! | `known` | what was acknowledged to them, and what they read |
+//! | `monitor` | continuous checks of the nodes' state |
+//! | `invariants` | one invariant in each file |
 //! | `reassignment` | a directed scenario for a race that random faults rarely reach |
-//! | `counts` | what happened in a run, so that a test can tell that something did |
+//! | `counts` | the number of events of each kind |
+//! | `bugs` | known bugs that the simulation must find |
 //!
-//! A run: faults under load for a simulated minute, then everything is made good, and within a
-//! bounded time every client gets on again, all replicas are in sync, and all that was promised is
-//! there. `cargo xtask sim` runs many seeds.
+//! A run injects faults under load and then ends them. Within a bounded time, every client must make progress, all
+//! replicas must be in sync, and every acknowledged write must be there. `cargo xtask sim` runs many seeds.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -27,6 +27,7 @@ use odeon_model::NodeId;
 use odeon_tests::cluster::{Bank, History};
 use odeon_tests::{ClusterBuilder, TestCluster};
 
+mod bugs;
 mod counts;
 mod entries;
 mod faults;
@@ -36,83 +37,61 @@ mod load;
 mod money;
 mod monitor;
 mod reassignment;
+mod setup;
 mod tests;
 
 use counts::Counts;
 use known::Known;
+use setup::{Setup, Suite};
 
-/// How long faults come.
+/// How long faults are injected.
 const FAULTY: Duration = Duration::from_secs(60);
 /// How long a healed cluster may take until everything works.
 const HEALING: Duration = Duration::from_secs(90);
 
-/// How long a fault waits for a promise to come.
+/// How long a fault waits for an acknowledgement.
 const PROMISE: Duration = Duration::from_millis(700);
-/// Partitions of the topic of committed offsets, and of that of transactions; see [`SETTINGS`].
+/// The number of partitions of `__consumer_offsets` and `__transaction_state`.
 const OFFSETS_PARTITIONS: i32 = 2;
 
-/// How nodes are set, beside what a seed decides: what takes hours elsewhere happens within seconds.
-const SETTINGS: [(&str, &str); 11] = [
-    ("min.insync.replicas", "2"),
-    ("offsets.topic.num.partitions", "2"),
-    ("transaction.state.log.num.partitions", "2"),
-    ("transaction.state.log.min.isr", "2"),
-    (
-        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
-        "1000",
-    ),
-    ("log.flush.offset.checkpoint.interval.ms", "2000"),
-    ("log.cleaner.backoff.ms", "500"),
-    ("log.cleaner.min.cleanable.ratio", "0.01"),
-    ("group.consumer.min.session.timeout.ms", "6000"),
-    ("group.consumer.session.timeout.ms", "6000"),
-    ("metadata.log.max.record.bytes.between.snapshots", "20000"),
-];
-
-/// A topic that nobody produces to: what its replicas say, they say once.
+/// A topic without producers, whose followers report their position only once.
 const QUIET: &str = "quiet";
-/// A topic that keeps the newest record of each key. Disks fail it as they do `orders`, by its name.
+/// A compacted topic. Its name makes the disk faults of `orders` apply to it too.
 const LATEST: &str = "orders-latest";
 
-/// How a compacted topic is set, and how one of coordinators, which write more at once: segments are closed
-/// soon, and then cleaned.
-const COMPACTED: [(&str, &str); 3] = [
-    ("cleanup.policy", "compact"),
-    ("internal.segment.bytes", "1000"),
-    ("index.interval.bytes", "300"),
-];
+/// The configuration of the coordinators' topics, whose batches are larger than those of clients.
 const COORDINATORS: [(&str, &str); 2] = [
     ("cleanup.policy", "compact"),
     ("internal.segment.bytes", "6000"),
 ];
-/// How far clocks go on for tombstones and spent markers to be old: beyond `delete.retention.ms`, a day,
-/// and all that clocks are wrong.
+/// A time after which tombstones and markers have expired: the default `delete.retention.ms` plus any clock skew.
 const TOMBSTONES_MS: i64 = 48 * 60 * 60 * 1_000;
-/// How long cleaners may work once these may go.
+/// How long compaction runs after they have expired.
 const CLEANING: Duration = Duration::from_secs(3);
 
-/// A client at work.
+/// A client's task.
 type Working = tokio::task::JoinHandle<()>;
 
-/// What all tasks of a run share. Clones are the same.
+/// The state that all tasks of a run share.
 #[derive(Clone)]
 struct World {
+    setup: Setup,
     cluster: TestCluster,
     clock: SimClock,
     rng: Arc<Rng>,
     known: Arc<Mutex<Known>>,
     topics: Arc<Vec<(String, i32)>>,
-    /// One of them that is compacted, if any is.
+    /// The one of `topics` that is compacted, or an empty string.
     compacted: &'static str,
-    /// The topic of the coordinators at work.
+    /// The internal topic that the clients use.
     coordinators: &'static str,
     stopping: Arc<std::sync::atomic::AtomicBool>,
     promises: Arc<watch::Sender<Option<Promise>>>,
-    /// Where clients move money, if that is their work.
+    /// The accounts, in a run with transactions.
     bank: Option<Bank>,
 }
 
-/// Who last promised something to a client, and where.
+/// The node and the partition of an acknowledgement.
 type Promise = (NodeId, Place);
 
 /// A partition of a topic.
@@ -127,23 +106,23 @@ impl World {
         self.stopping.load(std::sync::atomic::Ordering::SeqCst) || self.known().wrong.is_some()
     }
 
-    /// Lets up to `max_ms` pass.
+    /// Sleeps for a random time of up to `max_ms`.
     async fn pause(&self, max_ms: u64) {
         let pause = Duration::from_micros(self.rng.below(max_ms * 1_000) + 100);
         self.clock.sleep(pause).await;
     }
 
-    /// One of them.
+    /// Chooses an element at random.
     fn pick<'a, T>(&self, all: &'a [T]) -> Option<&'a T> {
         all.get(self.rng.below(all.len() as u64) as usize)
     }
 
-    /// Somebody was promised something.
+    /// Announces an acknowledgement to the faults that wait for one.
     fn promise(&self, by: NodeId, place: &Place) {
         self.promises.send_replace(Some((by, place.clone())));
     }
 
-    /// Waits until somebody is promised something, for a while.
+    /// Waits for the next acknowledgement, for at most [`PROMISE`].
     async fn promised(&self) -> Option<Promise> {
         let mut promises = self.promises.subscribe();
         let next = async {
@@ -167,7 +146,7 @@ impl World {
         (leader == id && acts).then_some(epoch)
     }
 
-    /// Takes a node's power away, and looks whether all is there that it said it had on its disk.
+    /// Cuts a node's power, and checks that everything it counted as synced survives.
     fn cut_power(&self, id: NodeId, losing_all: bool) {
         let before = invariants::durable::flushed(self, id);
         match losing_all {
@@ -177,7 +156,7 @@ impl World {
         invariants::durable::check(self, id, &before);
     }
 
-    /// All partitions, the quiet one and those of the coordinators at work included.
+    /// The clients' partitions, and those of [`QUIET`] and of the coordinators.
     fn all_places(&self) -> Vec<Place> {
         let mut places = self.places();
         places.push((QUIET.to_owned(), 0));
@@ -199,42 +178,30 @@ impl World {
     }
 }
 
-/// What came of a run.
+/// The result of a run.
+#[derive(Clone)]
 struct Outcome {
     result: Result<(), String>,
     history: Vec<String>,
     counts: Counts,
 }
 
-/// What may be planted, so that the invariants have something to find.
+/// A defect that the invariants must find.
 #[derive(Debug, Clone, Copy)]
 enum Plant {
     /// A bug of the nodes.
     Bug(Bug),
-    /// Disks that do not sync the records of topics: acknowledged is not durable.
+    /// Disks that do not sync the records of topics.
     IgnoredSyncs,
 }
 
-/// What clients do in a run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Work {
-    /// They produce, read, commit offsets and take part in groups of both protocols.
-    Records,
-    /// They move money in transactions.
-    Money,
-}
-
-/// Runs a seed; with `record`, everything that happened is kept.
-fn run(seed: u64, record: bool, planted: Option<Plant>, work: Work) -> Outcome {
+/// Runs a seed. With `record`, the outcome contains its history.
+fn run(seed: u64, record: bool, planted: Option<Plant>, suite: Suite) -> Outcome {
     let _planted = match planted {
         Some(Plant::Bug(bug)) => Some(sim::plant(bug)),
         _ => None,
     };
-    let setup = Setup {
-        work,
-        ignores_syncs: matches!(planted, Some(Plant::IgnoredSyncs)),
-        has_journal: seed % 4 != 2,
-    };
+    let setup = Setup::new(suite, seed);
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(seed)));
     let history = History::new(Arc::new(clock.clone()), record);
     let known = Arc::new(Mutex::new(Known::default()));
@@ -243,8 +210,8 @@ fn run(seed: u64, record: bool, planted: Option<Plant>, work: Work) -> Outcome {
     let scenario = {
         let (clock, rng, known) = (clock.clone(), rng.clone(), known.clone());
         async move {
-            let scenario = scenario(clock, rng, known, for_scenario, setup);
-            Box::pin(scenario).await
+            let world = Box::pin(start(clock, rng, known, for_scenario, setup)).await;
+            Box::pin(scenario(world, planted)).await
         }
     };
     invariants::panics::watch();
@@ -252,6 +219,9 @@ fn run(seed: u64, record: bool, planted: Option<Plant>, work: Work) -> Outcome {
     let mut known = known.lock().unwrap();
     if let Some(wrong) = known.wrong.take().or_else(invariants::panics::seen) {
         result = Err(wrong);
+    }
+    if suite == Suite::Storage {
+        result = result.map_err(|failure| format!("{failure}; after {:?}", known.storage_faults));
     }
     let mut counts = known.counts;
     counts.runs = 1;
@@ -264,16 +234,7 @@ fn run(seed: u64, record: bool, planted: Option<Plant>, work: Work) -> Outcome {
     }
 }
 
-/// The parts of a run that are not drawn from its random numbers.
-#[derive(Debug, Clone, Copy)]
-struct Setup {
-    work: Work,
-    ignores_syncs: bool,
-    /// Without the journal, acknowledgements depend on the syncs of segments, which are otherwise rare.
-    has_journal: bool,
-}
-
-/// A cluster with its topics.
+/// Starts a cluster and creates its topics.
 async fn start(
     clock: SimClock,
     rng: Arc<Rng>,
@@ -281,7 +242,10 @@ async fn start(
     history: History,
     setup: Setup,
 ) -> World {
-    let nodes = 3 + rng.below(3) as i32;
+    history.note(|| format!("{setup:?}"));
+    // With three nodes, a damaged node has a replica of every partition.
+    let is_small = setup.suite == Suite::Storage && rng.below(4) > 0;
+    let nodes = if is_small { 3 } else { 3 + rng.below(3) as i32 };
     let latency_max_ms = [0, 1, 5, 20][rng.below(4) as usize];
     let lag_max_ms = [500, 1_500, 3_000][rng.below(3) as usize];
     let builder = ClusterBuilder::new(nodes)
@@ -289,16 +253,11 @@ async fn start(
         .watched(history)
         .latency(Duration::from_millis(latency_max_ms))
         .set("replica.lag.time.max.ms", &lag_max_ms.to_string());
-    let builder = SETTINGS
-        .iter()
-        .fold(builder, |builder, (key, value)| builder.set(key, value));
-    let builder = match setup.has_journal {
-        true => builder,
-        false => builder.set("odeon.log.journal.bytes", "0"),
-    };
-    let (topics, compacted, coordinators) = match setup.work {
-        Work::Records => (vec![("orders", 2), (LATEST, 1)], LATEST, OFFSETS_TOPIC),
-        Work::Money => (
+    let settings = setup.node_settings().into_iter();
+    let builder = settings.fold(builder, |builder, (key, value)| builder.set(key, value));
+    let (topics, compacted, coordinators) = match setup.has_transactions {
+        false => (vec![("orders", 2), (LATEST, 1)], LATEST, OFFSETS_TOPIC),
+        true => (
             vec![(money::TOPIC, money::ACCOUNTS)],
             [money::TOPIC, ""][rng.below(2) as usize],
             TRANSACTIONS_TOPIC,
@@ -307,10 +266,7 @@ async fn start(
     let cluster = builder.start().await;
     let copies = nodes.min(3) as i16;
     for (name, partitions) in &topics {
-        let configs = match *name == compacted {
-            true => &COMPACTED[..],
-            false => &[],
-        };
+        let configs = setup.topic_config(*name == compacted);
         cluster
             .create_topic_with(name, *partitions, copies, configs)
             .await;
@@ -319,9 +275,11 @@ async fn start(
     cluster
         .create_topic_with(coordinators, OFFSETS_PARTITIONS, copies, &COORDINATORS)
         .await;
+    create_idle_topics(&cluster, setup.idle_topics).await;
     let topics = topics.into_iter();
     let topics = topics.map(|(name, partitions)| (name.to_owned(), partitions));
     World {
+        setup,
         cluster,
         clock,
         rng,
@@ -335,8 +293,18 @@ async fn start(
     }
 }
 
-/// Lets so much time pass on all clocks that compaction drops tombstones and spent markers. All replicas
-/// must have heard of them.
+/// Creates topics concurrently, so that one metadata change affects many topics, as each failover then does.
+async fn create_idle_topics(cluster: &TestCluster, count: usize) {
+    let create = |number| {
+        let cluster = cluster.clone();
+        spawn(async move { cluster.create_topic(&format!("idle-{number}"), 1, 3).await })
+    };
+    for creation in (0..count).map(create).collect::<Vec<_>>() {
+        creation.await.unwrap();
+    }
+}
+
+/// Advances all wall clocks until compaction removes tombstones and transaction markers.
 async fn outlive_tombstones(world: &World) {
     for id in world.cluster.ids() {
         let clock = world.cluster.node_clock(id);
@@ -345,37 +313,35 @@ async fn outlive_tombstones(world: &World) {
     world.clock.sleep(CLEANING).await;
 }
 
-async fn scenario(
-    clock: SimClock,
-    rng: Arc<Rng>,
-    known: Arc<Mutex<Known>>,
-    history: History,
-    setup: Setup,
-) -> Result<(), String> {
-    let work = setup.work;
-    let mut world = start(clock, rng, known, history, setup).await;
-    if setup.ignores_syncs {
+async fn scenario(mut world: World, planted: Option<Plant>) -> Result<(), String> {
+    let setup = world.setup;
+    if matches!(planted, Some(Plant::IgnoredSyncs)) {
         for id in world.cluster.ids() {
             let records = |path: &std::path::Path| path.to_string_lossy().contains("orders-");
             let disk = world.cluster.disk(id);
             disk.ignore_sync_of(IgnoredSync::Files, Arc::new(records));
         }
     }
-    let clients = match work {
-        Work::Records => load::start(&world),
-        Work::Money => money::start(&mut world).await,
+    let clients = match setup.has_transactions {
+        false => load::start(&world),
+        true => money::start(&mut world).await,
     };
     let monitor = spawn(monitor::run(world.clone()));
-    faults::inject(&world, FAULTY).await;
-    world.cluster.note(|| "everything is made good".to_owned());
-    faults::heal(&world).await?;
-    world.known().is_healed = true;
-    faults::move_all(&world).await;
-    invariants::liveness::check(&world, HEALING).await?;
-    if work == Work::Records {
-        invariants::groups::check(&world).await?;
+    if setup.suite == Suite::Storage {
+        faults::storage::inject(&world).await?;
+        invariants::liveness::check(&world, HEALING).await?;
+    } else {
+        faults::inject(&world, FAULTY).await;
+        world.cluster.note(|| "all faults end".to_owned());
+        faults::heal(&world).await?;
+        world.known().is_healed = true;
+        faults::move_all(&world).await;
+        invariants::liveness::check(&world, HEALING).await?;
+        if setup.suite == Suite::Records {
+            invariants::groups::check(&world).await?;
+        }
+        outlive_tombstones(&world).await;
     }
-    outlive_tombstones(&world).await;
     world
         .stopping
         .store(true, std::sync::atomic::Ordering::SeqCst);

@@ -322,22 +322,22 @@ fn run_zombie(seed: u64) -> Result<(), String> {
     })
 }
 
-/// Returns the first seed at which `run` fails with `bug`, after checking the symptom.
+/// Checks that the first seed that fails with `bug` shows the symptom, and passes without the bug.
 #[track_caller]
-fn find(bug: Bug, symptom: &str, run: fn(u64) -> Result<(), String>) -> u64 {
-    let _planted = plant(bug);
+fn find(bug: Bug, symptom: &str, run: fn(u64) -> Result<(), String>) {
+    let planted = plant(bug);
     let (seed, found) = (0..20)
         .find_map(|seed| Some((seed, run(seed).err()?)))
         .expect("no seed finds the bug");
     println!("{bug:?}, seed {seed}: {found}");
     assert!(found.contains(symptom), "{found}");
-    seed
+    drop(planted);
+    assert_eq!(run(seed), Ok(()));
 }
 
 #[test]
 fn a_source_that_reads_its_positions_before_fencing_is_found() {
-    let seed = find(Bug::PositionsBeforeFencing, "has number", run_zombie);
-    assert_eq!(run_zombie(seed), Ok(()));
+    find(Bug::PositionsBeforeFencing, "has number", run_zombie);
 }
 
 #[test]

@@ -351,7 +351,7 @@ pub async fn read_committed(
         let mut begins = found.aborted_transactions.unwrap_or_default();
         begins.sort_by_key(|one| one.first_offset);
         let mut begins = begins.into_iter().peekable();
-        let set = found.records.unwrap_or_default();
+        let set = Some(found.records.unwrap_or_default()).filter(crate::records::is_intact)?;
         let before = next;
         for batch in split_batches(set) {
             let (header, bytes) = batch.expect("whole batches");

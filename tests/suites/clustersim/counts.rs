@@ -1,4 +1,4 @@
-//! What happened in a run.
+//! Counts the events of a run, so that a test can check that its faults had an effect.
 
 use std::fmt;
 use std::ops::AddAssign;
@@ -9,6 +9,8 @@ use odeon_tests::cluster::History;
 use tracing::field::{Field, Visit};
 use tracing::subscriber::DefaultGuard;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+
+use super::Suite;
 
 /// How often each thing happened.
 #[derive(Debug, Clone, Copy, Default)]
@@ -34,6 +36,10 @@ pub struct Counts {
     /// Restarts after a failed sync.
     pub failed_syncs: u64,
     pub full_disks: u64,
+    pub damaged_disks: u64,
+    pub hung_disks: u64,
+    /// Accepted moves between log directories.
+    pub moves: u64,
 }
 
 impl AddAssign for Counts {
@@ -57,12 +63,19 @@ impl AddAssign for Counts {
         self.compactions += other.compactions;
         self.failed_syncs += other.failed_syncs;
         self.full_disks += other.full_disks;
+        self.damaged_disks += other.damaged_disks;
+        self.hung_disks += other.hung_disks;
+        self.moves += other.moves;
     }
 }
 
 impl Counts {
-    /// Whether something never happened that should.
-    pub fn lacks_something(&self) -> bool {
+    /// Whether a kind of event that the suite should cause never occurred.
+    pub fn lacks_something(&self, suite: Suite) -> bool {
+        let disk_events = match suite {
+            Suite::Storage => self.damaged_disks.min(self.hung_disks).min(self.moves),
+            _ => self.failed_syncs.min(self.full_disks),
+        };
         [
             self.failovers,
             self.truncations,
@@ -71,14 +84,13 @@ impl Counts {
             self.restarts,
             self.stale_refused,
             self.compactions,
-            self.failed_syncs,
-            self.full_disks,
+            disk_events,
         ]
         .contains(&0)
     }
 }
 
-/// Counts what nodes say in their logs, and notes it in the history.
+/// Counts the nodes' log events, and adds them to the history.
 #[derive(Debug, Clone)]
 pub struct Events(Arc<Counters>, History);
 
@@ -131,7 +143,7 @@ impl<S: tracing::Subscriber> Layer<S> for Events {
     }
 }
 
-/// What was said, and the values with it.
+/// A log event's message and its other fields.
 #[derive(Default)]
 struct Message(String, String);
 

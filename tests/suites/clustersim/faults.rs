@@ -1,5 +1,5 @@
-//! What goes wrong: nodes die and come back, links break, disks fail and crawl, clocks jump, actors end,
-//! partitions move.
+//! Injects random faults: nodes crash, links break, disks fail or slow down, clocks jump, actors are killed, and
+//! partitions are reassigned.
 
 use std::io;
 use std::time::Duration;
@@ -16,22 +16,28 @@ mod disasters;
 mod disks;
 mod leaders;
 mod machines;
+pub mod storage;
 
 pub use machines::{come_back, heal, mend};
 
-/// How long a supervisor may take to answer.
+/// How long a supervisor or a node may take to respond.
 const DEADLINE: Duration = Duration::from_secs(2);
+
+/// The number of kinds of fault.
+const FAULTS: u64 = 36;
+/// The kinds below this number neither fail a sync nor fill a disk.
+const FAULTS_WITHOUT_DISK_ERRORS: u64 = 32;
 
 /// Injects faults for a while.
 pub async fn inject(world: &World, for_a_while: Duration) {
     let until = world.clock.monotonic() + for_a_while;
     while world.clock.monotonic() < until && world.known().wrong.is_none() {
         world.pause(4_000).await;
-        one(world).await;
+        one(world, world.rng.below(FAULTS)).await;
     }
 }
 
-/// A node that is to suffer; most times one whose loss leaves a majority.
+/// Chooses the target of a fault. Usually returns `None` if its loss would leave no majority.
 async fn victim(world: &World) -> Option<NodeId> {
     let running = world.cluster.running();
     let all = world.cluster.ids().count();
@@ -47,7 +53,7 @@ async fn victim(world: &World) -> Option<NodeId> {
             let leader = world.cluster.leader_of(&place.0, place.1);
             leader.map(|(id, _)| id)
         }
-        // At the worst of moments.
+        // Right after an acknowledgement.
         2 | 3 => world.promised().await.map(|(id, _)| id),
         _ => None,
     };
@@ -56,8 +62,7 @@ async fn victim(world: &World) -> Option<NodeId> {
     special.or_else(|| world.pick(&running).copied())
 }
 
-async fn one(world: &World) {
-    let kind = world.rng.below(36);
+async fn one(world: &World, kind: u64) {
     match kind {
         0..=2 => return note_and(world, kind, disasters::all_at_once(world)).await,
         3..=5 => return note_and(world, kind, disasters::one_after_the_other(world)).await,
@@ -102,7 +107,7 @@ async fn note_and(world: &World, kind: u64, fault: impl Future<Output = ()>) {
     fault.await;
 }
 
-/// A node's life ends, and another begins.
+/// Crashes or stops a node, and restarts it later.
 fn goes_down(world: &World, id: NodeId, kind: u64) {
     let cluster = &world.cluster;
     match kind {
@@ -115,7 +120,7 @@ fn goes_down(world: &World, id: NodeId, kind: u64) {
             come_back(world, id, 4_000);
         }
         15 => {
-            // At once: a process that is restarted before anybody misses it.
+            // The process restarts before its session expires.
             cluster.kill(id);
             come_back(world, id, 30);
         }
@@ -156,7 +161,7 @@ fn is_not_heard(world: &World, id: NodeId, kind: u64) {
             heal_later(world, 5_000);
         }
         20 => {
-            // From its followers, not from the controller.
+            // The node loses its followers, but not the controller.
             let controller = cluster.controller();
             for other in others
                 .into_iter()
@@ -167,7 +172,7 @@ fn is_not_heard(world: &World, id: NodeId, kind: u64) {
             heal_later(world, 6_000);
         }
         21 => {
-            // One direction only: it hears, and is not heard.
+            // One direction only: the node receives, but cannot send.
             for other in others {
                 cluster.set_fault(id, other, silent);
             }
@@ -201,7 +206,7 @@ fn heal_later(world: &World, within_ms: u64) {
     });
 }
 
-/// An actor ends where it stands; every other time one that leads a partition.
+/// Kills an actor. Half of the time, it is the actor of a replica.
 async fn actor(world: &World) {
     let promised = world.promised().await;
     let running = world.cluster.running();
@@ -219,7 +224,7 @@ async fn actor(world: &World) {
         return;
     };
     if world.rng.below(3) == 0 {
-        // With much that is written and not synced.
+        // A slow disk leaves many writes unsynced.
         let slow = Duration::from_millis(50 + world.rng.below(300));
         world.cluster.slow_disk(id, Some(slow));
         heal_later(world, 1_000);
@@ -272,11 +277,11 @@ async fn mover(world: &World) {
     }
 }
 
-/// Every partition moves some times, with nothing broken.
+/// Reassigns every partition twice, in a healthy cluster.
 pub async fn move_all(world: &World) {
     let places = world.all_places();
     for place in places.iter().chain(&places) {
-        // While faults come, fewer copies than three would be too few.
+        // Fewer than three replicas are safe only without faults.
         let copies = 1 + world.rng.below(3) as usize;
         move_anywhere(world, place, copies).await;
         world.pause(200).await;
@@ -292,15 +297,20 @@ async fn prefer(world: &World, place: &Place) {
     let _ = client.elect_preferred(via, &place.0, place.1).await;
 }
 
+fn shuffled_nodes(world: &World) -> Vec<NodeId> {
+    let mut ids: Vec<NodeId> = world.cluster.ids().collect();
+    for n in (1..ids.len()).rev() {
+        ids.swap(n, world.rng.below(n as u64 + 1) as usize);
+    }
+    ids
+}
+
 async fn move_anywhere(world: &World, place: &Place, copies: usize) {
     let running = world.cluster.running();
     let Some(via) = world.pick(&running).copied() else {
         return;
     };
-    let mut ids: Vec<NodeId> = world.cluster.ids().collect();
-    for n in (1..ids.len()).rev() {
-        ids.swap(n, world.rng.below(n as u64 + 1) as usize);
-    }
+    let mut ids = shuffled_nodes(world);
     ids.truncate(copies);
     world.cluster.note(|| format!("{place:?} moves to {ids:?}"));
     let mut client = world.cluster.client("mover").answers_within(DEADLINE);

@@ -13,6 +13,7 @@ pub mod metadata;
 pub mod order;
 pub mod panics;
 pub mod quorum;
+pub mod repaired;
 pub mod replicas;
 
 /// Everything that can be looked at once the cluster has healed.

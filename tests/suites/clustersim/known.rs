@@ -33,6 +33,10 @@ pub struct Known {
     pub closely_until: Duration,
     /// When each client last got on.
     pub progress: BTreeMap<String, u64>,
+    /// The storage faults so far, for the report of a failure.
+    pub storage_faults: Vec<String>,
+    /// The latest error with which a node failed to start.
+    pub start_error: Option<String>,
     pub counts: Counts,
 }
 

@@ -1,4 +1,4 @@
-//! What clients do: produce idempotently, read, commit, take part in groups; each tries until it succeeds.
+//! Simulated idempotent producers, consumers, offset committers and group members. Each retries until it succeeds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,44 +8,48 @@ use odeon_kernel::spawn;
 use odeon_model::{ErrorCode, NodeId};
 use odeon_tests::ClusterClient;
 use odeon_tests::cluster::ops::{Tried, Trouble};
-use odeon_tests::records::headers;
+use odeon_tests::records::{headers, is_intact};
 
 mod consumers;
 mod members;
 
-use super::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, Place, Working, World, entries};
+use super::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, Place, Suite, Working, World, entries};
 
-/// How long a client waits for an answer.
+/// How long a client waits for a response.
 const ANSWER: Duration = Duration::from_secs(5);
-/// After so many attempts a producer gives its batch up and begins anew.
+/// The number of attempts after which a producer abandons its batch and gets a new id.
 const ATTEMPTS: u32 = 400;
 /// The groups, of the classic and of the consumer protocol.
 pub const GROUPS: [&str; 2] = [members::GROUP, consumers::GROUP];
-/// How many take part in each.
+/// The number of members of each group.
 pub const MEMBERS: usize = 2;
-/// So many keys are in use at a time.
+/// The number of keys in use at a time.
 const KEYS: u64 = 20;
 
-/// Has all clients begin.
+/// Starts the clients.
 pub fn start(world: &World) -> Vec<Working> {
+    let [producers, readers, group_members] = match world.setup.suite {
+        Suite::Storage => [2, 1, 0],
+        _ => [3, 2, MEMBERS],
+    };
     let mut clients = Vec::new();
-    for number in 0..3 {
+    for number in 0..producers {
         clients.push(spawn(produce(world.clone(), number)));
     }
-    for number in 0..2 {
+    for number in 0..readers {
         clients.push(spawn(consume(world.clone(), number)));
     }
-    for number in 0..2 {
+    for number in 0..readers {
         clients.push(spawn(commit(world.clone(), number)));
     }
-    for number in 0..MEMBERS {
+    for number in 0..group_members {
         clients.push(spawn(members::take_part(world.clone(), number)));
         clients.push(spawn(consumers::take_part(world.clone(), number)));
     }
     clients
 }
 
-/// An idempotent producer's life under one producer id.
+/// The state of an idempotent producer with one producer id.
 struct Producer {
     id: (i64, i16),
     sequences: BTreeMap<Place, i32>,
@@ -83,8 +87,8 @@ async fn produce(world: World, number: usize) {
     }
 }
 
-/// What a producer sends as its record of this number to a partition. A key is in use for a while and then
-/// never again, so that it stays to be seen what became of it.
+/// Returns a producer's record with this number. A key is used for a while and then never again, so that later writes
+/// do not hide a wrong value.
 fn entry(world: &World, place: &Place, producer: usize, number: u64) -> String {
     let key = (number / 3).saturating_sub(world.rng.below(KEYS));
     match world.is_compacted(place) && world.rng.below(4) == 0 {
@@ -94,7 +98,10 @@ fn entry(world: &World, place: &Place, producer: usize, number: u64) -> String {
 }
 
 async fn begin(world: &World, client: &mut ClusterClient) -> Option<(i64, i16)> {
-    let via = any_node(world)?;
+    let Some(via) = any_node(world) else {
+        world.pause(50).await;
+        return None;
+    };
     world.known().counts.operations += 1;
     match client.init_producer(via).await {
         Ok(id) => {
@@ -116,10 +123,10 @@ fn any_node(world: &World) -> Option<NodeId> {
     world.pick(&running).copied()
 }
 
-/// Who leads each partition, as a client believes until it meets with an error.
+/// A client's cache of partition leaders. An error removes the entry.
 type Routes = BTreeMap<Place, NodeId>;
 
-/// Who leads a partition, as is believed or some node says.
+/// Returns a partition's leader from the cache, or from any node's metadata.
 async fn leader(
     world: &World,
     client: &mut ClusterClient,
@@ -136,7 +143,7 @@ async fn leader(
     Some(found)
 }
 
-/// Produces one batch; false if it was given up, and with it the producer's id.
+/// Produces one batch. Returns `false` if the batch and the producer id were abandoned.
 async fn produce_one(
     world: &World,
     client: &mut ClusterClient,
@@ -170,7 +177,7 @@ async fn produce_one(
     false
 }
 
-/// What an answer means: done, given up, or to be tried again.
+/// Records a response. Returns whether the batch was written, or `None` for a retry.
 fn heard(
     world: &World,
     producer: &mut Producer,
@@ -200,7 +207,7 @@ fn heard(
             | ErrorCode::DuplicateSequenceNumber
             | ErrorCode::UnknownProducerId),
         )) => {
-            // It sends one batch at a time, so its partition has forgotten what it had.
+            // The producer has one batch in flight, so the partition must have lost its state.
             let what = format!("{place:?}: {entries:?} in sequence got {}", code.name());
             known.wrong(what);
             Some(false)
@@ -233,6 +240,8 @@ async fn consume(world: World, number: usize) {
             .await;
         let mut known = world.known();
         match answer {
+            // Like Kafka, a node leaves the checksums of fetched batches to the client.
+            Ok((set, _)) if !known.storage_faults.is_empty() && !is_intact(&set) => {}
             Ok((set, _)) => {
                 for (offset, entry) in entries::read(&set).range(from..) {
                     known.lies_at(&place, *offset, entry, "read as");
@@ -255,7 +264,7 @@ async fn consume(world: World, number: usize) {
     }
 }
 
-/// Commits offsets that rise, and looks at what is committed.
+/// Commits increasing offsets, and checks the committed offset.
 async fn commit(world: World, number: usize) {
     let name = format!("committer-{number}");
     let group = format!("group-{number}");

@@ -1,25 +1,30 @@
-//! Clerks of a bank, and its auditor: what must hold of transactions is told by `odeon_tests::cluster::Bank`.
+//! Clients that transfer money in transactions, and an auditor. [`Bank`] has the invariants.
 
 use odeon_actors::coordinators::coordinator_for;
 use odeon_kernel::spawn;
 use odeon_tests::cluster::{Bank, Protocol};
 
-use super::{OFFSETS_PARTITIONS, TRANSACTIONS_TOPIC, Working, World};
+use super::{OFFSETS_PARTITIONS, Suite, TRANSACTIONS_TOPIC, Working, World};
 
 /// The topic whose partitions are accounts.
 pub const TOPIC: &str = "bank";
-/// How many there are.
+/// The number of accounts.
 pub const ACCOUNTS: i32 = 4;
 
-/// What a transfer asks nodes at the least.
+/// The minimum number of requests in a transfer.
 const OPERATIONS: u64 = 8;
 
-/// Opens the bank, and has everybody begin.
+/// Opens the bank, and starts the clients.
 pub async fn start(world: &mut World) -> Vec<Working> {
     let bank = Bank::open(&world.cluster, TOPIC, ACCOUNTS).await;
     world.bank = Some(bank.clone());
     let mut clients = vec![spawn(audit(world.clone(), bank.clone()))];
-    for number in 0..4 {
+    let clerks = if world.setup.suite == Suite::Storage {
+        2
+    } else {
+        4
+    };
+    for number in 0..clerks {
         clients.push(spawn(work(world.clone(), bank.clone(), number)));
     }
     clients

@@ -1,4 +1,4 @@
-//! Nodes that are off come on again.
+//! Restarts nodes and ends faults.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::super::World;
 /// How long a healed cluster may take to have all its nodes up.
 const BOOTING: Duration = Duration::from_secs(60);
 
-/// Starts a node again after a while, unless its next life has begun by then.
+/// Starts a node again after a while, unless it has been started by then.
 pub fn come_back(world: &World, id: NodeId, within_ms: u64) {
     come_back_after(world, id, 0, within_ms);
 }
@@ -32,13 +32,16 @@ async fn boot(world: &World, id: NodeId) {
         cluster.note(|| format!("node {id} boots"));
         match cluster.clone().boot(id).await {
             Ok(()) => return,
-            Err(error) => cluster.note(|| format!("node {id} does not start: {error}")),
+            Err(error) => {
+                cluster.note(|| format!("node {id} does not start: {error}"));
+                world.known().start_error = Some(error);
+            }
         }
         world.pause(300).await;
     }
 }
 
-/// Makes everything good, and waits until all nodes are up.
+/// Ends all faults, and waits until all nodes are up.
 pub async fn heal(world: &World) -> Result<(), String> {
     let cluster = &world.cluster;
     let until = world.clock.monotonic() + BOOTING;
@@ -57,8 +60,11 @@ pub async fn heal(world: &World) -> Result<(), String> {
                 come_back(world, *id, 1);
             }
         }
-        if world.clock.monotonic() > until {
-            return Err(format!("nodes {down:?} do not come up"));
+        if world.clock.monotonic() > until || world.is_over() {
+            let error = world.known().start_error.take();
+            return Err(format!(
+                "nodes {down:?} do not start; the last error is {error:?}"
+            ));
         }
         world.pause(200).await;
     }

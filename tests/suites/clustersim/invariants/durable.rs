@@ -1,6 +1,6 @@
-//! What a replica counts as on its disk is there when the power comes back.
+//! The bytes that a replica counts as synced survive a power loss.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use odeon_kernel::Rng;
@@ -10,33 +10,34 @@ use odeon_log::{LogConfig, LogManager, ManagerConfig};
 use odeon_model::{NodeId, TopicPartition};
 
 use super::replicas::read_to;
-use crate::clustersim::{Place, World};
+use crate::clustersim::World;
 
-/// For each replica of a node, what it says it has on disk.
-pub fn flushed(world: &World, id: NodeId) -> Vec<(Place, Vec<u8>)> {
+/// Returns the directory and the synced bytes of each replica of a node.
+pub fn flushed(world: &World, id: NodeId) -> Vec<(PathBuf, Vec<u8>)> {
     let held = world.cluster.with_node(id, |node| {
         let places = world.all_places().into_iter();
         let held = places.filter_map(|place| {
             let name = TopicPartition::new(place.0.as_str(), place.1);
             let log = node.handle().logs.get(&name)?;
             let bytes = read_to(&log, log.view().flushed()).ok()?;
-            Some((place, bytes))
+            Some((log.folder(), bytes))
         });
         held.collect()
     });
     held.unwrap_or_default()
 }
 
-/// Compares that with what the disk holds after a power cut.
-pub fn check(world: &World, id: NodeId, before: &[(Place, Vec<u8>)]) {
+/// Compares the result of [`flushed`] with the disk after a power loss.
+pub fn check(world: &World, id: NodeId, before: &[(PathBuf, Vec<u8>)]) {
     let disk = replayed(world, id);
-    for (place, bytes) in before {
-        let there = on_disk(&disk, place);
+    for (folder, bytes) in before {
+        let there = on_disk(&disk, folder);
         if !there.starts_with(bytes) {
             let same = there.iter().zip(bytes).take_while(|(a, b)| a == b).count();
             let what = format!(
-                "node {id} had {} bytes of {place:?} on its disk, and {same} are there",
-                bytes.len()
+                "node {id} had {} bytes of {} on its disk, and {same} are there",
+                bytes.len(),
+                folder.display()
             );
             world.known().wrong(what);
         }
@@ -48,13 +49,15 @@ fn replayed(world: &World, id: NodeId) -> SimDisk {
     let disk = world.cluster.disk(id).fork();
     disk.clear_faults();
     disk.lift_limits();
-    if !disk.exists(Path::new("/data/odeon-journal-0"))
-        && !disk.exists(Path::new("/data/odeon-journal-1"))
-    {
+    let dirs: Vec<PathBuf> = world.setup.log_dirs.split(',').map(PathBuf::from).collect();
+    let mut journals = dirs
+        .iter()
+        .flat_map(|dir| [dir.join("odeon-journal-0"), dir.join("odeon-journal-1")]);
+    if !journals.any(|path| disk.exists(&path)) {
         return disk;
     }
     let config = ManagerConfig {
-        dirs: vec!["/data".into()],
+        dirs,
         node_id: id,
         cluster_id: None,
         defaults: LogConfig::default(),
@@ -72,10 +75,9 @@ fn replayed(world: &World, id: NodeId) -> SimDisk {
     disk
 }
 
-/// The bytes of a partition's segments, one behind the other.
-fn on_disk(disk: &SimDisk, place: &Place) -> Vec<u8> {
-    let folder = Path::new("/data").join(format!("{}-{}", place.0, place.1));
-    let mut names: Vec<String> = match disk.read_dir(&folder) {
+/// The concatenated segments of a partition.
+fn on_disk(disk: &SimDisk, folder: &Path) -> Vec<u8> {
+    let mut names: Vec<String> = match disk.read_dir(folder) {
         Ok(entries) => entries.into_iter().map(|entry| entry.name).collect(),
         Err(_) => return Vec::new(),
     };

@@ -34,7 +34,7 @@ pub async fn check(world: &World, within: Duration) -> Result<(), String> {
 }
 
 /// Partitions whose ISR lacks a replica, or that nobody leads.
-fn out_of_sync(world: &World) -> Vec<String> {
+pub fn out_of_sync(world: &World) -> Vec<String> {
     let images = world.cluster.running().into_iter();
     let images = images.filter_map(|id| world.cluster.image(id));
     let Some(image) = images.max_by_key(|image| image.position().index) else {

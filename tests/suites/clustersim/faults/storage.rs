@@ -1,0 +1,219 @@
+//! Disks that lose data or hang.
+//!
+//! Each round has one victim, and ends only when the cluster has repaired it. Every acknowledged record and every
+//! committed metadata entry therefore has an intact copy at all times.
+
+use std::path::Path;
+use std::time::Duration;
+
+use odeon_kernel::Clock;
+use odeon_model::{NodeId, TopicPartition};
+use odeon_protocol::messages::AlterReplicaLogDirsRequest;
+use odeon_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
+use odeon_tests::damage::{Backup, Damage};
+
+use super::machines::come_back;
+use super::{DEADLINE, FAULTS_WITHOUT_DISK_ERRORS, heal, mend, shuffled_nodes};
+use crate::clustersim::invariants::repaired;
+use crate::clustersim::{Place, World};
+
+const ROUNDS: usize = 2;
+/// How long a node with a hanging disk may hold up its partitions or the metadata.
+const HANG_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub async fn inject(world: &World) -> Result<(), String> {
+    world.pause(2_000).await;
+    for _ in 0..ROUNDS {
+        let victim = super::victim(world).await.ok_or("no node is running")?;
+        world.known().counts.faults += 1;
+        match world.rng.below(8) {
+            0 => hang(world, victim).await?,
+            _ => lose_data(world, victim).await,
+        }
+        heal(world).await?;
+        repaired::check(world).await?;
+    }
+    Ok(())
+}
+
+/// Damages the victim's files, usually while it or the whole cluster is down.
+async fn lose_data(world: &World, victim: NodeId) {
+    let (cluster, rng) = (&world.cluster, &world.rng);
+    let backup = back_up(world, victim).await;
+    match rng.below(4) {
+        0 => super::one(world, rng.below(FAULTS_WITHOUT_DISK_ERRORS)).await,
+        1 => {
+            // A minority falls behind, so that the victim's copy counts for what is acknowledged next.
+            let others = shuffled_nodes(world).into_iter().filter(|id| *id != victim);
+            for id in others.take((cluster.ids().count() - 1) / 2) {
+                take_down(world, id).await;
+            }
+            world.pause(3_000).await;
+        }
+        _ => {}
+    }
+    world.pause(1_500).await;
+    move_between_directories(world, victim).await;
+    world.promised().await;
+    mend(world);
+    if !world.setup.has_short_wait && rng.below(10) == 0 {
+        // A running node reads only its segments again. Other damage would stay hidden until a later round.
+        let is_segment = |path: &Path| path.extension() == Some("log".as_ref());
+        return damage(world, victim, Damage::FlipBit, &backup, is_segment);
+    }
+    let restarts_all = rng.below(2) == 0;
+    for id in shuffled_nodes(world) {
+        if restarts_all || id == victim {
+            take_down(world, id).await;
+        }
+    }
+    // An earlier fault may have restarted the victim.
+    cluster.kill(victim);
+    damage_at_random(world, victim, &backup);
+    start_in_any_order(world).await;
+    if rng.below(4) == 0 {
+        world.pause(1_000).await;
+        cluster.note(|| format!("node {victim} loses power during its repair"));
+        cluster.power_cut(victim);
+    }
+}
+
+/// Copies a node's disk, while the node runs or after a clean shutdown.
+async fn back_up(world: &World, id: NodeId) -> Backup {
+    if world.rng.below(4) == 0 {
+        world.cluster.stop(id).await;
+        come_back(world, id, 10);
+    }
+    world.cluster.note(|| format!("node {id} is backed up"));
+    Backup::take(world.cluster.disk(id), Path::new("/")).unwrap()
+}
+
+async fn take_down(world: &World, id: NodeId) {
+    let how = world.rng.below(4);
+    world
+        .cluster
+        .note(|| format!("node {id} goes down in way {how}"));
+    match how {
+        0 => drop(world.cluster.stop(id).await),
+        1 => world.cluster.kill(id),
+        _ => world.cut_power(id, how == 2),
+    }
+}
+
+async fn start_in_any_order(world: &World) {
+    for id in shuffled_nodes(world) {
+        if !world.cluster.is_on(id) {
+            world.pause(*world.pick(&[20, 500, 4_000]).unwrap()).await;
+            come_back(world, id, 1);
+        }
+    }
+}
+
+fn damage_at_random(world: &World, id: NodeId, backup: &Backup) {
+    let setup = world.setup;
+    let kind = match setup.has_short_wait {
+        true => Damage::DeleteDirectory,
+        false => Damage::random(&world.rng),
+    };
+    // A node that misses one of several directories exits by design, because the disk may not be mounted yet.
+    let keeps_mounts = kind == Damage::DeleteDirectory && setup.log_dirs != setup.metadata_dir;
+    let is_allowed = |path: &Path| !(keeps_mounts && path.parent() == Some(Path::new("/")));
+    damage(world, id, kind, backup, is_allowed);
+}
+
+fn damage(
+    world: &World,
+    id: NodeId,
+    kind: Damage,
+    backup: &Backup,
+    is_allowed: impl Fn(&Path) -> bool,
+) {
+    let applied = kind.apply(world.cluster.disk(id), backup, &world.rng, is_allowed);
+    if let Some(description) = applied.unwrap() {
+        world.known().counts.damaged_disks += 1;
+        record(world, format!("node {id}: {description}"));
+    }
+}
+
+/// Adds a fault to the history, and to the report of a failed run.
+fn record(world: &World, fault: String) {
+    world.cluster.note(|| format!("storage fault on {fault}"));
+    world.known().storage_faults.push(fault);
+}
+
+/// Starts to move a node's replicas to one of its log directories, if it has several.
+async fn move_between_directories(world: &World, id: NodeId) {
+    let directories: Vec<&str> = world.setup.log_dirs.split(',').collect();
+    if directories.len() == 1 {
+        return;
+    }
+    let topics = world
+        .topics
+        .iter()
+        .map(|(name, partitions)| AlterReplicaLogDirTopic {
+            name: name.clone(),
+            partitions: (0..*partitions).collect(),
+            ..Default::default()
+        });
+    let request = AlterReplicaLogDirsRequest {
+        dirs: vec![AlterReplicaLogDir {
+            path: (*world.pick(&directories).unwrap()).to_owned(),
+            topics: topics.collect(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let mut client = world.cluster.client("mover").answers_within(DEADLINE);
+    if let Ok(response) = client.call(id, 2, &request).await {
+        let results = response.results.iter().flat_map(|topic| &topic.partitions);
+        world.known().counts.moves +=
+            results.filter(|result| result.error_code == 0).count() as u64;
+    }
+    world.pause(*world.pick(&[10, 1_000]).unwrap()).await;
+}
+
+/// One or all directories of a node hang, until other nodes lead their partitions and the metadata can change.
+async fn hang(world: &World, victim: NodeId) -> Result<(), String> {
+    let cluster = &world.cluster;
+    let directory = *world
+        .pick(&["/", "/data", world.setup.metadata_dir])
+        .unwrap();
+    record(world, format!("node {victim}: {directory} hangs"));
+    world.known().counts.hung_disks += 1;
+    cluster.hang_disk(victim, Some(directory));
+    let is_stuck = |place: &Place| {
+        let name = TopicPartition::new(place.0.as_str(), place.1);
+        let log = cluster.with_node(victim, |node| node.handle().logs.get(&name));
+        let leader = cluster.leader_of(&place.0, place.1);
+        log.flatten()
+            .is_some_and(|log| log.folder().starts_with(directory))
+            && leader.is_some_and(|(id, _)| id == victim)
+    };
+    let deadline = world.clock.monotonic() + HANG_TIMEOUT;
+    let mut client = cluster.client("operator").answers_within(DEADLINE);
+    loop {
+        world.clock.sleep(Duration::from_secs(1)).await;
+        let (via, value) = (
+            victim % 3 + 1,
+            (60_000 + world.rng.below(60_000)).to_string(),
+        );
+        let change =
+            client.set_topic_config(via, &world.topics[0].0, "file.delete.delay.ms", &value);
+        let problem = match (change.await, world.places().into_iter().find(is_stuck)) {
+            (_, Some(place)) => format!("it still leads {place:?}"),
+            (Err(error), None) => format!("a metadata change fails with {error:?}"),
+            (Ok(()), None) => break,
+        };
+        if world.clock.monotonic() > deadline || world.is_over() {
+            return Err(format!("the disk of node {victim} hangs, and {problem}"));
+        }
+    }
+    world.pause(1_000).await;
+    if world.rng.below(2) == 0 {
+        world.cut_power(victim, false);
+    }
+    cluster.hang_disk(victim, None);
+    Ok(())
+}
