@@ -41,6 +41,9 @@ pub struct NodeProcess {
     id: i32,
     /// As in `controller.quorum.voters`.
     voters: String,
+    /// The value of `--cluster`, for a node that starts without a configuration file.
+    cluster: Option<String>,
+    ready: serde_json::Value,
     home: Option<TempDir>,
     place: Place,
     ports: [u16; 2],
@@ -83,8 +86,9 @@ pub fn says(bootstrap: &str, command: &[&str]) -> Result<serde_json::Value, Stri
     match output.status.success() {
         true => Ok(serde_json::from_slice(&output.stdout).expect("JSON")),
         false => {
-            let said = String::from_utf8_lossy(&output.stderr);
-            Err(format!("{command:?}, {}: {said}", output.status))
+            let [printed, said] =
+                [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+            Err(format!("{command:?}, {}: {said}{printed}", output.status))
         }
     }
 }
@@ -146,6 +150,8 @@ impl NodeProcess {
         Self {
             id,
             voters,
+            cluster: None,
+            ready: serde_json::Value::Null,
             home: Some(home),
             place,
             ports,
@@ -235,6 +241,12 @@ impl NodeProcess {
             .unwrap_or_else(|error| panic!("the node said {line:?}: {error}\n{}", self.tail()));
         let listens = ready["listeners"]["PLAINTEXT"].as_str();
         assert_eq!(listens, Some(&*self.address().to_string()), "{ready}");
+        self.ready = ready;
+    }
+
+    /// The message that the node printed when it was last ready.
+    pub fn ready(&self) -> &serde_json::Value {
+        &self.ready
     }
 
     /// Starts the process and waits for nothing.
@@ -328,10 +340,13 @@ impl NodeProcess {
                 ip
             }
         };
-        command
-            .args(["start", "--json", "--config"])
-            .arg(config)
-            .current_dir(home);
+        command.args(["start", "--json"]).current_dir(home);
+        match &self.cluster {
+            Some(list) => command
+                .args(["--data", "data", "--cluster", list, "--node"])
+                .arg(self.id.to_string()),
+            None => command.arg("--config").arg(config),
+        };
         if std::env::var_os("RUST_LOG").is_none() {
             command.env("RUST_LOG", "warn,odeon=info,openraft=error");
         }

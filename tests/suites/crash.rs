@@ -6,6 +6,7 @@
 //! | `chaos` | the processes of a cluster, one or all, or they stand still, hear nothing, have no room | the same, and groups |
 //! | `copy` | the same, or they stand still or lose their leaders | what our client copies in transactions |
 //! | `cut` | the only replica with some records | our consumer, which read them |
+//! | `damage` | one node's files | kcat, and a comparison of the replicas |
 //! | `rolling` | the processes of a cluster in turn, in order | the same |
 //! | `upgrade` | the same, from the released binary to this build | the same |
 //! | `steady` | nobody, under full load and with disks that block | the cluster's own metadata and logs |
@@ -20,6 +21,7 @@
 mod chaos;
 mod copy;
 mod cut;
+mod damage;
 mod kills;
 mod load;
 mod power;

@@ -76,6 +76,29 @@ impl ClusterProcess {
         Ok(cluster)
     }
 
+    /// Starts nodes as the README does, with `--cluster` and `--node` instead of a configuration file.
+    ///
+    /// # Panics
+    /// They do not start.
+    pub fn start_with_defaults(nodes: i32) -> Self {
+        let mut cluster =
+            Self::prepare(Surroundings::SHARED, nodes, &[]).expect("it needs no rights");
+        let list = cluster.bootstrap();
+        for node in &mut cluster.nodes {
+            node.cluster = Some(list.clone());
+        }
+        cluster.start_all();
+        cluster
+    }
+
+    /// Waits until `odeon cluster health` succeeds.
+    ///
+    /// # Panics
+    /// It does not within 100 seconds.
+    pub fn until_healthy(&self) {
+        self.says(&["cluster", "health", "--wait", "100s"]);
+    }
+
     /// Creates the nodes' directories and chooses their ports, without starting them.
     ///
     /// # Errors

@@ -34,7 +34,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let mut cargo = Command::new("cargo");
     cargo.current_dir(sh::root()).env("ODEON_ACL_CASES", file);
     let test = "test --quiet --workspace --test suites -- security::kafka_verdicts --nocapture";
-    sh::run(cargo.args(test.split(' ')))
+    sh::run_tests(cargo.args(test.split(' ')))
 }
 
 fn generate(seed: u64, sets: u32, file: &Path) -> Result<()> {

@@ -38,7 +38,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     cargo.args(
         "test --quiet --package odeon-connect-data --test data -- kafka:: --nocapture".split(' '),
     );
-    sh::run(&mut cargo)
+    sh::run_tests(&mut cargo)
 }
 
 fn generate(seed: u64, rounds: u32, file: &Path) -> Result<()> {

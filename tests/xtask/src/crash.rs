@@ -1,21 +1,20 @@
-//! `cargo xtask crash`, `chaos`, `bank`, `copy`, `steady` and `powercut`: the crash suites, with larger
+//! `cargo xtask crash`, `chaos`, `damage`, `bank`, `copy`, `steady` and `powercut`: the crash suites, with larger
 //! numbers.
 
 use std::process::Command;
 
 use crate::sh::{self, Result};
 
-/// Runs `kills` SIGKILLs under load. The suite judges; this only sets its number.
+/// Runs `kills` SIGKILLs under load.
 pub(crate) fn kills(kills: u32, seed: u64) -> Result<()> {
     let mut cargo = suite("crash::kills::sigkill");
     cargo
         .env("ODEON_CRASH_KILLS", kills.to_string())
         .env("ODEON_CRASH_SEED", seed.to_string());
-    sh::run(&mut cargo)
+    sh::run_tests(&mut cargo)
 }
 
-/// Runs `rounds` faults of a cluster under load, those that take rights included: it says what the
-/// machine does not allow. The suite judges; this only sets its number.
+/// Injects `rounds` faults into a cluster under load. The suite reports those that it lacks the rights for.
 pub(crate) fn chaos(rounds: u32, seed: u64, secure: bool) -> Result<()> {
     let mut cargo = suite("crash::chaos");
     cargo
@@ -23,13 +22,23 @@ pub(crate) fn chaos(rounds: u32, seed: u64, secure: bool) -> Result<()> {
         .env("ODEON_CHAOS_SECURE", u8::from(secure).to_string())
         .env("ODEON_CHAOS_ROUNDS", rounds.to_string())
         .env("ODEON_CHAOS_SEED", seed.to_string());
-    sh::run(&mut cargo)
+    sh::run_tests(&mut cargo)
+}
+
+/// Damages the files of one node of a cluster, `rounds` times.
+pub(crate) fn damage(rounds: u32, seed: u64) -> Result<()> {
+    sh::need("kcat")?;
+    let mut cargo = suite("crash::damage");
+    cargo
+        .env("ODEON_DAMAGE_ROUNDS", rounds.to_string())
+        .env("ODEON_DAMAGE_SEED", seed.to_string());
+    sh::run_tests(cargo.arg("--ignored"))
 }
 
 /// Moves money in transactions while nodes fail, `rounds` times.
 pub(crate) fn bank(rounds: u32) -> Result<()> {
     let mut cargo = suite("transactions::bank");
-    sh::run(cargo.env("ODEON_BANK_ROUNDS", rounds.to_string()))
+    sh::run_tests(cargo.env("ODEON_BANK_ROUNDS", rounds.to_string()))
 }
 
 /// Copies a topic in transactions while nodes fail, `rounds` times.
@@ -38,16 +47,16 @@ pub(crate) fn copy(rounds: u32, seed: u64) -> Result<()> {
     cargo
         .env("ODEON_COPY_ROUNDS", rounds.to_string())
         .env("ODEON_COPY_SEED", seed.to_string());
-    sh::run(&mut cargo)
+    sh::run_tests(&mut cargo)
 }
 
-/// Puts a cluster under full load for so many minutes, also while disks block.
+/// Puts a cluster under full load for `minutes`, optionally while disks block.
 pub(crate) fn steady(minutes: u64, blocked_disk: bool) -> Result<()> {
     let mut cargo = suite("crash::steady");
     cargo
         .env("ODEON_STEADY_SECONDS", (60 * minutes).to_string())
         .env("ODEON_STEADY_BLOCKS", u8::from(blocked_disk).to_string());
-    sh::run(&mut cargo)
+    sh::run_tests(&mut cargo)
 }
 
 /// Runs `seeds` simulated power losses each for logs, the journal, checkpoints, the Raft log and a whole node.
@@ -57,7 +66,7 @@ pub(crate) fn power(seeds: u64) -> Result<()> {
         suite("crash::power"),
         suite("sim::tests"),
     ] {
-        sh::run(cargo.env("ODEON_POWER_SEEDS", seeds.to_string()))?;
+        sh::run_tests(cargo.env("ODEON_POWER_SEEDS", seeds.to_string()))?;
     }
     Ok(())
 }

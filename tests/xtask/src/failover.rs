@@ -62,7 +62,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             if *fault == Fault::Kill {
                 suite.env("ODEON_FAILOVER_JAVA", &java);
             }
-            sh::run(&mut suite)?;
+            sh::run_tests(&mut suite)?;
         }
     }
     let faults = arguments.fault.iter().filter(|one| **one != Fault::Cut);
@@ -79,7 +79,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             .env("ODEON_FAILOVER_PID_FILE", kafka.pid_file("{id}"))
             .env("ODEON_FAILOVER_RESTART", kafka.start_line("{id}"))
             .env("ODEON_FAILOVER_JAVA", &java);
-        sh::run(&mut suite)?;
+        sh::run_tests(&mut suite)?;
     }
     Ok(())
 }

@@ -102,6 +102,15 @@ enum Command {
         #[arg(long)]
         secure: bool,
     },
+    /// Damage, delete or roll back the files of one node at a time, and check with kcat that no record is lost
+    Damage {
+        /// The number of faults
+        #[arg(long, default_value_t = 30)]
+        rounds: u32,
+        /// The seed that determines the kind and target of each fault
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+    },
     /// Check that transactional transfers keep their total while coordinators and leaders fail
     Bank {
         /// The number of faults
@@ -154,7 +163,7 @@ enum Command {
     Release(release::Arguments),
     /// Check that the examples of the released commit compile unchanged against the current libraries
     ReleasedExamples,
-    /// Upgrade a cluster from the released commit to the current build, node by node under load
+    /// Upgrade a cluster from each released commit to the current build, node by node under load
     Upgrade(upgrade::Arguments),
     /// Build a tarball and a Debian package in target/packages
     Package(package::Arguments),
@@ -185,6 +194,7 @@ fn main() -> ExitCode {
             seed,
             secure,
         } => crash::chaos(rounds, seed, secure),
+        Command::Damage { rounds, seed } => crash::damage(rounds, seed),
         Command::Bank { rounds } => crash::bank(rounds),
         Command::Copy { rounds, seed } => crash::copy(rounds, seed),
         Command::Steady {

@@ -41,6 +41,18 @@ pub(crate) fn output(command: &mut Command) -> Result<Vec<u8>> {
     Ok(output.stdout)
 }
 
+/// Runs a `cargo test` command whose arguments contain `--`. Fails if its filter selects no test.
+pub(crate) fn run_tests(cargo: &mut Command) -> Result<()> {
+    let mut list = Command::new(cargo.get_program());
+    list.args(cargo.get_args())
+        .arg("--list")
+        .current_dir(root());
+    if !String::from_utf8(output(&mut list)?)?.contains(": test") {
+        return Err(format!("{cargo:?} selects no test").into());
+    }
+    run(cargo)
+}
+
 /// What the project's compiler says of itself, by `rustc --print`.
 pub(crate) fn rustc(what: &str) -> Result<String> {
     let mut rustc = Command::new("rustc");

@@ -1,4 +1,4 @@
-//! `cargo xtask sim`: many simulated clusters, or known bugs that a few must find.
+//! `cargo xtask sim`: simulates many clusters, or checks that the simulations find known bugs.
 
 use std::process::Command;
 
@@ -10,6 +10,9 @@ pub(crate) struct Arguments {
     /// The number of seeds. A single seed also writes its history to a file
     #[arg(long, default_value_t = 100)]
     seeds: u64,
+    /// Run only this suite [default: all three]
+    #[arg(long, value_parser = ["records", "money", "storage"], conflicts_with = "bugs")]
+    suite: Option<String>,
     /// The first seed
     #[arg(long, default_value_t = 0)]
     from: u64,
@@ -25,23 +28,23 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let jobs = arguments.jobs.unwrap_or(cores).max(1);
     match arguments.bugs {
-        true => sh::run(
+        true => sh::run_tests(
             test("_found")
                 .arg("--include-ignored")
                 .args(["--test-threads", &jobs.to_string()]),
         ),
         false => {
-            let mut cargo = test("clustersim::tests::clusters");
+            let suite = arguments.suite.as_deref().unwrap_or_default();
+            let mut cargo = test(&format!("clustersim::tests::suite_{suite}"));
             cargo
                 .env("ODEON_SIM_SEEDS", arguments.seeds.to_string())
                 .env("ODEON_SIM_FROM", arguments.from.to_string())
                 .env("ODEON_SIM_JOBS", jobs.to_string())
-                // One seed is run to be looked at.
                 .env(
                     "ODEON_SIM_HISTORY",
                     u8::from(arguments.seeds == 1).to_string(),
                 );
-            sh::run(&mut cargo)
+            sh::run_tests(&mut cargo)
         }
     }
 }
