@@ -1,8 +1,8 @@
-//! This build opens the data that the released commit wrote.
+//! This build opens the data that the released commits wrote.
 //!
-//! `upgrade/df8bc90/data.tar.gz` holds the log directories of three nodes. `contents.txt` is what the released
+//! `upgrade/COMMIT/data.tar.gz` holds the log directories of three nodes. `contents.txt` is what the released
 //! binary served from them. `cargo xtask upgrade --write-fixture` writes both. They stand for clusters in
-//! production: if a change fails this test, fix the change and keep the fixture.
+//! production: if a change fails these tests, fix the change and keep the fixture.
 
 // Processes are real, and so are their files.
 #![allow(clippy::disallowed_methods)]
@@ -19,9 +19,9 @@ use crate::crash::rolling::until_whole;
 
 mod contents;
 mod sample;
+mod services;
 
 pub use contents::{describe, read_partition};
-pub use sample::populate;
 
 const SETTINGS: [(&str, &str); 8] = [
     ("min.insync.replicas", "2"),
@@ -36,13 +36,70 @@ const SETTINGS: [(&str, &str); 8] = [
     ("metadata.log.max.record.bytes.between.snapshots", "1000"),
 ];
 
-fn fixture(file: &str) -> PathBuf {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/suites/upgrade/df8bc90");
-    Path::new(directory).join(file)
+/// A released commit.
+#[derive(Debug, Clone, Copy)]
+pub struct Release {
+    commit: &'static str,
+    /// Whether it has users, ACLs and Connect.
+    has_services: bool,
 }
 
-fn prepare() -> ClusterProcess {
-    ClusterProcess::prepare(Surroundings::SHARED, 3, &SETTINGS).unwrap()
+impl Release {
+    const FIRST: Self = Self {
+        commit: "df8bc90",
+        has_services: false,
+    };
+    const SECOND: Self = Self {
+        commit: "2be55e4",
+        has_services: true,
+    };
+
+    /// The release of [`released_binary`]. Both print the same version, so their commands tell them apart.
+    pub fn of_binary() -> Self {
+        let help = Command::new(released_binary())
+            .args(["acl", "--help"])
+            .output();
+        match help.unwrap().status.success() {
+            true => Self::SECOND,
+            false => Self::FIRST,
+        }
+    }
+
+    fn fixture(self, file: &str) -> PathBuf {
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/suites/upgrade");
+        Path::new(directory).join(self.commit).join(file)
+    }
+
+    fn prepare(self) -> ClusterProcess {
+        let mut settings = SETTINGS.to_vec();
+        if self.has_services {
+            settings.extend(services::SETTINGS);
+        }
+        let cluster = ClusterProcess::prepare(Surroundings::SHARED, 3, &settings).unwrap();
+        services::create_input(&cluster);
+        cluster
+    }
+
+    /// Writes the sample, and returns its description.
+    pub async fn populate(self, cluster: &ClusterProcess) -> Vec<String> {
+        let client = connect(cluster).await;
+        sample::populate(&client).await;
+        if self.has_services {
+            services::populate(cluster, &client).await;
+        }
+        describe(&client).await
+    }
+
+    /// Checks what the description leaves out, and that the upgraded cluster reports no damage.
+    pub async fn check_upgraded(self, cluster: &ClusterProcess) {
+        if self.has_services {
+            services::check(cluster, &connect(cluster).await).await;
+        }
+        cluster.until_healthy();
+        for node in cluster.nodes() {
+            assert!(!node.log().contains("panicked"), "{}", node.log());
+        }
+    }
 }
 
 /// The released binary, which `cargo xtask upgrade` provides.
@@ -53,7 +110,7 @@ pub fn released_binary() -> PathBuf {
 
 /// Starts three nodes of the released binary.
 pub fn start_released_cluster() -> ClusterProcess {
-    let mut cluster = prepare();
+    let mut cluster = Release::of_binary().prepare();
     for id in 1..=3 {
         cluster.node(id).set_binary(&released_binary());
     }
@@ -73,29 +130,44 @@ fn run(command: &mut Command) {
 }
 
 #[test]
-fn a_cluster_opens_the_data_of_the_released_commit() {
-    let mut cluster = prepare();
+fn a_cluster_opens_the_data_of_df8bc90() {
+    open_fixture(Release::FIRST);
+}
+
+#[test]
+fn a_cluster_opens_the_data_and_the_journals_of_2be55e4() {
+    let cluster = open_fixture(Release::SECOND);
+    for node in &cluster.nodes()[1..] {
+        let log = node.log();
+        assert!(
+            log.contains("journaled=") && !log.contains("journaled=0"),
+            "{log}"
+        );
+    }
+}
+
+fn open_fixture(release: Release) -> ClusterProcess {
+    let mut cluster = release.prepare();
     for node in cluster.nodes() {
         fs::create_dir_all(node.data()).unwrap();
         let mut tar = Command::new("tar");
-        tar.arg("-xzf").arg(fixture("data.tar.gz"));
+        tar.arg("-xzf").arg(release.fixture("data.tar.gz"));
         tar.arg("-C").arg(node.data()).arg("--strip-components=1");
         run(tar.arg(format!("node-{}", node.id())));
     }
     cluster.start_all();
     Runtime::new().unwrap().block_on(async {
         let client = connect(&cluster).await;
-        let expected = fs::read_to_string(fixture("contents.txt")).unwrap();
+        let expected = fs::read_to_string(release.fixture("contents.txt")).unwrap();
         let found = describe(&client).await;
         for (found, expected) in found.iter().zip(expected.lines()) {
             assert_eq!(found, expected);
         }
         assert_eq!(found.len(), expected.lines().count());
         continue_writing(&client).await;
+        release.check_upgraded(&cluster).await;
     });
-    for node in cluster.nodes() {
-        assert!(!node.log().contains("panicked"), "{}", node.log());
-    }
+    cluster
 }
 
 /// Checks that the logs continue at their old ends, and that the transaction left open is aborted.
@@ -131,18 +203,15 @@ async fn continue_writing(client: &Client) {
 fn write_fixture() {
     let mut cluster = start_released_cluster();
     let runtime = Runtime::new().unwrap();
-    let contents = runtime.block_on(async {
-        let client = connect(&cluster).await;
-        populate(&client).await;
-        describe(&client).await
-    });
+    let release = Release::of_binary();
+    let contents = runtime.block_on(release.populate(&cluster));
     // One directory is shut down cleanly; the other two need recovery.
     assert!(cluster.node(1).stop("TERM").0.success());
     cluster.node(2).kill();
     cluster.node(3).kill();
 
-    fs::create_dir_all(fixture("")).unwrap();
-    fs::write(fixture("contents.txt"), contents.join("\n") + "\n").unwrap();
+    fs::create_dir_all(release.fixture("")).unwrap();
+    fs::write(release.fixture("contents.txt"), contents.join("\n") + "\n").unwrap();
     let staging = tempfile::tempdir().unwrap();
     let mut tar = Command::new("tar");
     tar.args([
@@ -153,7 +222,8 @@ fn write_fixture() {
         "--sparse",
         "-czf",
     ]);
-    tar.arg(fixture("data.tar.gz")).current_dir(staging.path());
+    tar.arg(release.fixture("data.tar.gz"))
+        .current_dir(staging.path());
     for node in cluster.nodes() {
         let name = format!("node-{}", node.id());
         fs::rename(node.data(), staging.path().join(&name)).unwrap();

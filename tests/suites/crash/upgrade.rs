@@ -1,4 +1,4 @@
-//! A rolling upgrade from the released commit to this build, under load from librdkafka.
+//! A rolling upgrade from a released commit to this build, under load from librdkafka.
 
 use odeon_tests::process::{NodeProcess, binary};
 use tokio::runtime::Runtime;
@@ -6,7 +6,7 @@ use tokio::runtime::Runtime;
 use super::kills::acked_beyond;
 use super::load::{Load, Shape};
 use super::rolling::until_whole;
-use crate::upgrade::{connect, describe, populate, released_binary, start_released_cluster};
+use crate::upgrade::{Release, connect, describe, released_binary, start_released_cluster};
 
 /// The number of records that must be acknowledged with each mix of versions.
 const RECORDS_PER_STEP: u64 = 2_000;
@@ -16,11 +16,8 @@ const RECORDS_PER_STEP: u64 = 2_000;
 fn a_rolling_upgrade_loses_no_record_and_keeps_all_state() {
     let mut cluster = start_released_cluster();
     let runtime = Runtime::new().unwrap();
-    let expected = runtime.block_on(async {
-        let client = connect(&cluster).await;
-        populate(&client).await;
-        describe(&client).await
-    });
+    let release = Release::of_binary();
+    let expected = runtime.block_on(release.populate(&cluster));
     let shape = Shape {
         partitions: 6,
         replicas: 3,
@@ -44,9 +41,7 @@ fn a_rolling_upgrade_loses_no_record_and_keeps_all_state() {
         acked_beyond(&mut load, acknowledged + RECORDS_PER_STEP, || ());
     }
     eprintln!("upgraded three nodes: {}", load.finish());
-    for node in cluster.nodes() {
-        assert!(!node.log().contains("panicked"), "{}", node.log());
-    }
+    runtime.block_on(release.check_upgraded(&cluster));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The released commit, which later builds stay compatible with: its source, its binary and its examples.
+//! The released commits, which later builds stay compatible with: their sources, binaries and examples.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,6 +13,9 @@ use crate::sh::{self, Result};
 /// The commit of release 0.1.0.
 pub(crate) const COMMIT: &str = "df8bc90";
 
+/// Every released commit.
+const COMMITS: [&str; 2] = [COMMIT, "2be55e4"];
+
 /// The crates that the released examples import.
 const IMPORTS: [&str; 7] = [
     "actix",
@@ -25,14 +28,16 @@ const IMPORTS: [&str; 7] = [
 ];
 
 /// Extracts the released source below the target directory.
-fn source() -> Result<PathBuf> {
-    let source = fresh(&std::path::absolute(sh::target().join("released/source"))?)?;
+fn source(commit: &str) -> Result<PathBuf> {
+    let source = fresh(&std::path::absolute(
+        sh::target().join(format!("released/{commit}/source")),
+    )?)?;
     let archive = source.with_extension("tar");
     let mut git = Command::new("git");
-    git.args(["archive", COMMIT, "--output"]).arg(&archive);
+    git.args(["archive", commit, "--output"]).arg(&archive);
     sh::run(git.current_dir(sh::root())).map_err(|error| {
         format!(
-            "cannot read commit {COMMIT}; a shallow clone needs `git fetch --unshallow`: {error}"
+            "cannot read commit {commit}; a shallow clone needs `git fetch --unshallow`: {error}"
         )
     })?;
     sh::run(
@@ -44,14 +49,18 @@ fn source() -> Result<PathBuf> {
     Ok(source)
 }
 
-/// Returns the binary that `ODEON_RELEASED_BINARY` names, or builds the released one.
-pub(crate) fn binary() -> Result<PathBuf> {
-    if let Some(given) = std::env::var_os("ODEON_RELEASED_BINARY") {
-        return Ok(std::path::absolute(given)?);
+/// Returns the binary that `ODEON_RELEASED_BINARY` names, or builds those of all released commits.
+pub(crate) fn binaries() -> Result<Vec<PathBuf>> {
+    match std::env::var_os("ODEON_RELEASED_BINARY") {
+        Some(given) => Ok(vec![std::path::absolute(given)?]),
+        None => COMMITS.into_iter().map(build).collect(),
     }
-    let source = source()?;
+}
+
+fn build(commit: &str) -> Result<PathBuf> {
+    let source = source(commit)?;
     let target = source.with_file_name("target");
-    eprintln!("building commit {COMMIT}");
+    eprintln!("building commit {commit}");
     let mut cargo = Command::new("cargo");
     cargo.args([
         "build",
@@ -70,7 +79,7 @@ pub(crate) fn binary() -> Result<PathBuf> {
 /// `cargo test --workspace` builds. It calls rustc directly, so nothing else is compiled or linked.
 pub(crate) fn check_examples() -> Result<()> {
     let libraries = libraries()?;
-    let source = source()?;
+    let source = source(COMMIT)?;
     let mut count = 0;
     for example in fs::read_dir(source.join("examples"))? {
         let mut rustc = Command::new("rustc");

@@ -4,9 +4,7 @@ use crate::sh::{self, Result};
 use crate::{crash, released};
 
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Set ODEON_RELEASED_BINARY to use an existing build of the released commit."
-)]
+#[command(after_help = "Set ODEON_RELEASED_BINARY to test only that build of a released commit.")]
 pub(crate) struct Arguments {
     /// Rewrite the data fixture in tests/suites/upgrade with the released binary instead
     #[arg(long)]
@@ -18,6 +16,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         true => "upgrade::write_fixture",
         false => "crash::upgrade",
     });
-    cargo.env("ODEON_RELEASED_BINARY", released::binary()?);
-    sh::run(cargo.arg("--ignored"))
+    cargo.arg("--ignored");
+    for binary in released::binaries()? {
+        sh::run_tests(cargo.env("ODEON_RELEASED_BINARY", binary))?;
+    }
+    Ok(())
 }
