@@ -17,6 +17,7 @@ mod failover_metadata;
 mod idle_sessions;
 mod killed;
 mod members;
+mod metadata_files;
 mod metrics;
 mod moves;
 

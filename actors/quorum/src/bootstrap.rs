@@ -17,8 +17,7 @@
 //! none of the others has an entry, so nothing was ever committed with them.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +36,7 @@ mod presence;
 #[cfg(test)]
 mod tests;
 
+pub use crate::store::verify;
 use decision::{Verdict, decide};
 pub use presence::{Presence, owner};
 
@@ -81,14 +81,6 @@ pub struct Founding {
     pub voters: Vec<Voter>,
 }
 
-/// Whether the log in `dir` has entries: then it says who votes. Blocks.
-///
-/// # Errors
-/// The log cannot be read.
-pub fn has_log(disk: &SharedDisk, dir: &Path) -> io::Result<bool> {
-    Ok(store::held_by(disk, dir)?.is_some())
-}
-
 /// Finds out which cluster a node belongs to: from its log, or by asking the configured voters for
 /// as long as it takes. A sole voter founds its own at once.
 ///
@@ -121,6 +113,7 @@ impl Applicant {
             founded: false,
             voters: self.voters.iter().map(|(id, _)| *id).collect(),
             endpoints: Vec::new(),
+            is_learner: false,
         };
         self.peers.serve(answer_with(own.clone()));
         loop {

@@ -17,6 +17,7 @@
 //! - An entry is applied only if it was appended in the term it was decided in.
 //! - A broken log is refused, never cut where it had been durable; a failed write ends the
 //!   replica ([`Quorum::failed`]), and is never tried again.
+//! - A restarted replica compares its log and term with the other voters before it votes.
 //! - Nothing is purged that a durable snapshot does not cover.
 //!
 //! Terms are what Kafka calls leader epochs; each start of a leader begins a new one.
@@ -30,6 +31,7 @@ mod network;
 mod propose;
 mod quorum;
 mod role;
+mod rollback;
 mod runtime;
 mod snapshot;
 mod space;

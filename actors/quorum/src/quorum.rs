@@ -1,4 +1,4 @@
-//! The handle that others hold, and how a replica starts and stops.
+//! The public handle of a replica. It starts the Raft engine and the replica's tasks, and stops them together.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,16 +16,17 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::Raft;
-use crate::config::{Limits, QuorumConfig, StartError, Timers, Voter, check};
+use crate::config::{Limits, QuorumConfig, StartError, Timers, check};
 use crate::heard::Heard;
 use crate::machine::Machine;
 use crate::members::{Attendant, Members};
 use crate::network::{Network, Peers, Server};
 use crate::propose::{self, Inbox, ProposeError, Proposed, Proposer};
 use crate::role::{CaughtUp, Observer, QuorumRole, QuorumStatus};
+use crate::rollback::{RollbackGuard, Surveyor};
 use crate::snapshot::SnapshotStore;
 use crate::store::LogStore;
-use crate::types::{Endpoint, ReplicaId};
+use crate::types::ReplicaId;
 
 mod boot;
 mod members;
@@ -58,13 +59,14 @@ pub struct Quorum {
     shared: Arc<Shared>,
 }
 
-/// What a replica is made of.
+/// The components of a replica.
 pub(crate) struct Parts {
     pub(crate) raft: Raft,
     pub(crate) own: ReplicaId,
     cluster_id: Arc<str>,
     pub(crate) clock: SharedClock,
     pub(crate) heard: Arc<Heard>,
+    pub(crate) guard: Arc<RollbackGuard>,
     peers: Arc<dyn Peers>,
     contacts: Vec<i32>,
     endpoint: String,
@@ -94,12 +96,11 @@ impl fmt::Debug for Quorum {
 }
 
 impl Quorum {
-    /// Opens the log and starts the replica. The first boot founds the cluster with the voters of
-    /// the configuration; later the log says who votes. A single voter stands for election at
-    /// once.
+    /// Opens the log and starts the replica. The first start bootstraps the cluster with the configured voters; after
+    /// that, the log defines the voters. A sole voter starts an election immediately.
     ///
-    /// The state machine is restored from the newest snapshot before this returns; the entries
-    /// behind it follow once a leader commits (see [`QuorumRole::ready`]).
+    /// The state machine is restored from the newest snapshot before this returns. Later entries are applied once a
+    /// leader commits (see [`QuorumRole::ready`]).
     ///
     /// Call it on the runtime that shall run the engine. Not cancel safe.
     ///
@@ -132,40 +133,53 @@ impl Quorum {
             own,
             peers: Arc::clone(&config.peers),
         };
-        let raft = Raft::build(own, Arc::new(engine), network, store.clone(), machine)
-            .await
-            .map_err(|fatal| StartError::Engine(fatal.to_string()))?;
+        let raft = Raft::build(
+            own,
+            Arc::new(engine),
+            network.clone(),
+            store.clone(),
+            machine,
+        )
+        .await
+        .map_err(|fatal| StartError::Engine(fatal.to_string()))?;
         let max_snapshot_bytes = config.limits.max_snapshot_bytes;
-        // With a vote by its configuration, and no entry: what it voted on is lost.
-        let anew = store.is_empty() && config.contacts.contains(&own.node_id);
+        // A configured voter without entries has lost its log, and must request its vote again.
+        let lost_log = store.is_empty() && config.contacts.contains(&own.node_id);
         let parts = Parts {
             raft: raft.clone(),
             own,
             cluster_id: cluster_id.clone(),
             clock: config.clock,
             heard: Arc::default(),
+            guard: Arc::new(RollbackGuard::new(raft.clone(), store.clone())),
             peers: config.peers.clone(),
             contacts: config.contacts,
             endpoint: config.endpoint,
-            joins: config.auto_join || anew,
+            joins: config.auto_join || lost_log,
             store,
             snapshots,
             blocking: config.blocking,
         };
-        let quorum = Self::spawn(parts, &config.timers, &config.limits, wanted);
+        let quorum = Self::spawn(parts, network, &config.timers, &config.limits, wanted);
         let members = quorum.shared.members.clone();
         let parts = &quorum.shared.parts;
         let server = Server::new(parts, cluster_id, max_snapshot_bytes, members);
         config.peers.serve(server.handler());
         raft.run();
-        if let Err(error) = quorum.found(&config.voters).await {
+        if let Err(error) = quorum.bootstrap(&config.voters).await {
             quorum.shutdown().await;
             return Err(error);
         }
         Ok(quorum)
     }
 
-    fn spawn(parts: Parts, timers: &Timers, limits: &Limits, wanted: Arc<Notify>) -> Self {
+    fn spawn(
+        parts: Parts,
+        network: Network,
+        timers: &Timers,
+        limits: &Limits,
+        wanted: Arc<Notify>,
+    ) -> Self {
         let Parts {
             raft, own, clock, ..
         } = &parts;
@@ -206,15 +220,24 @@ impl Quorum {
             joins: parts.joins,
             is_known: false,
             history_checked: false,
+            stored_term: parts.store.last().map_or(0, |last| last.leader_id.term),
             failed: failed_sender,
             told: BTreeMap::new(),
             heard: BTreeMap::new(),
+        };
+        let surveyor = Surveyor {
+            guard: parts.guard.clone(),
+            network,
+            heard: parts.heard.clone(),
+            clock: clock.clone(),
+            timers: *timers,
         };
         let snapshotter = take_snapshots(raft.clone(), wanted, stopping.subscribe());
         let tasks = vec![
             spawn(observer.run()),
             spawn(pump.run(stopping.subscribe())),
             spawn(snapshotter),
+            spawn(surveyor.run(stopping.subscribe())),
             spawn(attendant.run(stopping.subscribe())),
         ];
         let shared = Shared {
@@ -229,45 +252,6 @@ impl Quorum {
         Self {
             shared: Arc::new(shared),
         }
-    }
-
-    /// Founds the cluster on the first boot, and has a single voter elected.
-    async fn found(&self, voters: &[Voter]) -> Result<(), StartError> {
-        let engine = |error: &dyn fmt::Display| StartError::Engine(error.to_string());
-        let raft = &self.shared.parts.raft;
-        let own = self.shared.parts.own;
-        if !raft
-            .is_initialized()
-            .await
-            .map_err(|fatal| engine(&fatal))?
-        {
-            let members: BTreeMap<ReplicaId, Endpoint> = voters
-                .iter()
-                .map(|voter| (voter.replica(), Endpoint(voter.endpoint.clone())))
-                .collect();
-            if !members.contains_key(&own) {
-                // It follows as soon as a leader takes it in.
-                return Ok(());
-            }
-            match raft.initialize(members).await {
-                // Refused: another voter has founded it meanwhile, and reached this one.
-                Ok(()) | Err(RaftError::APIError(_)) => {}
-                Err(RaftError::Fatal(fatal)) => return Err(engine(&fatal)),
-            }
-        }
-        let alone = {
-            let state = raft.with_raft_state(move |state| {
-                state.membership_state.effective().voter_ids().eq([own])
-            });
-            state.await.map_err(|fatal| engine(&fatal))?
-        };
-        if alone {
-            raft.trigger()
-                .elect(false)
-                .await
-                .map_err(|fatal| engine(&fatal))?;
-        }
-        Ok(())
     }
 
     /// Proposes an entry that was decided in `expected_term`; returns its index once it is
@@ -289,8 +273,8 @@ impl Quorum {
     /// Proposes entries that follow each other; returns their indexes once all are applied.
     ///
     /// # Errors
-    /// The first failure. Entries before it may have been applied, none behind it was, unless it
-    /// is [`ProposeError::Unknown`].
+    /// The first failure. Earlier entries may have been applied. Later ones were not, unless the error is
+    /// [`ProposeError::Unknown`].
     pub async fn propose_many(
         &self,
         expected_term: u64,
@@ -312,15 +296,15 @@ impl Quorum {
         Ok(indexes)
     }
 
-    /// For an actor that decides in `term` and never waits: entries are handed in with a callback,
-    /// keep their order, and fail together.
+    /// Returns a non-blocking proposer for `term`. Its entries report through callbacks, keep their order, and fail
+    /// together.
     pub fn proposer(&self, term: u64) -> Proposer {
         Proposer::new(term, self.shared.inbox.clone())
     }
 
     /// Waits until everything that was appended before is applied on this node, and returns the
     /// index reached. To be called before deciding anything in a term in which a proposal's
-    /// outcome is unknown: the entry may still be on its way.
+    /// outcome is unknown: the entry may still be in flight.
     ///
     /// # Errors
     /// As [`Quorum::propose`].
@@ -353,8 +337,8 @@ impl Quorum {
         }
     }
 
-    /// Who leads, as it changes. A node that leads acts only when the role is
-    /// [`ready`](QuorumRole::ready), and in its term.
+    /// Watches the leadership. A leader may act only while its role is [`ready`](QuorumRole::ready), and only in that
+    /// term.
     pub fn role(&self) -> watch::Receiver<QuorumRole> {
         self.shared.role.clone()
     }
@@ -365,8 +349,8 @@ impl Quorum {
         self.shared.parts.heard.last()
     }
 
-    /// Why the replica ended without having been asked to; `None` as long as it runs. The node
-    /// has to stop then: its log or its state machine cannot be trusted.
+    /// Watches why the replica failed; `None` while it runs. After a failure the node must stop, because its log or
+    /// its state machine cannot be trusted.
     pub fn failed(&self) -> watch::Receiver<Option<String>> {
         self.shared.failed.clone()
     }
@@ -376,12 +360,12 @@ impl Quorum {
         self.shared.parts.store.space().is_waiting()
     }
 
-    /// How far every replica is, as this node knows it: all of it if this node leads.
+    /// Returns the progress of the replicas. Only the leader knows that of other nodes.
     pub fn status(&self) -> QuorumStatus {
         self.shared.members.status()
     }
 
-    /// Takes a snapshot now, whatever the limits say. Returns at once.
+    /// Starts a snapshot regardless of the limits, without waiting for it.
     ///
     /// # Errors
     /// When the replica has ended.
@@ -395,8 +379,7 @@ impl Quorum {
             .map_err(|_| ReadError::Stopped)
     }
 
-    /// Ends the replica: a leader hands over first, proposals that wait fail, everything written is
-    /// synced. Not cancel safe.
+    /// Stops the replica: a leader resigns, pending proposals fail, and all writes are synced. Not cancel safe.
     pub async fn shutdown(&self) {
         let shared = &self.shared;
         shared.parts.store.space().stop_waiting();

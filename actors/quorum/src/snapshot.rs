@@ -7,7 +7,7 @@
 //!           | crc32 of meta and data u32 LE | meta (MessagePack map) | data
 //! ```
 //!
-//! A snapshot is written beside, synced, renamed, the directory synced; then older ones go.
+//! A snapshot is written to a temporary file, synced and renamed. Older ones are removed after the directory's sync.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -44,9 +44,49 @@ fn damaged(path: &Path, what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
+/// Fails unless a snapshot covers the purged entries. The state would otherwise silently lack them.
+pub(crate) fn check_covers(
+    dir: &Path,
+    covered: Option<LogId>,
+    purged: Option<LogId>,
+) -> io::Result<()> {
+    let Some(purged) = purged.filter(|purged| Some(*purged) > covered) else {
+        return Ok(());
+    };
+    let text = format!(
+        "{}: the log was purged up to entry {}, but the snapshot of those entries is missing or corrupt",
+        dir.display(),
+        purged.index
+    );
+    Err(io::Error::new(io::ErrorKind::InvalidData, text))
+}
+
+/// Finds the snapshot that [`SnapshotStore::open`] would use, and checks that it covers `purged`. Changes no file.
+pub(crate) fn verify(
+    disk: &SharedDisk,
+    dir: &Path,
+    purged: Option<LogId>,
+) -> io::Result<Option<SnapshotMeta>> {
+    let mut files = disk.read_dir(dir)?;
+    files.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    let mut newest = None;
+    for file in files.iter().filter(|file| file.name.ends_with(SUFFIX)) {
+        match read(disk, &dir.join(&file.name)) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {}
+            snapshot => newest = Some(snapshot?.0),
+        }
+    }
+    check_covers(
+        dir,
+        newest.as_ref().and_then(|meta| meta.last_log_id),
+        purged,
+    )?;
+    Ok(newest)
+}
+
 impl SnapshotStore {
-    /// Finds the newest whole snapshot in `dir` and removes leftovers. A damaged one is left
-    /// where it is and an older one taken, if there is one.
+    /// Finds the newest intact snapshot in `dir`, and removes older and temporary files. A corrupt one is skipped and
+    /// kept.
     pub(crate) fn open(disk: SharedDisk, dir: &Path) -> io::Result<Self> {
         disk.create_dir_all(dir)?;
         let mut names: Vec<String> = disk
@@ -83,8 +123,7 @@ impl SnapshotStore {
         })
     }
 
-    /// Waits for a snapshot that is being written; there is none after it. The folder may have a new owner
-    /// then, who would miss a file that one removes.
+    /// Waits for a write in progress and rejects later ones, because another replica may open the directory next.
     pub(crate) fn close(&self) {
         let _nobody_writes = self.current();
         self.is_closed.store(true, Ordering::Relaxed);

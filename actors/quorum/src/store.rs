@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DIR/raft-state               whose log this is, the vote, how far it was purged (hard_state.rs)
+//! DIR/raft-end                 the last entry that was synced (end_mark.rs)
 //! DIR/.reserve-N               space for writes on a full disk (space.rs)
 //! DIR/%020d.raft               segments, named by the index of their first entry
 //! DIR/%020d-%010d.snapshot     snapshots, named by the last entry they cover and its term
@@ -18,9 +19,9 @@
 //! Appends queue to one writer thread, which writes all it finds in one go and syncs once.
 //! Segments are rolled by size and dropped whole once purged.
 //!
-//! **Recovery.** Only the tail of the last segment can be torn. A broken frame there is cut,
-//! unless a whole frame behind it says (`s`) that the broken one had been durable: then the disk
-//! lost acknowledged data, and the log refuses to open.
+//! **Recovery.** Only the tail of the last segment can be torn. An invalid frame there is truncated, unless a later
+//! frame (`s`) shows that it had been durable: then the log does not open. A node first calls [`verify()`], which
+//! also compares the log with `raft-end`, the vote and the snapshot.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -38,10 +39,12 @@ use tokio::sync::oneshot;
 use crate::space::Space;
 use crate::types::{Entry, LogId, ReplicaId, Types, Vote};
 
+mod end_mark;
 mod frame;
 mod hard_state;
 mod index;
 mod recovery;
+mod verify;
 mod writer;
 
 #[cfg(test)]
@@ -53,6 +56,7 @@ mod tests;
 
 use hard_state::HardState;
 use index::{Index, Located};
+pub use verify::verify;
 use writer::{Change, Desk, Writer, lock};
 
 /// How a log is laid out and run.
@@ -115,6 +119,16 @@ pub(crate) fn owner(disk: &SharedDisk, dir: &Path) -> io::Result<Option<(String,
     Ok(HardState::read(disk, dir)?.map(|state| (state.cluster_id, state.replica)))
 }
 
+/// Reads the Raft state. A log without it is an error, because the replica could vote twice in a term.
+fn read_state(disk: &SharedDisk, dir: &Path) -> io::Result<Option<HardState>> {
+    match HardState::read(disk, dir)? {
+        None if recovery::holds_anything(disk, dir)? => {
+            Err(recovery::corrupt(dir, "raft-state is missing"))
+        }
+        state => Ok(state),
+    }
+}
+
 impl LogStore {
     /// Opens the log in `dir`, making it when there is none. Blocks.
     pub(crate) fn open(
@@ -125,20 +139,8 @@ impl LogStore {
         options: StoreOptions,
     ) -> Result<Self, OpenError> {
         make_dir(&disk, dir)?;
-        let state = match HardState::read(&disk, dir)? {
+        let state = match read_state(&disk, dir)? {
             Some(state) => checked(state, dir, cluster_id, replica)?,
-            None if recovery::holds_anything(&disk, dir)? => {
-                // Starting with no vote would allow a second one in a term.
-                let path = HardState::path(dir);
-                let text = format!(
-                    "{} is missing, although a metadata log exists",
-                    path.display()
-                );
-                return Err(OpenError::Io(io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    text,
-                )));
-            }
             None => {
                 let cluster_id = cluster_id.to_owned();
                 let state = HardState {
@@ -196,10 +198,14 @@ impl LogStore {
         lock(&self.index).purged
     }
 
-    /// Whether there is no entry, and never was.
+    /// The last entry, even if it was purged.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        lock(&self.index).last()
+    }
+
+    /// Whether the log has never had an entry.
     pub(crate) fn is_empty(&self) -> bool {
-        let index = lock(&self.index);
-        index.last().is_none() && index.purged.is_none()
+        self.last().is_none()
     }
 
     /// Whether nothing was ever written here.
@@ -217,7 +223,7 @@ impl LogStore {
     async fn change(&self, change: Change) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         let done = move |outcome| {
-            // Nobody waits any more: the engine has ended.
+            // The receiver is gone if the engine has stopped.
             let _ = sender.send(outcome);
         };
         self.desk.send(change, Box::new(done));
@@ -240,7 +246,7 @@ impl LogStore {
     }
 }
 
-/// Makes a directory whose name, and those of all that had to be made for it, are durable.
+/// Durably creates a directory and its missing parents.
 fn make_dir(disk: &SharedDisk, dir: &Path) -> io::Result<()> {
     let missing = dir
         .ancestors()

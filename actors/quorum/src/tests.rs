@@ -1,7 +1,10 @@
 //! Whole replicas, alone and together.
 
+mod elections;
 mod members;
 mod power;
+mod rollback;
+mod simulated;
 mod single;
 mod three;
 

@@ -5,12 +5,14 @@
 //!
 //! ```text
 //! survey.rs   reads what each directory holds
+//! identity.rs decides which `meta.properties` files are damaged and can be rebuilt; pure
 //! check.rs    decides whether the node is new, a member, has lost its metadata log, or must not start; pure
 //! roster.rs   the file that lists a node's directories, by which an unmounted disk differs from a new one
 //! ```
 
 use std::path::{Path, PathBuf};
 
+use odeon_kernel::disk::DirLock;
 use odeon_kernel::{Rng, SharedDisk};
 use odeon_log::{LogError, MetaProperties};
 use odeon_model::Uuid;
@@ -20,6 +22,7 @@ use odeon_quorum::StartError;
 use super::NodeError;
 
 mod check;
+mod identity;
 mod roster;
 mod survey;
 #[cfg(test)]
@@ -39,6 +42,8 @@ pub(super) struct Stored {
     /// The cluster that the directories or the configuration name, if any.
     pub(super) cluster_id: Option<String>,
     pub(super) state: State,
+    /// The directories whose `meta.properties` must be rebuilt, and its contents.
+    pub(super) corrections: Vec<(PathBuf, MetaProperties)>,
 }
 
 /// Whether a node has been part of a cluster.
@@ -48,16 +53,22 @@ pub(super) enum State {
     New,
     /// Its metadata log has entries.
     Member,
-    /// It has been a member, but its metadata log is gone. The text says what was found.
+    /// It has been a member, but its metadata log is missing or corrupt. The text says what was found.
     LostMetadata(String),
 }
 
 /// Inspects the directories without changing them. Blocks.
 pub(super) fn inspect(config: &BrokerConfig, disk: &SharedDisk) -> Result<Stored, NodeError> {
     let configured = configured_cluster_id(config)?;
-    let found = survey::all(config, disk)?;
-    let stored = check::check(config.node_id, configured, &found);
-    stored.map_err(NodeError::ExistingCluster)
+    let mut found = survey::all(config, disk)?;
+    let corrections = identity::correct(config.node_id, &mut found);
+    let (cluster_id, state) =
+        check::check(config.node_id, configured, &found).map_err(NodeError::ExistingCluster)?;
+    Ok(Stored {
+        cluster_id,
+        state,
+        corrections,
+    })
 }
 
 fn configured_cluster_id(config: &BrokerConfig) -> Result<Option<&str>, NodeError> {
@@ -77,31 +88,55 @@ pub(super) fn metadata_log(config: &BrokerConfig) -> PathBuf {
     Path::new(&config.metadata_log_dir).join(METADATA_LOG)
 }
 
-/// Gives the metadata directory a new id, before a node that lost its metadata log rejoins its cluster. A vote
-/// belongs to a directory id, and the old replica has forgotten what it voted for and acknowledged. Blocks.
-pub(super) fn renew_identity(
+/// Repairs what [`inspect`] found, once the node knows its cluster. Damaged files are renamed, never deleted. Blocks.
+pub(super) fn repair(
     config: &BrokerConfig,
+    stored: &Stored,
     disk: &SharedDisk,
     rng: &Rng,
 ) -> Result<(), NodeError> {
-    let dir = Path::new(&config.metadata_log_dir);
-    let Some(mut meta) = MetaProperties::read(disk, dir)? else {
+    for (dir, meta) in &stored.corrections {
+        let _lock = lock(disk, dir)?;
+        set_aside(disk, dir, "meta.properties", rng)?;
+        meta.write(disk, dir)?;
+        tracing::warn!(dir = %dir.display(), "rebuilt a missing or corrupt meta.properties");
+    }
+    let State::LostMetadata(found) = &stored.state else {
         return Ok(());
     };
-    let _lock = disk
-        .lock(&dir.join(".lock"))
+    tracing::warn!("{found}; this node rejoins its cluster as a new replica of the metadata log");
+    let dir = Path::new(&config.metadata_log_dir);
+    if !disk.exists(dir) {
+        return Ok(());
+    }
+    let _lock = lock(disk, dir)?;
+    // A vote belongs to a directory id, and the old replica has forgotten what it voted for and acknowledged. The id
+    // changes first, so that a crash cannot leave the old id without a sign of its log.
+    if let Some(mut meta) = MetaProperties::read(disk, dir)? {
+        meta.directory_id = Uuid::from_random(rng.bytes16());
+        meta.write(disk, dir)?;
+    }
+    Ok(set_aside(disk, dir, METADATA_LOG, rng)?)
+}
+
+fn lock(disk: &SharedDisk, dir: &Path) -> Result<Box<dyn DirLock>, NodeError> {
+    disk.lock(&dir.join(".lock"))
         .map_err(|error| match error.kind() {
             std::io::ErrorKind::WouldBlock => NodeError::Log(LogError::Locked {
                 dir: dir.to_owned(),
             }),
             _ => StartError::Log(error).into(),
-        })?;
-    // It has no entries, or the node would not be here, but it may name the old id.
-    let log = metadata_log(config);
-    if disk.exists(&log) {
-        let removed = disk.remove_dir_all(&log).and_then(|()| disk.sync_dir(dir));
-        removed.map_err(StartError::Log)?;
+        })
+}
+
+/// Durably renames `name` in `dir` to `NAME.ID.corrupt`, if it exists.
+fn set_aside(disk: &SharedDisk, dir: &Path, name: &str, rng: &Rng) -> Result<(), StartError> {
+    let path = dir.join(name);
+    if disk.exists(&path) {
+        let kept = dir.join(format!("{name}.{:016x}.corrupt", rng.next_u64()));
+        disk.rename(&path, &kept)?;
+        disk.sync_dir(dir)?;
+        tracing::warn!(path = %kept.display(), "kept unusable metadata; delete it once this node has recovered");
     }
-    meta.directory_id = Uuid::from_random(rng.bytes16());
-    Ok(meta.write(disk, dir)?)
+    Ok(())
 }

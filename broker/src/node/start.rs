@@ -32,13 +32,11 @@ pub(super) async fn find_cluster(
     rng: &Arc<Rng>,
 ) -> Result<Plan, NodeError> {
     let plan = search.run().await?;
-    if let State::LostMetadata(found) = &search.stored.state {
-        tracing::warn!(
-            "{found}; this node rejoins its cluster as a new replica of the metadata log"
-        );
+    if search.stored.state != State::New {
         let (config, disk, rng) = (search.config.clone(), disk.clone(), rng.clone());
-        let renew = move || directories::renew_identity(&config, &disk, &rng);
-        search.blocking.run(renew).await?;
+        let stored = search.stored.clone();
+        let repair = move || directories::repair(&config, &stored, &disk, &rng);
+        search.blocking.run(repair).await?;
     }
     search.startup.working("loading the partition logs");
     Ok(plan)

@@ -12,6 +12,7 @@ fn standing(node_id: i32) -> Standing {
         founded: false,
         voters: vec![1, 2, 3],
         endpoints: Vec::new(),
+        is_learner: false,
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a replica does about its own membership, and a leader about that of others, now and then.
+//! The periodic task that keeps a replica a member. On the leader, it also cleans up the membership.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,32 +12,34 @@ use crate::network::{Answer, Question};
 use crate::role::{Metrics, QuorumStatus};
 use crate::types::ReplicaId;
 
-/// While there is nothing to do.
+/// The interval while there is nothing to do.
 const IDLE: Duration = Duration::from_secs(1);
-/// Between two attempts to follow, or to vote.
+/// The backoff between requests to become a learner or a voter.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Keeps a replica a member. Owned by one task.
 pub(crate) struct Attendant {
     pub(crate) members: Members,
-    /// Where this node is reached.
+    /// This node's address.
     pub(crate) endpoint: String,
-    /// Whether it asks for a vote.
+    /// Whether the replica requests a vote.
     pub(crate) joins: bool,
-    /// Whether a leader has said in this life that it is a member.
+    /// Whether a leader has confirmed the membership since the start.
     pub(crate) is_known: bool,
     /// Whether the current leader is known to continue the history in this replica's log.
     pub(crate) history_checked: bool,
+    /// The term of the last entry when the replica started.
+    pub(crate) stored_term: u64,
     /// Fails the replica.
     pub(crate) failed: watch::Sender<Option<String>>,
-    /// Where each node is reached, as others were told.
+    /// The addresses that were passed to the mesh.
     pub(crate) told: BTreeMap<i32, String>,
-    /// When each learner was last heard of, by the clock.
+    /// When each learner last responded, in monotonic time.
     pub(crate) heard: BTreeMap<ReplicaId, Duration>,
 }
 
 impl Attendant {
-    /// Runs until a stop is asked for.
+    /// Runs until the replica stops.
     pub(crate) async fn run(mut self, mut stopping: watch::Receiver<bool>) {
         let clock = self.members.shared.clock.clone();
         loop {
@@ -53,7 +55,7 @@ impl Attendant {
         }
     }
 
-    /// Does what is to be done, and says when to look again.
+    /// Performs one check and returns the delay until the next.
     async fn step(&mut self) -> Duration {
         let metrics = self.members.metrics();
         self.tell(&metrics);
@@ -77,16 +79,23 @@ impl Attendant {
         if members.voter_ids().any(|voter| voter == own) {
             self.joins = false;
             if !self.is_known || has_moved || metrics.current_leader.is_none() {
-                // Its vote may have been taken away while it was down, and then nobody tells it anything.
+                // A voter that was removed while it was down receives no messages.
                 self.is_known = matches!(self.members.ask(follow).await, Answer::Done);
             }
-            return IDLE;
+            // The entries that it lacks may give this node's vote to another directory id.
+            let is_current = metrics.cluster_committed.is_some()
+                && metrics.last_applied >= metrics.cluster_committed;
+            return if self.is_known && !is_current {
+                RETRY
+            } else {
+                IDLE
+            };
         }
         if !self.history_checked && members.voter_ids().next().is_some() {
             let Answer::Status(leader) = self.members.ask(Question::Describe).await else {
                 return RETRY;
             };
-            if is_other_history(&metrics, &leader) {
+            if is_other_history(&metrics, self.stored_term, &leader) {
                 let text = format!(
                     "the controllers have lost their metadata log and bootstrapped a new cluster with the id of \
                      this node's cluster ({}). Restore their metadata directories. To give up the old cluster, \
@@ -98,7 +107,7 @@ impl Attendant {
             }
             self.history_checked = true;
         }
-        // An earlier self has this node's vote: its disk is lost, or was replaced.
+        // Another directory id has this node's vote if the disk was lost, replaced or restored.
         let is_earlier = |voter: ReplicaId| voter.node_id == own.node_id;
         let joins = self.joins || members.voter_ids().any(is_earlier);
         match self.members.ask(follow).await {
@@ -131,7 +140,7 @@ impl Attendant {
         }
     }
 
-    /// Ends a change that an earlier leader has left half done; drops learners that are gone.
+    /// Completes a membership change of an earlier leader, or removes unresponsive learners.
     async fn tidy(&mut self, metrics: &Metrics) {
         let members = metrics.membership_config.membership();
         let change = if members.get_joint_config().len() > 1 {
@@ -147,7 +156,7 @@ impl Attendant {
             );
             ChangeMembers::RemoveNodes(gone.into_iter().collect())
         };
-        // Nobody else's change is disturbed: it may be the one that is half done.
+        // A change in progress may be the reason for the joint membership.
         let Ok(_one_at_a_time) = self.members.shared.change.try_lock() else {
             return;
         };
@@ -180,13 +189,15 @@ impl Attendant {
 
 /// Whether the leader's log started again from nothing. If its voters had replaced all those that this replica
 /// knows, one by one, then both its term and its log would be ahead of this replica's.
-fn is_other_history(own: &Metrics, leader: &QuorumStatus) -> bool {
+fn is_other_history(own: &Metrics, stored_term: u64, leader: &QuorumStatus) -> bool {
     let is_shared = |known: ReplicaId| {
         let mut voters = leader.voters.iter();
         voters.any(|voter| voter.directory_id == known.directory_id)
     };
     let applied = own.last_applied.map_or(0, |id| id.index);
-    let is_ahead = leader.leader_epoch > own.current_term
+    // A replica that is catching up is already in the leader's term, so only the terms of its entries count.
+    let applied_term = own.last_applied.map_or(0, |id| id.leader_id.term);
+    let is_ahead = leader.leader_epoch > stored_term.max(applied_term)
         && u64::try_from(leader.high_watermark).is_ok_and(|end| end > applied);
     !is_ahead && !own.membership_config.voter_ids().any(is_shared)
 }

@@ -1,4 +1,4 @@
-//! The sending side.
+//! Sends Raft requests to other replicas. Each request names its cluster and its target replica, and has a deadline.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -14,8 +14,9 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
-use super::Peers;
 use super::wire::{Ballot, Chunk, Envelope, Message, Reply, Request, decode, encode};
+use super::{Peers, ask};
+use crate::rollback::Report;
 use crate::types::{Endpoint, ReplicaId, StoredSnapshotMeta, Types, Vote};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Bytes>;
@@ -23,15 +24,45 @@ type CallError = RPCError<Types>;
 
 /// Bytes of a snapshot sent in one message.
 pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
-/// Between two attempts to reach a node that cannot be reached.
+/// The backoff for an unreachable node.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Makes clients.
+/// Creates clients.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     pub(crate) cluster_id: Arc<str>,
     pub(crate) own: ReplicaId,
     pub(crate) peers: Arc<dyn Peers>,
+}
+
+impl Network {
+    /// Queries the replica that runs on `node` now, whatever its directory id. Returns `None` without a response.
+    pub(crate) async fn report_of(&self, node: i32, deadline: Duration) -> Option<Report> {
+        let standing = ask(&*self.peers, node, deadline).await?;
+        let target = ReplicaId {
+            node_id: node,
+            directory_id: standing.directory_id,
+        };
+        let client = Client {
+            network: self.clone(),
+            target,
+        };
+        // A pre-vote changes nothing, and every release responds to it with its vote and its last entry.
+        let ballot = Ballot {
+            vote: Vote::new(0, self.own).into(),
+            last: None,
+            transfer: false,
+        };
+        let response = client
+            .ballot(Request::PreVote(ballot), deadline)
+            .await
+            .ok()?;
+        Some(Report {
+            term: response.vote.leader_id.term,
+            last: response.last_log_id.filter(|_| !standing.is_learner),
+            voters: standing.endpoints.iter().map(|(id, _)| *id).collect(),
+        })
+    }
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -45,7 +76,7 @@ impl RaftNetworkFactory<Types> for Network {
     }
 }
 
-/// The way to one replica.
+/// A client of one replica.
 #[derive(Debug)]
 pub(crate) struct Client {
     network: Network,
@@ -112,7 +143,7 @@ impl Client {
         }
     }
 
-    /// Sends the chunks, resuming where the receiver says.
+    /// Sends the chunks, resuming at the offset that the receiver requests.
     async fn send_snapshot(
         &self,
         vote: Vote,

@@ -1,4 +1,5 @@
-//! The receiving side.
+//! Handles the requests of other replicas. A request reaches the engine only if it names this cluster and this
+//! replica, and if the [`RollbackGuard`] permits it.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -9,18 +10,21 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 
 use super::wire::{
-    Chunk, Inquiry, Message, Reply, Request, Standing, append_request, decode, encode,
+    Ballot, Chunk, Inquiry, Message, Reply, Request, Standing, append_request, decode, encode,
 };
 use super::{CallFuture, Handler};
 use crate::Raft;
 use crate::heard::Heard;
 use crate::members::Members;
 use crate::quorum::Parts;
+use crate::rollback::{RollbackGuard, enter_term};
 use crate::types::{ReplicaId, SnapshotMeta, StoredSnapshotMeta, StoredVote, Types};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Bytes>;
 
-/// Answers other replicas on behalf of one engine.
+const RESTARTED: &str = "this replica has restarted and has not caught up with the other voters";
+
+/// Responds to other replicas on behalf of one engine.
 pub(crate) struct Server {
     raft: Raft,
     cluster_id: Arc<str>,
@@ -28,6 +32,7 @@ pub(crate) struct Server {
     max_snapshot_bytes: u64,
     members: Members,
     heard: Arc<Heard>,
+    guard: Arc<RollbackGuard>,
     clock: SharedClock,
     /// The snapshot that is arriving: one at a time.
     incoming: Mutex<Option<Incoming>>,
@@ -55,6 +60,7 @@ impl Server {
             max_snapshot_bytes,
             members,
             heard: parts.heard.clone(),
+            guard: parts.guard.clone(),
             clock: parts.clock.clone(),
             incoming: Mutex::new(None),
         }
@@ -94,6 +100,14 @@ impl Server {
             return Err(format!("this is replica {}, not {}", self.own, envelope.to));
         }
         match envelope.request {
+            Request::Append { .. } | Request::Snapshot(_) if !self.guard.may_follow() => {
+                self.heard
+                    .note(envelope.from.node_id, self.clock.monotonic());
+                Err(RESTARTED.into())
+            }
+            Request::Transfer { to, .. } if to == self.own && !self.guard.may_stand() => {
+                Err(RESTARTED.into())
+            }
             Request::Append {
                 vote,
                 prev,
@@ -107,18 +121,14 @@ impl Server {
                     .note(envelope.from.node_id, self.clock.monotonic());
                 Ok(reply)
             }
-            Request::Vote(ballot) => self
-                .raft
-                .vote(ballot.into())
-                .await
-                .map(Into::into)
-                .map_err(text),
-            Request::PreVote(ballot) => self
-                .raft
-                .pre_vote(ballot.into())
-                .await
-                .map(Into::into)
-                .map_err(text),
+            Request::Vote(ballot) => self.vote(ballot).await,
+            Request::PreVote(ballot) => {
+                // Always gets a response, because restarted replicas query each other with it.
+                let may_support = self.guard.may_support(ballot.last.map(Into::into));
+                let mut response = self.raft.pre_vote(ballot.into()).await.map_err(text)?;
+                response.vote_granted &= may_support;
+                Ok(response.into())
+            }
             Request::Snapshot(chunk) => self.snapshot(envelope.from, chunk).await,
             Request::Transfer { vote, to, last } => {
                 let rpc = TransferLeaderRequest::new(vote.into(), to, last.map(Into::into));
@@ -128,6 +138,20 @@ impl Server {
                 })
             }
         }
+    }
+
+    async fn vote(&self, ballot: Ballot) -> Result<Reply, String> {
+        if !self.guard.may_support(ballot.last.map(Into::into)) {
+            return Err(RESTARTED.into());
+        }
+        let (term, is_transfer) = (ballot.vote.term, ballot.transfer);
+        let response = self.raft.vote(ballot.into()).await.map_err(text)?;
+        if is_transfer && response.vote.leader_id.term < term {
+            // The engine ignores the term of a candidate with a shorter log, and a transfer has no pre-vote. This
+            // replica would then stand in the same term, in which that candidate has already voted for itself.
+            enter_term(&self.raft, term).await.map_err(text)?;
+        }
+        Ok(response.into())
     }
 
     async fn asked(&self, inquiry: Inquiry) -> Result<Reply, String> {
@@ -150,6 +174,8 @@ impl Server {
             founded: metrics.last_log_index.is_some() || metrics.snapshot.is_some(),
             voters: Vec::new(),
             endpoints: members.voter_ids().filter_map(endpoint).collect(),
+            is_learner: members.nodes().next().is_some()
+                && !members.voter_ids().any(|voter| voter == self.own),
         }
     }
 
@@ -177,7 +203,7 @@ impl Server {
             .map_err(text)
     }
 
-    /// The whole snapshot once its last chunk is here; before that the offset that is wanted.
+    /// Returns the snapshot after its last chunk, and before that the next expected offset.
     fn add(&self, from: ReplicaId, chunk: Chunk) -> Result<Result<Incoming, u64>, String> {
         let Chunk {
             vote,

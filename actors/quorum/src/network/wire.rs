@@ -84,6 +84,9 @@ pub(crate) struct Standing {
     /// The voters in its log, and their addresses. Release 0.1.0 does not send them.
     #[serde(rename = "e", default)]
     pub(crate) endpoints: Vec<(i32, String)>,
+    /// Whether its replica runs and is not a voter in its own log. Older releases do not send it.
+    #[serde(rename = "l", default)]
+    pub(crate) is_learner: bool,
 }
 
 /// A request and whom it is for.

@@ -1,14 +1,19 @@
-//! From a configuration to open files and a configured engine.
+//! The steps of a replica's start: opening its files, configuring the engine and bootstrapping a new cluster.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::errors::RaftError;
 use openraft::{Config, SnapshotPolicy};
 
-use crate::config::{Limits, QuorumConfig, StartError, Timers};
-use crate::snapshot::SnapshotStore;
+use super::Quorum;
+use crate::config::{Limits, QuorumConfig, StartError, Timers, Voter};
+use crate::snapshot::{SnapshotStore, check_covers};
 use crate::store::{LogStore, OpenError, StoreOptions};
+use crate::types::{Endpoint, ReplicaId};
 
 /// Opens log and snapshots, and checks that they fit together. The future holds nothing of
 /// `config`, so that it may move between threads.
@@ -27,18 +32,7 @@ pub(super) fn open(
     let work = move || {
         let store = LogStore::open(Arc::clone(&disk), &dir, &cluster_id, own, options)?;
         let snapshots = SnapshotStore::open(disk, &dir)?;
-        // Without a snapshot of what was purged, the state would silently start from nothing.
-        let (purged, covered) = (store.purged(), snapshots.last_log_id());
-        if purged > covered {
-            let text = format!(
-                "{}: the log was purged up to {purged:?}, but no complete snapshot covers those entries",
-                dir.display()
-            );
-            return Err(OpenError::Io(std::io::Error::new(
-                std::io::ErrorKind::InvalidData,
-                text,
-            )));
-        }
+        check_covers(&dir, snapshots.last_log_id(), store.purged())?;
         store.space().reserve.fill();
         Ok((store, snapshots))
     };
@@ -50,7 +44,7 @@ pub(super) fn open(
     }
 }
 
-/// What the engine is told.
+/// Returns the engine's configuration.
 pub(super) fn engine_config(
     cluster_id: &str,
     timers: &Timers,
@@ -67,8 +61,10 @@ pub(super) fn engine_config(
         // Off by default in the library: without it a majority that is cut off from part of the
         // voters may never find a leader.
         quorum_loss_probe_interval: Some(election_max.saturating_mul(2)),
-        // A start begins a new term, so that whoever led before it is fenced.
+        // A restarted leader must win a new term, which fences its previous incarnation.
         enable_leader_restore: Some(false),
+        // The leader resends entries that a follower has lost. `RollbackGuard` makes that safe.
+        allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(limits.snapshot_entries.max(1)),
         max_in_snapshot_log_to_keep: limits.kept_entries,
         replication_lag_threshold: limits.snapshot_entries.max(limits.kept_entries).max(1),
@@ -80,4 +76,45 @@ pub(super) fn engine_config(
     config
         .validate()
         .map_err(|error| StartError::Config(error.to_string()))
+}
+
+impl Quorum {
+    /// Bootstraps the cluster on the first start, and starts the election of a sole voter.
+    pub(super) async fn bootstrap(&self, voters: &[Voter]) -> Result<(), StartError> {
+        let engine = |error: &dyn fmt::Display| StartError::Engine(error.to_string());
+        let raft = &self.shared.parts.raft;
+        let own = self.shared.parts.own;
+        if !raft
+            .is_initialized()
+            .await
+            .map_err(|fatal| engine(&fatal))?
+        {
+            let members: BTreeMap<ReplicaId, Endpoint> = voters
+                .iter()
+                .map(|voter| (voter.replica(), Endpoint(voter.endpoint.clone())))
+                .collect();
+            if !members.contains_key(&own) {
+                // The replica follows as soon as a leader adds it.
+                return Ok(());
+            }
+            match raft.initialize(members).await {
+                // An API error means that another voter has bootstrapped the cluster and contacted this one.
+                Ok(()) | Err(RaftError::APIError(_)) => {}
+                Err(RaftError::Fatal(fatal)) => return Err(engine(&fatal)),
+            }
+        }
+        let alone = {
+            let state = raft.with_raft_state(move |state| {
+                state.membership_state.effective().voter_ids().eq([own])
+            });
+            state.await.map_err(|fatal| engine(&fatal))?
+        };
+        if alone {
+            raft.trigger()
+                .elect(false)
+                .await
+                .map_err(|fatal| engine(&fatal))?;
+        }
+        Ok(())
+    }
 }

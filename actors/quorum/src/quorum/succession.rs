@@ -1,9 +1,8 @@
-//! A leader whose process is proved to be over: its lease protects nobody any more, and nobody
-//! waits for the end of it.
+//! Elects a new leader without waiting for the lease of one whose process is confirmed to have exited.
 //!
-//! The other voters stand for election one after the other, in the order of their ids, so that they
-//! do not split the votes. It is the election of a lead that was handed over, by the one that can
-//! no longer do it.
+//! The other voters stand one after the other, in the order of their ids, so that they do not split the votes. Each
+//! acts as if the leader had transferred the leadership to it. A voter that rejects such a candidate for its shorter
+//! log still enters the candidate's term (`network/server.rs`), so that it can win the next one.
 
 use std::time::Duration;
 
@@ -12,20 +11,21 @@ use openraft::raft::TransferLeaderRequest;
 use super::Quorum;
 use crate::types::ReplicaId;
 
-/// How long each voter has, to be elected and heard of, before the next one stands: at first, and
-/// twice as long in each round, because votes are synced to disks that may be busy.
+/// The time for one voter's election before the next voter stands. It doubles in each round, because votes are synced
+/// to disks that may be busy.
 const TURN: Duration = Duration::from_millis(150);
-/// How often each stands; after that the election time-outs decide.
+/// The number of attempts of each voter. After that, the election timeout applies.
 const ROUNDS: u32 = 3;
 
 impl Quorum {
-    /// Tells that the process of a node is proved to be over. If it led the quorum as far as this
-    /// replica knows, this one stands for election as soon as it is its turn, unless another is
-    /// elected first. Returns when there is a leader, or it has been tried enough. Cancel safe.
+    /// Reports a confirmed process exit. If that node led the quorum, this replica stands for election in its turn,
+    /// unless another is elected first. Returns when there is a leader or after the last round. Cancel safe.
     pub async fn node_died(&self, node_id: i32) {
         let own = self.shared.parts.own;
         let metrics = self.shared.members.metrics();
         let leader = metrics.current_leader.map(|leader| leader.node_id);
+        // Another voter's candidacy may already have ended the leader's term here.
+        let leader = leader.or(self.leader_last_heard().map(|(leader, _)| leader));
         let voters = metrics.membership_config.voter_ids();
         let Some((turn, turns)) = turn(voters, own, node_id).filter(|_| leader == Some(node_id))
         else {
@@ -40,14 +40,16 @@ impl Quorum {
             if leader.is_some_and(|leader| leader != node_id) {
                 return;
             }
-            tracing::info!(
-                dead = node_id,
-                "the leader of the metadata quorum is down; starting an election"
-            );
-            let request = TransferLeaderRequest::new(metrics.vote, own, None);
-            let raft = &self.shared.parts.raft;
-            if raft.handle_transfer_leader(request).await.is_err() {
-                return;
+            if self.shared.parts.guard.may_stand() {
+                tracing::info!(
+                    dead = node_id,
+                    "the leader of the metadata quorum is down; starting an election"
+                );
+                let request = TransferLeaderRequest::new(metrics.vote, own, None);
+                let raft = &self.shared.parts.raft;
+                if raft.handle_transfer_leader(request).await.is_err() {
+                    return;
+                }
             }
             clock.sleep(each * (turns - turn)).await;
         }

@@ -30,6 +30,8 @@ const SNAPSHOT: &str = concat!(
     "a16900a16d82a176919182a16e07a164c41009090909090909090909090909090909a165919282a1",
     "6e07a164c41009090909090909090909090909090909a07374617465",
 );
+/// Entry 7 of term 2 was synced. Since format version 6.
+const END: &str = "020000000000000007000000000000002f67de61";
 
 fn bytes(hex: &str) -> Vec<u8> {
     let digits = hex
@@ -60,6 +62,7 @@ async fn the_files_of_version_0_1_are_read() {
     ] {
         disk.write_atomic(&dir.join(name), &bytes(hex)).unwrap();
     }
+    assert_eq!(verify(&disk, dir).unwrap(), Some(vec![7]));
     let options = StoreOptions::default();
     let mut store = LogStore::open(Arc::clone(&disk), dir, "cluster", replica(), options).unwrap();
     let voters = Membership::new_with_defaults(vec![BTreeSet::from([replica()])], []);
@@ -90,4 +93,13 @@ async fn the_files_of_version_0_1_are_read() {
         MembershipAt::new(Some(log_id(1, 0)), voters)
     );
     assert_eq!(&data[..], b"state");
+}
+
+#[test]
+fn the_end_mark_keeps_its_format() {
+    let dir = Path::new("/");
+    let disk: SharedDisk = Arc::new(SimDisk::new(Arc::new(SimClock::new(0))));
+    end_mark::write(&disk, dir, log_id(2, 7));
+    assert_eq!(disk.read(&dir.join("raft-end")).unwrap(), bytes(END));
+    assert_eq!(end_mark::read(&disk, dir).unwrap(), Some(log_id(2, 7)));
 }

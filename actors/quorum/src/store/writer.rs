@@ -1,4 +1,4 @@
-//! The one place that changes the log's files, and the thread it runs on.
+//! The only writer of an open log's files, and its thread. A change is durable before its callback runs.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -14,6 +14,7 @@ use odeon_kernel::locks;
 use openraft::type_config::TypeConfigExt;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
+use super::end_mark;
 use super::frame::{self, Body};
 use super::hard_state::HardState;
 use super::index::{Index, Place};
@@ -29,15 +30,15 @@ pub(super) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// A change of the log. Changes take effect in the order they are sent.
 pub(super) enum Change {
-    /// Adds entries behind the last one.
+    /// Appends entries.
     Append(Vec<Entry>),
     /// Replaces the vote.
     Vote(Vote),
-    /// Removes all entries behind this one; all of them for `None`.
+    /// Removes all entries after this one, or all entries for `None`.
     Truncate(Option<u64>),
     /// Notes that nothing up to this entry is needed, and removes segments that hold no more.
     Purge(LogId),
-    /// Nothing: its outcome says that everything before it is done.
+    /// Completes when all earlier changes and the end mark are durable.
     Barrier,
 }
 
@@ -125,7 +126,8 @@ impl Writer {
             Change::Vote(vote) => self.vote(vote),
             Change::Truncate(after) => self.truncate(after),
             Change::Purge(upto) => self.purge(upto),
-            Change::Append(_) | Change::Barrier => Ok(()),
+            Change::Barrier => end_mark::sync(&self.disk, &self.dir),
+            Change::Append(_) => Ok(()),
         }
     }
 
@@ -218,6 +220,9 @@ impl Writer {
         }
         segment.len += bytes.len() as u64;
         segment.synced = segment.len;
+        if let Some((last, _)) = placed.last() {
+            end_mark::write(&self.disk, &self.dir, *last);
+        }
         self.unwritten.drain(..placed.len());
         let mut index = lock(&self.index);
         for (id, place) in placed {
@@ -255,8 +260,9 @@ impl Writer {
         Ok(())
     }
 
-    /// From the end backward, so that a crash in between leaves no hole.
+    /// Truncates from the end backward, so that a crash leaves no gap.
     fn truncate(&mut self, after: Option<u64>) -> io::Result<()> {
+        end_mark::remove(&self.disk, &self.dir)?;
         while let Some(segment) = self.segments.back_mut() {
             if after.is_some_and(|after| segment.last <= after) {
                 break;
@@ -320,14 +326,13 @@ impl Writer {
     }
 }
 
-/// The byte behind an entry in its segment.
+/// Returns the position after an entry in its segment.
 fn end_of(index: &Mutex<Index>, entry: u64) -> Option<u64> {
     let place = lock(index).place(entry)?;
     Some(place.position + u64::from(place.len))
 }
 
-/// The way to a writer: a thread of its own, or in a deterministic simulation a task that takes its
-/// time, or the caller's thread.
+/// A handle to the writer, which runs on its own thread, as a simulated task, or on the caller's thread.
 #[derive(Debug, Clone)]
 pub(super) enum Desk {
     Thread(mpsc::Sender<(Change, DoneBox)>),
@@ -344,11 +349,11 @@ impl fmt::Debug for DoneBox {
     }
 }
 
-/// Changes taken together at most; more than a burst of proposals ever is.
+/// The maximum number of changes in one batch.
 const MAX_GROUP: usize = 4096;
 
 impl Desk {
-    /// Starts the writer's thread. It ends when the last desk is dropped and all was performed.
+    /// Starts the writer's thread. It ends after the last handle is dropped and all changes are performed.
     pub(super) fn thread(mut writer: Writer) -> io::Result<Self> {
         let (sender, receiver) = mpsc::channel::<(Change, DoneBox)>();
         std::thread::Builder::new()
@@ -371,7 +376,7 @@ impl Desk {
         Ok(Self::Thread(sender))
     }
 
-    /// Starts a task in the thread's stead.
+    /// Starts a task instead of the thread.
     pub(super) fn task(mut writer: Writer, blocking: Blocking) -> Self {
         let (sender, mut receiver) = unbounded_channel::<(Change, DoneBox)>();
         odeon_kernel::spawn(async move {
@@ -402,7 +407,7 @@ impl Desk {
         Self::Inline(Arc::new(Mutex::new(writer)))
     }
 
-    /// Hands a change over and returns at once; `done` hears the outcome.
+    /// Queues a change without waiting. `done` receives the outcome.
     pub(super) fn send(&self, change: Change, done: Done) {
         match self {
             Self::Thread(sender) => {

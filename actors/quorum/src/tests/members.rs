@@ -5,8 +5,8 @@ use std::time::Duration;
 use odeon_kernel::clock::{Clock, SystemClock};
 use odeon_model::Uuid;
 
+use super::directory;
 use super::three::{Cluster, NODES, texts};
-use super::{directory, until};
 use crate::{MemberError, QuorumStatus, ReplicaId};
 
 fn replica(node_id: i32) -> ReplicaId {
@@ -173,25 +173,4 @@ async fn the_last_voter_cannot_be_removed() {
         [(1, directory(1))]
     );
     quorum.shutdown().await;
-}
-
-#[tokio::test]
-async fn a_leader_that_stops_hands_over_before_it_does() {
-    let mut cluster = Cluster::start(|config| {
-        // Nobody would stand for election by itself for long.
-        config.timers.election_min = Duration::from_secs(2);
-        config.timers.election_max = Duration::from_secs(3);
-    })
-    .await;
-    cluster.write("entry 0", &[]).await;
-    let (leader, _) = cluster.leader(&[]).await;
-    let clock = SystemClock::new();
-    let before = clock.monotonic();
-    cluster.quorums.remove(&leader).unwrap().shutdown().await;
-    cluster.write("entry 1", &[leader]).await;
-    let took = clock.monotonic() - before;
-    assert!(took < Duration::from_millis(1500), "{took:?}");
-    let other = NODES.into_iter().find(|node| *node != leader).unwrap();
-    until(&cluster.quorums[&other], |role| role.leader.is_some()).await;
-    cluster.stop().await;
 }

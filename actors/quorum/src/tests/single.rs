@@ -19,24 +19,6 @@ fn temporary() -> tempfile::TempDir {
 }
 
 #[tokio::test]
-async fn a_single_voter_commits_at_once() {
-    let (dir, recorder, clock) = (temporary(), Recorder::default(), SystemClock::new());
-    for boot in ["first", "second"] {
-        let start = clock.monotonic();
-        let quorum = Quorum::start(alone(dir.path(), &recorder)).await.unwrap();
-        let term = ready(&quorum).await;
-        quorum.propose(term, text(boot)).await.unwrap();
-        let took = clock.monotonic() - start;
-        println!("{boot} boot: first commit after {took:?}");
-        assert!(took < Duration::from_secs(2), "{took:?}");
-        assert_eq!(quorum.role().borrow().leader, Some(1));
-        quorum.shutdown().await;
-        assert_eq!(*quorum.failed().borrow(), None);
-        *recorder.0.lock().unwrap() = Default::default();
-    }
-}
-
-#[tokio::test]
 async fn a_restart_keeps_everything_and_begins_a_new_term() {
     let dir = temporary();
     let mut terms = Vec::new();

@@ -4,15 +4,15 @@ use odeon_model::{NodeId, Uuid};
 
 use super::roster::{self, Entry};
 use super::survey::{Directory, MetadataLog, Survey};
-use super::{CLUSTER_ID, METADATA_LOG, State, Stored};
+use super::{CLUSTER_ID, State};
 
-/// Returns what the node has stored, or why it must not start and what the operator can do.
+/// Returns the node's cluster id and state, or why it must not start and what the operator can do.
 pub(super) fn check(
     node_id: NodeId,
     configured: Option<&str>,
     survey: &Survey,
-) -> Result<Stored, String> {
-    let is_member = matches!(survey.metadata.metadata_log, MetadataLog::Odeon(..));
+) -> Result<(Option<String>, State), String> {
+    let is_member = matches!(survey.metadata.metadata_log, MetadataLog::Odeon { .. });
     for dir in survey.configured() {
         check_not_kafka(dir, is_member)?;
         check_owner(dir, node_id, survey)?;
@@ -22,26 +22,22 @@ pub(super) fn check(
         check_metadata_not_elsewhere(survey)?;
     }
     check_none_missing(survey)?;
-    let state = match sign_of_membership(survey) {
+    let state = match (&survey.metadata.metadata_log, sign_of_membership(survey)) {
         _ if is_member => State::Member,
-        None => State::New,
-        Some(_) if survey.metadata.metadata_log == MetadataLog::Corrupt => {
-            return Err(format!(
-                "the metadata log in {} is corrupt or incomplete. Restore it from a backup. If the cluster has \
-                 other voters, move it out of the directory instead, and this node fetches it from them",
-                survey.metadata.path.join(METADATA_LOG).display()
-            ));
+        (MetadataLog::Corrupt(why), _) => {
+            State::LostMetadata(format!("the metadata log is corrupt or incomplete ({why})"))
         }
-        Some(sign) => State::LostMetadata(format!(
+        (_, None) => State::New,
+        (_, Some(sign)) => State::LostMetadata(format!(
             "there is no metadata log in {}, although {sign}",
             survey.metadata.path.display()
         )),
     };
-    Ok(Stored { cluster_id, state })
+    Ok((cluster_id, state))
 }
 
 impl Survey {
-    fn configured(&self) -> impl Iterator<Item = &Directory> {
+    pub(super) fn configured(&self) -> impl Iterator<Item = &Directory> {
         self.logs.iter().chain([&self.metadata])
     }
 
@@ -56,14 +52,14 @@ impl Survey {
 }
 
 impl Directory {
-    fn id(&self) -> Option<Uuid> {
+    pub(super) fn id(&self) -> Option<Uuid> {
         self.meta.as_ref().map(|meta| meta.directory_id)
     }
 
     fn cluster_id(&self) -> Option<&str> {
-        match &self.metadata_log {
-            MetadataLog::Odeon(cluster_id, _) => Some(cluster_id),
-            _ => self.meta.as_ref()?.cluster_id.as_deref(),
+        match &self.log_owner {
+            Some((cluster_id, _)) => Some(cluster_id),
+            None => self.meta.as_ref()?.cluster_id.as_deref(),
         }
     }
 }
@@ -87,32 +83,29 @@ fn check_not_kafka(dir: &Directory, is_member: bool) -> Result<(), String> {
 
 fn check_owner(dir: &Directory, node_id: NodeId, survey: &Survey) -> Result<(), String> {
     let path = dir.path.display();
-    let log_owner = match &dir.metadata_log {
-        MetadataLog::Odeon(_, replica) => Some(*replica),
-        _ => None,
-    };
-    let owner = dir.meta.as_ref().map(|meta| meta.node_id);
-    let owner = owner.or(log_owner.map(|replica| replica.node_id));
-    if let Some(owner) = owner.filter(|owner| *owner != node_id) {
+    let log_owner = dir.log_owner.as_ref().map(|(_, replica)| *replica);
+    let owners = dir.meta.iter().map(|meta| meta.node_id);
+    let mut owners = owners.chain(log_owner.map(|replica| replica.node_id));
+    if let Some(owner) = owners.find(|owner| *owner != node_id) {
         return Err(format!(
             "{path} belongs to the node with node.id={owner}, but this node has node.id={node_id}. Correct \
              node.id, or give this node another directory"
         ));
     }
     if let Some(id) = dir.id() {
+        let is_in_use = dir.path == survey.metadata.path
+            && matches!(dir.metadata_log, MetadataLog::Odeon { .. });
         return match log_owner {
-            Some(replica) if replica.directory_id != id && dir.path == survey.metadata.path => {
-                Err(format!(
-                    "the metadata log in {path} was written in the directory with directory.id={}, but \
+            Some(replica) if replica.directory_id != id && is_in_use => Err(format!(
+                "the metadata log in {path} was written in the directory with directory.id={}, but \
                  {path}/meta.properties has directory.id={id}. Move the log back, or move it together with its \
                  meta.properties",
-                    replica.directory_id
-                ))
-            }
+                replica.directory_id
+            )),
             _ => Ok(()),
         };
     }
-    if dir.partition.is_none() && log_owner.is_none() {
+    if dir.partition.is_none() && log_owner.is_none() && dir.meta_error.is_none() {
         return Ok(());
     }
     let recorded = survey.recorded_logs().find(|entry| entry.path == dir.path);
@@ -127,9 +120,10 @@ fn check_owner(dir: &Directory, node_id: NodeId, survey: &Survey) -> Result<(), 
         _ => "Restore it, or give this node another directory and import the topics with `odeon topic adopt`"
             .to_owned(),
     };
-    Err(format!(
-        "{path} holds data, but its meta.properties is missing. {repair}"
-    ))
+    Err(match &dir.meta_error {
+        Some(why) => format!("{path}/meta.properties is corrupt: {why}. {repair}"),
+        None => format!("{path} holds data, but its meta.properties is missing. {repair}"),
+    })
 }
 
 /// The cluster id that the configuration and all directories agree on.
@@ -159,7 +153,8 @@ fn one_cluster(configured: Option<&str>, survey: &Survey) -> Result<Option<Strin
 
 fn check_metadata_not_elsewhere(survey: &Survey) -> Result<(), String> {
     let mut others = survey.logs.iter().chain(&survey.former);
-    let Some(found) = others.find(|dir| matches!(dir.metadata_log, MetadataLog::Odeon(..))) else {
+    let Some(found) = others.find(|dir| matches!(dir.metadata_log, MetadataLog::Odeon { .. }))
+    else {
         return Ok(());
     };
     let (found, expected) = (found.path.display(), survey.metadata.path.display());

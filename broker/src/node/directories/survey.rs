@@ -3,14 +3,15 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use odeon_kernel::SharedDisk;
 use odeon_kernel::disk::DirEntry;
-use odeon_kernel::{OpenMode, SharedDisk};
 use odeon_log::{LogError, MetaProperties};
 use odeon_model::config::BrokerConfig;
 use odeon_quorum::{ReplicaId, StartError, bootstrap};
 
 use super::METADATA_LOG;
-use super::roster::{Roster, absolute};
+use super::identity::is_damaged_version;
+use super::roster::{self, Roster, absolute};
 use crate::node::NodeError;
 
 /// What a directory's `__cluster_metadata-0` holds.
@@ -19,10 +20,10 @@ pub(super) enum MetadataLog {
     /// Nothing, or no entries.
     #[default]
     Empty,
-    /// Odeon's log with entries, and whose it is.
-    Odeon(String, ReplicaId),
-    /// Segments of Odeon's log without a readable entry, or without their Raft state.
-    Corrupt,
+    /// Odeon's log, intact and with entries.
+    Odeon { voters: Vec<i32> },
+    /// Odeon's log with a corrupt, missing or outdated file. The text names it.
+    Corrupt(String),
     /// Apache Kafka's log.
     Kafka,
 }
@@ -33,6 +34,8 @@ pub(super) struct Directory {
     /// The absolute path.
     pub(super) path: PathBuf,
     pub(super) meta: Option<MetaProperties>,
+    /// Why `meta.properties` cannot be parsed.
+    pub(super) meta_error: Option<String>,
     /// Whether `meta.properties` is that of a Kafka broker in ZooKeeper mode.
     pub(super) is_zookeeper: bool,
     /// Whether `kafka-storage.sh format` was run on it.
@@ -40,6 +43,8 @@ pub(super) struct Directory {
     /// The name of one of its partitions, if it has any.
     pub(super) partition: Option<String>,
     pub(super) metadata_log: MetadataLog,
+    /// The cluster and the replica that wrote the metadata log, if its Raft state is readable.
+    pub(super) log_owner: Option<(String, ReplicaId)>,
     pub(super) roster: Option<Roster>,
 }
 
@@ -109,9 +114,13 @@ fn directory(disk: &SharedDisk, path: &Path) -> Result<Directory, NodeError> {
             key: "version",
             found: version,
             ..
-        }) if version == "0" => {
+        }) if version == "0" && !entries.iter().any(|entry| entry.name == roster::FILE) => {
             found.is_zookeeper = true;
         }
+        Err(LogError::WrongOwner { found: version, .. }) if is_damaged_version(&version) => {
+            found.meta_error = Some(format!("invalid version {version:?}"));
+        }
+        Err(LogError::Corrupt { detail, .. }) => found.meta_error = Some(detail),
         Err(error) => return Err(error.into()),
     }
     found.formatted_by_kafka = entries
@@ -122,6 +131,12 @@ fn directory(disk: &SharedDisk, path: &Path) -> Result<Directory, NodeError> {
     found.roster = Roster::read(disk, path);
     let log = path.join(METADATA_LOG);
     found.metadata_log = metadata_log(disk, &log).map_err(|error| unreadable(&log, &error))?;
+    if found.metadata_log != MetadataLog::Empty {
+        found.log_owner = match bootstrap::owner(disk, &log) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
+            owner => owner.map_err(|error| unreadable(&log, &error))?,
+        };
+    }
     Ok(found)
 }
 
@@ -163,31 +178,13 @@ fn metadata_log(disk: &SharedDisk, dir: &Path) -> io::Result<MetadataLog> {
     if files.is_empty() {
         return Ok(MetadataLog::Empty);
     }
-    if bootstrap::has_log(disk, dir)?
-        && let Some((cluster_id, replica)) = bootstrap::owner(disk, dir)?
-    {
-        return Ok(MetadataLog::Odeon(cluster_id, replica));
-    }
-    let is_odeon = |name: &str| name.ends_with(".raft") || name.ends_with(".snapshot");
-    let is_empty = |name: &str| {
-        disk.open(&dir.join(name), OpenMode::Read)
-            .and_then(|file| file.is_empty())
-            .unwrap_or(false)
-    };
     // Formatting leaves at most a checkpoint at offset 0. The other files show that Kafka has run.
-    Ok(
-        if files
-            .iter()
-            .any(|file| file.name == "quorum-state" || is_segment(&file.name))
-        {
-            MetadataLog::Kafka
-        } else if files
-            .iter()
-            .any(|file| is_odeon(&file.name) && !is_empty(&file.name))
-        {
-            MetadataLog::Corrupt
-        } else {
-            MetadataLog::Empty
-        },
-    )
+    let is_kafka = |file: &DirEntry| file.name == "quorum-state" || is_segment(&file.name);
+    match bootstrap::verify(disk, dir) {
+        Ok(Some(voters)) => Ok(MetadataLog::Odeon { voters }),
+        Err(error) if error.kind() != io::ErrorKind::InvalidData => Err(error),
+        _ if files.iter().any(is_kafka) => Ok(MetadataLog::Kafka),
+        Ok(None) => Ok(MetadataLog::Empty),
+        Err(error) => Ok(MetadataLog::Corrupt(error.to_string())),
+    }
 }

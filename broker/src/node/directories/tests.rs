@@ -13,17 +13,20 @@ fn disk() -> SharedDisk {
     Arc::new(MemoryDisk::new(Seams::real().clock, 1 << 30))
 }
 
-/// Starts a node with these `KEY=VALUE` settings.
-async fn start(disk: &SharedDisk, settings: &str) -> Result<Node, NodeError> {
+fn config(settings: &str) -> BrokerConfig {
     let host = "127.0.0.1".to_owned();
     let mut properties = ephemeral_properties(&HostPort { host, port: 0 });
     properties.extend(odeon_model::parse_properties(&settings.replace(' ', "\n")).unwrap());
-    let (config, _) = BrokerConfig::from_properties(&properties).unwrap();
+    BrokerConfig::from_properties(&properties).unwrap().0
+}
+
+/// Starts a node with these `KEY=VALUE` settings.
+async fn start(disk: &SharedDisk, settings: &str) -> Result<Node, NodeError> {
     let seams = Seams {
         disk: disk.clone(),
         ..Seams::real()
     };
-    Box::pin(Node::start_on(seams, NodeOptions::new(config))).await
+    Box::pin(Node::start_on(seams, NodeOptions::new(config(settings)))).await
 }
 
 /// A disk on which a node has run with a partition in each of `/a` and `/b`.
@@ -143,6 +146,84 @@ async fn a_sole_voter_without_its_metadata_log_is_refused() {
         disk.remove_dir_all(partition.as_ref()).unwrap();
     }
     assert_refused(&disk, settings, "/a has been used in cluster first").await;
+}
+
+#[tokio::test]
+async fn a_sole_voter_with_a_corrupt_file_is_refused_with_the_cause() {
+    let disk = used("").await;
+    for (file, expected) in [
+        (
+            "/a/__cluster_metadata-0/00000000000000000000.raft",
+            "had been synced to disk",
+        ),
+        (
+            "/a/__cluster_metadata-0/raft-state",
+            "raft-state is corrupt",
+        ),
+        ("/a/meta.properties", "/a/meta.properties is corrupt"),
+    ] {
+        let intact = disk.read(file.as_ref()).unwrap();
+        for position in [0, intact.len() - 1] {
+            let mut bytes = intact.clone();
+            bytes[position] ^= 0x80;
+            disk.write_atomic(file.as_ref(), &bytes).unwrap();
+            assert_refused(&disk, "log.dirs=/a,/b", expected).await;
+        }
+        disk.write_atomic(file.as_ref(), &intact).unwrap();
+    }
+    assert_intact(&disk, "log.dirs=/a,/b").await;
+}
+
+#[tokio::test]
+async fn a_node_with_peers_knows_its_ids_after_any_flipped_bit_or_truncation_but_rejects_foreign_ones()
+ {
+    let disk = used("").await;
+    let config = config("log.dirs=/a,/b");
+    let ids = || {
+        let mut found = survey::all(&config, &disk).map_err(|error| error.to_string())?;
+        found.metadata.metadata_log = survey::MetadataLog::Odeon { voters: vec![1, 2] };
+        identity::correct(1, &mut found);
+        check::check(1, None, &found)?;
+        Ok::<Vec<_>, String>(found.logs.into_iter().map(|dir| dir.meta).collect())
+    };
+    let expected = Ok(ids().unwrap());
+    for file in [
+        "/a/meta.properties",
+        "/b/meta.properties",
+        "/a/odeon-directories",
+        "/b/odeon-directories",
+    ] {
+        let mut intact = String::from_utf8(disk.read(file.as_ref()).unwrap()).unwrap();
+        if file == "/b/meta.properties" {
+            intact = intact.replace("version=1\n", "version=1-with-journal\n");
+        }
+        for (position, bit) in (0..intact.len() * 9).map(|case| (case / 9, case % 9)) {
+            let mut bytes = intact.clone().into_bytes();
+            match bit {
+                8 => bytes.truncate(position),
+                _ => bytes[position] ^= 1 << bit,
+            }
+            disk.write_atomic(file.as_ref(), &bytes).unwrap();
+            assert_eq!(
+                ids(),
+                expected,
+                "{file}: {:?}",
+                String::from_utf8_lossy(&bytes)
+            );
+        }
+        if file.ends_with("meta.properties") {
+            for (version, cluster, node) in [(2, "first", 1), (1, "second", 1), (1, "first", 2)] {
+                let id = "directory.id=ggqSzwxVCEP5CZ1Ldbr7wg";
+                write(
+                    &disk,
+                    file,
+                    &format!("version={version}\ncluster.id={cluster}\nnode.id={node}\n{id}\n"),
+                );
+                assert!(ids().is_err(), "{file}: {version} {cluster} {node}");
+            }
+        }
+        write(&disk, file, &intact);
+    }
 }
 
 #[tokio::test]

@@ -170,9 +170,13 @@ fn existing_cluster(round: &Round<'_>) -> Option<Decision> {
         )));
     }
     if voters.iter().all(is_own) {
+        let found = match &round.stored.state {
+            State::LostMetadata(found) => found,
+            _ => "this node has no metadata log",
+        };
         return Some(Decision::Refuse(format!(
-            "node {node} belongs to cluster {cluster_id}, whose only voter is this node, but this node has no \
-             metadata log. Mount or restore its metadata directory. To give up that cluster, stop its nodes, start \
+            "node {node} belongs to cluster {cluster_id}, whose only voter is this node, but {found}. \
+             Mount or restore its metadata directory. To give up that cluster, stop its nodes, start \
              them with empty directories and import the topics with `odeon topic adopt`"
         )));
     }

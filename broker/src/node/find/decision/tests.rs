@@ -14,6 +14,7 @@ fn decision(state: State, cluster_id: Option<&str>, presences: &[(NodeId, Presen
         stored: &Stored {
             cluster_id: cluster_id.map(str::to_owned),
             state,
+            corrections: Vec::new(),
         },
         known_voters: &[],
         servers: &[server(2), server(3)],
