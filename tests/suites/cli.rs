@@ -289,6 +289,17 @@ fn a_bare_node_sets_itself_up_says_where_it_is_and_stops_when_told() {
 }
 
 #[test]
+fn two_signals_that_arrive_together_stop_a_node_cleanly() {
+    let home = tempfile::tempdir().unwrap();
+    let (mut child, _) = bare_node(home.path(), &[]);
+    for name in ["STOP", "TERM", "INT", "CONT"] {
+        signal(&child, name);
+    }
+    assert!(child.wait().unwrap().success());
+    assert!(home.path().join("odeon-data/.kafka_cleanshutdown").exists());
+}
+
+#[test]
 fn an_actor_is_killed_by_its_path_where_the_node_allows_it() {
     let home = tempfile::tempdir().unwrap();
     let start = |settings: &[&str]| {
