@@ -1,8 +1,13 @@
-//! A client of one cluster: what its producers, consumers and admin calls share.
+//! The state that a client's producers, consumers and admin calls share: configuration, cached metadata and
+//! connections for short requests.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use odeon_kernel::locks;
 use odeon_kernel::{Ambient, Rng, SharedClock};
 use odeon_model::config::HostPort;
@@ -20,11 +25,16 @@ use crate::{
 
 mod asking;
 mod config;
+mod departures;
 pub(crate) mod properties;
 mod replicas;
 
 pub(crate) use asking::found;
 pub use config::ClientConfig;
+pub(crate) use departures::DepartureWatch;
+
+/// How long a connection attempt to any broker may take before the next address is tried concurrently.
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_secs(1);
 
 /// A client of one cluster (Odeon, or Kafka 3.0 or later). It creates producers, consumers and admin clients,
 /// which share its cluster metadata. Clones refer to the same client.
@@ -55,6 +65,9 @@ struct Inner {
     pool: Pool,
     rng: Rng,
     cluster: Mutex<Arc<Cluster>>,
+    departures: departures::Departures,
+    /// The topics that this client never creates automatically.
+    never_created: Mutex<BTreeSet<String>>,
 }
 
 impl fmt::Debug for Client {
@@ -88,17 +101,20 @@ impl Client {
             let message = "at least one bootstrap address is required".to_owned();
             return Err(ClientError::InvalidConfig(message));
         }
-        let options = config.connection_options()?;
-        let inner = Inner {
-            pool: Pool::new(options.clone()),
-            options,
-            rng: Rng::from_seed(Ambient::current().rng.next_u64()),
-            cluster: Mutex::default(),
-            config,
-        };
-        let client = Self {
-            inner: Arc::new(inner),
-        };
+        let mut options = config.connection_options()?;
+        let inner = Arc::new_cyclic(|inner| {
+            options.departures = DepartureWatch(inner.clone());
+            Inner {
+                pool: Pool::new(options.clone()),
+                options,
+                rng: Rng::from_seed(Ambient::current().rng.next_u64()),
+                cluster: Mutex::default(),
+                departures: Default::default(),
+                never_created: Mutex::default(),
+                config,
+            }
+        });
+        let client = Self { inner };
         client.refresh(Some(&[]), false).await?;
         Ok(client)
     }
@@ -185,6 +201,12 @@ impl Client {
         Subscription::start(self.clone(), config, to)
     }
 
+    /// Keeps this client and its producers from creating `topic` automatically. Use it for a topic that must not come
+    /// back with the broker's default configuration after it is deleted.
+    pub fn disable_auto_create(&self, topic: &str) {
+        locks::lock(&self.inner.never_created).insert(topic.to_owned());
+    }
+
     /// Returns the cached cluster metadata.
     pub fn cluster(&self) -> Arc<Cluster> {
         Arc::clone(&self.lock())
@@ -249,8 +271,8 @@ impl Client {
         self.inner.pool.get(self.cluster().reach(id)?).await
     }
 
-    /// A connection to whichever broker answers: one that is connected, a known one, or a bootstrap
-    /// address, in this order.
+    /// A connection to any broker that responds. It prefers an open connection, then the known brokers, then the
+    /// bootstrap addresses.
     pub(crate) async fn any_broker(&self) -> Result<Connection, ClientError> {
         if let Some(connection) = self.inner.pool.any_open() {
             return Ok(connection);
@@ -264,10 +286,18 @@ impl Client {
             }
         }
         let mut last = ClientError::Closed;
-        for address in &addresses {
-            match self.inner.pool.get(address).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => last = error,
+        let (mut untried, mut attempts) = (addresses.iter(), FuturesUnordered::new());
+        loop {
+            if let Some(address) = untried.next() {
+                attempts.push(self.inner.pool.get(address));
+            }
+            match odeon_kernel::clock::timeout(&**self.clock(), NEXT_ADDRESS_DELAY, attempts.next())
+                .await
+            {
+                Ok(Some(Ok(connection))) => return Ok(connection),
+                Ok(Some(Err(error))) => last = error,
+                Ok(None) => break,
+                Err(_) => {}
             }
         }
         if let [_] = addresses.as_slice() {
@@ -291,6 +321,7 @@ impl Client {
         if let Some(topic) = self.known_topic(name) {
             return Ok(topic);
         }
+        let auto_create = auto_create && !locks::lock(&self.inner.never_created).contains(name);
         let whole = self.inner.config.api_timeout;
         let deadline = Deadline::after(self.clock(), whole);
         let unknown = whole.min(self.inner.config.unknown_topic_timeout);
@@ -309,20 +340,20 @@ impl Client {
         }
     }
 
-    /// Whether the cluster was asked for a topic lately.
+    /// Whether a topic's metadata is cached and fresh.
     pub(crate) fn knows(&self, topic: &str) -> bool {
         self.known_topic(topic).is_some()
     }
 
-    /// A topic that the cluster was asked for lately.
+    /// A topic's cached metadata, if it is fresh.
     pub(crate) fn known_topic(&self, name: &str) -> Option<Arc<Topic>> {
         let now = self.clock().monotonic();
         let since = now.saturating_sub(self.inner.config.metadata_max_age);
         self.lock().topic_since(name, since).cloned()
     }
 
-    /// Forgets who leads a partition, since that broker disagreed or is silent. What is known of its topic and of the
-    /// leader's epoch stays: a broker that lags behind shall not name the same one again.
+    /// Forgets a partition's leader after it rejected a request or did not respond. The leader epoch is kept, so that
+    /// older metadata is still recognized.
     pub(crate) fn forget_leader(&self, partition: &TopicPartition) {
         Arc::make_mut(&mut self.lock()).forget_leader(partition);
     }
@@ -344,8 +375,7 @@ impl Client {
             .await
     }
 
-    /// Does something that may be done twice, again when a connection fails, as long as somebody listens
-    /// where it leads to.
+    /// Retries an idempotent operation until the API timeout. A failure to connect is not retried.
     pub(crate) async fn patiently<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, ClientError>
     where
         F: Future<Output = Result<T, ClientError>>,

@@ -1,4 +1,4 @@
-//! One connection to one broker: requests are pipelined, answers come back in order.
+//! A connection to one broker. Requests are pipelined, and responses arrive in order.
 //!
 //! ```text
 //! submit ─> writer task ─> socket        a request's waiter enters the queue before its bytes
@@ -7,13 +7,13 @@
 //! wait   <─ reader task <─ socket
 //! ```
 //!
-//! Requests leave in the order of the `submit` calls. An answer that does not come in time ends the
-//! connection, for all behind it would wait as well: the callers see the reason and connect anew.
+//! Requests are sent in the order of the `submit` calls. A timeout closes the connection, because all later responses
+//! would be late too. Their callers get the reason and reconnect.
 //!
-//! To a broker in this process a [`Session`] takes the socket's place.
+//! For a broker in this process, a [`Session`] replaces the socket.
 
 use std::fmt;
-use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::client::DepartureWatch;
 use crate::{ClientError, Sasl};
 
 mod io;
@@ -42,7 +43,7 @@ pub(crate) use tls::Tls;
 pub use transport::{Session, Transport, TypedRequest};
 use versions::BrokerVersions;
 
-/// Most requests of one connection that may wait for their answers.
+/// The most requests in flight on one connection.
 const MAX_IN_FLIGHT: usize = 1_000;
 
 /// How connections are made and used.
@@ -56,6 +57,7 @@ pub(crate) struct ConnectionOptions {
     pub(crate) tls: Option<Tls>,
     pub(crate) sasl: Option<Sasl>,
     pub(crate) transport: Option<Arc<dyn Transport>>,
+    pub(crate) departures: DepartureWatch,
 }
 
 /// A connection to a broker. Clones are the same connection; it ends with the last of them.
@@ -72,7 +74,7 @@ struct Inner {
     session: Option<Box<dyn Session>>,
     next_correlation_id: AtomicI32,
     versions: OnceLock<BrokerVersions>,
-    /// When the broker wants to know anew who this is, on the options' clock.
+    /// When the SASL session expires, on the options' clock.
     expires: OnceLock<Duration>,
     _tasks: Option<[TaskGuard<()>; 2]>,
 }
@@ -81,6 +83,7 @@ struct Inner {
 struct Link {
     address: Arc<str>,
     in_flight: AtomicUsize,
+    is_stale: AtomicBool,
     failure: OnceLock<ClientError>,
     throttled_until: Mutex<Duration>,
     closed: watch::Sender<bool>,
@@ -91,6 +94,7 @@ impl Link {
         Self {
             address,
             in_flight: AtomicUsize::new(0),
+            is_stale: AtomicBool::new(false),
             failure: OnceLock::new(),
             throttled_until: Mutex::default(),
             closed: watch::Sender::new(false),
@@ -110,7 +114,7 @@ impl Link {
         self.failure.get().cloned().unwrap_or(ClientError::Closed)
     }
 
-    /// One more request would be too many.
+    /// The error for a request beyond [`MAX_IN_FLIGHT`].
     fn overfull(&self) -> ClientError {
         ClientError::Disconnected {
             address: Arc::clone(&self.address),
@@ -123,15 +127,15 @@ impl Link {
     }
 }
 
-/// A request on its way to the socket.
+/// A request that is queued for the socket.
 struct Outgoing {
     segments: Vec<Bytes>,
     waiter: Option<Waiter>,
-    /// Told when the bytes have left, where nobody answers.
+    /// Notified when a request that gets no response has been written.
     left: Option<oneshot::Sender<()>>,
 }
 
-/// Who gets the next frame.
+/// The recipient of the next response.
 struct Waiter {
     correlation_id: i32,
     answer: oneshot::Sender<Bytes>,
@@ -147,7 +151,7 @@ impl fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// Connects, asks which versions of which APIs the broker has, and tells it who this is.
+    /// Connects, negotiates API versions and authenticates.
     pub(crate) async fn open(
         address: &HostPort,
         options: &ConnectionOptions,
@@ -174,9 +178,14 @@ impl Connection {
             let (reader, writer) = tokio::io::split(stream);
             Ok(Self::start(reader, writer, Arc::clone(&name), options))
         };
+        let dial =
+            options
+                .departures
+                .guard(&*options.clock, &name, ApiKey::ApiVersions, Box::pin(dial));
         let connection = clock::timeout(&*options.clock, options.connect_timeout, dial)
             .await
             .map_err(|_| failed(format!("timed out after {:?}", options.connect_timeout)))?
+            .map_err(|reason| failed(reason.to_owned()))?
             .map_err(|error: std::io::Error| match tls::is_about_trust(&error) {
                 false => failed(error.to_string()),
                 true => ClientError::Distrusted {
@@ -189,7 +198,7 @@ impl Connection {
         if let Some(sasl) = &options.sasl
             && let Some(lifetime) = sasl::authenticate(&connection, sasl).await?
         {
-            // Others take over before the end, so that no request is cut off by it.
+            // The connection is replaced early, so that the expiry interrupts no request.
             let expires = options.clock.monotonic() + lifetime * 9 / 10;
             let _ = connection.inner.expires.set(expires);
         }
@@ -233,23 +242,32 @@ impl Connection {
         }
     }
 
-    /// The broker's address, for people.
+    /// The broker's address as text.
     pub(crate) fn address(&self) -> &Arc<str> {
         &self.inner.link.address
     }
 
-    /// Whether the connection has ended, or soon will: requests belong on another one then.
+    /// Whether the connection is closed or about to expire, so that new requests need another one.
     pub(crate) fn is_closed(&self) -> bool {
         let inner = &self.inner;
         let is_over = |expires: &Duration| inner.options.clock.monotonic() >= *expires;
         inner.expires.get().is_some_and(is_over) || self.has_ended()
     }
 
-    /// Whether what is under way there gets no answer any more.
+    /// Whether the requests in flight will get no response.
     pub(crate) fn has_ended(&self) -> bool {
         let session = self.inner.session.as_ref();
         self.inner.link.failure.get().is_some()
             || session.is_some_and(|session| session.is_closed())
+    }
+
+    /// Whether the broker's last metadata named no controller, which suggests that it is cut off.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.inner.link.is_stale.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_stale(&self, is_stale: bool) {
+        self.inner.link.is_stale.store(is_stale, Ordering::Relaxed);
     }
 
     /// The APIs and versions of the broker.
@@ -272,7 +290,7 @@ impl Connection {
             })
     }
 
-    /// Queues a request; it leaves behind those queued before it.
+    /// Queues a request, which is sent after those queued before it.
     ///
     /// # Errors
     /// The connection has ended, too many requests wait, or `version` cannot carry the request.
@@ -288,10 +306,10 @@ impl Connection {
         Ok(Pending::new(answer, version, self.clone()))
     }
 
-    /// Queues a request that gets no answer, as `Produce` with acks 0 does, and waits until it has left.
+    /// Queues a request that gets no response, such as `Produce` with `acks=0`, and waits until it is written.
     ///
     /// # Errors
-    /// As [`Connection::submit`], or it does not leave in time, which ends the connection.
+    /// As [`Connection::submit`], or the write times out, which closes the connection.
     pub(crate) fn submit_unanswered<R: Request>(
         &self,
         request: &R,
@@ -314,13 +332,12 @@ impl Connection {
         Ok(async move { connection.wait_for(R::KEY, has_left, timeout).await })
     }
 
-    /// Sends a request in the newest version both sides have, and waits for its answer as long as
-    /// the client's request timeout says.
+    /// Sends a request in the newest common version, and waits for its response until the request timeout.
     ///
-    /// Cancel safe: the request is not taken back, its answer is ignored.
+    /// Cancel safe: the request is still sent, and its response is ignored.
     ///
     /// # Errors
-    /// No common version, no answer in time, a connection that ends, an answer that does not parse.
+    /// There is no common version, the request times out, the connection closes, or the response is malformed.
     pub(crate) async fn call<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
         let version = self.version_up_to::<R>(i16::MAX)?;
         self.call_at(request, version, self.inner.options.request_timeout)
@@ -385,40 +402,15 @@ impl Connection {
         }
         let queued = self.inner.outgoing.send(outgoing);
         queued.map_err(|_| {
-            // As when the runtime has ended that it was made in: from now on the pool makes a new one.
+            // For example, its runtime has shut down. The pool then opens a new connection.
             let link = &self.inner.link;
             link.fail("the connection's I/O tasks stopped");
             link.failure()
         })
     }
-
-    async fn wait_for<T>(
-        &self,
-        api: ApiKey,
-        answer: oneshot::Receiver<T>,
-        timeout: Duration,
-    ) -> Result<T, ClientError> {
-        match self.timeout_unthrottled(timeout, answer).await {
-            Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(_)) => {
-                self.inner.link.fail("closed by the broker");
-                Err(self.inner.link.failure())
-            }
-            Err(_) => {
-                let what = format!("the response to {api:?} from {}", self.address());
-                self.inner
-                    .link
-                    .fail(format!("the {api:?} request timed out"));
-                Err(ClientError::Timeout {
-                    what,
-                    timeout_ms: timeout.as_millis(),
-                })
-            }
-        }
-    }
 }
 
-/// Connects to the first address of a host that answers: one of several may be silent.
+/// Connects to the first of a host's addresses that accepts in time.
 async fn connect(address: &HostPort, options: &ConnectionOptions) -> std::io::Result<TcpStream> {
     let found = lookup_host((address.host.as_str(), address.port)).await?;
     let found: Vec<_> = found.collect();

@@ -156,6 +156,8 @@ pub struct Consumer {
     /// The first partition that each gave something of, the last time: the next answer begins behind it.
     served: HashMap<NodeId, TopicPartition>,
     sessions: BTreeMap<NodeId, FetchSession>,
+    /// When each broker last returned records or had its leadership verified.
+    verified_at: BTreeMap<NodeId, Duration>,
     buffered: VecDeque<Fetched>,
     done: mpsc::UnboundedReceiver<Done>,
     done_in: mpsc::UnboundedSender<Done>,
@@ -184,6 +186,7 @@ impl Consumer {
             busy: HashSet::new(),
             served: HashMap::new(),
             sessions: BTreeMap::new(),
+            verified_at: BTreeMap::new(),
             buffered: VecDeque::new(),
             done,
             done_in,

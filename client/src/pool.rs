@@ -1,4 +1,4 @@
-//! Connections by address: each is made once, by the first that needs it.
+//! A pool of connections, opened on demand. Each address has at most one connection or connection attempt.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +14,7 @@ use crate::connection::{Connection, ConnectionOptions};
 #[derive(Debug, Default)]
 struct Slot {
     connection: tokio::sync::Mutex<Option<Connection>>,
-    /// How often none could be made, and what happened the last time.
+    /// The number of failed connection attempts, and the last error.
     failures: Mutex<(u64, Option<ClientError>)>,
 }
 
@@ -23,15 +23,15 @@ impl Slot {
         locks::lock(&self.failures)
     }
 
-    /// Whether the connection lives, or is being made.
+    /// Whether the connection is open or being opened.
     fn is_in_use(&self) -> bool {
         let connection = self.connection.try_lock();
         connection.map_or(true, |one| one.as_ref().is_some_and(|one| !one.is_closed()))
     }
 }
 
-/// Connections of one purpose. A broker answers a connection's requests one after the other, so
-/// what may wait long (a fetch, a join) has a pool of its own.
+/// Connections for one purpose. A broker handles a connection's requests in order, so requests that may wait long,
+/// such as fetches and joins, have their own pools.
 pub(crate) struct Pool {
     options: ConnectionOptions,
     slots: Mutex<BTreeMap<(String, u16), Arc<Slot>>>,
@@ -51,7 +51,7 @@ impl Pool {
         }
     }
 
-    /// The connection to `address`, made now if there is none that lives.
+    /// Returns the connection to `address`, and opens it if necessary.
     ///
     /// Cancel safe.
     pub(crate) async fn get(&self, address: &HostPort) -> Result<Connection, ClientError> {
@@ -64,7 +64,7 @@ impl Pool {
         if let (failures, Some(error)) = &*slot.failures()
             && *failures > before
         {
-            // Somebody has just tried in vain, and for all who waited.
+            // The attempt that this call waited for has failed.
             return Err(error.clone());
         }
         *connection = None;
@@ -78,7 +78,7 @@ impl Pool {
         }
     }
 
-    /// Any connection that lives; a throttled one only if all are.
+    /// Any open connection, preferably one whose broker has current metadata and does not throttle it.
     pub(crate) fn any_open(&self) -> Option<Connection> {
         let slots = locks::lock(&self.slots);
         let open = slots.values().filter_map(|slot| {
@@ -86,7 +86,7 @@ impl Pool {
             connection.clone().filter(|one| !one.is_closed())
         });
         let now = self.options.clock.monotonic();
-        open.min_by_key(|connection| connection.throttled_until().max(now))
+        open.min_by_key(|one| (one.is_stale(), one.throttled_until().max(now)))
     }
 
     /// Drops all connections. Each closes when its requests in flight have completed.

@@ -1,10 +1,12 @@
-//! What a client asks the cluster about itself.
+//! Fetches metadata and merges it into the client's cache. A broker whose metadata may be stale is never the only
+//! source while another broker is known.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_kernel::clock;
+use odeon_model::config::HostPort;
 use odeon_model::{ErrorCode, TopicId};
 use odeon_protocol::messages::metadata_request::MetadataRequestTopic;
 use odeon_protocol::messages::{MetadataRequest, MetadataResponse};
@@ -15,15 +17,14 @@ use crate::error::check;
 use crate::retry::to_the_end;
 use crate::{ClientError, Cluster, Topic};
 
-/// How long a broker may take for an answer that others have as well.
+/// The timeout of a request that other brokers can serve too.
 const ELSEWHERE: Duration = Duration::from_secs(2);
 
-/// The cluster with what was asked for, and the errors of single topics.
+/// The updated metadata, and the errors of single topics.
 type Learned = (Arc<Cluster>, HashMap<String, ErrorCode>);
 
 impl Client {
-    /// Asks the cluster for its brokers and for some topics, or all of them with `None`, and keeps
-    /// the answer.
+    /// Fetches and caches the brokers and the named topics, or all topics for `None`.
     ///
     /// Cancel safe.
     pub(crate) async fn refresh(
@@ -46,8 +47,8 @@ impl Client {
         Ok(())
     }
 
-    /// As [`Client::refresh`], from another broker each time, if some are known: the one that is asked mostly may be
-    /// silent, or cut off from the others and say what was.
+    /// As [`Client::refresh`], from a random broker, because the usual one may be unresponsive or have stale
+    /// metadata.
     pub(crate) async fn refresh_elsewhere(&self, topics: &[&str]) -> Result<Learned, ClientError> {
         self.ask_elsewhere(named(topics)).await
     }
@@ -57,9 +58,7 @@ impl Client {
         topics: Vec<MetadataRequestTopic>,
     ) -> Result<Learned, ClientError> {
         let request = &request(Some(topics), false);
-        let ask = |connection: Connection| async move {
-            self.learn(connection.call(request).await?, request)
-        };
+        let ask = |connection| self.metadata_from(connection, request);
         match self.ask_random_broker(ask).await {
             Some(learned) => Ok(learned),
             None => self.ask_for(request.topics.clone(), false).await,
@@ -79,8 +78,56 @@ impl Client {
         if addresses.is_empty() {
             addresses.extend(&self.config().bootstrap);
         }
+        self.ask_one_of(&mut addresses, ask).await
+    }
+
+    /// Fetches metadata from up to two random brokers other than the one at `except`, because that one may be listed
+    /// under another name. Returns `None` if neither responds soon.
+    pub(super) async fn metadata_from_other(
+        &self,
+        except: &str,
+        request: &MetadataRequest,
+    ) -> Option<Learned> {
+        let cluster = self.cluster();
+        let mut addresses: Vec<_> = cluster.brokers.values().map(|one| &one.address).collect();
+        addresses.retain(|address| address.to_string() != except);
+        for _ in 0..2 {
+            let learned = self
+                .ask_one_of(&mut addresses, |other| self.metadata_from(other, request))
+                .await;
+            if learned.is_some() {
+                return learned;
+            }
+        }
+        None
+    }
+
+    /// Asks another broker in the background whether `leader` still leads its partitions of `topics`.
+    pub(crate) fn verify_leader(&self, leader: &HostPort, topics: &[&str]) {
+        let (client, leader, request) = (
+            self.clone(),
+            leader.to_string(),
+            request(Some(named(topics)), false),
+        );
+        odeon_kernel::spawn(
+            async move { drop(client.metadata_from_other(&leader, &request).await) },
+        );
+    }
+
+    /// Removes a random one of `addresses`, and runs `ask` on a connection to it.
+    async fn ask_one_of<T, F>(
+        &self,
+        addresses: &mut Vec<&HostPort>,
+        ask: impl FnOnce(Connection) -> F,
+    ) -> Option<T>
+    where
+        F: Future<Output = Result<T, ClientError>>,
+    {
+        if addresses.is_empty() {
+            return None;
+        }
         let index = self.rng().below(addresses.len() as u64);
-        let address = addresses[usize::try_from(index).unwrap_or(0)];
+        let address = addresses.swap_remove(usize::try_from(index).ok()?);
         let asked = async { ask(self.inner.pool.get(address).await?).await };
         clock::timeout(&**self.clock(), ELSEWHERE, Box::pin(asked))
             .await
@@ -88,7 +135,7 @@ impl Client {
             .ok()
     }
 
-    /// A topic as the cluster has it now, asked for once.
+    /// Fetches a topic's metadata, without waiting for the topic to appear.
     pub(crate) async fn ask_topic(
         &self,
         name: &str,
@@ -114,23 +161,36 @@ impl Client {
 
     /// One attempt. If the usual broker has no usable metadata, another one may.
     async fn fetch_metadata(&self, request: &MetadataRequest) -> Result<Learned, ClientError> {
-        let response = self.any_broker().await?.call(request).await?;
-        let learned = self.learn(response, request);
-        if !learned.as_ref().is_err_and(ClientError::is_retriable) {
-            return learned;
-        }
-        let ask =
-            |other: Connection| async move { self.learn(other.call(request).await?, request) };
-        self.ask_random_broker(ask).await.map_or(learned, Ok)
+        let usual = self.any_broker().await?;
+        let learned = self.learn(&usual, usual.call(request).await?, request);
+        let other = match &learned {
+            Err(error) if error.is_retriable() => {
+                self.ask_random_broker(|other| self.metadata_from(other, request))
+                    .await
+            }
+            Ok(_) if usual.is_stale() => self.metadata_from_other(usual.address(), request).await,
+            _ => None,
+        };
+        other.map_or(learned, Ok)
+    }
+
+    pub(super) async fn metadata_from(
+        &self,
+        broker: Connection,
+        request: &MetadataRequest,
+    ) -> Result<Learned, ClientError> {
+        self.learn(&broker, broker.call(request).await?, request)
     }
 
     /// Merges a response into the cached metadata.
-    pub(super) fn learn(
+    fn learn(
         &self,
+        from: &Connection,
         response: MetadataResponse,
         request: &MetadataRequest,
     ) -> Result<Learned, ClientError> {
         const WHAT: &str = "fetch metadata";
+        from.set_stale(response.controller_id < 0);
         if response.error_code == ErrorCode::RebootstrapRequired.code() {
             // KIP-1102: the known addresses no longer lead to the cluster.
             Arc::make_mut(&mut self.lock()).forget_all();
@@ -150,12 +210,13 @@ impl Client {
             }
         }
         let (cluster, errors) = current.with(response, request.topics.is_none(), now);
+        self.inner.departures.note_listed(&cluster);
         *current = Arc::new(cluster);
         Ok((Arc::clone(&current), errors))
     }
 }
 
-/// One of the topics that were asked for, or why it is not there.
+/// Returns one of the requested topics, or its error.
 pub(crate) fn found((cluster, errors): &Learned, name: &str) -> Result<Arc<Topic>, ClientError> {
     cluster.topic(name).cloned().ok_or_else(|| {
         let code = errors.get(name).copied();

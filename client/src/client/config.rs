@@ -92,6 +92,7 @@ impl ClientConfig {
             tls: self.tls.as_ref().map(Tls::new).transpose()?,
             sasl: self.sasl.clone(),
             transport: self.transport.clone(),
+            departures: Default::default(),
         })
     }
 }

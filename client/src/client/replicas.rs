@@ -60,8 +60,9 @@ impl Client {
     ) -> Result<(), ClientError> {
         let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
         let request = request(Some(named(&names)), false);
-        let response = self.broker(broker).await?.call(&request).await?;
-        self.learn(response, &request).map(drop)
+        self.metadata_from(self.broker(broker).await?, &request)
+            .await
+            .map(drop)
     }
 }
 

@@ -1,18 +1,18 @@
-//! A request between its way out and its answer.
+//! Waits for the response to a queued request, until it times out or its broker leaves the cluster.
 
 use std::any::Any;
 use std::marker::PhantomData;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_protocol::{Message, Request, decode_response};
+use odeon_protocol::{ApiKey, Message, Request, decode_response};
 use tokio::sync::oneshot;
 
 use super::Connection;
 use crate::ClientError;
 use crate::response::throttle_time;
 
-/// Brings an answer.
+/// Receives a response.
 #[derive(Debug)]
 pub(super) enum Answer {
     Frame(oneshot::Receiver<Bytes>),
@@ -38,16 +38,15 @@ impl<R: Request> Pending<R> {
         }
     }
 
-    /// Waits for the answer.
+    /// Waits for the response.
     ///
-    /// Cancel safe: the answer is ignored then.
+    /// Cancel safe: the response is then ignored.
     ///
     /// # Errors
-    /// No answer in time, which ends the connection; a connection that ended; an answer that does
-    /// not parse.
+    /// The request times out, the connection closes, or the response cannot be decoded.
     ///
     /// # Panics
-    /// A [`Session`](crate::Session) answers with something else than the API's response.
+    /// A [`Session`](crate::Session) responds with the wrong type.
     pub(crate) async fn wait(self, timeout: Duration) -> Result<R::Response, ClientError> {
         let connection = &self.connection;
         let frame = match self.answer {
@@ -69,6 +68,39 @@ impl<R: Request> Pending<R> {
                 let link = &connection.inner.link;
                 link.fail(format!("cannot decode {}", R::Response::NAME));
                 Err(ClientError::malformed(&link.address, &error))
+            }
+        }
+    }
+}
+
+impl Connection {
+    /// Waits for a response. Any failure closes the connection.
+    pub(super) async fn wait_for<T>(
+        &self,
+        api: ApiKey,
+        answer: oneshot::Receiver<T>,
+        timeout: Duration,
+    ) -> Result<T, ClientError> {
+        let (options, link) = (&self.inner.options, &self.inner.link);
+        let waiting = self.timeout_unthrottled(timeout, answer);
+        let waited = options
+            .departures
+            .guard(&*options.clock, &link.address, api, waiting)
+            .await;
+        let closed = |reason| {
+            link.fail(reason);
+            link.failure()
+        };
+        match waited.map_err(closed)? {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(_)) => Err(closed("closed by the broker")),
+            Err(_) => {
+                let what = format!("the response to {api:?} from {}", self.address());
+                link.fail(format!("the {api:?} request timed out"));
+                Err(ClientError::Timeout {
+                    what,
+                    timeout_ms: timeout.as_millis(),
+                })
             }
         }
     }

@@ -21,6 +21,7 @@ fn options() -> ConnectionOptions {
         tls: None,
         sasl: None,
         transport: None,
+        departures: Default::default(),
     }
 }
 

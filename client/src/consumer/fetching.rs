@@ -223,6 +223,7 @@ impl Consumer {
                 self.postpone(&fetched.partition);
             }
         }
+        self.verify_if_idle(done.node, &done.wanted, has_served);
         failure
     }
 

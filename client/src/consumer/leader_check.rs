@@ -8,13 +8,19 @@
 //!   belongs to another log, such as that of a deleted topic with the same name.
 //! - The leader rejects the position. Offsets can be committed without an epoch, so this may be the only sign. The
 //!   position moves only if the leader with the highest epoch rejects it again.
+//!
+//! At the end of its log, a deposed leader looks idle. The consumer therefore also verifies idle leaders periodically.
 
 use std::time::Duration;
 
-use odeon_model::{ErrorCode, LeaderEpoch, TopicPartition};
+use odeon_model::{ErrorCode, LeaderEpoch, NodeId, TopicPartition};
 
+use super::fetch::Wanted;
 use super::{Consumer, LONG};
 use crate::ClientError;
+
+/// How long a broker may return no records before another broker is asked whether it still leads.
+const IDLE_LIMIT: Duration = Duration::from_secs(15);
 
 /// The state of the checks for one position. Pure.
 #[derive(Debug, Default)]
@@ -70,6 +76,22 @@ impl LeaderCheck {
 }
 
 impl Consumer {
+    /// Notes a fetch response from `broker`. A newer leader that this finds is used by the next fetch.
+    pub(super) fn verify_if_idle(&mut self, broker: NodeId, fetched: &Wanted, has_records: bool) {
+        let now = self.client.clock().monotonic();
+        let verified_at = self.verified_at.entry(broker).or_insert(now);
+        if has_records {
+            *verified_at = now;
+        } else if now >= *verified_at + IDLE_LIMIT
+            && let Some(address) = self.client.cluster().address(broker)
+        {
+            *verified_at = now;
+            let mut topics: Vec<&str> = fetched.keys().map(|one| &*one.topic).collect();
+            topics.dedup();
+            self.client.verify_leader(address, &topics);
+        }
+    }
+
     pub(super) fn must_check_leader(&self, partition: &TopicPartition) -> bool {
         self.positions.get(partition).is_some_and(|position| {
             let position_epoch = position.wanted().map_or(-1, |place| place.epoch);

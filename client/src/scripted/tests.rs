@@ -5,6 +5,7 @@ use crate::ClientError;
 
 mod admin;
 mod consumer;
+mod failover;
 mod producer;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -57,7 +57,7 @@ fn truncated_at(end_offset: i64) -> FetchResponse {
 }
 
 /// Broker 1 has 10 records, and the others have 21.
-fn serve_logs(brokers: &Brokers) {
+pub(super) fn serve_logs(brokers: &Brokers) {
     let end = |broker| if broker == 1 { 10 } else { 21 };
     brokers.on(move |broker, request: &FetchRequest| {
         match request.topics[0].partitions[0].fetch_offset {
@@ -119,7 +119,7 @@ async fn subscriber(brokers: &Brokers, protocol: GroupProtocol) -> Consumer {
     consumer
 }
 
-async fn reader(brokers: &Brokers, offset: i64, reset: OffsetReset) -> Consumer {
+pub(super) async fn reader(brokers: &Brokers, offset: i64, reset: OffsetReset) -> Consumer {
     let mut consumer = brokers.client().await.consumer(ConsumerConfig {
         reset,
         ..Default::default()
@@ -129,7 +129,7 @@ async fn reader(brokers: &Brokers, offset: i64, reset: OffsetReset) -> Consumer 
 }
 
 /// Polls for a number of seconds, and returns the offsets of the records.
-async fn poll_for(brokers: &Brokers, consumer: &mut Consumer, seconds: u32) -> Vec<i64> {
+pub(super) async fn poll_for(brokers: &Brokers, consumer: &mut Consumer, seconds: u32) -> Vec<i64> {
     let (end, mut offsets) = (brokers.now() + seconds * SECOND, Vec::new());
     while brokers.now() < end {
         offsets.extend(

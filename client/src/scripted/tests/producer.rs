@@ -3,7 +3,7 @@ use odeon_protocol::messages::produce_response::{PartitionProduceResponse, Topic
 use super::*;
 use crate::{Acks, ProducerConfig, Record, TransactionalConfig};
 
-fn produced(code: ErrorCode) -> ProduceResponse {
+pub(super) fn produced(code: ErrorCode) -> ProduceResponse {
     ProduceResponse {
         responses: vec![TopicProduceResponse {
             topic_id: TOPIC_ID,
@@ -17,7 +17,7 @@ fn produced(code: ErrorCode) -> ProduceResponse {
     }
 }
 
-fn record() -> Record {
+pub(super) fn record() -> Record {
     Record::to("t").value("x")
 }
 
