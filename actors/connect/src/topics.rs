@@ -33,6 +33,7 @@ pub(crate) async fn ensure_compacted(
     mut topic: NewTopic,
 ) -> Result<(), ClientError> {
     let name = topic.name.clone();
+    client.disable_auto_create(&name);
     let configs = [
         ("cleanup.policy", "compact"),
         ("segment.bytes", SEGMENT_BYTES),

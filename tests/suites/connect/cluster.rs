@@ -125,3 +125,39 @@ async fn the_meshs_notice_of_a_dead_node_removes_its_worker_without_a_heartbeat_
         node.abandon().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_control_topic_comes_back_compacted_and_all_workers_rejoin() {
+    const CONTROL: &str = "odeon-connect-connect-cluster";
+    let (_network, nodes) = start(&[1, 2, 3]).await;
+    let api = Api(nodes[0].connect().unwrap().clone());
+    let config = json!({"connector.class": "Counter", "tasks.max": 3});
+    api.put("old", config.clone()).await;
+    api.until("old", |details| workers(details).len() == 3)
+        .await;
+    let admin = nodes[0].client().await.unwrap().admin();
+    admin
+        .delete_topics(&[CONTROL])
+        .await
+        .unwrap()
+        .remove(0)
+        .1
+        .unwrap();
+    let configs = until(async || admin.topic_configs(CONTROL).await).await;
+    let policy = configs
+        .iter()
+        .find(|one| one.name == "cleanup.policy")
+        .unwrap();
+    assert_eq!(policy.value.as_deref(), Some("compact"));
+    until(async || {
+        let response = api.send("GET", "/connectors", Value::Null).await;
+        (response.body == json!([])).then_some(()).ok_or(response)
+    })
+    .await;
+    api.put("new", config).await;
+    api.until("new", |details| workers(details).len() == 3)
+        .await;
+    for node in nodes {
+        node.abandon().await;
+    }
+}

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_client::{
-    Client, ClientError, Consumer, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, Producer,
-    ProducerConfig, Record, Start, TopicPartition,
+    Client, ClientError, Consumer, ConsumerConfig, ErrorCode, Isolation, OffsetReset, OffsetSpec,
+    Producer, ProducerConfig, Record, Start, Topic, TopicPartition,
 };
 
 use super::Entry;
@@ -21,10 +21,14 @@ pub(crate) struct ControlLog {
     client: Client,
     partition: TopicPartition,
     producer: Producer,
+    /// The topic as it was when this worker joined.
+    joined: Arc<Topic>,
 }
 
 impl ControlLog {
-    pub(crate) fn new(client: Client, topic: &str) -> Result<Self, ClientError> {
+    pub(crate) async fn open(client: Client, topic: &str) -> Result<Self, ClientError> {
+        client.disable_auto_create(topic);
+        let joined = client.topic(topic, false).await?;
         let producer = client.producer(ProducerConfig {
             linger: Duration::ZERO,
             request_timeout: client.config().request_timeout,
@@ -36,6 +40,7 @@ impl ControlLog {
             partition: TopicPartition::new(Arc::<str>::from(topic), 0),
             client,
             producer,
+            joined,
         })
     }
 
@@ -70,6 +75,16 @@ impl ControlLog {
         let end = found.into_values().flatten().next();
         let no_leader = || ClientError::NoLeader(self.partition.clone());
         end.map(|end| end.offset).ok_or_else(no_leader)
+    }
+
+    /// Whether the topic is known to have been deleted, whether or not it was created again. Sends no request while
+    /// the cached metadata is valid.
+    pub(crate) async fn is_deleted(&self) -> bool {
+        let name = &self.joined.name;
+        match self.client.topic(name, false).await {
+            Ok(topic) => topic.id != self.joined.id,
+            Err(error) => error.code() == Some(ErrorCode::UnknownTopicOrPartition),
+        }
     }
 
     /// A reader from the first record.

@@ -54,7 +54,7 @@ async fn join(shared: &Shared) -> (Arc<ControlLog>, i64) {
                 request_timeout: REQUEST_TIMEOUT,
                 ..shared.client_config("connect-control".to_owned())
             };
-            let log = ControlLog::new(Client::with_config(config).await?, &topic)?;
+            let log = ControlLog::open(Client::with_config(config).await?, &topic).await?;
             let end = log.end().await?;
             Ok::<_, ClientError>((Arc::new(log), end))
         };
@@ -83,7 +83,11 @@ async fn read(
     }
     let mut position = 0;
     loop {
-        let read = match reader.next().await {
+        let read = reader.next().await;
+        if log.is_deleted().await {
+            return "the control topic was deleted, and all connectors with it".to_owned();
+        }
+        let read = match read {
             Ok(read) => read,
             Err(error) if error.is_retriable() => {
                 shared.clock.sleep(JOIN_BACKOFF).await;

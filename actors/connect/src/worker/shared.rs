@@ -204,6 +204,7 @@ impl Shared {
         end: End,
     ) -> Result<Vec<Position>, ClientError> {
         let client = self.admin().await?;
+        client.disable_auto_create(topic);
         let new = || Arc::new(Mutex::new(PositionReader::new(client.clone(), topic)));
         let reader = Arc::clone(
             self.readers
