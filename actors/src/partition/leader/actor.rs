@@ -249,9 +249,10 @@ impl Actor for PartitionLeader {
             LeaderMsg::FlushDue => state.flush_due(&myself)?,
             LeaderMsg::DeleteRecords {
                 before_offset,
+                saving,
                 reply,
             } => {
-                state.delete_records(&myself, before_offset, reply);
+                state.delete_records(&myself, before_offset, saving, reply);
             }
             LeaderMsg::Configure {
                 config,

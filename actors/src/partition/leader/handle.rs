@@ -50,19 +50,30 @@ impl LeaderHandle {
         receiver
     }
 
-    /// Moves the log start offset to `before_offset`, or to the high watermark for -1, and waits until
-    /// it is durable on all replicas that are live or could be elected. Answers the low watermark. Cancel safe; the log
-    /// start stays moved.
+    /// Moves the log start offset to `before_offset`, or to the high watermark for -1, and waits until it is durable on
+    /// all replicas that are live or could be elected. `timeout` ends the wait for the followers, but not for the
+    /// leader's own write. Returns the low watermark. Cancel safe; the log start stays moved.
     ///
     /// # Errors
-    /// `OFFSET_OUT_OF_RANGE` beyond the high watermark, `NOT_LEADER_OR_FOLLOWER` when no leader runs.
-    pub async fn delete_records(&self, before_offset: Offset) -> Result<Offset, ErrorCode> {
-        self.ask(|reply| LeaderMsg::DeleteRecords {
+    /// `OFFSET_OUT_OF_RANGE` beyond the high watermark, `NOT_LEADER_OR_FOLLOWER` when no leader runs, and
+    /// `REQUEST_TIMED_OUT`.
+    pub async fn delete_records(
+        &self,
+        before_offset: Offset,
+        timeout: impl Future<Output = ()>,
+    ) -> Result<Offset, ErrorCode> {
+        let ((saving, saved), (reply, mut replied)) = (oneshot::channel(), oneshot::channel());
+        let _ = self.slot.cast(LeaderMsg::DeleteRecords {
             before_offset,
+            saving,
             reply,
-        })
-        .await
-        .unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
+        });
+        let _ = saved.await;
+        tokio::select! {
+            biased;
+            result = &mut replied => result.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
+            () = timeout => replied.try_recv().unwrap_or(Err(ErrorCode::RequestTimedOut)),
+        }
     }
 
     /// Waits until all committed records are on disk on every in-sync replica, also in `page-cache` mode. Cancel safe.

@@ -115,6 +115,8 @@ pub(super) enum LeaderMsg {
     DeleteRecords {
         /// The first offset to keep.
         before_offset: Offset,
+        /// Dropped once the leader's own write has ended, after any reply that this permits.
+        saving: oneshot::Sender<()>,
         /// Where the answer goes.
         reply: oneshot::Sender<Result<Offset, ErrorCode>>,
     },

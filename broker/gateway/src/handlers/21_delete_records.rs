@@ -30,6 +30,9 @@ pub const VERSIONS: RangeInclusive<i16> = 0..=2;
 /// The number of partitions that are handled concurrently, and so can share one write of the checkpoint file.
 const CONCURRENT_PARTITIONS: usize = 1_000;
 
+/// How long the leader's own write may take if the request's timeout is shorter.
+const LOCAL_WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Moves log start offsets up, on all live replicas.
 pub async fn handle(
     context: &RequestContext,
@@ -107,10 +110,10 @@ async fn delete(
     let route = lookup::route(context, &topic, partition)?;
     let clock = &*context.node().clock;
     let deleted = async {
+        let followers_timeout = clock.sleep(wait);
         route.view.until_readable().await;
-        route.leader.delete_records(offset).await
+        route.leader.delete_records(offset, followers_timeout).await
     };
-    // A replica that lives and does not follow: the records are gone here all the same.
-    let deleted = timeout(clock, wait, deleted).await;
+    let deleted = timeout(clock, wait.max(LOCAL_WRITE_TIMEOUT), deleted).await;
     deleted.unwrap_or(Err(ErrorCode::RequestTimedOut))
 }

@@ -1,4 +1,4 @@
-//! DeleteRecords: the log start moves here at once, and the response waits until the new start is durable on every
+//! DeleteRecords: the log start moves here immediately, and the response waits until the new start is durable on every
 //! replica that could become the leader.
 
 use odeon_log::LogError;
@@ -18,6 +18,8 @@ type Reply = oneshot::Sender<Result<Offset, ErrorCode>>;
 #[derive(Debug)]
 pub(super) struct Deletion {
     target: Offset,
+    /// Held until the leader's own log durably starts there.
+    saving: Option<oneshot::Sender<()>>,
     reply: Reply,
 }
 
@@ -26,13 +28,18 @@ impl Leading {
         &mut self,
         myself: &ActorRef<LeaderMsg>,
         before_offset: Offset,
+        saving: oneshot::Sender<()>,
         reply: Reply,
     ) {
         match self.move_log_start(before_offset) {
             Ok(target) => {
                 self.deletions.retain(|waiting| !waiting.reply.is_closed());
                 if self.deletions.len() < MAX_WAITING {
-                    self.deletions.push(Deletion { target, reply });
+                    self.deletions.push(Deletion {
+                        target,
+                        saving: Some(saving),
+                        reply,
+                    });
                 }
                 self.save_start(myself);
                 self.answer_deletions();
@@ -75,8 +82,8 @@ impl Leading {
     ) -> Result<(), LogError> {
         self.is_saving_start = false;
         if let Err(error) = saved {
-            for Deletion { reply, .. } in self.deletions.drain(..) {
-                let _ = reply.send(Err(log_error_code(&error)));
+            for deletion in self.deletions.drain(..) {
+                let _ = deletion.reply.send(Err(log_error_code(&error)));
             }
             return odeon_log::later_if_full(Err(error));
         }
@@ -94,8 +101,11 @@ impl Leading {
         let is_alive = |id| self.arguments.changer.may_join(id, -1);
         let low_watermark = self.decide.low_watermark(own, is_alive);
         let done = |waiting: &mut Deletion| waiting.target <= low_watermark;
-        for Deletion { reply, .. } in self.deletions.extract_if(.., done) {
-            let _ = reply.send(Ok(low_watermark));
+        for deletion in self.deletions.extract_if(.., done) {
+            let _ = deletion.reply.send(Ok(low_watermark));
+        }
+        for waiting in self.deletions.iter_mut().filter(|one| one.target <= own) {
+            drop(waiting.saving.take());
         }
     }
 }
