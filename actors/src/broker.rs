@@ -15,7 +15,9 @@ mod directories;
 mod logs;
 pub mod reconcile;
 mod session;
+mod suspension;
 #[cfg(test)]
 mod tests;
 
 pub use actor::{BrokerActor, BrokerArguments, BrokerMsg, BrokerState, BrokerStatus};
+pub use suspension::Suspension;

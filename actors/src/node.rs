@@ -8,7 +8,7 @@ use odeon_kernel::supervisor::Counters;
 use odeon_kernel::{Blocking, SharedClock, Waiter, Watch};
 use odeon_log::LogManager;
 use odeon_mesh::Mesh;
-use odeon_metadata::{ConfigResource, MetadataImage};
+use odeon_metadata::{ConfigResource, MetadataImage, NO_LEADER, PartitionImage};
 use odeon_model::config::{
     BrokerConfig, BrokerLayers, ConfigMap, DescribedConfig, TopicConfig, describe_topic,
 };
@@ -119,6 +119,20 @@ impl NodeHandle {
 const LEAD_LIMIT: Duration = Duration::from_secs(5);
 
 impl NodeParts {
+    /// The leader to name to clients: none in place of this broker while its replica is suspended.
+    pub fn leader_for_clients(&self, partition: &PartitionImage) -> NodeId {
+        let own = self.node_id;
+        let is_suspended = || {
+            self.routing
+                .suspension()
+                .is_some_and(|one| one.covers(own, partition))
+        };
+        match partition.leader == own && is_suspended() {
+            true => NO_LEADER,
+            false => partition.leader,
+        }
+    }
+
     /// Waits until every partition of these topics that this node shall lead is led, so that whoever
     /// created them can use them at once; gives up after a few seconds. Cancel safe.
     pub async fn until_led(&self, topics: &[TopicId]) {

@@ -13,7 +13,7 @@ use odeon_records::{Codec, Compression, Limits, TargetCompression, ValidationRul
 mod in_force;
 
 pub use in_force::{
-    election_timeout, journal_bytes, listen_options, request_bytes, values_in_force,
+    election_timeout, io_timeout, journal_bytes, listen_options, request_bytes, values_in_force,
     with_values_in_force,
 };
 

@@ -41,6 +41,7 @@ mod adopt;
 mod builder;
 mod connect;
 mod directories;
+mod disk_watchdog;
 mod error;
 mod find;
 mod health;
@@ -331,7 +332,14 @@ impl Node {
         if let Some(console) = starting_console {
             console.stop().await;
         }
-        let monitors = start::monitors(&options.mesh, cluster, health, &grown);
+        let monitors = start::monitors(
+            &options.mesh,
+            cluster,
+            health,
+            &grown,
+            &disk,
+            &system.handle,
+        );
         let node = Self {
             handle: grown.handle,
             gateway: grown.gateway,

@@ -16,6 +16,8 @@ use odeon_tests::{ClusterBuilder, ClusterClient, TestCluster};
 mod admin;
 mod deleted_records;
 mod full_disk;
+mod lost_leaders;
+mod zero_timeout;
 
 /// Runs `test` on a simulated cluster.
 pub(crate) fn simulate<F>(
@@ -66,6 +68,15 @@ where
 
 /// Deletes the records of `orders-0` before `offset`. Returns the error code.
 async fn delete_records(cluster: &TestCluster, leader: NodeId, offset: i64) -> i16 {
+    delete_records_within(cluster, leader, offset, 3_000).await
+}
+
+async fn delete_records_within(
+    cluster: &TestCluster,
+    leader: NodeId,
+    offset: i64,
+    timeout_ms: i32,
+) -> i16 {
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
             name: "orders".to_owned(),
@@ -75,7 +86,7 @@ async fn delete_records(cluster: &TestCluster, leader: NodeId, offset: i64) -> i
             }],
             ..Default::default()
         }],
-        timeout_ms: 3_000,
+        timeout_ms,
         ..Default::default()
     };
     let response = cluster

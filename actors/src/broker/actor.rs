@@ -1,6 +1,7 @@
 //! The effects of a BrokerActor: registering, beating, starting and stopping replicas.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use super::directories;
 use super::logs::set_aside;
 use super::reconcile::{Action, Which, actions, is_stray, renewed};
 use super::session::Session;
+use super::suspension;
 use crate::controller::ControllerHandle;
 use crate::coordinators::Coordinators;
 use crate::partition::replication::fetcher::{self, Fetchers};
@@ -57,6 +59,8 @@ pub struct BrokerStatus {
     pub unfenced: bool,
     /// Whether it wanted to stop, and nothing is left that others would miss.
     pub may_stop: bool,
+    /// Whether the controller has acted on a report that a disk hangs.
+    pub disk_hung: bool,
 }
 
 /// The actor. See [`super`].
@@ -112,6 +116,8 @@ pub struct BrokerArguments {
     pub blocking: Blocking,
     /// Time.
     pub clock: SharedClock,
+    /// The directories whose disk does not complete writes.
+    pub hung_dirs: watch::Receiver<BTreeSet<PathBuf>>,
 }
 
 /// What a broker actor understands: only its own messages.
@@ -135,6 +141,7 @@ pub struct BrokerState {
     /// Whether the logs that were found at the start have been compared with the image.
     sorted_out: bool,
     _watching: TaskGuard<()>,
+    _suspension: TaskGuard<()>,
     _session: TaskGuard<()>,
     _directories: TaskGuard<()>,
 }
@@ -164,6 +171,9 @@ impl Actor for BrokerActor {
                 .is_some(),
         );
         server.serve(&*arguments.mesh);
+        let actor = myself.clone();
+        let reconcile = move || drop(actor.cast(BrokerMsg::Reconcile));
+        let suspension = TaskGuard::spawn(suspension::monitor(arguments.clone(), reconcile));
         let mut image = arguments.image.clone();
         let watching = TaskGuard::spawn(async move {
             while myself.cast(BrokerMsg::Reconcile).is_ok() && image.changed().await.is_ok() {}
@@ -179,6 +189,7 @@ impl Actor for BrokerActor {
             retrying: None,
             sorted_out: false,
             _watching: watching,
+            _suspension: suspension,
             _session: session,
             _directories: directories,
         })
@@ -231,6 +242,9 @@ impl BrokerState {
         for actions in [deletions, others] {
             unled.extend(self.act_on_all(&wanted, actions).await);
         }
+        let suspended =
+            suspension::actions(self.arguments.node_id, &self.arguments.routing, &image);
+        unled.extend(self.act_on_all(&wanted, suspended).await);
         self.unled = unled;
         self.forget_offsets(&image);
         let joins = |broker: &BrokerImage| {
@@ -348,7 +362,16 @@ impl BrokerState {
 
     /// Acts, and answers the action if it wants another attempt.
     async fn act(&self, wanted: &Wanted<'_>, action: Action) -> Option<Action> {
+        let (node, suspension) = (self.arguments.node_id, self.arguments.routing.suspension());
         match &action {
+            Action::Lead(which, partition) | Action::Follow(which, partition)
+                if suspension
+                    .as_ref()
+                    .is_some_and(|one| one.covers(node, partition)) =>
+            {
+                self.stop(which).await;
+                return Some(action);
+            }
             Action::Lead(which, partition) | Action::Follow(which, partition)
                 if self.is_out_of_reach(which, partition) =>
             {

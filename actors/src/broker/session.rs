@@ -1,5 +1,4 @@
-//! A broker's session with the controller: registration, then heartbeats, and at the end the
-//! hand-over of what it leads.
+//! A broker's session with the controller: registration, heartbeats and controlled shutdown.
 //!
 //! It runs in a task of its own, so that a reconciliation that waits for a slow disk never delays a
 //! heartbeat.
@@ -15,9 +14,9 @@ use super::directories::tell_losses;
 use crate::controller::{BrokerHeartbeat, BrokerRegistration};
 use crate::settings::liveness;
 
-/// How long a retry waits when the controller does not answer: at first, for it may only be beginning, and at most.
+/// The first and the longest backoff between attempts to register.
 const RETRY: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
-/// How often a broker that wants to stop asks whether it may.
+/// The heartbeat interval during a controlled shutdown.
 const STOPPING_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The interval between two warnings about a rejected registration. The first comes after the same time, because a
@@ -30,7 +29,7 @@ pub(super) struct Session {
     arguments: BrokerArguments,
     broker_epoch: BrokerEpoch,
     stopping: watch::Receiver<bool>,
-    /// When the controller last answered a heartbeat.
+    /// When the controller last responded to a heartbeat.
     heard_at: Duration,
     /// When a registration that is still rejected is logged.
     warn_at: Option<Duration>,
@@ -71,7 +70,7 @@ impl Session {
                 clock.sleep(interval.min(STOPPING_INTERVAL)).await;
                 continue;
             }
-            // While fenced: our own registration is on its way to us, and its arrival unfences.
+            // A fenced broker is unfenced once it has applied its own registration, so it reports each new image.
             tokio::select! {
                 biased;
                 stopping = self.stopping.changed() => if stopping.is_err() { return },
@@ -127,11 +126,13 @@ impl Session {
     async fn beat(&mut self) {
         let arguments = &self.arguments;
         let stopping = *self.stopping.borrow();
+        let disk_hung = !arguments.hung_dirs.borrow().is_empty();
         let heartbeat = BrokerHeartbeat {
             broker_id: arguments.node_id,
             broker_epoch: self.broker_epoch,
             metadata_index: arguments.image.get().position().index,
-            want_fence: false,
+            want_fence: disk_hung,
+            disk_hung,
             want_shutdown: stopping,
             offline_log_dirs: offline_dirs(&arguments.logs),
         };
@@ -142,6 +143,7 @@ impl Session {
                     broker_epoch: self.broker_epoch,
                     unfenced: !reply.is_fenced,
                     may_stop: stopping && reply.should_shut_down,
+                    disk_hung,
                 };
                 if *arguments.status.get() != status {
                     arguments.status.publish(status);
@@ -157,8 +159,8 @@ impl Session {
         }
     }
 
-    /// A broker that no controller has answered for a session's time is fenced, and shall not say that it serves.
-    /// Where there is no controller, nobody is fenced until there is one again.
+    /// Marks the broker as fenced when no controller has responded for a session timeout plus the time to elect a new
+    /// controller.
     fn note_silence(&self) {
         let arguments = &self.arguments;
         let silence = arguments.clock.monotonic().saturating_sub(self.heard_at);

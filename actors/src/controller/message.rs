@@ -245,6 +245,9 @@ pub struct BrokerHeartbeat {
     pub metadata_index: u64,
     /// Whether it wants to be, or stay, fenced.
     pub want_fence: bool,
+    /// Whether `want_fence` is due to a hanging disk. The broker then keeps partitions that no other replica can lead.
+    #[serde(default)]
+    pub disk_hung: bool,
     /// Whether it wants to stop once its leaders have moved.
     pub want_shutdown: bool,
     /// Its log directories that failed.

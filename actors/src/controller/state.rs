@@ -47,6 +47,7 @@ mod credentials;
 mod directories;
 mod elections;
 mod features;
+mod hung_disks;
 mod ignored_configs;
 mod min_insync;
 mod names;

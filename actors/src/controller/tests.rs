@@ -98,6 +98,7 @@ impl Cluster {
             want_fence: false,
             want_shutdown: false,
             offline_log_dirs: Vec::new(),
+            disk_hung: false,
         }
     }
 

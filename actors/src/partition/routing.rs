@@ -1,15 +1,16 @@
 //! Which partitions this node leads and follows right now.
 
-use std::sync::Arc;
+use std::sync::{Arc, RwLock};
 
 use dashmap::DashMap;
-use odeon_kernel::Signal;
+use odeon_kernel::{Signal, locks};
 use odeon_model::{LeaderEpoch, NodeId, PartitionId, TopicId};
 
 use super::follower::FollowerHandle;
 use super::leader::LeaderHandle;
 use super::traffic::Traffic;
 use super::view::PartitionView;
+use crate::broker::Suspension;
 
 /// A partition that this node leads.
 #[derive(Debug, Clone)]
@@ -38,12 +39,24 @@ pub struct Followed {
 pub struct RoutingTable {
     routes: DashMap<(TopicId, PartitionId), Route>,
     followed: DashMap<(TopicId, PartitionId), Followed>,
-    /// Rings when a route is added.
+    /// Notified when a route is added.
     pub(crate) added: Signal,
     traffic: Traffic,
+    suspension: RwLock<Option<Suspension>>,
 }
 
 impl RoutingTable {
+    /// Why routes that the metadata calls for are withheld, if any are.
+    pub fn suspension(&self) -> Option<Suspension> {
+        locks::read(&self.suspension).clone()
+    }
+
+    /// Returns whether this is a change.
+    pub(crate) fn set_suspension(&self, suspension: Option<Suspension>) -> bool {
+        let mut current = locks::write(&self.suspension);
+        std::mem::replace(&mut *current, suspension) != *current
+    }
+
     /// The bytes and records that clients have written and read here.
     pub fn traffic(&self) -> &Traffic {
         &self.traffic

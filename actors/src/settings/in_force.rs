@@ -31,6 +31,16 @@ pub fn listen_options(statics: &ConfigMap) -> ListenOptions {
     }
 }
 
+/// How long a write may take before its disk counts as hung (`odeon.log.dir.io.timeout.ms`). Zero means no limit.
+pub fn io_timeout(statics: &ConfigMap) -> Duration {
+    let value = BrokerLayers::of_statics(statics).value("odeon.log.dir.io.timeout.ms");
+    Duration::from_millis(
+        value
+            .and_then(|value| value.as_i64())
+            .map_or(0, i64::unsigned_abs),
+    )
+}
+
 /// The shortest election timeout of the metadata quorum (`controller.quorum.election.timeout.ms`).
 pub fn election_timeout(configured_ms: i64) -> Duration {
     Duration::from_millis(configured_ms.clamp(150, 60_000).unsigned_abs())

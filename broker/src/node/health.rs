@@ -11,6 +11,7 @@ use odeon_kernel::{SharedClock, TaskGuard, Watch};
 use odeon_mesh::Mesh;
 use odeon_quorum::{Quorum, Timers};
 
+use super::disk_watchdog::HungDirs;
 use super::probes::linked_nodes;
 
 /// How long a problem lasts before it is logged. Starts and elections are usually faster.
@@ -129,6 +130,7 @@ pub(super) struct Health {
     led_at: Mutex<Option<Duration>>,
     /// The addresses at which no node was found, and why.
     unreachable: Mutex<BTreeMap<String, String>>,
+    pub(super) hung_dirs: HungDirs,
 }
 
 impl Health {
@@ -145,6 +147,7 @@ impl Health {
             grace: timers.election_max * 2,
             led_at: Mutex::default(),
             unreachable: Mutex::default(),
+            hung_dirs: HungDirs::new(Default::default()),
         }
     }
 
@@ -168,6 +171,12 @@ impl Health {
 
     /// Returns why the node does not serve, or `None` if it does.
     pub(super) fn problem(&self, status: &BrokerStatus) -> Option<String> {
+        if let Some(dir) = self.hung_dirs.borrow().first() {
+            return Some(format!(
+                "the disk of {} does not complete writes",
+                dir.display()
+            ));
+        }
         if !self.has_leader() {
             return Some(self.quorum_problem());
         }

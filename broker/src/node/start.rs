@@ -48,10 +48,13 @@ pub(super) fn monitors(
     cluster: Option<ClusterMesh>,
     health: Arc<Health>,
     tree: &RunningTree,
+    disk: &SharedDisk,
+    system: &tokio::runtime::Handle,
 ) -> Vec<TaskGuard<()>> {
     if matches!(source, MeshSource::Alone) {
         return Vec::new();
     }
+    let watchdogs = super::disk_watchdog::start(&tree.handle, disk, &health.hung_dirs, system);
     let reporter = TaskGuard::spawn(health.clone().report(tree.status.clone()));
     let locator = cluster.map(|mesh| Locator {
         config: tree.handle.config.clone(),
@@ -61,7 +64,11 @@ pub(super) fn monitors(
         clock: tree.handle.clock.clone(),
     });
     let locator = locator.map(|locator| TaskGuard::spawn(locator.run()));
-    locator.into_iter().chain([reporter]).collect()
+    locator
+        .into_iter()
+        .chain([reporter])
+        .chain(watchdogs)
+        .collect()
 }
 
 impl Node {

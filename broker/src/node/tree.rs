@@ -116,6 +116,7 @@ pub(super) async fn start_tree(
         broker_epoch: -1,
         unfenced: !is_broker,
         may_stop: !is_broker,
+        disk_hung: false,
     }));
     let stopping = Arc::new(watch::Sender::new(false));
     let watch = status.watch();
@@ -292,6 +293,7 @@ fn broker_arguments(
             parts.image.clone(),
             parts.clock.clone(),
         ),
+        hung_dirs: parts.health.hung_dirs.subscribe(),
         leases: Arc::default(),
         rng: parts.rng.clone(),
         coordinators,

@@ -180,8 +180,10 @@ impl Decisions {
             self.follow_broker(draft, BrokerChange::Joins(id));
             reply.is_fenced = false;
         } else if !broker.fenced && request.want_fence {
-            self.fence(draft, id);
-            reply.is_fenced = true;
+            reply.is_fenced = !(request.disk_hung && self.leave_shared_isrs(draft, id));
+            if reply.is_fenced {
+                self.fence(draft, id);
+            }
         }
         Ok(reply)
     }

@@ -119,6 +119,7 @@ impl Node {
             want_fence: false,
             want_shutdown: false,
             offline_log_dirs: Vec::new(),
+            disk_hung: false,
         };
         assert!(
             !self

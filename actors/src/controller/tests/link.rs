@@ -68,6 +68,7 @@ impl Three {
                 want_fence: false,
                 want_shutdown: false,
                 offline_log_dirs: Vec::new(),
+                disk_hung: false,
             };
             // On a busy machine an answer may come too late to count.
             let reply = node.controller.broker_heartbeat(beat).await;

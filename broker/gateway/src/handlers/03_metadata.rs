@@ -14,17 +14,17 @@
 //! | 11 | no more authorised operations of the cluster (KIP-700) |
 //! | 13 | top-level error code (KIP-1102) |
 //!
-//! Topics are created on the way when both the broker (`auto.create.topics.enable`) and the request
-//! allow it.
+//! Missing topics are created if both the broker (`auto.create.topics.enable`) and the request allow it.
 //!
-//! Deviations: whoever has a topic created on the way is answered when it can be written to. Kafka says
-//! LEADER_NOT_AVAILABLE, and clients ask again 100 ms later. A controller listener responds too, with the
-//! controllers and no topics. When a leader's process exits, librdkafka's response is held until the failover is
-//! complete, and lists the dead broker for a few seconds more (`failover_hold`).
+//! Deviations: a request that creates a topic gets its response when the topic can be written to, where Kafka returns
+//! LEADER_NOT_AVAILABLE. A controller listener responds too, with the controllers and no topics. When a leader's
+//! process exits, librdkafka's response is held until the failover is complete, and lists the dead broker for a few
+//! seconds more (`failover_hold`). A broker that may have been replaced does not name itself as a leader.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use odeon_actors::broker::Suspension;
 use odeon_actors::controller::NewTopic;
 use odeon_metadata::{MetadataImage, TopicImage};
 use odeon_model::{ErrorCode, NodeId, Uuid, is_internal};
@@ -73,13 +73,38 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
             .collect(),
         Asked::Some(topics) => some(context, &image, topics, &request).await,
     };
-    MetadataResponse {
+    let mut response = MetadataResponse {
         brokers: brokers(context, &image, &still_listed),
         cluster_id: Some(context.node().cluster_id.to_string()),
         controller_id: controller(context, &image),
         topics,
         cluster_authorized_operations: cluster_operations(context, operations_wanted),
         ..Default::default()
+    };
+    if let Some(suspension) = context.node().routing.suspension() {
+        redirect(context.node().node_id, &suspension, &request, &mut response);
+    }
+    response
+}
+
+/// Makes the client fetch its metadata from another broker, because this one's may be stale. Clients stay with a
+/// broker while it is listed. It remains listed for the partitions that it still leads, and, unless it is known to be
+/// fenced, for tools that inspect the whole cluster.
+fn redirect(
+    own: NodeId,
+    suspension: &Suspension,
+    request: &MetadataRequest,
+    response: &mut MetadataResponse,
+) {
+    response.controller_id = -1;
+    let names_topics = request
+        .topics
+        .as_ref()
+        .is_some_and(|topics| !topics.is_empty());
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let leads = partitions.any(|partition| partition.leader_id == own);
+    if !leads && response.brokers.len() > 1 && (names_topics || *suspension == Suspension::Fenced) {
+        response.brokers.retain(|broker| broker.node_id != own);
     }
 }
 
@@ -92,8 +117,7 @@ pub fn cluster_operations(context: &RequestContext, wanted: bool) -> i32 {
     }
 }
 
-/// Versions 10 and 11 have topic ids in their requests, but answers that cannot do without a name:
-/// such a request is refused, every topic of it.
+/// Rejects a request by topic id in versions 10 and 11, whose responses require a topic name.
 fn ids_too_early(context: &RequestContext, request: &MetadataRequest) -> Option<MetadataResponse> {
     let topics = request
         .topics
@@ -157,7 +181,7 @@ fn brokers(
         .collect()
 }
 
-/// The broker that admin requests go to: any live one, they are forwarded. Here: ourselves.
+/// The broker that admin requests go to. Every live broker forwards them, so each names itself.
 pub fn controller(context: &RequestContext, image: &MetadataImage) -> i32 {
     let local = context.node().node_id;
     let live = image
@@ -208,7 +232,7 @@ async fn some(
     answers
 }
 
-/// Answers for topics that are not there, creating them when that is allowed.
+/// Describes topics that do not exist, after creating them if that is allowed.
 async fn absent(
     context: &RequestContext,
     names: Vec<String>,
@@ -262,7 +286,7 @@ async fn absent(
                     answers.push(describe(context, &image, topic, with_operations));
                     continue;
                 }
-                // This node has not heard of it yet: the next request finds it.
+                // This node has not applied the creation yet.
                 None => ErrorCode::LeaderNotAvailable,
             },
             ErrorCode::InvalidReplicationFactor | ErrorCode::InvalidTopicException => code,
@@ -296,7 +320,7 @@ fn describe(
             let broker = image.broker(*id).filter(|broker| !broker.fenced);
             broker.is_some_and(|broker| broker.endpoint(&context.peer.listener).is_some())
         };
-        let leader = Some(partition.leader).filter(reachable);
+        let leader = Some(context.node().leader_for_clients(partition)).filter(reachable);
         let offline = |id: &&i32| lookup::is_offline(image, partition, **id);
         MetadataResponsePartition {
             error_code: if leader.is_some() {

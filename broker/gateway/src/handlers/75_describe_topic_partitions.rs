@@ -120,7 +120,7 @@ fn describe(
         }
         *left -= 1;
         let live = |id: &i32| image.broker(*id).is_some_and(|broker| !broker.fenced);
-        let led = live(&partition.leader);
+        let led = live(&context.node().leader_for_clients(partition));
         partitions.push(DescribeTopicPartitionsResponsePartition {
             error_code: if led {
                 0

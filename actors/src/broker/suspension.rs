@@ -1,0 +1,155 @@
+//! Decides which replicas a broker stops because its metadata may no longer show who leads them.
+//!
+//! The controller cannot notify a broker that it cannot reach, or whose metadata log hangs. Such a broker would return
+//! empty fetches and accept `acks=1` writes indefinitely. It therefore asks the other brokers whether it is fenced.
+//!
+//! Invariants:
+//! - A broker with a session and working disks suspends nothing.
+//! - The loss of all controllers suspends nothing while the brokers reach each other.
+//! - No acknowledged `acks=all` write depends on this module; leader epochs protect those.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use odeon_mesh::{MAX_MESSAGE_BYTES, MeshError, decode, encode, handler};
+use odeon_metadata::{MetadataImage, PartitionImage};
+use odeon_model::NodeId;
+
+use super::actor::BrokerArguments;
+use super::reconcile::{Action, Which};
+use crate::partition::RoutingTable;
+use crate::settings::liveness;
+
+/// A mesh service. If the caller is fenced or unregistered, it returns the index of the metadata that shows this.
+const FENCED_AT: &str = "fenced-at";
+/// How often a broker without a session asks the other brokers.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Why a broker has stopped replicas that its metadata assigns to it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Suspension {
+    /// The controller has removed this broker from every ISR that has other members.
+    DiskHung,
+    /// Neither the controller nor these brokers respond, so they may have taken over.
+    Unreachable(BTreeSet<NodeId>),
+    /// Another broker has newer metadata, in which this broker is fenced.
+    Fenced,
+}
+
+impl Suspension {
+    /// Whether broker `own` must stop its replica of `partition`.
+    pub fn covers(&self, own: NodeId, partition: &PartitionImage) -> bool {
+        match self {
+            Self::Fenced => true,
+            Self::DiskHung => partition.isr != [own],
+            Self::Unreachable(brokers) if partition.leader == own => {
+                let mut successors = partition.isr.iter().chain(&partition.elr);
+                successors.any(|id| brokers.contains(id))
+            }
+            Self::Unreachable(brokers) => brokers.contains(&partition.leader),
+        }
+    }
+}
+
+/// For each running replica that is now suspended, the action that starts it again.
+pub(super) fn actions(own: NodeId, routing: &RoutingTable, image: &MetadataImage) -> Vec<Action> {
+    let Some(suspension) = routing.suspension() else {
+        return Vec::new();
+    };
+    let led = routing.all().into_iter().map(|route| route.view);
+    let running = led.chain(routing.followers().into_iter().map(|one| one.view));
+    let actions = running.filter_map(|view| {
+        let partition = image.partition_by_id(view.topic_id, view.partition)?;
+        let which = Which {
+            topic: view.topic.clone(),
+            topic_id: view.topic_id,
+            partition: view.partition,
+        };
+        suspension
+            .covers(own, partition)
+            .then(|| match partition.leader == own {
+                true => Action::Lead(which, partition.clone()),
+                false => Action::Follow(which, partition.clone()),
+            })
+    });
+    actions.collect()
+}
+
+/// Keeps the routing table's suspension up to date, and calls `on_change` after each change.
+pub(super) async fn monitor(arguments: BrokerArguments, on_change: impl Fn()) {
+    serve(&arguments);
+    let mut statuses = arguments.status.watch();
+    loop {
+        let status = statuses.see();
+        let mut suspension = status.disk_hung.then_some(Suspension::DiskHung);
+        if !status.unfenced {
+            let check = async {
+                arguments.clock.sleep(CHECK_INTERVAL).await;
+                ask_brokers(&arguments).await
+            };
+            tokio::select! {
+                biased;
+                _ = statuses.changed() => continue,
+                found = check => suspension = found.or(suspension),
+            }
+        }
+        if arguments.routing.set_suspension(suspension.clone()) {
+            match suspension {
+                Some(reason) => tracing::warn!(
+                    ?reason,
+                    "broker stops serving partitions that may have new leaders"
+                ),
+                None => tracing::info!("broker serves all its partitions again"),
+            }
+            on_change();
+        }
+        if status.unfenced && statuses.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn serve(arguments: &BrokerArguments) {
+    let image = arguments.image.clone();
+    let respond = handler(move |caller, _| {
+        let image = image.get();
+        let is_fenced = image.broker(caller).is_none_or(|broker| broker.fenced);
+        let response = encode(
+            &is_fenced.then_some(image.position().index),
+            MAX_MESSAGE_BYTES,
+        );
+        std::future::ready(response.map_err(|error| error.to_string()))
+    });
+    arguments.mesh.register(FENCED_AT, respond);
+}
+
+async fn ask_brokers(arguments: &BrokerArguments) -> Option<Suspension> {
+    let image = arguments.image.get();
+    let own = image.broker(arguments.node_id)?;
+    if own.fenced || own.incarnation_id != arguments.incarnation_id {
+        // This metadata gives the process no leaderships.
+        return None;
+    }
+    let deadline = liveness(&arguments.properties).session_timeout;
+    let others: Vec<_> = image
+        .brokers()
+        .map(|broker| broker.id)
+        .filter(|id| *id != own.id)
+        .collect();
+    let ask = |id| arguments.mesh.call(id, FENCED_AT, Bytes::new(), deadline);
+    let responses = join_all(others.iter().copied().map(ask)).await;
+    let mut unreachable = BTreeSet::new();
+    for (id, response) in others.into_iter().zip(responses) {
+        match response.map(|bytes| decode::<Option<u64>>(&bytes, MAX_MESSAGE_BYTES)) {
+            Ok(Ok(Some(index))) if index > image.position().index => {
+                return Some(Suspension::Fenced);
+            }
+            // Older releases and starting brokers do not offer the service.
+            Ok(Ok(_)) | Err(MeshError::UnknownService(_)) => {}
+            _ => drop(unreachable.insert(id)),
+        }
+    }
+    (!unreachable.is_empty()).then_some(Suspension::Unreachable(unreachable))
+}
