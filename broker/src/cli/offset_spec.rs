@@ -92,6 +92,10 @@ fn parse_time(text: &str) -> Option<i64> {
     if !(1..=12).contains(&month) || !(1..=31).contains(&day) || !(1970..=9999).contains(&year) {
         return None;
     }
+    let days = days_since_1970(year, month, day);
+    if days >= days_since_1970(year + month / 12, month % 12 + 1, 1) {
+        return None;
+    }
     let (clock, zone) = match rest.find(['Z', '+', '-']) {
         Some(at) => rest.split_at(at),
         None => (rest, "Z"),
@@ -99,7 +103,7 @@ fn parse_time(text: &str) -> Option<i64> {
     let offset_minutes = match zone {
         "Z" => 0,
         _ => {
-            let [hours, minutes] = numbers(&zone[1..], ':')?;
+            let [hours, minutes] = numbers(&zone[1..], ':').filter(|[h, m]| *h < 24 && *m < 60)?;
             let sign = if zone.starts_with('-') { -1 } else { 1 };
             sign * (hours * 60 + minutes)
         }
@@ -114,7 +118,7 @@ fn parse_time(text: &str) -> Option<i64> {
     }
     let digits: String = fraction.chars().chain("000".chars()).take(3).collect();
     let millis: i64 = digits.parse().ok()?;
-    let seconds = days_since_1970(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second;
+    let seconds = days * 86_400 + hour * 3600 + minute * 60 + second;
     Some((seconds - offset_minutes * 60) * 1000 + millis)
 }
 
@@ -174,6 +178,9 @@ mod tests {
             "@-1",
             "1.5",
             "2026-13-01",
+            "2026-02-29",
+            "2026-04-31",
+            "2026-11-22T10:00+99:00",
             "2026-1",
             "2026-11-22T25:00Z",
             "-x",
