@@ -13,8 +13,9 @@
 //! | Build `rustls` configurations | [`TlsContext`] |
 //! | Read a certificate's subject, names and dates | [`CertificateInfo`] |
 //! | Apply `ssl.principal.mapping.rules` | [`PrincipalMapper`] |
-//! | Create a certificate authority and issue certificates | [`Authority`] |
+//! | Create a certificate authority and issue certificates | `Authority`, with the feature `authority` |
 
+#[cfg(any(test, feature = "authority"))]
 mod authority;
 mod certificate;
 mod context;
@@ -31,6 +32,7 @@ mod suites;
 mod tests;
 mod verify;
 
+#[cfg(any(test, feature = "authority"))]
 pub use authority::{Authority, Issued, Usage};
 pub use certificate::{CertificateInfo, format_time};
 pub use context::{ClientAuth, TlsContext};

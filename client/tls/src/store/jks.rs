@@ -8,10 +8,10 @@
 //! certificate  type text (from version 2), DER blob
 //! ```
 //!
-//! A text has a length of 2 bytes and a blob one of 4. The `jks` crate does the cryptography. Its own reader is not
-//! used, because it allocates whatever length a file announces.
+//! A text has a length of 2 bytes and a blob one of 4. The `jks` crate is not used: it allocates whatever length a file
+//! announces, and panics on a malformed key.
 
-use jks::common::{PRIVATE_KEY_TAG, TRUSTED_CERT_TAG, WHITENER_MESSAGE};
+use aws_lc_rs::digest::{Digest, SHA1_FOR_LEGACY_USE_ONLY, digest};
 use pkcs8::der::asn1::OctetStringRef;
 use pkcs8::der::{AnyRef, Decode, Reader as _};
 use pkcs8::{AlgorithmIdentifierRef, ObjectIdentifier};
@@ -21,6 +21,10 @@ use super::{Certificate, KeyEntry};
 use crate::StoreError;
 
 const CORRUPT: StoreError = StoreError::Corrupt("JKS");
+const PRIVATE_KEY_TAG: u32 = 1;
+const TRUSTED_CERT_TAG: u32 = 2;
+/// The fixed text that the format puts between the password and the store in its digest.
+const DIGEST_SALT: &[u8] = b"Mighty Aphrodite";
 const DIGEST_BYTES: usize = 20;
 const KEY_PROTECTOR: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.4.1.42.2.17.1.1");
 
@@ -37,14 +41,9 @@ pub(super) fn key_entry(
     let mut entries = entries(bytes, password)?.into_iter();
     let first = entries.find_map(|entry| Some((entry.encrypted_key?, entry.certificates)));
     let (encrypted, certificates) = first.ok_or(StoreError::NoKey)?;
-    // `decrypt` panics on malformed input.
-    if algorithm(encrypted) != Ok(KEY_PROTECTOR) {
-        return Err(CORRUPT);
-    }
-    let password = utf16(key_password.unwrap_or_default());
-    let key = jks::keyprotector::decrypt(encrypted, &password, <[u8]>::to_vec);
+    let key = decrypt(encrypted, &utf16(key_password.unwrap_or_default()))?;
     Ok(KeyEntry {
-        key: PrivateKeyDer::Pkcs8(key.map_err(|_| StoreError::WrongKeyPassword)?.into()),
+        key: PrivateKeyDer::Pkcs8(key.into()),
         certificates,
     })
 }
@@ -59,13 +58,35 @@ pub(super) fn trusted(
         .collect())
 }
 
-/// Checks the structure of an `EncryptedPrivateKeyInfo` and returns its algorithm.
-fn algorithm(encrypted: &[u8]) -> pkcs8::der::Result<ObjectIdentifier> {
-    AnyRef::from_der(encrypted)?.sequence(|reader| {
-        let algorithm: AlgorithmIdentifierRef<'_> = reader.decode()?;
-        let _: &OctetStringRef = reader.decode()?;
-        Ok(algorithm.oid)
-    })
+/// Decrypts an `EncryptedPrivateKeyInfo`. Its data is a salt, the key XORed with a chain of digests, and a checksum.
+fn decrypt(encrypted: &[u8], password: &[u8]) -> Result<Vec<u8>, StoreError> {
+    let info = AnyRef::from_der(encrypted).and_then(|info| {
+        info.sequence(|reader| {
+            let algorithm: AlgorithmIdentifierRef<'_> = reader.decode()?;
+            let data: &OctetStringRef = reader.decode()?;
+            Ok((algorithm.oid, data.as_bytes()))
+        })
+    });
+    let (_, data) = info
+        .ok()
+        .filter(|(oid, _)| *oid == KEY_PROTECTOR)
+        .ok_or(CORRUPT)?;
+    let (salt, rest) = data.split_first_chunk::<DIGEST_BYTES>().ok_or(CORRUPT)?;
+    let (key, checksum) = rest.split_last_chunk::<DIGEST_BYTES>().ok_or(CORRUPT)?;
+    let (mut key, mut pad) = (key.to_vec(), sha1(&[password, salt]));
+    for block in key.chunks_mut(DIGEST_BYTES) {
+        block
+            .iter_mut()
+            .zip(pad.as_ref())
+            .for_each(|(byte, mask)| *byte ^= mask);
+        pad = sha1(&[password, pad.as_ref()]);
+    }
+    let is_valid = sha1(&[password, &key]).as_ref() == checksum;
+    is_valid.then_some(key).ok_or(StoreError::WrongKeyPassword)
+}
+
+fn sha1(parts: &[&[u8]]) -> Digest {
+    digest(&SHA1_FOR_LEGACY_USE_ONLY, &parts.concat())
 }
 
 fn utf16(password: &str) -> Vec<u8> {
@@ -75,15 +96,10 @@ fn utf16(password: &str) -> Vec<u8> {
 fn entries<'a>(bytes: &'a [u8], password: Option<&str>) -> Result<Vec<Entry<'a>>, StoreError> {
     let (body, digest) = bytes.split_last_chunk::<DIGEST_BYTES>().ok_or(CORRUPT)?;
     let entries = Reader(body).store().ok_or(CORRUPT)?;
-    if let Some(password) = password {
-        let mut digest = &digest[..];
-        let mut check = jks::decoder::Decoder::new(&mut digest);
-        for part in [&utf16(password), WHITENER_MESSAGE, body] {
-            check.update_digest(part);
-        }
-        check
-            .verify_digest()
-            .map_err(|_| StoreError::WrongPassword)?;
+    if password
+        .is_some_and(|password| sha1(&[&utf16(password), DIGEST_SALT, body]).as_ref() != digest)
+    {
+        return Err(StoreError::WrongPassword);
     }
     Ok(entries)
 }
