@@ -152,10 +152,17 @@ impl fmt::Debug for Connection {
 
 impl Connection {
     /// Connects, negotiates API versions and authenticates.
-    pub(crate) async fn open(
-        address: &HostPort,
-        options: &ConnectionOptions,
-    ) -> Result<Self, ClientError> {
+    ///
+    /// The future is boxed, so that the crates which await it do not compile it again.
+    #[inline(never)]
+    pub(crate) fn open<'a>(
+        address: &'a HostPort,
+        options: &'a ConnectionOptions,
+    ) -> futures_util::future::BoxFuture<'a, Result<Self, ClientError>> {
+        Box::pin(Self::connect(address, options))
+    }
+
+    async fn connect(address: &HostPort, options: &ConnectionOptions) -> Result<Self, ClientError> {
         let name: Arc<str> = address.to_string().into();
         let transport = options.transport.as_ref();
         let session = transport.and_then(|one| one.open(address, &options.client_id));
