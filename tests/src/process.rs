@@ -23,6 +23,7 @@ mod volume;
 
 pub use binaries::{binary, example, target_dir};
 pub use cluster::{ClusterProcess, Surroundings};
+pub use faults::send_signal;
 pub use network::{CLIENTS, Network};
 pub use ports::free_port_pairs;
 use ports::free_ports;
@@ -327,11 +328,13 @@ impl NodeProcess {
             (None, None) => Command::new(&self.program),
             (None, Some(bytes)) => {
                 // The limit must be there from the start, or the allocator reserves all of it at once.
-                let mut prlimit = Command::new("prlimit");
-                prlimit
-                    .args([&format!("--data={bytes}"), "--core=0"])
-                    .arg(&self.program);
-                prlimit
+                let script = format!(
+                    r#"ulimit -d {} && ulimit -c 0 && exec "$0" "$@""#,
+                    bytes / 1024
+                );
+                let mut shell = Command::new("/bin/sh");
+                shell.args(["-c", &script]).arg(&self.program);
+                shell
             }
             (Some(namespace), _) => {
                 // It becomes the node's process itself.

@@ -246,9 +246,7 @@ fn bare_node(directory: &Path, arguments: &[&str]) -> (Child, String) {
 }
 
 fn signal(child: &Child, name: &str) {
-    let mut kill = Command::new("kill");
-    kill.arg(format!("-{name}")).arg(child.id().to_string());
-    assert!(kill.status().unwrap().success());
+    odeon_tests::process::send_signal(child.id(), name);
 }
 
 #[test]

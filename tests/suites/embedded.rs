@@ -297,7 +297,7 @@ fn nodes_that_were_stopped_leave_nothing_behind() {
 
 #[test]
 fn an_ephemeral_node_tells_where_it_is_and_ends_with_who_started_it() {
-    let mut shell = Command::new("sh")
+    let mut shell = Command::new("/bin/sh")
         .args([
             "-c",
             r#""$0" --ephemeral --console off & exec >&-; read -r end"#,

@@ -253,8 +253,9 @@ fn voters_that_lost_their_state_rejoin_and_all_nodes_stop_together_quickly() {
     cluster.until_ready();
     until_all_vote(&cluster);
 
-    let pids = cluster.running.values().map(|child| child.id().to_string());
-    assert!(Command::new("kill").args(pids).status().unwrap().success());
+    for child in cluster.running.values() {
+        odeon_tests::process::send_signal(child.id(), "TERM");
+    }
     for id in ALL {
         assert!(cluster.exit(id));
         let log = cluster.log(id);

@@ -10,6 +10,18 @@ use std::time::{Duration, Instant};
 use super::volume::Mount;
 use super::{NodeProcess, STOP_LIMIT};
 
+/// Sends a signal, such as `TERM`, to a process. The shell's built-in needs no `kill` program.
+///
+/// # Panics
+/// The process does not exist.
+pub fn send_signal(pid: u32, signal: &str) {
+    let mut kill = Command::new("/bin/sh");
+    let sent = kill
+        .args(["-c", &format!("kill -s {signal} {pid}")])
+        .status();
+    assert!(sent.is_ok_and(|sent| sent.success()), "{kill:?}");
+}
+
 impl NodeProcess {
     fn mounted(&mut self) -> &mut Mount {
         self.mount.as_mut().expect("it has a volume of its own")
@@ -60,12 +72,7 @@ impl NodeProcess {
     /// # Panics
     /// It does not run.
     pub fn signal(&self, signal: &str) {
-        let mut kill = Command::new("kill");
-        let sent = kill
-            .arg(format!("-{signal}"))
-            .arg(self.pid().to_string())
-            .status();
-        assert!(sent.is_ok_and(|sent| sent.success()), "{kill:?}");
+        send_signal(self.pid(), signal);
     }
 
     /// Asks the process with a signal to end (`TERM`, `INT`), and waits; how it ended and how

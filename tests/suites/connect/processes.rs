@@ -78,13 +78,7 @@ impl Process {
     }
 
     fn signal(&self, signal: &str) {
-        assert!(
-            Command::new("kill")
-                .args([signal, &self.child.id().to_string()])
-                .status()
-                .unwrap()
-                .success()
-        );
+        odeon_tests::process::send_signal(self.child.id(), signal);
     }
 }
 
@@ -248,13 +242,13 @@ async fn a_frozen_worker_that_wakes_after_its_task_has_moved_writes_nothing() {
     let frozen = start();
     frozen.connector(READER);
     assert_counts(&client, "lines", 1).await;
-    frozen.signal("-STOP");
+    frozen.signal("STOP");
     let successor = start();
     append(&input, "1\n2\n");
     assert_counts(&client, "lines", 3).await;
 
     // The frozen task is at line 1, and reads on when it wakes.
-    frozen.signal("-CONT");
+    frozen.signal("CONT");
     until(async || {
         let workers: Value =
             serde_json::from_str(&successor.connector(&["workers", "--json"])).unwrap();

@@ -81,6 +81,7 @@ struct Chaos {
 }
 
 #[test]
+#[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
 fn a_cluster_in_chaos_loses_and_doubles_nothing_that_was_acknowledged() {
     let (rounds, seed) = (
         number("ODEON_CHAOS_ROUNDS", 4),

@@ -28,6 +28,7 @@ struct Tally {
 }
 
 #[test]
+#[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
 fn sigkill_under_load_loses_and_doubles_nothing_that_was_acknowledged() {
     let (kills, seed) = (
         number("ODEON_CRASH_KILLS", 4),
@@ -134,6 +135,7 @@ fn last_batch(bytes: &[u8]) -> (usize, Bytes, i64) {
 }
 
 #[test]
+#[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
 fn a_node_that_loses_or_doubles_acknowledged_records_is_found_out() {
     // A journal would restore the batch that this test removes.
     let mut node = NodeProcess::start(&[SETTINGS, &[("odeon.log.journal.bytes", "0")]].concat());

@@ -25,6 +25,7 @@ pub(crate) fn until_whole(cluster: &ClusterProcess) {
 }
 
 #[test]
+#[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
 fn a_rolling_restart_fails_no_record_of_producers_at_their_defaults() {
     let begun = Instant::now();
     let mut cluster = ClusterProcess::start(3, &[("min.insync.replicas", "2")]);
@@ -66,6 +67,7 @@ fn a_rolling_restart_fails_no_record_of_producers_at_their_defaults() {
 
 /// Restarts delay rebalances, so the load's members get assignments at any time.
 #[test]
+#[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
 fn a_member_of_the_load_closes_with_an_assignment_that_it_has_not_polled() {
     let node = NodeProcess::start(&[("group.initial.rebalance.delay.ms", "0")]);
     let shape = serde_json::json!({ "bootstrap": node.address().to_string() });

@@ -80,6 +80,7 @@ fn standing(runtime: &tokio::runtime::Runtime, cluster: &ClusterProcess) -> Stan
 }
 
 #[test]
+#[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
 fn a_cluster_under_full_load_elects_and_fences_nobody() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let seconds = number("ODEON_STEADY_SECONDS", 8);

@@ -137,9 +137,10 @@ impl Nodes {
             Self::Others { pid_file, .. } => {
                 let file = pid_file.replace("{id}", &id.to_string());
                 let pid = std::fs::read_to_string(&file).expect("the node's process id");
-                let mut kill = Command::new("kill");
-                let sent = kill.args(["-s", signal, pid.trim()]).status();
-                assert!(sent.is_ok_and(|sent| sent.success()), "{kill:?}");
+                odeon_tests::process::send_signal(
+                    pid.trim().parse().expect("a process id"),
+                    signal,
+                );
             }
         }
     }

@@ -34,15 +34,7 @@ impl Process {
 
     /// Stops the node cleanly, and starts it with other properties on the same data.
     pub async fn restart(&mut self, properties: &str) {
-        let id = self.child.id().unwrap().to_string();
-        assert!(
-            Command::new("kill")
-                .arg(id)
-                .status()
-                .await
-                .unwrap()
-                .success()
-        );
+        odeon_tests::process::send_signal(self.child.id().unwrap(), "TERM");
         self.child.wait().await.unwrap();
         self.child = spawn(self.home.path(), properties);
         self.ready().await;

@@ -5,9 +5,25 @@ use std::process::Command;
 
 use crate::sh::{self, Result};
 
+/// Runs every crash test that needs librdkafka, at its default size.
+pub(crate) fn quick() -> Result<()> {
+    sh::run_tests(with_python("crash::kills").args([
+        "crash::chaos",
+        "crash::rolling",
+        "crash::steady",
+    ]))
+}
+
+/// The tests that install a Python client are ignored by `cargo test`.
+fn with_python(name: &str) -> Command {
+    let mut cargo = suite(name);
+    cargo.arg("--ignored");
+    cargo
+}
+
 /// Runs `kills` SIGKILLs under load.
 pub(crate) fn kills(kills: u32, seed: u64) -> Result<()> {
-    let mut cargo = suite("crash::kills::sigkill");
+    let mut cargo = with_python("crash::kills::sigkill");
     cargo
         .env("ODEON_CRASH_KILLS", kills.to_string())
         .env("ODEON_CRASH_SEED", seed.to_string());
@@ -16,7 +32,7 @@ pub(crate) fn kills(kills: u32, seed: u64) -> Result<()> {
 
 /// Injects `rounds` faults into a cluster under load. The suite reports those that it lacks the rights for.
 pub(crate) fn chaos(rounds: u32, seed: u64, secure: bool) -> Result<()> {
-    let mut cargo = suite("crash::chaos");
+    let mut cargo = with_python("crash::chaos");
     cargo
         .env("ODEON_CHAOS_ALL", "1")
         .env("ODEON_CHAOS_SECURE", u8::from(secure).to_string())
@@ -52,7 +68,7 @@ pub(crate) fn copy(rounds: u32, seed: u64) -> Result<()> {
 
 /// Puts a cluster under full load for `minutes`, optionally while disks block.
 pub(crate) fn steady(minutes: u64, blocked_disk: bool) -> Result<()> {
-    let mut cargo = suite("crash::steady");
+    let mut cargo = with_python("crash::steady");
     cargo
         .env("ODEON_STEADY_SECONDS", (60 * minutes).to_string())
         .env("ODEON_STEADY_BLOCKS", u8::from(blocked_disk).to_string());

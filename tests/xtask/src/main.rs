@@ -77,6 +77,8 @@ enum Command {
     },
     /// Check the metrics, alert rules and dashboard against a real Prometheus, which it installs
     Monitoring(monitoring::Arguments),
+    /// Run short forms of crash, chaos and steady, and a rolling restart, with librdkafka, which it installs
+    CrashQuick,
     /// Log in with Kerberos: the Java client and librdkafka, against a KDC on the loopback interface
     Kerberos(kerberos::Arguments),
     /// Import the log directories of a Kafka broker that was stopped cleanly, and of one that was killed
@@ -188,6 +190,7 @@ fn main() -> ExitCode {
         Command::Monitoring(arguments) => monitoring::run(&arguments),
         Command::Kerberos(arguments) => kerberos::run(&arguments),
         Command::Adopt => adopt::run(),
+        Command::CrashQuick => crash::quick(),
         Command::Crash { kills, seed } => crash::kills(kills, seed),
         Command::Chaos {
             rounds,

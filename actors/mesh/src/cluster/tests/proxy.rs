@@ -149,8 +149,8 @@ impl Proxy {
     /// Sends its process a signal.
     pub(super) async fn signal(&self, signal: &str) {
         let id = lock(&self.process).as_ref().and_then(Child::id).unwrap();
-        let mut kill = Command::new("kill");
-        kill.args(["-s", signal, &id.to_string()]);
+        let mut kill = Command::new("/bin/sh");
+        kill.args(["-c", &format!("kill -s {signal} {id}")]);
         assert!(kill.status().await.unwrap().success());
     }
 
