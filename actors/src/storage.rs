@@ -3,7 +3,7 @@
 //! - **Supervised by** `Ground`; permanent, without pauses. A restart only starts the timers anew; where no log
 //!   directory works it fails again, until `Ground` gives up and the process exits with an error.
 //! - **Owns** nothing: the log directories belong to the [`LogManager`], a log to its writer.
-//! - **Receives** its own timers, and that logs were deleted.
+//! - **Receives** its own timers, and notifications that logs were deleted or are damaged.
 //!
 //! Logs are scrubbed: read bit by bit, so that damage is found while other replicas can repair it.
 //! Retention and checkpoints run by Kafka's intervals, and the folders of deleted logs go when they are
@@ -29,7 +29,7 @@ use scrubbing::Scrubbing;
 #[derive(Debug)]
 pub struct Storage;
 
-/// What it is started with.
+/// The actor's arguments.
 #[derive(Debug, Clone)]
 pub struct StorageArguments {
     /// The log directories.
@@ -48,7 +48,7 @@ pub struct StorageArguments {
     pub clock: SharedClock,
 }
 
-/// What there may be to do.
+/// The actor's messages.
 #[derive(Debug, Clone, Copy)]
 pub enum StorageMsg {
     /// Every log may have something to roll or to delete.
@@ -59,6 +59,8 @@ pub enum StorageMsg {
     Delete,
     /// A little of what is on disk is compared with its checksums.
     Scrub,
+    /// A read has found damage in a log.
+    Damaged,
 }
 
 impl ractor::Message for StorageMsg {}
@@ -82,7 +84,7 @@ pub struct StorageState {
     scrubbing: Scrubbing,
     /// Comes back when the next deleted log is due.
     returns: Option<TaskGuard<()>>,
-    _timers: [TaskGuard<()>; 5],
+    _timers: [TaskGuard<()>; 6],
     _journals: Vec<TaskGuard<()>>,
 }
 
@@ -145,7 +147,7 @@ impl StorageState {
         });
     }
 
-    /// Has the replica do what there is to do: a leader gives way, a follower is repaired.
+    /// Notifies the replica of a damaged log, so that a leader resigns and a follower repairs itself.
     fn tell_of_damage(&self, log: &Log) {
         let routing = &self.arguments.routing;
         let (topic_id, partition) = (log.topic_id(), log.partition().partition);
@@ -220,12 +222,22 @@ impl Actor for Storage {
                 clock.sleep(CHECKPOINT_PAUSE).await;
             }
         });
+        let (logs, to) = (arguments.logs.clone(), myself.clone());
+        let damage = TaskGuard::spawn(async move {
+            let mut waiter = Waiter::new();
+            logs.directories()
+                .for_each(|dir| waiter.register(dir.damage_found()));
+            while to.cast(StorageMsg::Damaged).is_ok() {
+                waiter.wait().await;
+            }
+        });
         let timers = [
             every(arguments.retention_interval, StorageMsg::Retain),
             every(arguments.checkpoint_interval, StorageMsg::Checkpoint),
             every(SCRUB_INTERVAL, StorageMsg::Scrub),
             deletions,
             sealed,
+            damage,
         ];
         Ok(StorageState {
             _journals: journals::start(&arguments),
@@ -261,6 +273,11 @@ impl Actor for Storage {
                 state.delete(&myself).await;
                 // This is also the first message after a start.
                 state.fill_reserves().await;
+            }
+            StorageMsg::Damaged => {
+                let logs = state.arguments.logs.logs();
+                let damaged = logs.iter().filter(|log| log.damage().is_some());
+                damaged.for_each(|log| state.tell_of_damage(log));
             }
             StorageMsg::Scrub => {
                 state.arguments.check_any_works()?;

@@ -286,3 +286,18 @@ impl<T> At<T> for io::Result<T> {
         })
     }
 }
+
+/// For callers that have a remedy for corruption.
+pub(crate) trait UnlessCorrupt<T> {
+    /// Turns [`LogError::Corrupt`] into `None`.
+    fn unless_corrupt(self) -> Result<Option<T>>;
+}
+
+impl<T> UnlessCorrupt<T> for Result<T> {
+    fn unless_corrupt(self) -> Result<Option<T>> {
+        match self {
+            Err(LogError::Corrupt { .. }) => Ok(None),
+            other => other.map(Some),
+        }
+    }
+}

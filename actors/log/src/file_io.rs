@@ -8,5 +8,6 @@ pub(crate) mod disk_headroom;
 pub(crate) mod files;
 pub(crate) mod index;
 pub(crate) mod journal;
+pub(crate) mod quarantine;
 pub(crate) mod stalls;
 pub(crate) mod topic_id;

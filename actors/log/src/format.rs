@@ -9,6 +9,8 @@ pub(crate) mod meta;
 pub(crate) mod names;
 pub(crate) mod producer_snapshot;
 pub(crate) mod producer_state;
+pub(crate) mod salvage;
 pub(crate) mod scan;
+pub(crate) mod summary;
 pub(crate) mod time_index;
 pub(crate) mod txn_index;

@@ -1,10 +1,13 @@
 //! One partition's log: its segments, its writer and readers, recovery, retention and compaction.
 
+mod aborted;
+mod accept_loss;
 pub(crate) mod compaction;
 pub(crate) mod journaling;
 pub(crate) mod last_stable_offset;
 pub(crate) mod log;
 mod log_start;
+pub(crate) mod losses;
 pub(crate) mod one_batch;
 pub(crate) mod part;
 pub(crate) mod positions;

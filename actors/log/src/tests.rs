@@ -154,6 +154,7 @@ impl Bed {
                 self.manager().get(&partition())
             }
         };
+        assert_eq!(self.manager().losses(), []);
         let log = log.filter(|log| !log.topic_id().is_zero());
         log.unwrap_or_else(|| self.create(config))
     }

@@ -1,30 +1,26 @@
 //! The log directories and the logs in them.
 //!
-//! Opening takes each directory's lock and checks whose it is; loading brings every partition's log
-//! back; a directory that fails goes offline with its logs and the others go on. The owner calls
-//! [`LogManager::checkpoint`] now and then, [`LogManager::run_deletions`] when something is due, and
-//! [`LogManager::shutdown`] once.
+//! Opening locks each directory and checks its owner. A directory that fails goes offline with its logs, and the others
+//! continue. The owner calls [`LogManager::checkpoint`] periodically, [`LogManager::run_deletions`] when a deletion is
+//! due, and [`LogManager::shutdown`] once.
 
-use std::collections::{BTreeMap, HashMap};
-use std::path::{Path, PathBuf};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, RwLock};
 
 use odeon_kernel::Signal;
 use odeon_kernel::clock::SharedClock;
 use odeon_kernel::disk::{GatheringDisk, SharedDisk, SpaceReserve};
-use odeon_kernel::locks::{lock, read, write};
+use odeon_kernel::locks::{lock, read};
 use odeon_kernel::rng::Rng;
 use odeon_model::{NodeId, TopicPartition, Uuid};
 
 use crate::config::LogConfig;
-use crate::error::{At, LogError, Result};
+use crate::error::{LogError, Result};
 use crate::file_io::dir::DirState;
 use crate::file_io::files::{FileCache, Folder, SparingDisk};
-use crate::file_io::topic_id::write_topic_id;
-use crate::format::checkpoint::{PARTITION_METADATA, topic_id_text};
 use crate::format::meta::MetaProperties;
-use crate::format::names::{dir_name, is_legal_topic};
 use crate::partition::log::Log;
 use crate::partition::recovery::Recovered;
 use crate::partition::segment::Place;
@@ -33,6 +29,7 @@ use crate::partition::shared::Home;
 mod adopting;
 mod cleaning;
 mod closing;
+mod creating;
 mod dir;
 mod failed;
 mod homes;
@@ -47,12 +44,11 @@ use dir::{Dir, open_dir};
 pub use dir::{claim, join};
 use homes::Homes;
 pub use loading::LoadSummary;
-use loading::is_of_a_beginning;
 use moving::Future;
 pub use moving::{Move, MoveStep};
 use retiring::Dead;
 
-/// What a [`LogManager`] needs to know.
+/// The configuration of a [`LogManager`].
 #[derive(Debug, Clone)]
 pub struct ManagerConfig {
     /// `log.dirs`, in their order; the first one may hold other things beside the logs.
@@ -69,8 +65,8 @@ pub struct ManagerConfig {
     /// Threads that bring the logs of a directory back, and close them; one where their order shall be
     /// the same each time.
     pub recovery_threads: usize,
-    /// A log that has so much to recover is served before that is on disk; durable acknowledgements wait
-    /// for it. Others are synced together before anything is served.
+    /// A log with this number of bytes to recover is served before they are synced, and durable acknowledgements wait
+    /// for that sync. Other logs are synced together before anything is served.
     pub sync_later_bytes: u64,
     /// The maximum size of each directory's journal (`odeon.log.journal.bytes`); 0 disables it. An existing journal
     /// is replayed in either case.
@@ -85,7 +81,7 @@ fn named_cluster(disk: &SharedDisk, dirs: &[PathBuf]) -> Result<Option<String>> 
                 cluster_id: Some(cluster_id),
                 ..
             })) => return Ok(Some(cluster_id)),
-            // Whoever opens it next takes it offline.
+            // `open_dir` takes it offline.
             Ok(_) | Err(LogError::Io { .. }) => {}
             Err(error) => return Err(error),
         }
@@ -97,7 +93,7 @@ fn named_cluster(disk: &SharedDisk, dirs: &[PathBuf]) -> Result<Option<String>> 
 #[derive(Debug)]
 pub struct LogManager {
     disk: SharedDisk,
-    /// The same disk: where a start or a stop holds back syncs.
+    /// The same disk, for deferring syncs during start-up and shutdown.
     gather: GatheringDisk,
     clock: SharedClock,
     rng: Arc<Rng>,
@@ -113,19 +109,23 @@ pub struct LogManager {
     changes: Mutex<()>,
     /// Copies that grow in other directories.
     futures: Mutex<BTreeMap<TopicPartition, Arc<Future>>>,
-    /// Where partitions that are not here yet shall be made.
+    /// The requested directories of partitions that do not exist here yet.
     preferred: Mutex<HashMap<TopicPartition, PathBuf>>,
-    /// Rings when a move begins.
+    /// Notified when a move begins.
     moves: Signal,
     homes: Homes,
+    /// See [`LogManager::losses`].
+    unreported: Mutex<BTreeMap<TopicPartition, Uuid>>,
+    /// Deleted logs that a checkpoint or a journal may still name.
+    retired: Mutex<BTreeSet<TopicPartition>>,
     dead: Mutex<Dead>,
-    /// Rings when something is dead.
+    /// Notified when a directory is queued for removal.
     deletions: Signal,
 }
 
 impl LogManager {
-    /// Opens the directories; missing ones are made. One that the disk refuses is offline from the
-    /// start. The logs come with [`LogManager::load_all`].
+    /// Opens the directories, and creates missing ones. One with an I/O error starts offline. [`LogManager::load_all`]
+    /// loads the logs.
     ///
     /// # Errors
     /// `Locked` if another process uses a directory; `WrongOwner` if it belongs to another node or
@@ -178,6 +178,8 @@ impl LogManager {
             preferred: Mutex::default(),
             moves: Signal::new(),
             homes: Homes::default(),
+            unreported: Mutex::default(),
+            retired: Mutex::default(),
             dead: Mutex::default(),
             deletions: Signal::new(),
             disk,
@@ -216,8 +218,7 @@ impl LogManager {
         }
     }
 
-    /// Makes the directories the cluster's where they are nobody's yet; durable on return. One that
-    /// the disk refuses goes offline. Blocks.
+    /// Durably writes the cluster id to the directories that have none. One with an I/O error goes offline. Blocks.
     ///
     /// # Errors
     /// `WrongOwner` if they belong to another one; `NoDirectory` if none is left.
@@ -288,127 +289,7 @@ impl LogManager {
         logs
     }
 
-    /// The log of a partition, made if it is missing, in the working directory that was asked for or
-    /// has the fewest partitions. The folder becomes durable with the first sync of the log.
-    ///
-    /// # Errors
-    /// `WrongTopicId` if the folder belongs to a topic of the same name; `BadName`; `NoDirectory`;
-    /// `Corrupt` if loading had failed; `Io`, which takes the directory offline.
-    pub fn create(
-        &self,
-        partition: &TopicPartition,
-        topic_id: Uuid,
-        config: LogConfig,
-    ) -> Result<Log> {
-        if !is_legal_topic(&partition.topic) || partition.partition < 0 {
-            return Err(LogError::BadName {
-                partition: partition.clone(),
-            });
-        }
-        let _one_at_a_time = lock(&self.changes);
-        if let Some(log) = self.get(partition) {
-            return self.confirm(log, topic_id, config);
-        }
-        if let Some(log) = self.settle_failed(partition, topic_id)? {
-            return self.confirm(log, topic_id, config);
-        }
-        let dir = match self.preferred_dir(partition) {
-            Some(dir) => dir,
-            None => self.emptiest()?,
-        };
-        let path = dir.state.path().join(dir_name(partition));
-        self.check_letter_case(dir, &path)?;
-        self.make_way(dir, partition)?;
-        let recovered = self.make_folder(dir, &path, topic_id)?;
-        let place = self.place(path);
-        let log = self.assemble(partition, topic_id, place, dir, config, recovered);
-        write(&self.logs).insert(partition.clone(), log.clone());
-        self.note_home(&log);
-        Ok(log)
-    }
-
-    /// Sees to it that a log that is there is the topic's.
-    fn confirm(&self, log: Log, topic_id: Uuid, config: LogConfig) -> Result<Log> {
-        let found = log.topic_id();
-        if found.is_zero() {
-            let path = log.folder().join(PARTITION_METADATA);
-            let text = topic_id_text(topic_id);
-            let written = self.disk.write_atomic(&path, text.as_bytes());
-            log.shared.judge(written.at("writing", &path))?;
-            *write(&log.shared.topic_id) = topic_id;
-        } else if found != topic_id {
-            let path = log.folder();
-            return Err(LogError::WrongTopicId {
-                path,
-                found,
-                wanted: topic_id,
-            });
-        }
-        log.set_config(config);
-        Ok(log)
-    }
-
-    /// Forgets what the checkpoints and the journal know of an earlier log of that name.
-    fn make_way(&self, dir: &Dir, partition: &TopicPartition) -> Result<()> {
-        let (logs, failed) = (read(&self.logs), lock(&dir.failed));
-        let is_there = |known: &_| logs.contains_key(known) || failed.contains_key(known);
-        let fenced = dir
-            .state
-            .journal
-            .fence_with(partition, |known| !is_there(known));
-        let result = fenced.and_then(|()| dir.state.checkpoints.make_way(partition, is_there));
-        if let Err(error) = &result {
-            dir.state.judge(error);
-        }
-        result
-    }
-
-    /// Rejects a path that leads to a directory of another name, as it can on macOS. Two logs would share its files.
-    fn check_letter_case(&self, dir: &Dir, path: &Path) -> Result<()> {
-        if !self.disk.exists(path) {
-            return Ok(());
-        }
-        let parent = dir.state.path();
-        let entries = self.disk.read_dir(parent).at("listing", parent)?;
-        if entries.iter().any(|entry| path.ends_with(&entry.name)) {
-            return Ok(());
-        }
-        Err(LogError::Corrupt {
-            path: path.to_owned(),
-            detail: "this file system ignores letter case, and another topic's name differs only in case".to_owned(),
-        })
-    }
-
-    /// Makes the folder of a new log, which is durable after the log's first sync.
-    fn make_folder(&self, dir: &Dir, path: &Path, topic_id: Uuid) -> Result<Recovered> {
-        let held = self.disk.read_dir(path);
-        if held.is_ok_and(|held| !held.iter().all(is_of_a_beginning)) {
-            let (path, detail) = (
-                path.to_owned(),
-                "the directory of a new partition is not empty".to_owned(),
-            );
-            return Err(LogError::Corrupt { path, detail });
-        }
-        let made = self.disk.create_dir_all(path).at("creating", path);
-        let made = made.and_then(|()| write_topic_id(&self.disk, path, topic_id));
-        if let Err(error) = &made {
-            dir.state.judge(error);
-        }
-        made.map(|_| Recovered {
-            made: true,
-            ..Recovered::default()
-        })
-    }
-
-    fn emptiest(&self) -> Result<&Dir> {
-        let online = self.dirs.iter().filter(|dir| !dir.state.is_offline());
-        online
-            .min_by_key(|dir| dir.state.logs())
-            .ok_or(LogError::NoDirectory)
-    }
-
-    /// Bytes free and in all on the file system of a directory; `None` when it is offline or does not
-    /// tell. Blocks.
+    /// Returns the free and total bytes of a directory's file system, unless it is offline or the query fails. Blocks.
     pub fn space_bytes(&self, dir: &DirState) -> Option<(u64, u64)> {
         if dir.is_offline() {
             return None;

@@ -1,8 +1,8 @@
-//! The checkpoints of one directory: what was last written of them, and changing them.
+//! A log directory's checkpoint files and their last written content.
 //!
-//! Apart from the regular ones, a checkpoint is written whenever it would otherwise claim too much:
-//! a recovery point above a cut log's end would let recovery trust what was never synced, and the
-//! entry of a deleted log would be taken for one of the next log of that name, before which it goes.
+//! Besides the periodic writes, a checkpoint is written whenever it would otherwise claim too much. A recovery point
+//! above a truncated log's end would make recovery trust unsynced data, and a deleted log's entry would apply to the
+//! next log of that name.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -13,10 +13,11 @@ use odeon_kernel::disk::{SharedDisk, SpaceReserve};
 use odeon_kernel::locks::lock;
 use odeon_model::{Offset, TopicPartition};
 
-use crate::error::{LogError, Result};
+use crate::error::{LogError, Result, UnlessCorrupt};
 use crate::format::checkpoint::{
     self, CLEANED_TO, HIGH_WATERMARK, LOG_START, LOST_RECORDS, RECOVERY_POINT, Table,
 };
+use crate::format::summary::{SUMMARIES, Summaries, Summary};
 
 const ALL: [&str; 5] = [
     RECOVERY_POINT,
@@ -35,6 +36,7 @@ pub(crate) struct Checkpoints {
     written: Mutex<HashMap<&'static str, Table>>,
     /// Log start offsets that have advanced. One write of the file saves them all.
     starts: Mutex<Table>,
+    summaries: Mutex<Summaries>,
 }
 
 impl Checkpoints {
@@ -45,6 +47,7 @@ impl Checkpoints {
             reserve,
             written: Mutex::default(),
             starts: Mutex::default(),
+            summaries: Mutex::default(),
         }
     }
 
@@ -68,28 +71,55 @@ impl Checkpoints {
             };
             written.insert(name, table);
         }
+        let path = self.dir.join(SUMMARIES);
+        match checkpoint::read_lines(&self.disk, &path, Summary::parse).unless_corrupt()? {
+            Some(summaries) => *lock(&self.summaries) = summaries,
+            None => tracing::warn!(path = %path.display(), "ignoring a corrupt checkpoint file"),
+        }
         Ok(sound)
     }
 
-    /// Whether there are recovery points at all. Without their file nobody knows what a directory held.
+    pub(crate) fn summary(&self, partition: &TopicPartition) -> Option<Summary> {
+        lock(&self.summaries).get(partition).cloned()
+    }
+
+    /// Durably replaces the summaries with `new` and the old ones for which `keep` is true.
+    pub(crate) fn set_summaries(
+        &self,
+        mut new: Summaries,
+        keep: impl Fn(&TopicPartition) -> bool,
+    ) -> Result<()> {
+        let mut old = lock(&self.summaries);
+        let kept = old.iter().filter(|(partition, _)| keep(partition));
+        new.extend(kept.map(|(partition, summary)| (partition.clone(), summary.clone())));
+        if *old != new {
+            let lines = || {
+                new.iter()
+                    .map(|(partition, summary)| summary.render(partition))
+            };
+            let write = || checkpoint::write_lines(&self.disk, &self.dir.join(SUMMARIES), lines());
+            self.reserve.retry(LogError::is_out_of_room, write)?;
+            *old = new;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the file of recovery points exists and is readable.
     pub(crate) fn has_recovery_points(&self) -> bool {
         lock(&self.written).contains_key(RECOVERY_POINT)
     }
 
-    /// The partitions that a file names.
-    pub(crate) fn partitions(&self, name: &'static str) -> Vec<TopicPartition> {
-        let written = lock(&self.written);
-        let known = written.get(name).into_iter().flat_map(Table::keys);
-        known.cloned().collect()
+    /// Returns a copy of a file's entries.
+    pub(crate) fn table(&self, name: &'static str) -> Table {
+        lock(&self.written).get(name).cloned().unwrap_or_default()
     }
 
-    /// What the file says of a partition.
+    /// Returns a partition's entry in a file.
     pub(crate) fn get(&self, name: &'static str, partition: &TopicPartition) -> Option<Offset> {
         lock(&self.written).get(name)?.get(partition).copied()
     }
 
-    /// Makes the file say what `make` makes of its content, durably, unless it does already. Nothing
-    /// else changes it meanwhile.
+    /// Durably replaces a file's entries with the result of `make`, if they differ. Excludes concurrent updates.
     pub(crate) fn update(
         &self,
         name: &'static str,
@@ -132,7 +162,7 @@ impl Checkpoints {
         })
     }
 
-    /// Sees to it that neither recovery point nor log start nor what is clean is above `end`.
+    /// Lowers the recovery point, the log start and the cleaner's offset to at most `end`.
     pub(crate) fn lower(&self, partition: &TopicPartition, end: Offset) -> Result<()> {
         if let Some(start) = lock(&self.starts).get_mut(partition) {
             *start = end.min(*start);
@@ -151,7 +181,7 @@ impl Checkpoints {
         self.set_one(RECOVERY_POINT, partition, log.end)
     }
 
-    /// Has one of the files say this of a partition.
+    /// Durably sets a partition's entry in a file.
     pub(crate) fn set_one(
         &self,
         name: &'static str,
@@ -165,8 +195,8 @@ impl Checkpoints {
         })
     }
 
-    /// Sees to it that nothing is known of a partition whose log begins, by forgetting all that are not
-    /// there any more: of a topic's many partitions the first does it for the others.
+    /// If a file names `partition`, removes all its entries for which `is_there` is false. One write then suffices for
+    /// all partitions of a topic.
     pub(crate) fn make_way(
         &self,
         partition: &TopicPartition,
@@ -182,19 +212,15 @@ impl Checkpoints {
                 })?;
             }
         }
-        Ok(())
+        match self.summary(partition) {
+            Some(_) => self.set_summaries(Summaries::new(), is_there),
+            None => Ok(()),
+        }
     }
 
-    /// Sees to it that nothing is known of a partition.
+    /// Removes a partition from all files.
     pub(crate) fn forget(&self, partition: &TopicPartition) -> Result<()> {
         self.drop_noted_start(partition);
-        for name in ALL {
-            self.update(name, |table| {
-                let mut table = table.clone();
-                table.remove(partition);
-                table
-            })?;
-        }
-        Ok(())
+        self.make_way(partition, |other| other != partition)
     }
 }

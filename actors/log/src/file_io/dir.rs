@@ -59,6 +59,7 @@ pub struct DirState {
     log_start: ByteBudget,
     stalls: Stalls,
     sealed: Signal,
+    damage_found: Signal,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) journal: Journal,
     /// The logs are being closed: no compaction replaces segments any more.
@@ -92,6 +93,7 @@ impl DirState {
             log_start: ByteBudget::new(1),
             stalls: Stalls::default(),
             sealed: Signal::new(),
+            damage_found: Signal::new(),
             swaps_are_over: Mutex::new(false),
             grown: Mutex::default(),
         }
@@ -134,6 +136,11 @@ impl DirState {
     /// recovery.
     pub fn sealed(&self) -> &Signal {
         &self.sealed
+    }
+
+    /// Notified when a read sets or lowers [`Log::damage`](crate::Log::damage) of one of its logs.
+    pub fn damage_found(&self) -> &Signal {
+        &self.damage_found
     }
 
     /// Notified when [`LogManager::retire_journal_step`](crate::LogManager::retire_journal_step) has work.

@@ -11,8 +11,9 @@
 //! 3. Before a log's bytes change other than by an append, and before another log takes its name, its entries are
 //!    fenced: replay then ignores them. A log that stays is synced first.
 //! 4. The journal may decline any entry. The log then syncs its segment, as it does without a journal.
+//! 5. Both files and the fences exist before the first commit, so a start notices if one of them is missing.
 //!
-//! Locks are taken in the order `retiring`, a log's `core`, `fences`, `files`, `queue`. Only `queue` is taken on
+//! Locks are taken in the order `retiring`, a log's `core`, `files`, `fences`, `queue`. Only `queue` is taken on
 //! async threads, and no I/O is done under it.
 
 use std::collections::BTreeMap;
@@ -27,7 +28,7 @@ use odeon_model::{Offset, TopicPartition};
 
 use crate::error::{LogError, Result};
 use crate::format::checkpoint::{self, Table};
-use crate::format::journal::{Entry, FENCES, Sequence};
+use crate::format::journal::{Entry, FENCES, Sequence, secret_key};
 
 mod commit;
 mod loading;
@@ -77,6 +78,10 @@ struct Queue {
     phase: Phase,
     /// Whether entries are accepted.
     is_enabled: bool,
+    /// Whether committed entries of the earlier process may be missing.
+    is_damaged: bool,
+    /// Whether its files have entries that could not be read or applied.
+    keeps_files: bool,
     submitted: Vec<Submitted>,
     /// Whether a [`JournalCommit`] exists.
     has_committer: bool,
@@ -104,6 +109,8 @@ pub(crate) struct Journal {
     pub(crate) retiring: Mutex<bool>,
     /// Notified when a file is ready to be retired.
     pub(crate) file_closed: Signal,
+    /// Whether the log directory may have quarantined journal files.
+    pub(crate) has_quarantine: AtomicBool,
 }
 
 impl Journal {
@@ -118,6 +125,7 @@ impl Journal {
             fences: Mutex::default(),
             retiring: Mutex::default(),
             file_closed: Signal::new(),
+            has_quarantine: AtomicBool::new(false),
         }
     }
 
@@ -196,7 +204,7 @@ impl Journal {
             (queue.last_sequence, queue.retired_through)
         };
         let mut table = fences.clone();
-        table.retain(|_, fence| *fence > retired);
+        table.retain(|key, fence| *fence > retired || *key == secret_key());
         table.extend(fenced.iter().map(|partition| (partition.clone(), last)));
         let write = || checkpoint::write_offsets(&self.disk, &self.dir.join(FENCES), &table);
         self.reserve.retry(LogError::is_out_of_room, write)?;

@@ -1,17 +1,18 @@
-//! Small text files that remember offsets, and the folder's own metadata.
+//! The text files that store an offset for each partition, and a partition's topic id.
 //!
 //! ```text
 //! recovery-point-offset-checkpoint    0                    format version
-//! log-start-offset-checkpoint         2                    entries
-//! replication-offset-checkpoint       orders 0 1741        topic, partition, offset
-//! cleaner-offset-checkpoint           orders 1 12
-//! lost-records-checkpoint
+//! log-start-offset-checkpoint         3                    entries
+//! replication-offset-checkpoint       #crc32c -1 31337     CRC-32C of the following lines
+//! cleaner-offset-checkpoint           orders 0 1741        topic, partition, offset
+//! lost-records-checkpoint             orders 1 12
 //! partition.metadata                  version: 0
 //!                                     topic_id: p1r7PTP2R3uSNnJnWw7BBQ
 //! ```
+//!
+//! To Kafka and earlier releases, the checksum is the entry of an unknown partition. Their own files have none.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -31,8 +32,10 @@ pub(crate) const LOG_START: &str = "log-start-offset-checkpoint";
 pub(crate) const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
 /// Keys were compacted up to here.
 pub(crate) const CLEANED_TO: &str = "cleaner-offset-checkpoint";
-/// Records from this offset on were on disk, and are lost. Ours alone: Kafka has no such file.
+/// The logs that may have lost their tail, each with the end that it is known to have had. Odeon's own.
 pub(crate) const LOST_RECORDS: &str = "lost-records-checkpoint";
+/// A partition's accepted losses, one `START..END` per line. Odeon's own.
+pub(crate) const LOST_RANGES: &str = "odeon-lost-ranges";
 pub(crate) const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 
@@ -41,10 +44,10 @@ const MAX_CHECKPOINT_BYTES: u64 = 64 << 20;
 
 /// The text does not follow the format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not a version 0 checkpoint file")]
+#[error("not a version 0 checkpoint file, or its checksum is wrong")]
 pub(crate) struct Malformed;
 
-/// The lines behind the two of the head, as many as the head says.
+/// Returns the lines after the two of the header, which gives their number.
 pub(crate) fn entries(text: &str) -> Result<Vec<&str>, Malformed> {
     let mut lines = text.lines();
     if lines.next().map(str::trim) != Some("0") {
@@ -62,7 +65,7 @@ pub(crate) fn entries(text: &str) -> Result<Vec<&str>, Malformed> {
     }
 }
 
-/// Head and lines.
+/// Returns the header and the lines.
 pub(crate) fn render(lines: impl ExactSizeIterator<Item = String>) -> String {
     let mut text = format!("0\n{}\n", lines.len());
     for line in lines {
@@ -97,37 +100,72 @@ pub(crate) fn read_text(disk: &SharedDisk, path: &Path) -> Result<Option<String>
 /// # Errors
 /// `Corrupt` if the text is not in the format, `Io` if it cannot be read.
 pub(crate) fn read_offsets(disk: &SharedDisk, path: &Path) -> Result<Table> {
+    read_lines(disk, path, parse_offset)
+}
+
+/// Reads a checkpoint whose lines `parse` understands. See [`read_offsets`].
+pub(crate) fn read_lines<T, C: FromIterator<T> + Default>(
+    disk: &SharedDisk,
+    path: &Path,
+    parse: fn(&str) -> Option<T>,
+) -> Result<C> {
     let Some(text) = read_text(disk, path)?.filter(|text| !text.is_empty()) else {
-        return Ok(Table::new());
+        return Ok(C::default());
     };
-    parse_offsets(&text).map_err(|bad| LogError::Corrupt {
+    parse_lines(&text, parse).map_err(|bad| LogError::Corrupt {
         path: path.to_owned(),
         detail: bad.to_string(),
     })
 }
 
-fn parse_offsets(text: &str) -> Result<Table, Malformed> {
-    let parse = |line: &str| {
-        let mut words = line.split_whitespace();
-        let (topic, partition, offset) = (words.next()?, words.next()?, words.next()?);
-        let key = TopicPartition::new(topic, partition.parse().ok()?);
-        let offset: Offset = offset.parse().ok()?;
-        (words.next().is_none() && offset >= 0).then_some((key, offset))
-    };
-    entries(text)?
+fn parse_lines<T, C: FromIterator<T>>(
+    text: &str,
+    parse: fn(&str) -> Option<T>,
+) -> Result<C, Malformed> {
+    let mut lines = entries(text)?;
+    // Either sign suffices, so that one flipped bit cannot turn the checksum into an entry.
+    let has_checksum = lines
+        .first()
+        .is_some_and(|first| first.starts_with('#') || first.contains(" -1 "));
+    if has_checksum && lines.remove(0) != checksum_line(&lines.join("\n")) {
+        return Err(Malformed);
+    }
+    lines
         .into_iter()
         .map(|line| parse(line).ok_or(Malformed))
         .collect()
 }
 
-/// Replaces a checkpoint; after a crash either the old or the new one is there.
+fn checksum_line(lines: &str) -> String {
+    format!("#crc32c -1 {}", crc_fast::crc32_iscsi(lines.as_bytes()))
+}
+
+fn parse_offset(line: &str) -> Option<(TopicPartition, Offset)> {
+    let mut words = line.split_whitespace();
+    let (topic, partition, offset) = (words.next()?, words.next()?, words.next()?);
+    let key = TopicPartition::new(topic, partition.parse().ok()?);
+    let offset: Offset = offset.parse().ok()?;
+    (words.next().is_none() && offset >= 0).then_some((key, offset))
+}
+
+/// Replaces a checkpoint atomically.
 pub(crate) fn write_offsets(disk: &SharedDisk, path: &Path, offsets: &Table) -> Result<()> {
-    let mut text = format!("0\n{}\n", offsets.len());
-    for (key, offset) in offsets {
-        // Writing to a String cannot fail.
-        let _ = writeln!(text, "{} {} {offset}", key.topic, key.partition);
-    }
-    disk.write_atomic(path, text.as_bytes()).at("writing", path)
+    let lines = offsets
+        .iter()
+        .map(|(key, offset)| format!("{} {} {offset}", key.topic, key.partition));
+    write_lines(disk, path, lines)
+}
+
+/// Atomically replaces a checkpoint with these lines and their checksum.
+pub(crate) fn write_lines(
+    disk: &SharedDisk,
+    path: &Path,
+    lines: impl Iterator<Item = String>,
+) -> Result<()> {
+    let mut lines: Vec<String> = lines.collect();
+    lines.insert(0, checksum_line(&lines.join("\n")));
+    disk.write_atomic(path, render(lines.into_iter()).as_bytes())
+        .at("writing", path)
 }
 
 /// Reads the topic id of a partition's folder; `None` if the file is missing.
@@ -166,6 +204,26 @@ pub(crate) fn topic_id_text(topic_id: Uuid) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse_offsets(text: &str) -> Result<Table, Malformed> {
+        parse_lines(text, parse_offset)
+    }
+
+    #[test]
+    fn no_flipped_bit_or_truncation_changes_an_entry() {
+        let text = format!("0\n2\n{}\norders 0 1741\n", checksum_line("orders 0 1741"));
+        let table = parse_offsets(&text).unwrap();
+        for (at, bit) in (0..text.len()).flat_map(|at| (0..7).map(move |bit| (at, bit))) {
+            let mut bytes = text.clone().into_bytes();
+            bytes[at] ^= 1 << bit;
+            for changed in [std::str::from_utf8(&bytes).unwrap(), &text[..at]] {
+                assert!(
+                    parse_offsets(changed).ok().is_none_or(|read| read == table),
+                    "{changed:?}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn kafkas_texts_are_read() {

@@ -47,6 +47,11 @@ impl EpochCache {
         checkpoint::render(lines)
     }
 
+    /// Returns the checksum of the checkpoint's text.
+    pub(crate) fn checksum(&self) -> u32 {
+        crc_fast::crc32_iscsi(self.render().as_bytes())
+    }
+
     /// Notes that `epoch` begins at `start_offset`, unless it is known already. Entries that
     /// contradict it (later ones that begin there or after) are dropped. True if it changed.
     pub(crate) fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
@@ -57,6 +62,10 @@ impl EpochCache {
             && (last.epoch == epoch && start_offset >= last.start_offset)
         {
             return false;
+        }
+        // An epoch that continues after a later one without records keeps its start.
+        if self.epoch_at(start_offset - 1) == Some(epoch) {
+            return self.truncate_end(start_offset);
         }
         while self
             .entries
@@ -113,7 +122,7 @@ impl EpochCache {
         Some((floor.map_or(epoch, |e| e.epoch), end))
     }
 
-    /// Drops epochs that begin at or behind `end`. True if it changed.
+    /// Drops the epochs that start at or after `end`. Returns whether there were any.
     pub(crate) fn truncate_end(&mut self, end: Offset) -> bool {
         let before = self.entries.len();
         self.entries.retain(|e| e.start_offset < end);
@@ -171,6 +180,7 @@ mod tests {
             cache(&[(1, 0), (3, 20)])
         );
         assert_eq!(cache(&[(1, 5), (1, 9)]), cache(&[(1, 5)]));
+        assert_eq!(cache(&[(1, 5), (3, 9), (1, 9)]), cache(&[(1, 5)]));
         assert_eq!(cache(&[(-1, 5)]), EpochCache::default());
     }
 

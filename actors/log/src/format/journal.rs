@@ -2,14 +2,20 @@
 //!
 //! ```text
 //! odeon-journal-0, odeon-journal-1
-//!   header   "ODEONJNL"  version: u32 = 1  salt: u32  first sequence: u64  CRC-32C of these: u32
+//!   header   "ODEONJNL"  version: u32 = 2  salt: u32  first sequence: u64  CRC-32C of these: u32
 //!            All zeros in a file that has no live entries.
+//!   length   a length that the file has durably reached: u32  its complement: u32
 //!   entry    length of the body: u32  CRC-32C of the body, XOR the salt: u32
+//!            The checksum is complemented in the first entry of each commit.
 //!     body   sequence: u64  topic id: [u8; 16]  partition: u32  base offset of the segment: u64
 //!            position in the segment: u32  end offset: u64  topic length: u8  topic  record batches
 //!
 //! odeon-journal-fences    an offset checkpoint; the entries of a partition up to its number are invalid
+//!                         Its entry `#journal 0` is each file's salt minus its first sequence.
+//! odeon-journal-removed   present only while an obsolete journal is being removed
 //! ```
+//!
+//! Version 1 has no length, no complemented checksums and no `#journal` entry.
 //!
 //! The files are overwritten in place, so zeros, a torn entry or entries of an earlier use follow the last entry.
 //! Each use has another salt, which clients cannot know. Neither an old entry nor a record's content therefore
@@ -19,14 +25,18 @@ use bytes::{Buf, BufMut, Bytes};
 use crc_fast::crc32_iscsi as crc32c;
 use odeon_model::{Offset, TopicPartition, Uuid};
 
+use crate::format::index_entry::{be_i64, be_u32};
 use crate::format::names::is_legal_topic;
 
 pub(crate) const FILES: [&str; 2] = ["odeon-journal-0", "odeon-journal-1"];
 pub(crate) const FENCES: &str = "odeon-journal-fences";
+pub(crate) const REMOVED: &str = "odeon-journal-removed";
 pub(crate) const HEADER_BYTES: usize = 28;
 
 const MAGIC: &[u8; 8] = b"ODEONJNL";
-const VERSION: u32 = 1;
+pub(crate) const LENGTH_BYTES: usize = 8;
+/// How far the next valid entry is searched for after an invalid one: twice the size of the largest entry.
+const SEARCH_BYTES: usize = 257 << 10;
 const FRAME_BYTES: usize = 8;
 /// The size of a body without its topic and batches.
 const FIXED_BYTES: usize = 49;
@@ -39,6 +49,8 @@ pub(crate) type Sequence = i64;
 pub(crate) struct Header {
     pub(crate) salt: u32,
     pub(crate) first_sequence: Sequence,
+    /// A length that the file has durably reached; `None` in version 1.
+    pub(crate) synced_len: Option<u32>,
 }
 
 /// Why a file's entries cannot be read.
@@ -52,20 +64,35 @@ pub(crate) enum NoHeader {
     Version(u32),
 }
 
+/// The key of the entry that ties the fences to the journal's files.
+pub(crate) fn secret_key() -> TopicPartition {
+    TopicPartition::new("#journal", 0)
+}
+
 impl Header {
+    /// Returns the value that the fences must have under [`secret_key`].
+    pub(crate) fn secret(self) -> Option<i64> {
+        self.synced_len
+            .map(|_| i64::from(self.salt.wrapping_sub(self.first_sequence as u32)))
+    }
+
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
         let start = out.len();
         out.put_slice(MAGIC);
-        out.put_u32(VERSION);
+        out.put_u32(if self.synced_len.is_some() { 2 } else { 1 });
         out.put_u32(self.salt);
         out.put_i64(self.first_sequence);
         let crc = crc32c(&out[start..]);
         out.put_u32(crc);
+        if let Some(len) = self.synced_len {
+            out.put_u32(len);
+            out.put_u32(!len);
+        }
     }
 
     /// Parses the start of a file.
     pub(crate) fn parse(file: &[u8]) -> Result<Self, NoHeader> {
-        if file.iter().take(HEADER_BYTES).all(|byte| *byte == 0) {
+        if file.iter().take(MAGIC.len()).all(|byte| *byte == 0) {
             return Err(NoHeader::Unused);
         }
         let header = file.get(..HEADER_BYTES).ok_or(NoHeader::Invalid)?;
@@ -73,10 +100,13 @@ impl Header {
         let fields = checked.strip_prefix(MAGIC);
         let fields = fields.filter(|_| crc.get_u32() == crc32c(checked));
         let mut fields = fields.ok_or(NoHeader::Invalid)?;
+        let len =
+            Some(be_u32(file, HEADER_BYTES)).filter(|len| !len == be_u32(file, HEADER_BYTES + 4));
         match fields.get_u32() {
-            VERSION => Ok(Self {
+            version @ (1 | 2) => Ok(Self {
                 salt: fields.get_u32(),
                 first_sequence: fields.get_i64(),
+                synced_len: (version == 2).then_some(len.unwrap_or(0)),
             }),
             other => Err(NoHeader::Version(other)),
         }
@@ -122,15 +152,16 @@ impl Entry {
         out[body - 4..body].copy_from_slice(&crc.to_be_bytes());
     }
 
-    /// Takes one entry from the start of `rest`.
-    fn parse(rest: &mut Bytes, salt: u32) -> Option<Self> {
+    /// Takes one entry from the start of `rest`, and returns whether it starts a commit.
+    fn parse(mut rest: Bytes, salt: u32) -> Option<(Self, bool)> {
         let length = rest.try_get_u32().ok()? as usize;
         let crc = rest.try_get_u32().ok()?;
         if !(FIXED_BYTES..=rest.len()).contains(&length) {
             return None;
         }
         let mut body = rest.split_to(length);
-        if crc32c(&body) ^ salt != crc {
+        let found_salt = crc32c(&body) ^ crc;
+        if found_salt != salt && found_salt != !salt {
             return None;
         }
         let sequence = body.get_i64();
@@ -142,7 +173,7 @@ impl Entry {
         if !is_legal_topic(topic) || index < 0 || !(0..end_offset).contains(&segment) {
             return None;
         }
-        Some(Self {
+        let entry = Self {
             sequence,
             partition: TopicPartition::new(topic, index),
             topic_id,
@@ -150,21 +181,50 @@ impl Entry {
             position,
             end_offset,
             batches: body.slice(topic_bytes..),
-        })
+        };
+        Some((entry, found_salt != salt))
     }
 }
 
-/// Returns the live entries of a file that starts with `header`. They end at the first entry that is invalid or out
-/// of sequence.
-pub(crate) fn entries(header: Header, file: &Bytes) -> impl Iterator<Item = Entry> + use<> {
-    let mut rest = file.slice(HEADER_BYTES.min(file.len())..);
+/// Returns the live entries of a file that starts with `header`, and whether committed entries are missing.
+///
+/// A crash can tear only the last commit, but in any order. An invalid entry is therefore corruption if a later commit
+/// follows it. Otherwise the live entries end there.
+pub(crate) fn entries(header: Header, file: &Bytes) -> (Vec<Entry>, bool) {
+    let mut position = HEADER_BYTES + header.synced_len.map_or(0, |_| LENGTH_BYTES);
     let mut next = header.first_sequence.max(1);
-    let entries = std::iter::from_fn(move || {
-        let entry = Entry::parse(&mut rest, header.salt).filter(|entry| entry.sequence >= next)?;
-        next = entry.sequence.checked_add(1)?;
-        Some(entry)
-    });
-    entries.fuse()
+    let (mut entries, mut torn_from, mut is_damaged) = (Vec::new(), None, false);
+    let bytes: &[u8] = file;
+    let parse_at = |at: usize, next: Sequence| {
+        // Nearly all positions fail these tests, which cost less than a checksum.
+        let is_plausible = bytes[at] == 0
+            && (bytes[at + 1] | bytes[at + 2] | bytes[at + 3]) != 0
+            && be_u32(bytes, at) as usize <= SEARCH_BYTES
+            && (next..next.saturating_add(1 << 32)).contains(&be_i64(bytes, at + FRAME_BYTES));
+        Some((
+            at,
+            is_plausible.then(|| Entry::parse(file.slice(at..), header.salt))??,
+        ))
+    };
+    let last = file.len().saturating_sub(FIXED_BYTES);
+    while let Some((at, (entry, starts_commit))) =
+        (position..last.min(position + SEARCH_BYTES)).find_map(|at| parse_at(at, next))
+    {
+        if at > position {
+            torn_from.get_or_insert(entries.len());
+        }
+        if starts_commit {
+            is_damaged |= torn_from.take().is_some();
+        }
+        (position, next) = (at + entry.size_bytes(), entry.sequence + 1);
+        entries.push(entry);
+    }
+    entries.truncate(torn_from.unwrap_or(entries.len()));
+    let is_short = header
+        .synced_len
+        .is_some_and(|len| file.len() < (len as usize).max(position));
+    let ends_in_zeros = bytes.get(position..position + FRAME_BYTES) == Some(&[0; FRAME_BYTES]);
+    (entries, is_damaged || (is_short && !ends_in_zeros))
 }
 
 #[cfg(test)]

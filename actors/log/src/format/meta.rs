@@ -60,6 +60,12 @@ impl MetaProperties {
         Ok(Self::read_with_version(disk, dir)?.map(|(meta, _)| meta))
     }
 
+    /// Returns whether the file's version says that the directory has a journal.
+    pub(crate) fn names_journal(disk: &SharedDisk, dir: &Path) -> Result<bool> {
+        Ok(Self::read_with_version(disk, dir)?
+            .is_some_and(|(_, version)| version == VERSION_WITH_JOURNAL))
+    }
+
     /// Durably makes the file's version say whether the directory has a journal, unless it does already.
     pub(crate) fn update_version(disk: &SharedDisk, dir: &Path) -> Result<()> {
         match Self::read_with_version(disk, dir)? {

@@ -65,8 +65,8 @@ impl LogView {
         self.high_watermark.load(Ordering::Acquire)
     }
 
-    /// The first offset of a transaction that is not decided, `i64::MAX` for none: committed records end
-    /// there, or at the high watermark. Whoever compares both takes the high watermark first.
+    /// The first offset of an open transaction, or `i64::MAX`. Committed records end there or at the high watermark. To
+    /// compare them, read the high watermark first.
     pub fn first_unstable_offset(&self) -> Offset {
         self.unstable.first_offset()
     }
@@ -157,7 +157,8 @@ impl Log {
             fsync: Mutex::default(),
             clock,
             jitter_seed: seed,
-            damaged_from: AtomicI64::new(i64::MAX),
+            damaged_from: AtomicI64::new(recovered.damage.unwrap_or(i64::MAX)),
+            losses: recovered.losses,
         };
         shared.project(&mut lock(&shared.core));
         if recovered.report.scanned_segments > 0 {
@@ -173,8 +174,8 @@ impl Log {
         &self.shared.partition
     }
 
-    /// The topic's id. Zero if `partition.metadata` is missing (an old Kafka's folder) or torn before
-    /// it was ever synced; [`LogManager::create`](crate::LogManager::create) gives it one then.
+    /// The topic's id. It is zero if `partition.metadata` is missing or corrupt and could not be restored, until
+    /// [`LogManager::create`](crate::LogManager::create) sets it.
     pub fn topic_id(&self) -> Uuid {
         *read(&self.shared.topic_id)
     }
@@ -192,13 +193,6 @@ impl Log {
     /// The published offsets.
     pub fn view(&self) -> &LogView {
         &self.shared.view
-    }
-
-    /// Where what was found to be damaged begins: the log is good for nothing from there on, until it is
-    /// cut there and filled by another replica's.
-    pub fn damage(&self) -> Option<Offset> {
-        let from = self.shared.damaged_from.load(Ordering::Acquire);
-        (from < self.view().log_end()).then_some(from)
     }
 
     /// A reader. It stays valid as long as it is kept.
@@ -299,12 +293,15 @@ impl Log {
         let segments = shared.segments();
         let written = self.write_final_state(core, &mut unsynced);
         if unsynced.is_empty() {
-            // Nothing was ever written: an empty folder that gets lost is made again.
+            // Nothing was ever written, so the directory can be recreated if it is lost.
             unsynced.made = false;
         }
         crate::partition::sync::sync_all(shared, &shared.dir(), &unsynced)?;
         written?;
         shared.save_epochs()?;
+        segments
+            .iter()
+            .try_for_each(|segment| segment.remove_wrong_index())?;
         core.reserve = Reserve::default();
         segments.iter().for_each(|segment| segment.close());
         shared.view.recovery_point.fetch_max(end, Ordering::AcqRel);
@@ -317,7 +314,7 @@ impl Log {
         let mut core = lock(&self.shared.core);
         self.shared.closed.store(true, Ordering::Release);
         core.reserve = Reserve::default();
-        // Whoever still knows the log shall not keep its room on the disk.
+        // Remaining handles to the log must not keep its disk space in use.
         let segments = self.shared.segments();
         segments.iter().for_each(|segment| segment.close());
     }

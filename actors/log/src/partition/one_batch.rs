@@ -43,6 +43,9 @@ impl LogReader {
                 if header.last_offset() >= upper_bound.min(self.view().log_end()) {
                     break;
                 }
+                if skip_bytes == 0 && self.must_verify(segment, position) {
+                    self.read(offset, 1, upper_bound, true)?;
+                }
                 let start = skip_bytes.min(header.size_bytes());
                 let left = header.size_bytes() - start;
                 return Ok(Some(BatchPiece {

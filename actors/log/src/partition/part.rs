@@ -15,7 +15,7 @@ use odeon_records::{BatchHeader, HEADER_BYTES};
 use crate::error::{At, Result};
 use crate::partition::reader::LogReader;
 
-/// What a part holds at most.
+/// The maximum size of a part.
 pub const PART_BYTES_MAX: usize = 1 << 20;
 /// Less is cheaper to read.
 const PART_BYTES_MIN: u64 = 64 << 10;
@@ -39,12 +39,12 @@ impl LogPart {
         self.size_bytes
     }
 
-    /// Where reading goes on: one past the last offset.
+    /// The offset after the last batch.
     pub fn next_offset(&self) -> Offset {
         self.next_offset
     }
 
-    /// Has a socket that does not block take as much as it has room for.
+    /// Sends as much as a non-blocking socket accepts.
     ///
     /// # Errors
     /// The socket's; `WouldBlock` if it has no room; `UnexpectedEof` if the log was cut off meanwhile.
@@ -60,9 +60,8 @@ impl LogPart {
 }
 
 impl LogReader {
-    /// What [`LogReader::read_cached`] would read, to be sent instead. `None` where reading is better or
-    /// may have to wait: there is little of it, batches are small, it is not in memory, or the disk is
-    /// none of the operating system's.
+    /// Returns the batches that [`LogReader::read_cached`] would read, for a zero-copy send. Returns `None` if they are
+    /// few or small, must be verified, are not in the page cache, or are on a simulated disk.
     ///
     /// # Errors
     /// As [`LogReader::read`].
@@ -83,7 +82,7 @@ impl LogReader {
             };
             let most = max_bytes.min(PART_BYTES_MAX) as u64;
             let limit = segment.size().min(position + most);
-            if limit < position + PART_BYTES_MIN {
+            if limit < position + PART_BYTES_MIN || self.must_verify(segment, position) {
                 return Ok(None);
             }
             let file = segment.log.get()?;
@@ -109,7 +108,7 @@ impl LogReader {
     }
 }
 
-/// Where the last of the batches ends that lie within both ranges and in memory, and the offset behind it.
+/// Returns the position and the offset after the last batch that is within both ranges and in the page cache.
 fn whole_batches(
     file: &dyn DiskFile,
     places: Range<u64>,

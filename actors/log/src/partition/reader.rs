@@ -1,9 +1,8 @@
-//! Reading beside the writer.
+//! Reads a log concurrently with its writer.
 //!
-//! A reader takes the list of segments as it is at that moment. What retention removes meanwhile
-//! stays readable through open files; what truncation cuts is noticed and read again.
+//! A read uses a snapshot of the list of segments. Segments that retention removes stay readable through open files. A
+//! read that overlaps a truncation is repeated.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -17,7 +16,6 @@ use crate::error::{At, LogError, Result};
 use crate::file_io::buffers::Buffer;
 use crate::format::epoch_cache::EpochEntry;
 use crate::format::producer_state::ProducerStates;
-use crate::format::txn_index::AbortedTxn;
 use crate::partition::log::LogView;
 use crate::partition::segment::Segment;
 use crate::partition::shared::Shared;
@@ -27,12 +25,12 @@ const RETRIES: usize = 8;
 /// From this size on, a read costs far more than the system call for a header.
 const PROBE_FROM_BYTES: usize = 64 << 10;
 
-/// What a read found.
+/// The result of a read.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogRead {
-    /// Whole batches; the first one contains the offset asked for, or is the next one behind it.
+    /// Whole batches. The first contains the requested offset or is the next one after it.
     pub records: Bytes,
-    /// Where reading goes on: one past the last offset in `records`, or the offset asked for.
+    /// The offset after the last one in `records`, or the requested offset if there are none.
     pub next_offset: Offset,
     /// Nothing was returned because the first batch, of this size, is larger than the bytes asked
     /// for.
@@ -112,8 +110,7 @@ impl LogReader {
         self.read_from(wanted, Source::Memory)
     }
 
-    /// As [`LogReader::read`]: what is in memory at once, and what is not where blocking work goes, so that
-    /// cold data holds up nobody else. Cancel safe.
+    /// As [`LogReader::read`], but uses the blocking pool unless the data is in the page cache. Cancel safe.
     ///
     /// # Errors
     /// As [`LogReader::read`].
@@ -133,9 +130,9 @@ impl LogReader {
         blocking.run(cold).await
     }
 
-    fn read_from(&self, wanted: Wanted, from: Source) -> Result<Option<LogRead>> {
+    pub(super) fn read_from(&self, wanted: Wanted, from: Source) -> Result<Option<LogRead>> {
         let offset = wanted.offset;
-        let read = self.steadily(Some(offset), |generation| {
+        let attempt = |generation| {
             let wanted = Wanted {
                 upper: wanted.upper.min(self.view().log_end()),
                 ..wanted
@@ -151,7 +148,14 @@ impl LogReader {
             let first = segments
                 .partition_point(|s| s.base_offset <= offset)
                 .saturating_sub(1);
+            let mut end = offset;
             for segment in segments.iter().skip(first) {
+                if segment.base_offset > end && self.is_missing(end..segment.base_offset) {
+                    return Err(
+                        segment.corrupt(0, format!("the records from offset {end} on are missing"))
+                    );
+                }
+                end = end.max(segment.base_offset);
                 let position = match self.known_position(segment, offset) {
                     Some(position) => position,
                     None if from == Source::Memory => return Ok(None),
@@ -162,15 +166,13 @@ impl LogReader {
                 }
             }
             Ok(Some(nothing))
-        });
-        if let Err(LogError::Corrupt { .. }) = &read {
-            self.note_damage(offset);
-        }
-        read
+        };
+        self.steadily(Some(offset), |generation| {
+            self.report(attempt(generation), offset, generation)
+        })
     }
 
-    /// Where the first batch lies that contains `offset` or something behind it, if that is
-    /// remembered; the inner `None`: not in this segment.
+    /// Returns the cached position of the first batch at or after `offset`. The inner `None` means a later segment.
     fn known_position(&self, segment: &Segment, offset: Offset) -> Option<Option<u64>> {
         let (base, position) = self.shared.positions.get(offset)?;
         // A place at the very end is where the next batch will be.
@@ -196,7 +198,7 @@ impl LogReader {
         let fetch = |bytes: usize| -> Result<Option<Buffer>> {
             let mut buffer = Buffer::of(bytes.min(left));
             let read = match from {
-                Source::Disk => file.read_at(buffer.as_mut(), position).map(Some),
+                Source::Disk | Source::Scrub => file.read_at(buffer.as_mut(), position).map(Some),
                 Source::Memory => file.read_cached_at(buffer.as_mut(), position),
             };
             let read = read.at("reading", &path)?;
@@ -205,10 +207,6 @@ impl LogReader {
                 buffer
             }))
         };
-        let corrupt = |detail: String| LogError::Corrupt {
-            path: path.clone(),
-            detail,
-        };
         // A large read is wasted if the first batch turns out not to fit, so its header is read first.
         let probes = !min_one_batch && max_bytes.min(left) > PROBE_FROM_BYTES;
         let first_bytes = if probes { 0 } else { max_bytes };
@@ -216,18 +214,16 @@ impl LogReader {
             return Ok(None);
         };
         let first = BatchHeader::parse(buffer.as_ref())
-            .map_err(|error| corrupt(format!("at byte {position}: {error}")))?;
+            .map_err(|error| segment.corrupt(position, error))?;
         let mut found = LogRead {
             next_offset: offset,
             ..LogRead::default()
         };
-        // The checksum does not cover the offset: nobody else would notice.
+        // The CRC does not cover the base offset.
         let beyond = first.last_offset() >= self.view().log_end();
         if first.base_offset < segment.base_offset || first.last_offset() < offset || beyond {
             let found = first.base_offset;
-            return Err(corrupt(format!(
-                "at byte {position}: unexpected batch with offset {found}"
-            )));
+            return Err(segment.corrupt(position, format!("unexpected batch with offset {found}")));
         }
         let size = first.size_bytes();
         if first.last_offset() >= upper {
@@ -239,9 +235,9 @@ impl LogReader {
         }
         if probes || size > buffer.as_ref().len() {
             if size > left {
-                return Err(corrupt(format!(
-                    "at byte {position}: a batch extends past the end of the segment"
-                )));
+                return Err(
+                    segment.corrupt(position, "a batch extends past the end of the segment")
+                );
             }
             let Some(whole) = fetch(size.max(max_bytes))? else {
                 return Ok(None);
@@ -265,6 +261,13 @@ impl LogReader {
                 break;
             }
         }
+        if from == Source::Scrub || self.must_verify(segment, position) {
+            let Some(intact) = self.intact_prefix(segment, (position, offset), bytes, end, from)?
+            else {
+                return Ok(None);
+            };
+            (end, found.next_offset) = intact;
+        }
         buffer.truncate(end);
         let next_position = position + end as u64;
         self.shared.positions.put(
@@ -275,61 +278,6 @@ impl LogReader {
         );
         found.records = buffer.freeze();
         Ok(Some(found))
-    }
-
-    /// The transactions that were aborted and have records from `range.start` on and before `range.end`,
-    /// by their markers. `range.end` may not lie behind the last stable offset.
-    ///
-    /// # Errors
-    /// As [`LogReader::read`].
-    pub fn aborted(&self, range: Range<Offset>) -> Result<Vec<AbortedTxn>> {
-        self.aborted_from(&range, Source::Disk)
-            .map(Option::unwrap_or_default)
-    }
-
-    /// As [`LogReader::aborted`]: what is in memory at once, and what is not where blocking work goes.
-    /// Cancel safe.
-    ///
-    /// # Errors
-    /// As [`LogReader::read`].
-    pub async fn aborted_aside(
-        &self,
-        blocking: Blocking,
-        range: Range<Offset>,
-    ) -> Result<Vec<AbortedTxn>> {
-        if let Some(aborted) = self.aborted_from(&range, Source::Memory)? {
-            return Ok(aborted);
-        }
-        let reader = self.clone();
-        blocking.run(move || reader.aborted(range)).await
-    }
-
-    fn aborted_from(&self, range: &Range<Offset>, from: Source) -> Result<Option<Vec<AbortedTxn>>> {
-        self.steadily(Some(range.start), |_| {
-            let segments = self.shared.segments();
-            let first = segments
-                .partition_point(|s| s.base_offset <= range.start)
-                .saturating_sub(1);
-            let mut found = Vec::new();
-            for segment in segments.iter().skip(first) {
-                let is_before = |txn: &AbortedTxn| txn.last_offset < range.start;
-                let visit = |txn: &AbortedTxn| {
-                    // One that ended before would hide what its producer has committed since.
-                    if !is_before(txn) && txn.first_offset < range.end {
-                        found.push(*txn);
-                    }
-                    // Whatever ends later begins there or behind.
-                    txn.last_stable_offset >= range.end
-                };
-                let in_memory = from == Source::Memory;
-                match segment.txn_index.scan(in_memory, is_before, visit)? {
-                    None => return Ok(None),
-                    Some(true) => break,
-                    Some(false) => {}
-                }
-            }
-            Ok(Some(found))
-        })
     }
 
     /// Runs `attempt` until no truncation or removal got in between; `offset` must be in the log.
@@ -358,7 +306,7 @@ impl LogReader {
                     shared.check_usable()?;
                 }
                 if !steady {
-                    // What was removed under the read is no failure of the disk.
+                    // A file that was removed during the read is not a disk failure.
                     return outcome;
                 }
                 return shared.judge(outcome);
@@ -421,18 +369,20 @@ impl LogReader {
     }
 }
 
-/// What a read asks for.
+/// The parameters of a read.
 #[derive(Debug, Clone, Copy)]
-struct Wanted {
-    offset: Offset,
-    max_bytes: usize,
-    upper: Offset,
-    min_one_batch: bool,
+pub(super) struct Wanted {
+    pub(super) offset: Offset,
+    pub(super) max_bytes: usize,
+    pub(super) upper: Offset,
+    pub(super) min_one_batch: bool,
 }
 
-/// What a read may wait for.
+/// Whether a read may wait for the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Source {
+pub(super) enum Source {
     Memory,
     Disk,
+    /// As `Disk`, and the batches that this process wrote are verified too.
+    Scrub,
 }

@@ -1,27 +1,29 @@
-//! Loading a log from its folder, after a clean stop and after any other.
+//! Loads a log from its partition directory.
 //!
-//! After a clean stop nothing is read but the end of the last segment. After any other, everything
-//! from the segment that holds the recovery point on is read and checked; the log ends before the
-//! first batch that is not right, and what lies behind is gone for good. Segments below the recovery
-//! point are known to be on disk and are trusted. What lies after it is written again: see `rewriting`.
+//! After a clean shutdown, only the end of the active segment is read. Otherwise everything from the segment that
+//! holds the recovery point on is verified and [written again](rewriting). Earlier segments are compared with the
+//! log's summary, and their batches are verified when they are read.
+//!
+//! No corrupt or missing file makes loading fail. Derived files are rebuilt, and a log that lacks synced records
+//! reports damage or a lost tail.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::sync::Arc;
 
 use odeon_model::Offset;
 
 use crate::config::LogConfig;
-use crate::error::{At, LogError, Result};
+use crate::error::{At, Result, UnlessCorrupt};
 use crate::file_io::files::remove_if_there;
+use crate::file_io::quarantine::DAMAGED;
+use crate::format::checkpoint::{self, LOST_RANGES};
 use crate::format::epoch_cache::EpochCache;
-use crate::format::names::{
-    INDEX, LOG, SNAPSHOT, SWAP, TIME_INDEX, TXN_INDEX, file_name, parse_offset,
-};
+use crate::format::names::{LOG, SNAPSHOT, SWAP, file_name, parse_offset};
 use crate::format::producer_state::ProducerStates;
-use crate::format::scan::scan;
+use crate::format::summary::{Gaps, Summary, parse_range};
 use crate::partition::last_stable_offset::Undecided;
-use crate::partition::segment::{Place, Segment, relative};
+use crate::partition::losses::Losses;
+use crate::partition::segment::{Place, Segment};
 use crate::partition::shared::Unsynced;
 
 mod epochs;
@@ -29,29 +31,33 @@ mod producers;
 mod remake;
 mod replay;
 mod rewriting;
+mod segments;
 mod syncing;
 mod tidy;
 
-use epochs::{load_epochs, note_epoch};
+use epochs::{EpochRuns, load_epochs};
 pub(crate) use producers::{Rebuilt, rebuild_producers};
 pub(crate) use remake::remake;
 pub(crate) use replay::replay;
-use rewriting::TailRewriter;
 use tidy::{offset_of, tidy};
 
-/// What is known of a log from outside its folder.
+/// What the log directory's checkpoints and journal say about a log.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Known {
+pub(crate) struct Known<'a> {
     /// The directory was closed properly.
     pub(crate) clean: bool,
     pub(crate) recovery_point: Option<Offset>,
     pub(crate) log_start: Option<Offset>,
     pub(crate) high_watermark: Option<Offset>,
-    /// From so many bytes on that may not be on disk, their sync is left to whoever writes the log next;
-    /// `None` if they must be on disk when the log is loaded.
+    /// With at least this number of unsynced bytes, the log's next writer syncs them. With `None`, loading always does.
     pub(crate) sync_later_bytes: Option<u64>,
-    /// Segments may begin behind gaps: those of Apache Kafka do where it compacted.
+    /// Segments after the recovery point may have gaps between them, as Kafka's compaction leaves.
     pub(crate) may_have_gaps: bool,
+    /// The end of its last journal entry.
+    pub(crate) journaled_end: Option<Offset>,
+    pub(crate) summary: Option<&'a Summary>,
+    /// The wall-clock time, for the names of quarantined files.
+    pub(crate) now_ms: i64,
 }
 
 /// What recovery had to do to a log.
@@ -61,7 +67,7 @@ pub struct RecoveryReport {
     pub scanned_segments: usize,
     /// Bytes that were cut off or removed.
     pub cut_bytes: u64,
-    /// The log ends before its recovery point: records that had been synced are missing.
+    /// Records that had been synced are, or may be, missing at the end.
     pub lost_synced: bool,
 }
 
@@ -73,7 +79,7 @@ pub(crate) struct Recovered {
     pub(crate) log_end: Offset,
     pub(crate) high_watermark: Offset,
     pub(crate) epochs: EpochCache,
-    /// What their file says; without one there are none.
+    /// The epochs in the checkpoint file.
     pub(crate) stored_epochs: EpochCache,
     pub(crate) producers: ProducerStates,
     pub(crate) last_snapshot: Option<Offset>,
@@ -83,67 +89,50 @@ pub(crate) struct Recovered {
     pub(crate) made: bool,
     /// Up to where the log is on disk for certain.
     pub(crate) flushed: Offset,
-    /// What may not be.
+    /// The files that the next sync must cover.
     pub(crate) unsynced: Unsynced,
+    pub(crate) damage: Option<Offset>,
+    pub(crate) losses: Losses,
 }
 
 /// Loads the log in `place`.
-pub(crate) fn load(place: &Place, config: &LogConfig, known: Known) -> Result<Recovered> {
+pub(crate) fn load(place: &Place, config: &LogConfig, known: Known<'_>) -> Result<Recovered> {
     let names = tidy(place)?;
-    let segments = open_segments(place, &names)?;
-    let (epochs, epochs_found) = load_epochs(place)?;
-    let stored_epochs = epochs.clone();
+    let stored_epochs = load_epochs(place)?;
+    let recovery_point = known.recovery_point.unwrap_or(0);
     let mut loaded = Loading {
         place,
         interval: config.index_interval_bytes,
         names: &names,
-        segments,
-        epochs,
+        known,
+        recovery_point,
+        segments: open_segments(place, &names)?,
+        new_epochs: EpochRuns::default(),
+        gaps: known
+            .summary
+            .map(|summary| summary.gaps.clone())
+            .unwrap_or_default(),
+        damage: None,
         report: RecoveryReport::default(),
         remake_txns_from: None,
-        may_have_gaps: known.may_have_gaps,
+        is_compacted: false,
     };
-    let recovery_point = known.recovery_point.unwrap_or(0);
-    let mut clean = known.clean;
-    let mut log_end = match clean.then(|| loaded.clean_end()).transpose()? {
-        Some(Some(end)) => end.max(recovery_point),
-        _ => {
-            clean = false;
-            loaded.recover(recovery_point)?
-        }
-    };
-    let first = loaded
-        .segments
-        .first()
-        .map_or(0, |segment| segment.base_offset);
-    // A head that nobody removed on purpose was never durable: then no snapshot may say that what
-    // was in it is in the log, or its producers' retries would be taken for duplicates.
-    let head = stored_epochs
-        .entries()
-        .first()
-        .map_or(0, |epoch| epoch.start_offset);
-    let head = head.max(recovery_point).max(known.log_start.unwrap_or(0));
-    let trusted = if clean || first <= head {
-        Offset::MAX
-    } else {
-        head
-    };
-    let log_start = known.log_start.unwrap_or(0).max(first);
-    if log_start > log_end || (loaded.segments.is_empty() && recovery_point > log_end) {
-        // Offsets are never reused, whatever happened to the files.
-        log_end = log_start.max(recovery_point);
-        loaded.start_at(log_end)?;
+    let clean_end = known
+        .clean
+        .then(|| loaded.clean_end())
+        .transpose()?
+        .flatten();
+    let clean = clean_end.is_some();
+    loaded.recovery_point = recovery_point.max(clean_end.unwrap_or(0));
+    loaded.check_synced(clean)?;
+    let mut log_end = clean_end.map_or_else(|| loaded.recover(), Ok)?;
+    let (log_start, trusted) = loaded.find_start(&stored_epochs, clean);
+    if log_start > log_end {
+        log_end = log_start;
+        loaded.start_at(log_start)?;
     }
-    let log_start = if loaded.segments.is_empty() {
-        log_start
-    } else {
-        log_start.min(log_end)
-    };
-    if !epochs_found {
-        loaded.walk_epochs()?;
-    }
-    loaded.epochs.truncate_end(log_end);
-    loaded.epochs.truncate_start(log_start);
+    loaded.report.lost_synced |= log_end < loaded.synced_end();
+    let epochs = loaded.epochs(&stored_epochs, log_start..log_end)?;
     let mut sync = !clean && (loaded.report.cut_bytes > 0 || log_end != recovery_point);
     let mut unsynced = Unsynced::default();
     if !clean {
@@ -156,20 +145,21 @@ pub(crate) fn load(place: &Place, config: &LogConfig, known: Known) -> Result<Re
         loaded.sync(recovery_point == 0)?;
     }
     unsynced.inherited_names = !clean;
-    let rebuild = |remake_from| {
-        let log = log_start..log_end;
-        rebuild_producers(place, &loaded.segments, log, trusted, remake_from)
-    };
     let remake_from = loaded.remake_txns_from;
-    let has_producers = names.iter().any(|name| name.ends_with(SNAPSHOT));
+    let has_producers = names.iter().any(|name| name.ends_with(SNAPSHOT))
+        || known.summary.is_some_and(|summary| summary.has_producers);
     let rebuilt = match clean && !has_producers && remake_from.is_none() {
         true => Rebuilt::default(),
-        false => rebuild(None)?,
+        false => rebuild_producers(
+            place,
+            &loaded.segments,
+            log_start..log_end,
+            trusted,
+            remake_from,
+        )?,
     };
-    if remake_from.is_some() {
-        // By an older snapshot, which knows less of the producers where compaction has been.
-        rebuild(remake_from)?;
-    }
+    let damaged = loaded.segments.iter().find(|segment| segment.is_damaged());
+    let damage = loaded.damage.or(damaged.map(|segment| segment.base_offset));
     Ok(Recovered {
         made: recovery_point == 0 && !sync,
         flushed: match unsynced.is_empty() {
@@ -180,7 +170,9 @@ pub(crate) fn load(place: &Place, config: &LogConfig, known: Known) -> Result<Re
         log_start,
         log_end,
         high_watermark: known.high_watermark.unwrap_or(log_start),
-        epochs: loaded.epochs,
+        damage: damage.filter(|damage| *damage < log_end),
+        losses: loaded.losses(log_end)?,
+        epochs,
         stored_epochs,
         producers: rebuilt.producers,
         last_snapshot: rebuilt.last_snapshot,
@@ -194,201 +186,97 @@ struct Loading<'a> {
     place: &'a Place,
     interval: u32,
     names: &'a BTreeSet<String>,
+    known: Known<'a>,
+    /// The segments are synced up to here.
+    recovery_point: Offset,
     segments: Vec<Arc<Segment>>,
-    epochs: EpochCache,
+    /// The epochs of the batches after the recovery point.
+    new_epochs: EpochRuns,
+    gaps: Gaps,
+    damage: Option<Offset>,
     report: RecoveryReport,
-    /// The transaction indexes from this segment on are not as they should be.
+    /// The transaction indexes from this segment on must be rebuilt.
     remake_txns_from: Option<Offset>,
-    may_have_gaps: bool,
+    /// Whether a batch that was read shows signs of compaction.
+    is_compacted: bool,
 }
 
 impl Loading<'_> {
-    /// The log end after a clean stop; `None` if the files do not look like one.
-    fn clean_end(&mut self) -> Result<Option<Offset>> {
-        for segment in &self.segments.clone() {
-            if !self.has_indexes(segment) {
-                self.rebuild(segment)?;
-            }
+    /// Returns the offset that the log is known to have reached durably.
+    fn synced_end(&self) -> Offset {
+        self.recovery_point
+            .max(self.known.journaled_end.unwrap_or(0))
+    }
+
+    fn note_damage(&mut self, offset: Offset) {
+        self.damage = Some(self.damage.map_or(offset, |earlier| earlier.min(offset)));
+    }
+
+    /// Returns the log start, and the offset up to which producer snapshots are valid. Notes missing first segments.
+    fn find_start(&mut self, stored: &EpochCache, clean: bool) -> (Offset, Offset) {
+        // Retention saves the epochs before it removes a segment. The checkpoint of the start may lag after a crash.
+        let first_epoch = stored.entries().first().map(|epoch| epoch.start_offset);
+        let saved = self.known.log_start;
+        let head = first_epoch.max(saved).unwrap_or(0);
+        let first = self
+            .segments
+            .first()
+            .map_or(head.min(self.synced_end()), |segment| segment.base_offset);
+        let is_head_known = first_epoch.is_some() || (clean && saved.is_some());
+        if is_head_known && head < first.min(self.synced_end()) && !self.gaps.allow(head, first) {
+            self.note_damage(head);
+            return (head, Offset::MAX);
         }
-        let Some(active) = self.segments.last() else {
-            return Ok(Some(0));
+        // If the checkpoint is lost, the epochs keep deleted records from returning.
+        let is_verified = self
+            .known
+            .summary
+            .is_some_and(|summary| summary.epochs == stored.checksum());
+        let start = saved
+            .or(first_epoch.filter(|_| is_verified))
+            .unwrap_or(0)
+            .max(first);
+        // First segments that were never durable are gone. A snapshot that covers them would make their producers'
+        // retries look like duplicates.
+        let durable = head.max(self.recovery_point);
+        (
+            start,
+            if clean || first <= durable {
+                Offset::MAX
+            } else {
+                durable
+            },
+        )
+    }
+
+    fn losses(&self, log_end: Offset) -> Result<Losses> {
+        let read = || {
+            checkpoint::read_lines(
+                &self.place.disk,
+                &self.place.folder.join(LOST_RANGES),
+                parse_range,
+            )
         };
-        let end = active.read_next_offset().and_then(|end| {
-            active.check_indexes(end)?;
-            self.check_txn_index(active, end).map(|()| end)
-        });
-        match end {
-            Ok(end) => Ok(Some(end)),
-            Err(LogError::Corrupt { path, detail }) => {
-                tracing::warn!(
-                    path = %path.display(),
-                    detail,
-                    "log is inconsistent despite a clean shutdown; recovering it"
-                );
-                Ok(None)
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    fn has_indexes(&self, segment: &Segment) -> bool {
-        let has = |suffix| self.names.contains(&file_name(segment.base_offset, suffix));
-        has(INDEX) && has(TIME_INDEX)
-    }
-
-    fn has_txn_index(&self, segment: &Segment) -> bool {
-        let name = file_name(segment.base_offset, TXN_INDEX);
-        self.names.contains(&name)
-    }
-
-    fn check_txn_index(&self, segment: &Segment, end: Offset) -> Result<()> {
-        match self.has_txn_index(segment) {
-            true => segment.check_txn_index(end),
-            false => Ok(()),
-        }
-    }
-
-    /// What a segment's transaction index says follows from what was open before it as well.
-    fn remake_txns(&mut self, segment: &Segment) {
-        let from = self.remake_txns_from.unwrap_or(Offset::MAX);
-        self.remake_txns_from = Some(from.min(segment.base_offset));
-    }
-
-    /// Checks everything behind the recovery point; returns the log end.
-    fn recover(&mut self, recovery_point: Offset) -> Result<Offset> {
-        let bases: Vec<Offset> = self.segments.iter().map(|s| s.base_offset).collect();
-        let mut end = 0;
-        let mut keep = self.segments.len();
-        let mut compacted = false;
-        for (at, segment) in self.segments.clone().iter().enumerate() {
-            let next_base = bases.get(at + 1).copied();
-            if let Some(next) = next_base.filter(|next| *next <= recovery_point) {
-                self.trust(segment, next)?;
-                if next == recovery_point {
-                    self.rewrite_indexes(segment)?;
-                }
-                end = next;
-                continue;
-            }
-            let base = segment.base_offset;
-            let fits = at == 0 || base == end || (compacted && self.is_gap(end..base));
-            if !fits {
-                let path = segment.log.path();
-                tracing::error!(
-                    path = %path.display(),
-                    end,
-                    "segment does not continue the previous one; truncating the log before it"
-                );
-                keep = at;
-                break;
-            }
-            let before = self.file_len(segment)?;
-            let mut has_txns = self.has_txn_index(segment);
-            let epochs = &mut self.epochs;
-            let mut next = segment.base_offset;
-            let mut tail = TailRewriter::new(segment, recovery_point);
-            let found = segment.recover(self.interval, |header, batch| {
-                let count = i64::from(header.last_offset_delta) + 1;
-                compacted |= header.base_offset != next || i64::from(header.record_count) != count;
-                next = header.next_offset();
-                has_txns |= header.is_control();
-                note_epoch(epochs, header);
-                tail.visit(header, batch)
-            })?;
-            tail.flush()?;
-            if has_txns {
-                self.remake_txns(segment);
-            }
-            self.report.scanned_segments += 1;
-            end = found.next_offset;
-            if let Some(fault) = found.fault {
-                self.report.cut_bytes += before - found.valid_bytes;
-                let path = segment.log.path();
-                tracing::warn!(
-                    path = %path.display(),
-                    end,
-                    fault,
-                    "truncated the log at an incomplete or corrupt batch"
-                );
-                keep = at + 1;
-                break;
+        let mut ranges = Vec::new();
+        if self.names.contains(LOST_RANGES) {
+            ranges = read().unless_corrupt()?.unwrap_or_default();
+            if ranges.is_empty() {
+                // The file is unreadable, but it exists only after a loss.
+                ranges.push(log_end..log_end);
             }
         }
-        let lost = self.segments.split_off(keep);
-        for segment in &lost {
-            self.report.cut_bytes += self.file_len(segment)?;
-            segment.remove()?;
-        }
-        if !lost.is_empty() {
-            // For good, even if they were empty: a clean start would believe one that came back.
-            let folder = self.place.folder.path();
-            self.place.disk.sync_dir(&folder).at("syncing", &folder)?;
-        }
-        if end < recovery_point {
-            self.report.lost_synced = true;
-            let folder = self.place.folder.path();
-            tracing::error!(
-                path = %folder.display(),
-                end,
-                recovery_point,
-                "data loss: the log ends before its recovery point, so records that were synced to \
-                 disk are missing"
-            );
-        }
-        Ok(end)
-    }
-
-    /// Whether compaction may have left this between two segments. Our own begin behind no gap but one that is
-    /// too wide for a segment: any other means that the first of them lost its end.
-    fn is_gap(&self, between: Range<Offset>) -> bool {
-        let is_too_wide = relative(between.end, between.start).is_none();
-        !between.is_empty() && (self.may_have_gaps || is_too_wide)
-    }
-
-    fn file_len(&self, segment: &Segment) -> Result<u64> {
-        segment
-            .log
-            .get()?
-            .len()
-            .at("reading the size of", &segment.log.path())
-    }
-
-    /// A segment below the recovery point: only its indexes may need help.
-    fn trust(&mut self, segment: &Segment, end: Offset) -> Result<()> {
-        let is_sound = |checked| match checked {
-            Ok(()) => Ok(true),
-            Err(LogError::Corrupt { .. }) => Ok(false),
-            Err(error) => Err(error),
-        };
-        if !self.has_indexes(segment) || !is_sound(segment.check_indexes(end))? {
-            return self.rebuild(segment);
-        }
-        if !is_sound(self.check_txn_index(segment, end))? {
-            self.remake_txns(segment);
-        }
-        Ok(())
-    }
-
-    /// Makes the indexes of a segment anew. Its batches are durable, so a bad one among them is not a
-    /// torn tail but damage, and nothing is cut.
-    fn rebuild(&mut self, segment: &Segment) -> Result<()> {
-        let (file, path) = (segment.log.get()?, segment.log.path());
-        let all = segment.base_offset..=segment.base_offset.saturating_add(i64::from(i32::MAX));
-        let found = scan(&*file, &path, 0, all, |_, _, _| Ok(()))?;
-        if let Some(detail) = found.fault {
-            let detail = format!("at byte {}: {detail}", found.valid_bytes);
-            return Err(LogError::Corrupt { path, detail });
-        }
-        tracing::info!(path = %path.display(), "rebuilding the indexes of a segment");
-        let mut has_txns = self.has_txn_index(segment);
-        segment.recover(self.interval, |header, _| {
-            has_txns |= header.is_control();
-            Ok(())
-        })?;
-        if has_txns {
-            self.remake_txns(segment);
-        }
-        segment.seal(true)
+        let has_quarantine =
+            self.report.cut_bytes > 0 || self.names.iter().any(|name| name.ends_with(DAMAGED));
+        Ok(Losses {
+            tail: self
+                .report
+                .lost_synced
+                .then(|| self.synced_end().max(log_end))
+                .into(),
+            ranges: ranges.into(),
+            gaps: self.gaps.clone(),
+            has_quarantine: has_quarantine.into(),
+        })
     }
 
     /// Replaces everything by an empty segment.
@@ -399,9 +287,8 @@ impl Loading<'_> {
             offset,
             "the log ends before its start offset; restarting it empty at that offset"
         );
-        for lost in self.segments.drain(..) {
-            lost.remove()?;
-        }
+        self.remove_from(0)?;
+        self.damage = None;
         self.segments.push(Segment::create(self.place, offset)?);
         self.place.disk.sync_dir(&folder).at("syncing", &folder)
     }
@@ -417,7 +304,7 @@ fn open_segments(place: &Place, names: &BTreeSet<String>) -> Result<Vec<Arc<Segm
                 .get()?
                 .len()
                 .at("reading the size of", &segment.log.path())?;
-            segment.set_size(len);
+            segment.inherit(len);
             segments.push(segment);
         } else if let Some(offset) = offset_of(&format!("{name}{SWAP}"), SWAP)
             && !names.contains(&file_name(offset, LOG))

@@ -62,8 +62,7 @@ impl LogWriter {
         self.shared.judge(retained)
     }
 
-    /// Holds the log's lock only for what is quick: a busy disk takes its time for the rest, and appends go
-    /// on meanwhile.
+    /// Holds the log's lock only for the quick steps, so that appends continue on a busy disk.
     fn retain(&self, now_ms: i64, now: Duration, high_watermark: Offset) -> Result<Retained> {
         let shared = &*self.shared;
         let mut done = Retained {
@@ -74,11 +73,11 @@ impl LogWriter {
             return Ok(done);
         };
         done.log_start = shared.view.log_start();
-        // Before anything goes: the epochs tell recovery that the head went on purpose, a snapshot
-        // is all that will be known of its producers, and the last segment's name is the log end.
+        // These must be durable first. The epochs show recovery that the segments were removed on purpose, the snapshot
+        // has their producers, and the last segment's name gives the log end.
         shared.save_epochs()?;
         self.keep_producers(next)?;
-        self.sync_folder()?;
+        shared.place().sync_folder()?;
         drop_snapshots(shared, |offset| offset < next)?;
         let delay_ms = match shared.dir().is_low_on_space() {
             true => 0,
@@ -88,19 +87,18 @@ impl LogWriter {
         for segment in removed {
             let bytes = segment.size();
             if !self.retire(segment, due)? {
-                // Cut or compacted meanwhile: the next time tells.
+                // The log was truncated or compacted meanwhile. The next call continues.
                 break;
             }
             done.bytes += bytes;
             done.segments += 1;
-            // Each for good: a power cut must not bring back one without the next, because recovery
-            // takes a gap for a lost tail.
-            self.sync_folder()?;
+            // One at a time, because recovery would take a gap after a power loss for lost records.
+            shared.place().sync_folder()?;
         }
         Ok(done)
     }
 
-    /// Moves the log start behind the segments that are due; these, and where the next one begins.
+    /// Moves the log start past the segments that are due. Returns them and the next segment's base offset.
     fn let_go(
         &self,
         now_ms: i64,
@@ -109,7 +107,7 @@ impl LogWriter {
         let mut core = self.core()?;
         let mut due = count_due(&self.shared, now_ms, high_watermark)?;
         let segments = self.shared.segments();
-        // Offsets are never reused: the log goes on in an empty segment at its end.
+        // The log continues in an empty segment, so that offsets are never reused.
         if due > 0 && due == segments.len() && !self.roll_locked(&mut core)? {
             due -= 1;
         }
@@ -123,7 +121,7 @@ impl LogWriter {
         Ok(Some((removed, next)))
     }
 
-    /// Takes the oldest segment out of the log, if it is that one; its files go later.
+    /// Takes `segment` out of the log if it is still the oldest. Its files are removed later.
     fn retire(&self, segment: Arc<Segment>, due: Duration) -> Result<bool> {
         let mut core = self.core()?;
         let shared = &self.shared;
@@ -133,17 +131,15 @@ impl LogWriter {
         }
         segment.mark_deleted()?;
         shared.change_segments(|segments| segments.retain(stays));
+        let first = shared.segments().first().map(|first| first.base_offset);
+        if shared.damage().is_some_and(|damage| Some(damage) < first) {
+            shared.reset_damage();
+        }
         core.unsynced.segments.retain(stays);
         core.unsynced.sealed.retain(stays);
         core.unsynced.folder = true;
         core.deletions.push(Deletion { segment, due });
         Ok(true)
-    }
-
-    fn sync_folder(&self) -> Result<()> {
-        let place = self.shared.place();
-        let folder = place.folder.path();
-        place.disk.sync_dir(&folder).at("syncing", &folder)
     }
 
     /// Makes sure that the producers' state survives without the segments before `start`.
@@ -230,7 +226,7 @@ impl LogWriter {
             let is_due = |deletion: &mut Deletion| deletion.due <= now;
             core.deletions.extract_if(.., is_due).collect()
         };
-        // Nobody else knows them any more, and large files take a busy disk some time.
+        // Without the lock, because removing large files is slow on a busy disk.
         let removed = due
             .iter()
             .try_for_each(|deletion| deletion.segment.remove());
@@ -256,9 +252,9 @@ impl LogWriter {
             || count_due(&self.shared, now_ms, high_watermark)? > 0)
     }
 
-    /// [`LogWriter::apply_retention`], [`LogWriter::run_deletions`] and, in a log that has become too slow
-    /// for what it has reserved, [`LogWriter::trim`]. Blocks for as long as the disk takes; appends go on
-    /// meanwhile. What there is no room or no descriptor for is put off.
+    /// Runs [`LogWriter::apply_retention`], [`LogWriter::run_deletions`] and, if the log is too slow to fill its
+    /// reserved blocks, [`LogWriter::trim`]. Postpones work that lacks disk space or file descriptors. Blocks, while
+    /// appends continue.
     ///
     /// # Errors
     /// As theirs.

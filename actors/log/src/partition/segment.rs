@@ -7,20 +7,23 @@ use std::sync::{Arc, Mutex};
 use odeon_kernel::disk::{DiskFile, OpenMode, SharedDisk};
 use odeon_kernel::locks::lock;
 use odeon_model::Offset;
-use odeon_records::{BatchHeader, HEADER_BYTES};
+use odeon_records::BatchHeader;
 
-use crate::error::{At, LogError, Result};
+use crate::error::{At, Result, UnlessCorrupt};
 use crate::file_io::files::{FileCache, FileSlot, Folder, keep_modified, overwrite};
 use crate::file_io::index::IndexFile;
 use crate::format::checkpoint::PARTITION_METADATA;
 use crate::format::index_entry::OffsetEntry;
 use crate::format::names::{DELETED, INDEX, LOG, SNAPSHOT, TIME_INDEX, TXN_INDEX, file_name};
-use crate::format::scan::{HeaderWalk, Scan, scan};
+use crate::format::scan::HeaderWalk;
 use crate::format::time_index::TimeEntry;
 use crate::format::txn_index::AbortedTxn;
 
 mod age;
 mod creating;
+mod integrity;
+
+pub(crate) use integrity::layout_checksum;
 
 /// Where a log's files are and how they are opened.
 #[derive(Debug, Clone)]
@@ -46,8 +49,13 @@ impl Place {
         Ok(file)
     }
 
-    /// Makes a new folder durable: its own name, and its `partition.metadata`, which an old Kafka's has
-    /// not.
+    /// Makes the names in the partition directory durable.
+    pub(crate) fn sync_folder(&self) -> Result<()> {
+        let folder = self.folder.path();
+        self.disk.sync_dir(&folder).at("syncing", &folder)
+    }
+
+    /// Makes a new partition directory's name durable, and its `partition.metadata` if it has one.
     pub(crate) fn sync_made(&self) -> Result<()> {
         let folder = self.folder.path();
         let path = folder.join(PARTITION_METADATA);
@@ -81,7 +89,7 @@ struct Times {
     bytes_since_entry: u64,
 }
 
-/// One segment. The writer appends to the last one; anyone reads.
+/// One segment. The writer appends to the last one, concurrently with readers.
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) base_offset: Offset,
@@ -92,7 +100,8 @@ pub(crate) struct Segment {
     size: AtomicU64,
     times: Mutex<Option<Times>>,
     age: age::Age,
-    /// Blocks are reserved behind its end that nobody will write to.
+    integrity: integrity::Integrity,
+    /// Whether unused blocks are reserved after its end.
     has_surplus: Mutex<bool>,
 }
 
@@ -102,7 +111,7 @@ impl Segment {
         Self::named(place, base_offset, size, "")
     }
 
-    /// The same with `more` behind the files' names.
+    /// As [`Segment::open`], with the suffix `more` on the file names.
     fn named(place: &Place, base_offset: Offset, size: u64, more: &str) -> Arc<Self> {
         let slot = |suffix| place.slot(file_name(base_offset, suffix) + more);
         Arc::new(Self {
@@ -114,6 +123,7 @@ impl Segment {
             size: AtomicU64::new(size),
             times: Mutex::new(None),
             age: age::Age::default(),
+            integrity: integrity::Integrity::default(),
             has_surplus: Mutex::new(false),
         })
     }
@@ -202,50 +212,59 @@ impl Segment {
         if self.size() == 0 {
             return Ok(times);
         }
-        if let Some(last) = self.time_index.last()? {
+        let mut is_complete = false;
+        if let Some(last) = self.time_entry(|_| true)? {
             times.last_entry = last.timestamp;
             let offset = self.base_offset + i64::from(last.relative_offset);
             times.max = MaxTimestamp {
                 timestamp: last.timestamp,
                 offset,
             };
-        } else {
-            // Nothing was noted at its end: an index that was lost, or timestamps of -1.
-            let file = self.log.get()?;
-            let mut walk = self.walk(&*file, 0);
-            while let Some((_, header)) = walk.next()? {
-                if header.max_timestamp > times.max.timestamp {
-                    times.max = MaxTimestamp {
-                        timestamp: header.max_timestamp,
-                        offset: header.last_offset(),
-                    };
-                }
+            // A later timestamp in the last batches shows that the index has lost its end.
+            let tail = self
+                .index
+                .last()?
+                .map_or(0, |entry| u64::from(entry.position));
+            is_complete = self
+                .raise_max(&mut times.max, tail)
+                .unless_corrupt()?
+                .is_some()
+                && times.max.timestamp == last.timestamp;
+            if !is_complete {
+                self.note_wrong_index();
             }
         }
-        let mut head = [0; HEADER_BYTES];
-        let path = self.log.path();
-        self.log.get()?.read_at(&mut head, 0).at("reading", &path)?;
-        let first = BatchHeader::parse(&head).map_err(|error| LogError::Corrupt {
-            path,
-            detail: error.to_string(),
-        })?;
-        times.first = Some(first.max_timestamp);
+        if !is_complete
+            && self
+                .raise_max(&mut times.max, 0)
+                .unless_corrupt()?
+                .is_none()
+        {
+            // Unreadable batches must not expire early.
+            times.max.timestamp = times.max.timestamp.max(self.modified_ms()?);
+        }
+        let first = self
+            .walk(&*self.log.get()?, 0)
+            .next()
+            .unless_corrupt()?
+            .flatten();
+        times.first = first.map(|(_, header)| header.max_timestamp);
         Ok(times)
     }
 
-    /// Where the first batch lies that contains `offset` or something behind it.
-    pub(crate) fn find(&self, offset: Offset) -> Result<Option<(u64, BatchHeader)>> {
-        let target = u32::try_from(offset.saturating_sub(self.base_offset)).unwrap_or(0);
-        let entry = self.index.last_where(|e| e.relative_offset <= target)?;
-        let start = entry.map_or(0, |e| u64::from(e.position));
+    /// Raises `max` to the largest timestamp of the batches from `position` on.
+    fn raise_max(&self, max: &mut MaxTimestamp, position: u64) -> Result<()> {
         let file = self.log.get()?;
-        let mut walk = self.walk(&*file, start);
-        while let Some((position, header)) = walk.next()? {
-            if header.last_offset() >= offset {
-                return Ok(Some((position, header)));
+        let mut walk = self.walk(&*file, position);
+        while let Some((_, header)) = walk.next()? {
+            if header.max_timestamp > max.timestamp {
+                *max = MaxTimestamp {
+                    timestamp: header.max_timestamp,
+                    offset: header.last_offset(),
+                };
             }
         }
-        Ok(None)
+        Ok(())
     }
 
     /// Headers from `position` to what readers may see.
@@ -253,7 +272,7 @@ impl Segment {
         HeaderWalk::new(file, self.log.path(), position, self.size())
     }
 
-    /// One past the last offset, by the index and the batches behind its last entry.
+    /// Returns the offset after the last batch. Reads the headers from the last index entry on.
     pub(crate) fn read_next_offset(&self) -> Result<Offset> {
         let start = self.index.last()?.map_or(0, |e| u64::from(e.position));
         let file = self.log.get()?;
@@ -279,48 +298,41 @@ impl Segment {
             .check_end(|e| e.timestamp >= 0 && fits(e.relative_offset))
     }
 
-    /// The same of the transaction index.
+    /// As [`Segment::check_indexes`], for the transaction index.
     pub(crate) fn check_txn_index(&self, end: Offset) -> Result<()> {
         let own = self.base_offset..end;
         self.txn_index.check_end(|e| own.contains(&e.last_offset))
     }
 
-    /// Reads the whole segment, makes its indexes anew, and cuts off what is not valid.
-    pub(crate) fn recover(
-        &self,
-        interval: u32,
-        mut visit: impl FnMut(&BatchHeader, &[u8]) -> Result<()>,
-    ) -> Result<Scan> {
+    /// Starts to rebuild the offset and time indexes. The caller passes every batch to [`Segment::note`].
+    pub(crate) fn begin_reindex(&self) {
         self.index.begin_rebuild();
         self.time_index.begin_rebuild();
         self.set_size(0);
         *lock(&self.times) = None;
-        let file = self.log.get()?;
-        let path = self.log.path();
-        let offsets = self.base_offset..=self.base_offset.saturating_add(i64::from(i32::MAX));
-        let found = scan(&*file, &path, 0, offsets, |position, header, batch| {
-            self.note(position, header, interval)?;
-            visit(header, batch)
-        })?;
-        if found.fault.is_some() {
-            file.set_len(found.valid_bytes).at("truncating", &path)?;
-        }
-        self.index.finish_rebuild()?;
-        self.time_index.finish_rebuild()?;
-        self.set_size(found.valid_bytes);
-        Ok(found)
     }
 
-    /// Cuts the segment at `position`, where the batch begins that holds `offset`.
+    /// Writes the rebuilt indexes of a segment of `size` bytes.
+    pub(crate) fn finish_reindex(&self, size: u64) -> Result<()> {
+        self.set_size(size);
+        self.index.finish_rebuild()?;
+        self.time_index.finish_rebuild()
+    }
+
+    /// Truncates the segment at the batch boundary `position`, so that it ends at `offset`.
     pub(crate) fn truncate(&self, position: u64, offset: Offset) -> Result<()> {
         let file = self.log.get()?;
         *lock(&self.has_surplus) = false;
         self.set_size(position);
+        self.integrity
+            .inherited_bytes
+            .fetch_min(position, Ordering::AcqRel);
         file.set_len(position).at("truncating", &self.log.path())?;
         let end = u32::try_from(offset - self.base_offset).unwrap_or(0);
         self.index.truncate(|e| u64::from(e.position) < position)?;
         self.time_index.truncate(|e| e.relative_offset < end)?;
         self.txn_index.truncate(|e| e.last_offset < offset)?;
+        *lock(&self.integrity.txn_checksum) = (0, 0);
         // The end of the time index may be missing now: look at what is left.
         let mut times = Times {
             max: MaxTimestamp {
@@ -328,19 +340,13 @@ impl Segment {
                 offset: self.base_offset,
             },
             last_entry: self.time_index.last()?.map_or(-1, |e| e.timestamp),
-            first: None,
+            first: self
+                .walk(&*file, 0)
+                .next()?
+                .map(|(_, header)| header.max_timestamp),
             bytes_since_entry: 0,
         };
-        let mut walk = self.walk(&*file, 0);
-        while let Some((_, header)) = walk.next()? {
-            times.first.get_or_insert(header.max_timestamp);
-            if header.max_timestamp > times.max.timestamp {
-                times.max = MaxTimestamp {
-                    timestamp: header.max_timestamp,
-                    offset: header.last_offset(),
-                };
-            }
-        }
+        self.raise_max(&mut times.max, 0)?;
         *lock(&self.times) = Some(times);
         Ok(())
     }
@@ -355,12 +361,12 @@ impl Segment {
         self.seal_indexes(sync)
     }
 
-    /// Notes that blocks are reserved behind the end, for [`Segment::give_back`].
+    /// Notes that blocks are reserved after the end, for [`Segment::give_back`].
     pub(crate) fn note_surplus(&self) {
         *lock(&self.has_surplus) = true;
     }
 
-    /// Gives back what was noted. A busy disk takes its time for it.
+    /// Releases the reserved blocks. Can be slow on a busy disk.
     pub(crate) fn give_back(&self) -> Result<()> {
         let mut has_surplus = lock(&self.has_surplus);
         if std::mem::take(&mut *has_surplus) {
@@ -397,12 +403,12 @@ impl Segment {
         ]
     }
 
-    /// Renames all files to `.deleted`. Readers that hold the segment go on.
+    /// Renames all files to `.deleted`. Readers that hold the segment continue.
     pub(crate) fn mark_deleted(&self) -> Result<()> {
         self.rename(DELETED)
     }
 
-    /// Renames all files to their plain names with `more` behind.
+    /// Renames all files to their plain names with the suffix `more`.
     pub(crate) fn rename(&self, more: &str) -> Result<()> {
         for (slot, suffix) in self.slots() {
             slot.rename(file_name(self.base_offset, suffix) + more)?;

@@ -19,6 +19,7 @@ use crate::format::txn_index::TxnStep;
 use crate::lease::Lease;
 use crate::partition::journaling::AppendCopy;
 use crate::partition::log::LogView;
+use crate::partition::losses::Losses;
 use crate::partition::positions::Positions;
 use crate::partition::preallocation::{Growth, Reserve};
 use crate::partition::retention::Deletion;
@@ -178,6 +179,7 @@ pub(crate) struct Shared {
     pub(crate) jitter_seed: u64,
     /// The first offset of what was found damaged, `i64::MAX` for none.
     pub(crate) damaged_from: AtomicI64,
+    pub(crate) losses: Losses,
 }
 
 impl Shared {

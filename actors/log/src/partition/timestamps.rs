@@ -1,9 +1,9 @@
 //! Finding records by their time.
 
 use odeon_model::{LeaderEpoch, Offset};
-use odeon_records::{BatchHeader, Limits, records};
+use odeon_records::{BatchHeader, Limits, check_crc, records};
 
-use crate::error::{LogError, Result};
+use crate::error::Result;
 use crate::format::time_index::TimeEntry;
 use crate::partition::one_batch::read_batch;
 use crate::partition::reader::LogReader;
@@ -30,7 +30,7 @@ impl LogReader {
         timestamp: i64,
         upper_bound: Offset,
     ) -> Result<Option<FoundTimestamp>> {
-        self.steadily(None, |_| {
+        self.steadily(None, |generation| {
             let start = self.view().log_start();
             for segment in self.shared.segments().iter() {
                 if segment.base_offset >= upper_bound {
@@ -39,7 +39,8 @@ impl LogReader {
                 if segment.max_timestamp()?.timestamp < timestamp {
                     continue;
                 }
-                if let Some(found) = search(segment, timestamp, start, upper_bound)? {
+                let found = search(segment, timestamp, start, upper_bound);
+                if let Some(found) = self.report(found, segment.base_offset, generation)? {
                     return Ok(Some(found));
                 }
             }
@@ -52,7 +53,7 @@ impl LogReader {
     /// # Errors
     /// As [`LogReader::offset_for_timestamp`].
     pub fn max_timestamp(&self, upper_bound: Offset) -> Result<Option<FoundTimestamp>> {
-        self.steadily(None, |_| {
+        self.steadily(None, |generation| {
             let start = self.view().log_start();
             let mut best: Option<FoundTimestamp> = None;
             let segments = self.shared.segments();
@@ -66,7 +67,8 @@ impl LogReader {
                 if best.is_some_and(|best| best.timestamp >= timestamp) {
                     break;
                 }
-                let found = largest(segment, start, upper_bound)?;
+                let found = largest(segment, start, upper_bound);
+                let found = self.report(found, segment.base_offset, generation)?;
                 best = match (best, found) {
                     (Some(a), Some(b)) if b.timestamp <= a.timestamp => Some(a),
                     (a, b) => b.or(a),
@@ -77,7 +79,7 @@ impl LogReader {
     }
 }
 
-/// The first record of a segment at or behind `start` whose timestamp is at least `timestamp`.
+/// Returns the first record of a segment at or after `start` whose timestamp is at least `timestamp`.
 fn search(
     segment: &Segment,
     timestamp: i64,
@@ -85,7 +87,9 @@ fn search(
     upper_bound: Offset,
 ) -> Result<Option<FoundTimestamp>> {
     // Up to that entry's offset all timestamps are smaller.
-    let entry = segment.time_index.last_where(|e| e.timestamp < timestamp)?;
+    let entry = segment.time_entry(|e| {
+        e.timestamp < timestamp && segment.base_offset + i64::from(e.relative_offset) < upper_bound
+    })?;
     let from = entry.map_or(0, |e| i64::from(e.relative_offset)) + segment.base_offset;
     let Some((position, _)) = segment.find(from.max(start))? else {
         return Ok(None);
@@ -161,7 +165,7 @@ fn largest_noted(
 ) -> Result<Option<(u64, BatchHeader)>> {
     let offset_of = |entry: &TimeEntry| segment.base_offset + i64::from(entry.relative_offset);
     let within = |entry: &TimeEntry| offset_of(entry) < upper_bound;
-    let noted = segment.time_index.last_where(within)?;
+    let noted = segment.time_entry(within)?;
     let offset = noted.map(|entry| offset_of(&entry));
     let Some(offset) = offset.filter(|offset| *offset >= start) else {
         return Ok(None);
@@ -180,11 +184,9 @@ fn first_of(
     (timestamp, offset): (i64, Offset),
 ) -> Result<Option<FoundTimestamp>> {
     let batch = read_batch(segment, position, header)?;
+    check_crc(&batch).map_err(|error| segment.corrupt(position, error))?;
     for record in records(&batch, Limits::default()) {
-        let record = record.map_err(|error| LogError::Corrupt {
-            path: segment.log.path(),
-            detail: format!("at byte {position}: {error}"),
-        })?;
+        let record = record.map_err(|error| segment.corrupt(position, error))?;
         if record.timestamp >= timestamp && record.offset >= offset {
             return Ok(Some(FoundTimestamp {
                 timestamp: record.timestamp,

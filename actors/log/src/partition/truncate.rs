@@ -1,4 +1,7 @@
-//! Cutting a log's end, as a follower does whose leader has another history.
+//! Truncates a log, as a follower does if it has diverged from its leader or is damaged.
+//!
+//! A log always ends after its last batch or at the base offset of an empty segment. A damaged log quarantines what
+//! it removes, and has a lost tail from before the first change until it has caught up again.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -6,7 +9,8 @@ use std::sync::atomic::Ordering;
 use odeon_kernel::locks::write;
 use odeon_model::Offset;
 
-use crate::error::{Result, later_if_full};
+use crate::error::{Result, UnlessCorrupt, later_if_full};
+use crate::file_io::quarantine;
 use crate::partition::recovery::rebuild_producers;
 use crate::partition::retention::drop_snapshots;
 use crate::partition::segment::Segment;
@@ -14,9 +18,8 @@ use crate::partition::shared::{Core, Unsynced};
 use crate::partition::writer::LogWriter;
 
 impl LogWriter {
-    /// Cuts the log so that it ends at `offset`, or before the batch that contains it. What is staged
-    /// is dropped. The cut is durable when this returns: nothing of the old tail can come back under
-    /// what is appended next. Returns the log end.
+    /// Durably truncates the log after the last intact batch that ends at `offset` or before. Drops staged batches.
+    /// Returns the log end.
     ///
     /// # Errors
     /// `Fenced`, `Io`, `Corrupt`, `Closed`, `Offline`.
@@ -34,6 +37,7 @@ impl LogWriter {
                 .first()
                 .map_or(0, |first| first.base_offset)
         {
+            self.shared.judge(self.begin_repair())?;
             let result = self.start_anew(&mut core, offset.max(0));
             return self.judge_cut(result);
         }
@@ -43,8 +47,8 @@ impl LogWriter {
         self.judge_cut(result)
     }
 
-    /// A log that was cut in part is no log any more: where the disk is to blame its directory ends,
-    /// without descriptors only the log.
+    /// A partly truncated log is unusable. A disk error takes its directory offline, and a lack of file descriptors
+    /// closes only the log.
     fn judge_cut(&self, result: Result<Offset>) -> Result<Offset> {
         if matches!(&result, Err(error) if error.is_out_of_descriptors()) {
             tracing::error!(
@@ -59,37 +63,89 @@ impl LogWriter {
     fn cut(&self, core: &mut Core, offset: Offset) -> Result<Offset> {
         let shared = &*self.shared;
         if offset < shared.view.high_watermark() {
-            // Markers go that had decided what readers see.
+            // This may remove the markers of transactions that readers have seen as complete.
             shared.view.unstable.doubt();
         }
-        // Should this be interrupted, recovery reads everything behind the cut again.
-        shared.dir().checkpoints.lower(&shared.partition, offset)?;
         let segments = shared.segments();
         let keep = segments.partition_point(|s| s.base_offset <= offset).max(1);
-        let removed: Vec<_> = segments.iter().skip(keep).cloned().collect();
-        let mut end = offset;
-        if let Some(active) = segments.get(keep - 1)
-            && let Some((position, header)) = active.find(offset)?
-        {
-            end = offset.min(header.base_offset.max(active.base_offset));
-            active.truncate(position, end)?;
+        let Some(active) = segments.get(keep - 1) else {
+            return self.settle(core, offset, None);
+        };
+        let (position, end) = self.find_cut(active, offset)?;
+        if self.begin_repair()? {
+            // A full disk must not prevent the repair.
+            later_if_full(quarantine::copy_tail(
+                &shared.place().disk,
+                &active.log.path(),
+                position,
+                shared.clock.now_ms(),
+            ))?;
         }
+        // If this is interrupted, recovery reads everything after the new end again.
+        shared.dir().checkpoints.lower(&shared.partition, end)?;
+        active.truncate(position, end)?;
         shared.change_segments(|segments| segments.truncate(keep));
-        for segment in &removed {
-            segment.remove()?;
+        self.discard(&segments[keep..])?;
+        let remake_from = active.is_damaged().then_some(active.base_offset);
+        active.set_damaged(false);
+        self.settle(core, end, remake_from)
+    }
+
+    /// Returns the position and the offset after the leading intact batches that end at `offset` or before.
+    fn find_cut(&self, segment: &Segment, offset: Offset) -> Result<(u64, Offset)> {
+        if self.shared.damage().is_none() {
+            let by_headers = segment.find(offset).and_then(|found| {
+                let position = found.map_or(segment.size(), |(position, _)| position);
+                Ok((position, segment.offset_before(position)?))
+            });
+            match by_headers.unless_corrupt()? {
+                Some(cut) => return Ok(cut),
+                None => self.log().reader().note_damage(offset),
+            }
         }
-        self.settle(core, end)
+        let mut cut = (0, segment.base_offset);
+        segment.scan_intact(Offset::MAX, Offset::MAX, |position, header, batch| {
+            if position == cut.0 && header.next_offset() <= offset {
+                cut = (position + batch.len() as u64, header.next_offset());
+            }
+            Ok(())
+        })?;
+        Ok(cut)
+    }
+
+    /// Durably notes that a damaged log is about to lose its tail. Returns whether the log is damaged.
+    fn begin_repair(&self) -> Result<bool> {
+        let shared = &*self.shared;
+        let is_damaged = shared.damage().is_some();
+        if is_damaged {
+            shared.set_lost_end(shared.lost_end().max(Some(shared.view.log_end())))?;
+        }
+        Ok(is_damaged)
+    }
+
+    /// Removes segments, or quarantines them if the log is damaged.
+    fn discard(&self, segments: &[Arc<Segment>]) -> Result<()> {
+        let shared = &*self.shared;
+        let is_damaged = shared.damage().is_some();
+        shared
+            .losses
+            .has_quarantine
+            .fetch_or(is_damaged, Ordering::AcqRel);
+        segments.iter().try_for_each(|segment| match is_damaged {
+            true => segment.quarantine(&shared.place().disk, shared.clock.now_ms()),
+            false => segment.remove(),
+        })
     }
 
     /// Sets everything that depends on the log end, durably.
-    fn settle(&self, core: &mut Core, end: Offset) -> Result<Offset> {
+    fn settle(&self, core: &mut Core, end: Offset, remake_from: Option<Offset>) -> Result<Offset> {
         let shared = &*self.shared;
         let view = &shared.view;
         let forgiven = |from| (from >= end).then_some(i64::MAX);
         let _ = shared
             .damaged_from
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, forgiven);
-        // Before the end is published: whoever reads below it must find it steady.
+        // Before the end is published, so that readers see consistent offsets.
         view.log_start.fetch_min(end, Ordering::AcqRel);
         view.durable_log_start.fetch_min(end, Ordering::AcqRel);
         view.journaled.store(0, Ordering::Release);
@@ -115,8 +171,8 @@ impl LogWriter {
             .for_each(|active| work.add(active));
         work.folder = true;
         self.sync_now(work)?;
-        // A recovery point never gets ahead of the epochs. Without room for these the old point stays,
-        // which is not behind the cut: a crash then costs reading, and the next checkpoint saves both.
+        // The epochs are saved before the recovery point. On a full disk the old point stays, which is not after the
+        // new end, and the next checkpoint saves both.
         let saved = shared.save_epochs().and_then(|()| {
             let log = view.log_start()..end;
             shared.dir().checkpoints.set(&shared.partition, log)
@@ -124,13 +180,25 @@ impl LogWriter {
         later_if_full(saved)?;
         view.flushed.store(end, Ordering::Release);
         view.recovery_point.store(end, Ordering::Release);
+        self.rebuild_state(core, remake_from)?;
+        if shared.damage().is_none() {
+            // Reading the remaining batches may have found more.
+            shared.reset_damage();
+        }
+        Ok(end)
+    }
+
+    /// Rebuilds the writer's state from the segments, and the transaction indexes from `remake_from` on.
+    pub(super) fn rebuild_state(&self, core: &mut Core, remake_from: Option<Offset>) -> Result<()> {
+        let (shared, view) = (&*self.shared, &self.shared.view);
+        let end = view.log_end();
         core.touched = true;
         let rebuilt = rebuild_producers(
             &shared.place(),
             &shared.segments(),
             view.log_start()..end,
             end,
-            None,
+            remake_from,
         )?;
         core.producers = rebuilt.producers;
         view.unstable.reset(rebuilt.undecided, end);
@@ -138,15 +206,15 @@ impl LogWriter {
         core.last_snapshot = rebuilt.last_snapshot;
         core.next_offset = end;
         shared.project(core);
-        Ok(end)
+        Ok(())
     }
 
     pub(crate) fn sync_now(&self, work: Unsynced) -> Result<()> {
         crate::partition::sync::sync_all(&self.shared, &self.shared.dir(), &work)
     }
 
-    /// Drops everything and goes on at `offset`, in an empty segment. For a follower whose leader has
-    /// none of its offsets any more.
+    /// Removes all segments and continues at `offset` in an empty one. For a follower whose leader no longer has any of
+    /// its offsets.
     ///
     /// # Errors
     /// `Fenced`, `Io`, `Closed`, `Offline`.
@@ -170,9 +238,8 @@ impl LogWriter {
         shared.dir().checkpoints.lower(&shared.partition, 0)?;
         let removed = shared.segments();
         shared.change_segments(Vec::clear);
-        for segment in removed.iter() {
-            segment.remove()?;
-        }
+        self.discard(&removed)?;
+        shared.reset_damage();
         drop_snapshots(shared, |_| true)?;
         core.unsynced = Unsynced {
             made: core.unsynced.made,
@@ -191,6 +258,6 @@ impl LogWriter {
         view.recovery_point.store(offset, Ordering::Release);
         core.producers.clear();
         write(&shared.epochs).truncate_end(0);
-        self.settle(core, offset)
+        self.settle(core, offset, None)
     }
 }

@@ -1,5 +1,8 @@
 //! What a torn, lost or mangled file does to a log.
 
+mod every_file;
+mod repair;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -167,7 +170,7 @@ fn segments_behind_a_torn_one_go() {
     }
     let torn = bed.folder().join(&bed.files(".log")[1]);
     let mut bytes = read_file(&torn);
-    *bytes.last_mut().unwrap() ^= 1;
+    bytes.pop();
     write_file(&torn, &bytes);
     let report = bed.load().recovered[0].1;
     assert_eq!((report.lost_synced, report.scanned_segments), (false, 1));
@@ -198,7 +201,11 @@ fn lost_synced_records_are_reported() {
     manager.homes_told(&manager.new_homes());
     manager.losses_told(&losses);
     assert_eq!(manager.new_homes().len(), 1, "it is told again where it is");
-    bed.crash();
+    assert_eq!(manager.losses(), []);
+    let log = bed.restart();
+    assert_eq!((log.lost_tail(), bed.manager().losses()), (true, losses));
+    log.mark_repaired().unwrap();
+    assert!(bed.crash().is_whole());
     assert!(bed.manager().losses().is_empty());
 }
 
@@ -278,18 +285,11 @@ fn damage_below_the_recovery_point_is_not_cut_but_named() {
     *bytes.last_mut().unwrap() ^= 1;
     write_file(&first, &bytes);
     remove(&bed.folder().join(&bed.files(".index")[0]));
-    let summary = bed.load();
-    let (failed, error) = &summary.failed[0];
-    assert_eq!(*failed, partition());
-    assert!(matches!(error, LogError::Corrupt { .. }), "{error}");
+    let log = bed.crash();
+    assert_eq!((log.damage(), log.view().log_end()), (Some(2), 9));
+    assert_eq!(bed.restart().damage(), Some(2));
+    assert_eq!(bed.manager().losses(), [(partition(), TOPIC_ID)]);
     assert_eq!(read_file(&first), bytes);
-    // It is not made anew either, and what is known of it is kept.
-    assert!(
-        bed.manager()
-            .create(&partition(), TOPIC_ID, LogConfig::default())
-            .is_err()
-    );
-    assert_eq!(bed.manager().shutdown(-1), 0);
     *bytes.last_mut().unwrap() ^= 1;
     write_file(&first, &bytes);
     assert_eq!(read_from(&bed.crash().reader(), 0).len(), 4);

@@ -12,9 +12,9 @@ use odeon_kernel::{Disk, OpenMode};
 
 use super::*;
 
-const DIR: &str = "/data";
+pub(super) const DIR: &str = "/data";
 
-fn name(index: i32) -> TopicPartition {
+pub(super) fn name(index: i32) -> TopicPartition {
     TopicPartition::new("orders", index)
 }
 
@@ -49,7 +49,7 @@ fn journal_files(disk: &SimDisk, dir: &str) -> Vec<String> {
 }
 
 /// Syncs the logs together, as their actors do. Returns their durable end offsets.
-fn sync_together(writers: &mut [LogWriter]) -> Result<Vec<i64>> {
+pub(super) fn sync_together(writers: &mut [LogWriter]) -> Result<Vec<i64>> {
     let (mut commits, mut results) = (Vec::new(), Vec::new());
     for writer in writers.iter_mut() {
         let (sender, result) = channel();
@@ -133,7 +133,7 @@ impl Node {
     }
 }
 
-fn restart(disk: &SimDisk) -> (LogManager, LoadSummary) {
+pub(super) fn restart(disk: &SimDisk) -> (LogManager, LoadSummary) {
     open_dirs(disk, &[DIR], 1 << 20, 2).unwrap()
 }
 
@@ -212,6 +212,7 @@ fn a_full_journal_stays_within_its_size_and_is_used_again_after_a_retirement() {
     assert!(
         journal_files(&node.disk, DIR)
             .into_iter()
+            .filter(|name| !name.ends_with("fences"))
             .map(size)
             .sum::<usize>()
             <= 8_000
@@ -368,7 +369,7 @@ fn a_stray_keeps_the_records_that_only_the_journal_had() {
 }
 
 #[test]
-fn a_log_that_ends_before_its_entries_is_reported_as_having_lost_records() {
+fn entries_after_lost_bytes_are_replayed_and_the_loss_is_reported() {
     let mut node = Node::new(2, 1 << 20);
     node.round(10).unwrap();
     node.disk.power_cut_losing_all();
@@ -379,7 +380,10 @@ fn a_log_that_ends_before_its_entries_is_reported_as_having_lost_records() {
         .set_len(0)
         .unwrap();
     let (manager, _) = restart(&node.disk);
-    assert_eq!(ends(&manager), [2, 0]);
+    assert_eq!(
+        (ends(&manager), manager.logs()[1].damage()),
+        (vec![2, 2], Some(0))
+    );
     assert_eq!(manager.losses(), [(name(1), TOPIC_ID)]);
 }
 

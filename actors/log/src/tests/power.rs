@@ -117,6 +117,9 @@ impl Run {
         let Some(log) = log.or_else(|| (self.known.acked == 0).then(|| self.create())) else {
             return Err("the folder is lost".to_owned());
         };
+        if !log.is_whole() {
+            return Err("a power loss was reported as damage".to_owned());
+        }
         if log.topic_id().is_zero() {
             self.create();
         }

@@ -244,6 +244,7 @@ impl LogManager {
             high_watermark: Some(report.log_end),
             sync_later_bytes: None,
             may_have_gaps: true,
+            ..Known::default()
         };
         let place = self.place(folder.to_owned());
         let recovered = load(&place, &self.defaults, known)?;

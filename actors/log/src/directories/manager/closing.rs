@@ -1,4 +1,5 @@
-//! What is written beside the logs: checkpoints, and the mark of a clean stop.
+//! Writes the checkpoints and the clean-shutdown marker. A recovery point is written after the epochs and the summary
+//! that it covers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,10 +16,11 @@ use crate::format::meta::CLEAN_SHUTDOWN;
 use crate::partition::log::Log;
 
 impl LogManager {
-    /// Writes the recovery points, log starts and high watermarks that changed. A directory whose
-    /// disk refuses goes offline; without room the old ones stay, which only cost time.
+    /// Writes the checkpoints that changed, and removes expired quarantined files. A directory with an I/O error goes
+    /// offline. On a full disk the old checkpoints stay, which only makes recovery slower.
     pub fn checkpoint(&self) {
         for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
+            self.expire_quarantine(dir);
             if let Err(error) = self.checkpoint_dir(dir) {
                 tracing::warn!(
                     dir = %dir.state.path().display(),
@@ -34,19 +36,28 @@ impl LogManager {
     /// stays.
     pub(super) fn checkpoint_dir(&self, dir: &Dir) -> Result<()> {
         let save_epochs = |logs: &[Log]| logs.iter().try_for_each(|log| log.shared.save_epochs());
-        // Most of them while nobody waits. What fails may be a log that is just being deleted or moved.
+        // Most are saved before the lock is taken. A failure may be that of a log that is being deleted or moved.
         let _ = save_epochs(&self.logs_in(dir));
         let _no_log_comes_or_goes = lock(&self.changes);
         let mine = self.logs_in(dir);
-        // A recovery point says that nothing before it needs to be read again, not for its epochs
-        // either: those go first, and it is taken before them.
+        // Recovery takes the epochs before the recovery point from their file, so the points are read first.
         let mut points = Vec::with_capacity(mine.len());
         points.extend(mine.iter().map(|log| {
             let turn = log.shared.generation.load(Ordering::Acquire);
             (turn, log.view().recovery_point())
         }));
         save_epochs(&mine)?;
-        let failed = lock(&dir.failed);
+        let summaries = mine
+            .iter()
+            .filter_map(|log| Some((log.partition().clone(), log.summary()?)))
+            .collect();
+        let failed = lock(&dir.failed).clone();
+        let is_unloaded = |partition: &_| {
+            failed.contains_key(partition) || lock(&dir.missing).contains_key(partition)
+        };
+        dir.state
+            .checkpoints
+            .set_summaries(summaries, is_unloaded)?;
         let write = |name: &'static str, value: &dyn Fn(&Table, usize, &Log) -> Offset| {
             dir.state.checkpoints.update(name, |old| {
                 let kept = old
@@ -63,7 +74,7 @@ impl LogManager {
             let (turn, point) = points[at];
             match turn % 2 == 0 && log.shared.generation.load(Ordering::Acquire) == turn {
                 true => point,
-                // It is being cut, or was meanwhile: what is written already is lower, or will be.
+                // A concurrent truncation writes a lower point itself.
                 false => old.get(log.partition()).copied().unwrap_or(0),
             }
         })?;
@@ -111,7 +122,7 @@ impl LogManager {
         clean
     }
 
-    /// Saves the epochs that recovery found, by a few syncs for all logs. Nobody else may use them yet.
+    /// Saves the epochs that recovery found, with a few syncs for all logs. The logs must not be in use yet.
     pub(super) fn save_epochs_together(&self, dir: &Dir) -> Result<()> {
         let mut logs = self.logs_in(dir);
         logs.retain(|log| *lock(&log.shared.stored_epochs) != Some(log.shared.epochs_to_store()));

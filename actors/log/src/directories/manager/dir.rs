@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use odeon_kernel::disk::{DirLock, DiskTree, SharedDisk};
+use odeon_kernel::locks::lock;
 use odeon_kernel::rng::Rng;
 use odeon_model::{NodeId, TopicPartition, Uuid};
 
@@ -24,6 +25,8 @@ pub(super) enum LoadFailure {
     Displaced,
     /// Its recovery needs disk space.
     OutOfSpace,
+    /// Its directory is a symbolic link whose target is missing.
+    Unreachable,
 }
 
 #[derive(Debug)]
@@ -34,11 +37,13 @@ pub(super) struct Dir {
     pub(super) previous_epoch: i64,
     /// Logs that could not be loaded. What is known of them is kept.
     pub(super) failed: Mutex<HashMap<TopicPartition, LoadFailure>>,
+    /// Logs whose directory is missing, with their topic ids or zero, until they are created again.
+    pub(super) missing: Mutex<BTreeMap<TopicPartition, Uuid>>,
     /// The journal entries of an earlier process that have not been written to their segments yet.
     pub(super) unreplayed: Mutex<BTreeMap<TopicPartition, Vec<Entry>>>,
     #[expect(dead_code, reason = "held until the manager is dropped")]
     pub(super) lock: Option<Box<dyn DirLock>>,
-    /// To sync all of it at once.
+    /// Syncs the whole file system with one call.
     pub(super) tree: Option<Arc<dyn DiskTree>>,
 }
 
@@ -56,8 +61,20 @@ impl Dir {
             lock,
             tree,
             failed: Mutex::default(),
+            missing: Mutex::default(),
             unreplayed: Mutex::default(),
         }
+    }
+
+    /// Returns the topic id that the summaries or the journal have for a partition.
+    pub(super) fn known_topic_id(&self, partition: &TopicPartition) -> Option<Uuid> {
+        let summary = self
+            .state
+            .checkpoints
+            .summary(partition)
+            .map(|summary| summary.topic_id);
+        let journaled = || Some(lock(&self.unreplayed).get(partition)?.last()?.topic_id);
+        summary.or_else(journaled).filter(|id| !id.is_zero())
     }
 }
 
@@ -80,7 +97,7 @@ pub(super) fn open_dir(
         other => other.at("locking", &lock_path)?,
     };
     let directory_id = claim(disk, rng, config.node_id, cluster_id, path)?;
-    // The mark counts once, and is gone for good before anything is written.
+    // The marker is durably removed before anything is written.
     let mark = path.join(CLEAN_SHUTDOWN);
     let clean = disk.exists(&mark);
     let mut previous_epoch = -1;
@@ -92,14 +109,14 @@ pub(super) fn open_dir(
     // Also without a mark: an earlier process may have failed to sync its removal, or a checkpoint's rename.
     disk.sync_dir(path).at("syncing", path)?;
     let state = Arc::new(DirState::new(disk.clone(), path.to_owned(), directory_id));
-    // With a checkpoint damaged everything must be read, whatever the mark says.
+    // If a checkpoint is corrupt, the logs are recovered despite the marker.
     let clean = state.checkpoints.load()? && clean;
     let tree = disk.tree(path).at("opening", path)?;
     let previous_epoch = if clean { previous_epoch } else { -1 };
     Ok(Dir::new(state, (clean, previous_epoch), Some(lock), tree))
 }
 
-/// The broker epoch in a mark of a clean stop; `None` where it says none.
+/// Returns the broker epoch in a clean-shutdown marker, if it has one.
 fn closed_in_epoch(mark: &str) -> Option<i64> {
     let (_, rest) = mark.split_once("\"brokerEpoch\"")?;
     let digits = rest.trim_start().strip_prefix(':')?.trim_start();
@@ -162,7 +179,7 @@ pub fn join(disk: &SharedDisk, path: &Path, cluster_id: &str) -> Result<()> {
     Ok(())
 }
 
-/// Makes a directory and its missing parents, each of them known to its parent for good.
+/// Durably creates a directory and its missing parents.
 fn make_durably(disk: &SharedDisk, path: &Path) -> Result<()> {
     let missing: Vec<&Path> = path
         .ancestors()

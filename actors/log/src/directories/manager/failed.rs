@@ -1,4 +1,6 @@
-//! What becomes of logs that could not be loaded.
+//! Retries or sets aside the logs that could not be loaded. Their checkpoints and journal entries stay until then.
+
+use std::path::PathBuf;
 
 use odeon_kernel::locks::{lock, write};
 use odeon_model::{TopicPartition, Uuid};
@@ -35,6 +37,9 @@ impl LogManager {
             let detail = "the log could not be loaded".to_owned();
             return Err(LogError::Corrupt { path, detail });
         }
+        if failure == LoadFailure::Unreachable && !self.disk.exists(&path) {
+            return Err(unreachable_link(path));
+        }
         if failure == LoadFailure::OutOfSpace {
             // Recovery reads whole segments, which is not worth repeating while the disk is full.
             let space = self.disk.space_bytes(dir.state.path());
@@ -47,8 +52,9 @@ impl LogManager {
                 lock(&dir.failed).insert(partition.clone(), LoadFailure::Corrupt);
             }
         })?;
-        if let Some((log, report)) = &loaded {
-            self.correct_checkpoints(dir, log, report.lost_synced)?;
+        if let Some((log, _)) = &loaded {
+            self.correct_checkpoints(dir, log)?;
+            self.report_unless_whole(log);
         }
         lock(&dir.failed).remove(partition);
         let log = loaded.map(|(log, _)| log);
@@ -61,18 +67,13 @@ impl LogManager {
 
     /// Lowers the checkpoints that claim more than recovery found in a log. The log must not be appended to before
     /// that, so a failure unloads it until there is space.
-    pub(super) fn correct_checkpoints(
-        &self,
-        dir: &Dir,
-        log: &Log,
-        lost_synced: bool,
-    ) -> Result<()> {
+    pub(super) fn correct_checkpoints(&self, dir: &Dir, log: &Log) -> Result<()> {
         let (checkpoints, partition) = (&dir.state.checkpoints, log.partition());
         let end = log.view().log_end();
         let correct = || {
-            if lost_synced {
+            if let Some(lost_end) = log.shared.lost_end() {
                 dir.state.journal.fence(partition)?;
-                checkpoints.set_one(LOST_RECORDS, partition, end)?;
+                checkpoints.set_one(LOST_RECORDS, partition, lost_end)?;
             }
             if checkpoints.get(HIGH_WATERMARK, partition) > Some(end) {
                 checkpoints.set_one(HIGH_WATERMARK, partition, end)?;
@@ -96,6 +97,8 @@ impl LogManager {
         &self,
         is_wanted: impl Fn(&TopicPartition, Uuid) -> bool,
     ) -> Result<()> {
+        self.forget_missing(|partition, topic_id| !is_wanted(partition, topic_id));
+        self.forget_retired();
         let _one_at_a_time = lock(&self.changes);
         for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
             let mut failed: Vec<_> = lock(&dir.failed).keys().cloned().collect();
@@ -112,5 +115,13 @@ impl LogManager {
             }
         }
         Ok(())
+    }
+}
+
+pub(super) fn unreachable_link(path: PathBuf) -> LogError {
+    let detail = "the target of this symbolic link is missing; mount its disk, or remove the link and restart the node";
+    LogError::Corrupt {
+        path,
+        detail: detail.to_owned(),
     }
 }

@@ -48,7 +48,7 @@ impl LogManager {
         unreplayed.retain(|partition, _| lock(&dir.failed).contains_key(partition));
         if unreplayed.is_empty() {
             dir.state.check()?;
-            journal.remove()?;
+            journal.remove(self.clock.now_ms())?;
             journal.enable(self.journal_bytes, self.rng.next_u64() as u32);
         }
         Ok(())
@@ -116,7 +116,9 @@ impl LogManager {
         };
         match journal.phase() {
             Phase::Unread => Ok(!journal.has_files()),
-            Phase::Open if journal.logs().iter().all(is_synced) => journal.remove().map(|()| true),
+            Phase::Open if journal.logs().iter().all(is_synced) => {
+                journal.remove(self.clock.now_ms()).map(|()| true)
+            }
             Phase::Open | Phase::Replaying => Ok(false),
         }
     }

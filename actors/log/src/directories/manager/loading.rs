@@ -1,6 +1,8 @@
-//! Bringing the logs of the directories back.
+//! Loads the logs of each directory: replays the journal, recovers the logs, saves their losses, and only then replaces
+//! the journal and the checkpoints.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 
 use odeon_kernel::disk::DirEntry;
 use odeon_kernel::in_parallel;
@@ -9,11 +11,15 @@ use odeon_model::{TopicPartition, Uuid};
 
 use super::LogManager;
 use super::dir::{Dir, LoadFailure};
-use crate::error::{At, LogError, Result};
+use super::failed::unreachable_link;
+use crate::error::{At, LogError, Result, UnlessCorrupt};
 use crate::file_io::dir::DirState;
 use crate::file_io::files::remove_if_there;
+use crate::file_io::quarantine::DAMAGED;
+use crate::file_io::topic_id::write_topic_id;
 use crate::format::checkpoint::{
-    self, HIGH_WATERMARK, LEADER_EPOCHS, LOG_START, PARTITION_METADATA, RECOVERY_POINT,
+    self, HIGH_WATERMARK, LEADER_EPOCHS, LOG_START, LOST_RECORDS, PARTITION_METADATA,
+    RECOVERY_POINT,
 };
 use crate::format::names::{
     DELETE_DIR, FUTURE_DIR, INDEX, LOG, SNAPSHOT, STRAY_DIR, TIME_INDEX, TXN_INDEX, dir_name,
@@ -22,10 +28,10 @@ use crate::format::names::{
 use crate::partition::log::Log;
 use crate::partition::recovery::{Known, RecoveryReport, load};
 
-/// Folders that look like partitions but belong to others.
+/// Directories that are named like partitions but are not logs of this crate.
 const FOREIGN: [&str; 1] = ["__cluster_metadata"];
 
-/// What loading found.
+/// The result of [`LogManager::load_all`].
 #[derive(Debug, Default)]
 pub struct LoadSummary {
     /// Logs that are ready.
@@ -54,7 +60,7 @@ impl LogManager {
             summary.unclean_dirs += usize::from(!dir.clean);
             match self.load_dir(dir, &mut summary) {
                 Ok(found) => copies.extend(found.into_iter().map(|(name, path)| (dir, name, path))),
-                // The directory is well, and nobody can be served without descriptors.
+                // The directory works, but the node cannot run without file descriptors.
                 Err(error) if error.is_out_of_descriptors() => return Err(error),
                 Err(error) => dir.state.fail(&error.to_string()),
             }
@@ -73,22 +79,21 @@ impl LogManager {
         summary: &mut LoadSummary,
     ) -> Result<Vec<(TopicPartition, PathBuf)>> {
         let root = dir.state.path();
-        *lock(&dir.unreplayed) = dir.state.journal.read()?;
+        *lock(&dir.unreplayed) = dir.state.journal.read(dir.clean)?;
+        let missing = self.find_missing(dir)?;
         summary.journaled += lock(&dir.unreplayed).len();
         self.gather.hold(dir.tree.as_deref());
         let loaded = self.load_logs(dir, summary);
         let settled = self.gather.settle(dir.tree.as_deref());
         let copies = loaded?;
         settled.at("syncing", root)?;
-        self.note_losses(dir, summary)?;
+        self.note_losses(dir, missing)?;
         self.finish_replay(dir)?;
         // If the journal has to stay, its entries must not overwrite what is appended in place of lost records.
-        for (partition, _) in summary.recovered.iter().filter(|(_, log)| log.lost_synced) {
-            if self.journaled_log(&dir.state, partition).is_some() {
-                dir.state.journal.fence(partition)?;
-            }
+        for log in self.logs_in(dir).iter().filter(|log| log.lost_tail()) {
+            dir.state.journal.fence(log.partition())?;
         }
-        // Before anyone appends: no entry may claim more than was found.
+        // No checkpoint may claim more than was found when appends start.
         let saved = self.save_epochs_together(dir);
         match saved.and_then(|()| self.checkpoint_dir(dir)) {
             Err(error) if error.is_out_of_room() && !dir.state.is_offline() => {
@@ -98,7 +103,7 @@ impl LogManager {
                     "log directory is out of disk space; starting with its old checkpoints"
                 );
                 for log in self.logs_in(dir) {
-                    if let Err(error) = self.correct_checkpoints(dir, &log, false) {
+                    if let Err(error) = self.correct_checkpoints(dir, &log) {
                         summary.loaded -= 1;
                         summary.failed.push((log.partition().clone(), error));
                     }
@@ -118,6 +123,17 @@ impl LogManager {
         let (mut partitions, mut copies) = (Vec::new(), Vec::new());
         for entry in self.disk.read_dir(root).at("listing", root)? {
             if !entry.is_dir {
+                let path = root.join(&entry.name);
+                dir.state
+                    .journal
+                    .has_quarantine
+                    .fetch_or(entry.name.ends_with(DAMAGED), Ordering::AcqRel);
+                if let Some(partition) =
+                    parse_dir_name(&entry.name).filter(|_| !self.disk.exists(&path))
+                {
+                    lock(&dir.failed).insert(partition.clone(), LoadFailure::Unreachable);
+                    summary.failed.push((partition, unreachable_link(path)));
+                }
                 continue;
             }
             if parse_retired_dir_name(&entry.name, DELETE_DIR).is_some() {
@@ -178,8 +194,9 @@ impl LogManager {
         dir: &Dir,
         partition: &TopicPartition,
     ) -> Result<Option<(Log, RecoveryReport)>> {
-        let journaled_end = self.replay(dir, partition)?;
         let path = dir.state.path().join(dir_name(partition));
+        self.restore_topic_id(dir, partition, &path)?;
+        let journaled_end = self.replay(dir, partition)?;
         let topic_id = checkpoint::read_topic_id(&self.disk, &path);
         let other = self.get(partition);
         if let Some(other) = &other
@@ -188,11 +205,11 @@ impl LogManager {
             let detail = format!("{} contains the same partition", other.folder().display());
             return Err(LogError::Corrupt { path, detail });
         }
-        if !matches!(topic_id, Ok(Some(_))) {
+        if !matches!(topic_id, Ok(Some(_))) && !self.was_synced(dir, partition) {
             let entries = self.disk.read_dir(&path).at("listing", &path)?;
             if entries.iter().all(is_of_a_beginning) {
                 self.disk.remove_dir_all(&path).at("removing", &path)?;
-                // For good: the partition may be made anew in another directory.
+                // Durably, because the partition may be recreated in another directory.
                 let parent = dir.state.path();
                 self.disk.sync_dir(parent).at("syncing", parent)?;
                 return Ok(None);
@@ -206,8 +223,8 @@ impl LogManager {
             }
         }
         let topic_id = match topic_id {
-            // Torn before its first sync: it gets its id from `create`.
-            Err(LogError::Corrupt { .. }) if !self.was_synced(dir, partition) => {
+            // The log gets its id from `create`.
+            Err(LogError::Corrupt { .. }) => {
                 remove_if_there(&self.disk, &path.join(PARTITION_METADATA))?;
                 self.disk.sync_dir(&path).at("syncing", &path)?;
                 None
@@ -216,29 +233,26 @@ impl LogManager {
         };
         let place = self.place(path);
         let checkpoints = &dir.state.checkpoints;
+        let summary = checkpoints.summary(partition);
         let known = Known {
             clean: dir.clean && journaled_end.is_none(),
             recovery_point: checkpoints.get(RECOVERY_POINT, partition),
             log_start: checkpoints.get(LOG_START, partition),
             high_watermark: checkpoints.get(HIGH_WATERMARK, partition),
             sync_later_bytes: Some(self.sync_later_bytes),
-            // What was taken over from Apache Kafka lies below the recovery points, if these are known.
+            // Segments adopted from Kafka are below the recovery points, if those are known.
             may_have_gaps: !checkpoints.has_recovery_points(),
+            journaled_end,
+            summary: summary
+                .as_ref()
+                .filter(|summary| Some(summary.topic_id) == topic_id),
+            now_ms: self.clock.now_ms(),
         };
-        let recovered = dir
+        let mut recovered = dir
             .state
             .with_reserve(|| load(&place, &self.defaults, known))?;
-        let mut report = recovered.report;
-        if let Some(journaled_end) = journaled_end.filter(|end| *end > recovered.log_end) {
-            tracing::error!(
-                %partition,
-                end = recovered.log_end,
-                journaled_end,
-                "data loss: the log ends before its last journal entry, so records that were synced to disk \
-                 are missing"
-            );
-            report.lost_synced = true;
-        }
+        dir.add_known_losses(partition, journaled_end, &mut recovered);
+        let report = recovered.report;
         let topic_id = topic_id.unwrap_or(Uuid::ZERO);
         let log = self.assemble(
             partition,
@@ -254,8 +268,40 @@ impl LogManager {
         Ok(Some((log, report)))
     }
 
-    /// Of two logs of a partition, which a move left that was interrupted at its end, the one that has
-    /// more stays; the other is kept under a name that nobody serves. The second one, if it stays.
+    /// Rewrites a `partition.metadata` that is missing or corrupt, if the topic id is known. A completely different
+    /// id means that an operator has replaced the directory.
+    fn restore_topic_id(&self, dir: &Dir, partition: &TopicPartition, path: &Path) -> Result<()> {
+        let Some(known) = dir.known_topic_id(partition) else {
+            return Ok(());
+        };
+        let found = checkpoint::read_topic_id(&self.disk, path)
+            .unless_corrupt()?
+            .flatten();
+        // One character of the text encodes parts of at most two bytes.
+        let is_misspelled = |found: Uuid| {
+            (1..=2).contains(
+                &found
+                    .0
+                    .iter()
+                    .zip(known.0)
+                    .filter(|(a, b)| **a != *b)
+                    .count(),
+            )
+        };
+        if found.is_none_or(is_misspelled) {
+            tracing::warn!(%partition, "partition.metadata is missing or corrupt; restoring it");
+            let file = dir
+                .state
+                .with_reserve(|| write_topic_id(&self.disk, path, known))?;
+            file.sync_data()
+                .and_then(|()| self.disk.sync_dir(path))
+                .at("syncing", path)?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the longer of the two logs that an interrupted move left, and renames the other as a stray. Returns the
+    /// second log if it is kept.
     fn choose(&self, first: Log, second: Log) -> Result<Option<Log>> {
         let has = |log: &Log| {
             let latest = log.reader().latest_epoch().map(|latest| latest.epoch);
@@ -270,7 +316,7 @@ impl LogManager {
         Ok(second_stays.then_some(second))
     }
 
-    /// Gives a folder a name that nobody serves.
+    /// Durably renames a partition directory as a stray.
     pub(super) fn keep_as_stray(
         &self,
         dir: &DirState,
@@ -292,10 +338,11 @@ impl LogManager {
     fn was_synced(&self, dir: &Dir, partition: &TopicPartition) -> bool {
         let point = dir.state.checkpoints.get(RECOVERY_POINT, partition);
         point.is_some_and(|point| point > 0)
+            || dir.state.checkpoints.get(LOST_RECORDS, partition).is_some()
     }
 }
 
-/// Whether a folder whose creation was interrupted may hold this. Anything else in it is somebody's.
+/// Returns whether a partition directory whose creation was interrupted can contain this entry.
 pub(super) fn is_of_a_beginning(entry: &DirEntry) -> bool {
     let name = entry.name.strip_suffix(".tmp").unwrap_or(&entry.name);
     let of_segments = [INDEX, TIME_INDEX, TXN_INDEX, SNAPSHOT];

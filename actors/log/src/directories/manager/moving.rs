@@ -26,6 +26,7 @@ use crate::format::checkpoint::HIGH_WATERMARK;
 use crate::format::names::{DELETE_DIR, FUTURE_DIR, dir_name, retired_dir_name};
 use crate::lease::Lease;
 use crate::partition::log::Log;
+use crate::partition::losses::save_lost_ranges;
 use crate::partition::recovery::{Known, Recovered, load};
 use crate::partition::segment::Place;
 use crate::partition::writer::LogWriter;
@@ -223,7 +224,7 @@ impl LogManager {
         let shared = &current.shared;
         let mut core = lock(&shared.core);
         shared.check_usable()?;
-        if !core.staged.is_empty() || current.damage().is_some() {
+        if !core.staged.is_empty() || !current.is_whole() {
             return Ok(false);
         }
         if !is_beginning_of(&future.log, current) {
@@ -278,6 +279,7 @@ impl LogManager {
     fn take_place(&self, current: &Log, future: &Future) -> Result<()> {
         let (partition, view) = (current.partition(), current.view());
         let dir = future.log.directory();
+        save_lost_ranges(&future.log.shared.place(), &current.lost_ranges())?;
         // What an earlier log of that name had there is nothing of this one's.
         dir.journal.fence(partition)?;
         dir.checkpoints.lower(partition, 0)?;
@@ -368,6 +370,13 @@ impl LogManager {
         place: Place,
         recovered: Recovered,
     ) -> Result<()> {
+        if let Some(offset) = recovered.damage {
+            let detail = format!("the copy is damaged at offset {offset}");
+            return Err(LogError::Corrupt {
+                path: place.folder.path(),
+                detail,
+            });
+        }
         let partition = current.partition().clone();
         let config = crate::config::LogConfig::clone(&current.config());
         let topic_id = current.topic_id();

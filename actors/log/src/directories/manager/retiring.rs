@@ -1,4 +1,4 @@
-//! Logs that go: deleted ones, and strays that are kept under another name.
+//! Deletes logs and sets strays aside. Both start with a durable rename of the partition directory.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,15 +16,14 @@ use crate::error::{At, LogError, Result, later_if_full};
 use crate::file_io::dir::DirState;
 use crate::format::names::{DELETE_DIR, STRAY_DIR, dir_name, retired_dir_name};
 
-/// Folders to be removed, by when (monotonic time) and where, and the directories they are in.
+/// The partition directories to remove, by due time (monotonic) and path, with their log directories.
 pub(super) type Dead = BTreeMap<(Duration, PathBuf), Arc<DirState>>;
 
 impl LogManager {
-    /// Takes a log away: its folder is renamed, its writer and readers get `Closed`, and the files go
-    /// with [`LogManager::run_deletions`] once `file.delete.delay.ms` has passed, or immediately if the disk is low
-    /// on space.
+    /// Deletes a log. Its directory is renamed, and its writer and readers get `Closed`. [`LogManager::run_deletions`]
+    /// removes the files after `file.delete.delay.ms`, or immediately if the disk is low on space.
     ///
-    /// What is in a failed directory stays there, and the partition can be made anew elsewhere.
+    /// Files in an offline directory stay there, and the partition can be recreated in another one.
     ///
     /// # Errors
     /// `NoSuchLog`; `Io`, which takes the directory offline.
@@ -42,7 +41,7 @@ impl LogManager {
         Ok(())
     }
 
-    /// Has a folder removed that is nobody's any more.
+    /// Queues an unused partition directory for removal.
     pub(super) fn bury(&self, dir: Arc<DirState>, path: PathBuf, delay_ms: i64) {
         let delay = Duration::from_millis(delay_ms.max(0).unsigned_abs());
         let due = self.clock.monotonic() + delay;
@@ -50,7 +49,7 @@ impl LogManager {
         self.deletions.notify();
     }
 
-    /// Rings when [`LogManager::next_deletion`] may have changed.
+    /// Notified when [`LogManager::next_deletion`] may have changed.
     pub fn deletions(&self) -> &Signal {
         &self.deletions
     }
@@ -61,8 +60,8 @@ impl LogManager {
         dead.first_key_value().map(|((due, _), _)| *due)
     }
 
-    /// Takes a log away that no topic of the cluster claims, and keeps its files: its folder gets a
-    /// name that ends in `-stray`, which is the answer. Nothing removes it but a person.
+    /// Unloads a log that belongs to no topic, and gives its directory the suffix `-stray`. Returns the new path. Only
+    /// an operator removes it.
     ///
     /// # Errors
     /// `NoSuchLog`; `Io`, which takes the directory offline.
@@ -74,13 +73,18 @@ impl LogManager {
         {
             later_if_full(log.sync_segments(log.view().durable_end()))?;
         }
-        Ok(self.retire(partition, STRAY_DIR)?.1)
+        let (_, path) = self.retire(partition, STRAY_DIR)?;
+        self.forget_retired();
+        Ok(path)
     }
 
     /// Renames a log's folder and forgets the log.
     fn retire(&self, partition: &TopicPartition, suffix: &str) -> Result<(Arc<DirState>, PathBuf)> {
         let _one_at_a_time = lock(&self.changes);
         self.drop_future(partition);
+        self.forget_missing(|missing, _| missing == partition);
+        lock(&self.unreported).remove(partition);
+        lock(&self.retired).insert(partition.clone());
         let Some(log) = self.get(partition) else {
             return self.retire_unloaded(partition, suffix);
         };
@@ -109,15 +113,19 @@ impl LogManager {
         Ok((dir, to))
     }
 
-    /// Renames the folder of a log that is waiting for disk space to be loaded.
+    /// Renames the directory of a log that is not loaded because its disk is full or not mounted.
     fn retire_unloaded(
         &self,
         partition: &TopicPartition,
         suffix: &str,
     ) -> Result<(Arc<DirState>, PathBuf)> {
         let mut dirs = self.dirs.iter();
-        let found =
-            dirs.find(|dir| lock(&dir.failed).get(partition) == Some(&LoadFailure::OutOfSpace));
+        let found = dirs.find(|dir| {
+            matches!(
+                lock(&dir.failed).get(partition),
+                Some(LoadFailure::OutOfSpace | LoadFailure::Unreachable)
+            )
+        });
         let dir = found.ok_or_else(|| LogError::NoSuchLog {
             partition: partition.clone(),
         })?;
@@ -131,16 +139,17 @@ impl LogManager {
         Ok((dir.state.clone(), to))
     }
 
-    /// Removes the folders of deleted logs whose delay has passed. How many.
+    /// Removes the directories of deleted logs whose delay has passed. Returns their number.
     pub fn run_deletions(&self) -> usize {
         self.run_some_deletions(Duration::MAX)
     }
 
-    /// The same for about as long as `longest`: large files keep a disk from everything else.
+    /// As [`LogManager::run_deletions`], but stops after about `longest`, because removing large files stalls a disk.
     pub fn run_some_deletions(&self, longest: Duration) -> usize {
         let began = self.clock.monotonic();
         let is_over = || self.clock.monotonic().saturating_sub(began) >= longest;
         let mut gone = 0;
+        self.forget_retired();
         loop {
             let first = lock(&self.dead)
                 .first_key_value()

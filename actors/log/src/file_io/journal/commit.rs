@@ -10,7 +10,7 @@ use super::rotation::ActiveFile;
 use super::{Journal, Submitted};
 use crate::error::{At, Result};
 use crate::file_io::dir::DirState;
-use crate::format::journal::{FILES, HEADER_BYTES};
+use crate::format::journal::{FILES, HEADER_BYTES, Header};
 
 /// A file grows by at most this number of zeros at a time. An fsync of blocks that were written before needs no
 /// commit of the file system's own journal, which halves its time.
@@ -112,7 +112,8 @@ impl Journal {
             if active.position + (buffer.len() + entry.size_bytes()) as u64 > limit {
                 break;
             }
-            entry.encode(active.header.salt, &mut buffer);
+            let salt = active.header.salt;
+            entry.encode(if count == 0 { !salt } else { salt }, &mut buffer);
             // Also if the write fails, because some of it may reach the file.
             active.last_sequence = entry.sequence;
             count += 1;
@@ -133,6 +134,19 @@ impl Journal {
         let (slot, path) = (&mut active.slot, &self.dir);
         let end = active.position + buffer.len() as u64;
         let mut len = slot.len;
+        let header = Header {
+            synced_len: Some(len as u32),
+            ..active.header
+        };
+        if header != active.header {
+            // The previous commit extended the file.
+            let mut bytes = Vec::new();
+            header.encode(&mut bytes);
+            slot.file
+                .write_all_at(&[IoSlice::new(&bytes)], 0)
+                .at("writing the journal in", path)?;
+            active.header = header;
+        }
         let mut slices = vec![IoSlice::new(buffer)];
         if end > len {
             len = (end + end.min(GROWTH_BYTES)).min(limit);

@@ -1,7 +1,11 @@
 //! Reading the journal that an earlier process left, and removing it.
+//!
+//! A journal that may lack committed entries is *damaged*. Its remaining entries are replayed unless its fences are
+//! unusable, and its files are quarantined instead of removed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use odeon_kernel::disk::OpenMode;
@@ -10,10 +14,14 @@ use odeon_kernel::sim::{Bug, is_planted};
 use odeon_model::TopicPartition;
 
 use super::{Files, Journal, Phase};
-use crate::error::{At, LogError, Result, later_if_full};
+use crate::error::{At, LogError, Result, UnlessCorrupt, later_if_full};
 use crate::file_io::files::remove_if_there;
+use crate::file_io::quarantine;
 use crate::format::checkpoint;
-use crate::format::journal::{Entry, FENCES, FILES, HEADER_BYTES, Header, NoHeader, entries};
+use crate::format::journal::{
+    Entry, FENCES, FILES, HEADER_BYTES, Header, LENGTH_BYTES, NoHeader, REMOVED, entries,
+    secret_key,
+};
 use crate::format::meta::{MetaProperties, has_journal};
 
 /// The maximum size of a file: half of the largest `odeon.log.journal.bytes`.
@@ -22,26 +30,19 @@ const FILE_BYTES_MAX: u64 = 512 << 20;
 const DISK_PARTS: u64 = 64;
 
 impl Journal {
-    /// Returns the valid entries of each partition, oldest first. Blocks.
+    /// Returns the valid entries of each partition, oldest first. `is_clean` tells a clean shutdown. Blocks.
     ///
     /// # Errors
-    /// `Corrupt` if the fences are unreadable, or a file is too large or of a later format; `Io`.
-    pub(crate) fn read(&self) -> Result<BTreeMap<TopicPartition, Vec<Entry>>> {
-        let mut found = Vec::new();
-        for name in FILES {
-            found.extend(self.read_file(&self.dir.join(name))?);
-        }
-        found.sort_by_key(|(header, _)| header.first_sequence);
-        let fences = match found.is_empty() {
-            true => checkpoint::Table::new(),
-            false => checkpoint::read_offsets(&self.disk, &self.dir.join(FENCES))?,
+    /// `Corrupt` if a file is too large or of a later format; `Io`.
+    pub(crate) fn read(&self, is_clean: bool) -> Result<BTreeMap<TopicPartition, Vec<Entry>>> {
+        let (fences, found) = match self.disk.exists(&self.dir.join(REMOVED)) {
+            true => Default::default(),
+            false => self.read_files(is_clean)?,
         };
-        let mut last_sequence = fences.values().copied().max().unwrap_or(0);
+        let sequences = fences.iter().filter(|(key, _)| **key != secret_key());
+        let mut last_sequence = sequences.map(|(_, fence)| *fence).max().unwrap_or(0);
         let mut by_partition: BTreeMap<_, Vec<Entry>> = BTreeMap::new();
-        for entry in found
-            .iter()
-            .flat_map(|(header, file)| entries(*header, file))
-        {
+        for entry in found {
             last_sequence = last_sequence.max(entry.sequence);
             let fence = fences.get(&entry.partition).copied().unwrap_or(0);
             if entry.sequence > fence || is_planted(Bug::ReplayPastTruncation) {
@@ -56,18 +57,78 @@ impl Journal {
         Ok(by_partition)
     }
 
+    /// Returns the fences and all entries in order.
+    fn read_files(&self, is_clean: bool) -> Result<(checkpoint::Table, Vec<Entry>)> {
+        let fences =
+            checkpoint::read_offsets(&self.disk, &self.dir.join(FENCES)).unless_corrupt()?;
+        let secret = fences
+            .as_ref()
+            .map(|fences| fences.get(&secret_key()).copied());
+        let must_exist = !is_clean
+            && (secret.flatten().is_some()
+                || (!self.has_files() && MetaProperties::names_journal(&self.disk, &self.dir)?));
+        let mut found = Vec::new();
+        for path in FILES.map(|name| self.dir.join(name)) {
+            let Some((header, file)) = self.read_file(&path, must_exist)? else {
+                continue;
+            };
+            if secret != Some(header.secret()) {
+                self.note_damage(
+                    &path,
+                    "its fences are missing, corrupt or of another journal",
+                );
+                continue;
+            }
+            let (entries, is_damaged) = entries(header, &file);
+            if is_damaged {
+                self.note_damage(&path, "committed entries are corrupt or missing");
+            }
+            found.extend(entries);
+        }
+        found.sort_by_key(|entry| entry.sequence);
+        Ok((fences.unwrap_or_default(), found))
+    }
+
+    fn note_damage(&self, path: &Path, reason: &str) {
+        tracing::error!(
+            path = %path.display(),
+            reason,
+            "a journal file is damaged; any log of its directory may lack acknowledged records"
+        );
+        lock(&self.queue).is_damaged = true;
+        self.keep_files();
+    }
+
+    /// Returns whether committed entries of the earlier process may be missing.
+    pub(crate) fn is_damaged(&self) -> bool {
+        lock(&self.queue).is_damaged
+    }
+
+    /// Makes [`Journal::remove`] quarantine the files of the earlier process.
+    pub(crate) fn keep_files(&self) {
+        lock(&self.queue).keeps_files = true;
+    }
+
     /// Returns a file's header and content, if it has live entries.
-    fn read_file(&self, path: &Path) -> Result<Option<(Header, Bytes)>> {
+    fn read_file(&self, path: &Path, must_exist: bool) -> Result<Option<(Header, Bytes)>> {
+        let absent = || {
+            if must_exist {
+                self.note_damage(path, "it is missing or empty");
+            }
+            Ok(None)
+        };
         let file = match self.disk.open(path, OpenMode::Read) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return absent(),
             opened => opened.at("opening", path)?,
         };
         let corrupt = |detail| {
             let path = path.to_owned();
             Err(LogError::Corrupt { path, detail })
         };
-        let mut start = [0; HEADER_BYTES];
-        file.read_at(&mut start, 0).at("reading", path)?;
+        let mut start = [0; HEADER_BYTES + LENGTH_BYTES];
+        if file.read_at(&mut start, 0).at("reading", path)? == 0 {
+            return absent();
+        }
         match Header::parse(&start) {
             Ok(_) if file.len().at("reading the size of", path)? > FILE_BYTES_MAX => {
                 corrupt(format!("a journal file has at most {FILE_BYTES_MAX} bytes"))
@@ -75,10 +136,7 @@ impl Journal {
             Ok(header) => Ok(Some((header, file.read().at("reading", path)?.into()))),
             Err(NoHeader::Unused) => Ok(None),
             Err(NoHeader::Invalid) => {
-                tracing::warn!(
-                    path = %path.display(),
-                    "ignoring a journal file whose header is incomplete or corrupt"
-                );
+                self.note_damage(path, "its header is corrupt");
                 Ok(None)
             }
             Err(NoHeader::Version(version)) => corrupt(format!(
@@ -92,29 +150,54 @@ impl Journal {
     }
 
     /// Durably removes the files. No segment may depend on them, and the journal must not be enabled. Blocks.
-    pub(crate) fn remove(&self) -> Result<()> {
-        let mut fences = lock(&self.fences);
+    pub(crate) fn remove(&self, now_ms: i64) -> Result<()> {
         *lock(&self.files) = Files::default();
-        // The fences must outlive the entries.
-        for names in [&FILES[..], &[FENCES]] {
+        let mut fences = lock(&self.fences);
+        let existing = |names: &[&str]| -> Vec<_> {
             let paths = names.iter().map(|name| self.dir.join(name));
-            let paths: Vec<_> = paths.filter(|path| self.disk.exists(path)).collect();
-            for path in &paths {
-                remove_if_there(&self.disk, path)?;
-            }
-            if !paths.is_empty() {
-                // A second attempt would find no files and skip this sync.
-                let synced = self.disk.sync_dir(&self.dir).map_err(std::io::Error::other);
-                synced.at("syncing", &self.dir)?;
+            paths.filter(|path| self.disk.exists(path)).collect()
+        };
+        // Any failure takes the directory offline, because a second attempt would find no files and skip the sync.
+        let sync = || {
+            self.disk
+                .sync_dir(&self.dir)
+                .map_err(std::io::Error::other)
+                .at("syncing", &self.dir)
+        };
+        let rename = |from: &Path, to: &Path| {
+            self.reserve.retry(LogError::is_out_of_room, || {
+                self.disk.rename(from, to).at("renaming", from)
+            })?;
+            sync()
+        };
+        if std::mem::take(&mut lock(&self.queue).keeps_files) {
+            self.has_quarantine.store(true, Ordering::Release);
+            for path in existing(&FILES) {
+                rename(&path, &quarantine::new_name(&self.disk, &path, now_ms).1)?;
             }
         }
+        // One rename makes all files obsolete, so that an interrupted removal does not look like damage.
+        if let Some(path) = existing(&[FENCES, FILES[0], FILES[1]]).first() {
+            later_if_full(rename(path, &self.dir.join(REMOVED)))?;
+        }
+        let remove = |names: &[&str]| {
+            let paths = existing(names);
+            paths
+                .iter()
+                .try_for_each(|path| remove_if_there(&self.disk, path))?;
+            paths.first().map_or(Ok(()), |_| sync())
+        };
+        // The fences must outlive the entries.
+        remove(&FILES)?;
+        remove(&[FENCES])?;
         fences.clear();
         let mut queue = lock(&self.queue);
         queue.phase = Phase::Open;
         queue.logs.clear();
         drop(queue);
         let update = || MetaProperties::update_version(&self.disk, &self.dir);
-        later_if_full(self.reserve.retry(LogError::is_out_of_room, update))
+        let updated = self.reserve.retry(LogError::is_out_of_room, update);
+        later_if_full(updated.and_then(|()| remove(&[REMOVED])))
     }
 
     /// Accepts entries from now on, unless `size_bytes` is 0. The files of an earlier process must have been removed.

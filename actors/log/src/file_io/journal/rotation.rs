@@ -12,7 +12,11 @@ use odeon_model::{Offset, TopicPartition};
 use super::Journal;
 use crate::error::{At, Result};
 use crate::file_io::dir::DirState;
-use crate::format::journal::{FILES, HEADER_BYTES, Header, Sequence};
+use crate::file_io::files::{overwrite, remove_if_there};
+use crate::format::checkpoint;
+use crate::format::journal::{
+    FENCES, FILES, HEADER_BYTES, Header, LENGTH_BYTES, REMOVED, Sequence, secret_key,
+};
 use crate::format::meta::MetaProperties;
 
 /// An open journal file whose name is durable.
@@ -49,8 +53,7 @@ pub(super) struct Files {
     pub(super) limit_bytes: u64,
     /// A random number from which the salts are derived.
     secret: u32,
-    /// The number of files that have been created.
-    created: usize,
+    is_created: bool,
     free: Vec<Slot>,
     active: Option<ActiveFile>,
     /// Oldest first.
@@ -89,17 +92,17 @@ impl Journal {
             self.close(files);
         }
         if files.active.is_none() {
-            if files.free.is_empty() && files.created < FILES.len() {
-                files.free.push(self.create(files.created)?);
-                files.created += 1;
+            if !files.is_created {
+                files.free = self.create(files.secret)?;
+                files.is_created = true;
             }
-            let header = Header {
-                salt: files.secret.wrapping_add(sequence as u32),
-                first_sequence: sequence,
-            };
             files.active = files.free.pop().map(|slot| ActiveFile {
+                header: Header {
+                    salt: files.secret.wrapping_add(sequence as u32),
+                    first_sequence: sequence,
+                    synced_len: Some(slot.len as u32),
+                },
                 slot,
-                header,
                 position: 0,
                 last_sequence: sequence,
             });
@@ -107,17 +110,30 @@ impl Journal {
         Ok(files.active.as_mut())
     }
 
-    fn create(&self, index: usize) -> Result<Slot> {
-        let path = self.dir.join(FILES[index]);
-        let file = self.disk.open(&path, OpenMode::Create);
-        let file = file.at("creating", &path)?;
-        MetaProperties::update_version(&self.disk, &self.dir)?;
+    /// Durably creates the files, and then the fences that say that they exist.
+    fn create(&self, secret: u32) -> Result<Vec<Slot>> {
+        let (mut slots, unused) = (Vec::new(), [0; HEADER_BYTES + LENGTH_BYTES]);
+        for (index, name) in FILES.iter().enumerate().rev() {
+            let path = self.dir.join(name);
+            let file = self
+                .disk
+                .open(&path, OpenMode::Create)
+                .at("creating", &path)?;
+            overwrite(&*file, &path, &unused)?;
+            file.sync_data().at("syncing", &path)?;
+            slots.push(Slot {
+                index,
+                file,
+                len: unused.len() as u64,
+            });
+        }
         self.disk.sync_dir(&self.dir).at("syncing", &self.dir)?;
-        Ok(Slot {
-            index,
-            file,
-            len: 0,
-        })
+        remove_if_there(&self.disk, &self.dir.join(REMOVED))?;
+        MetaProperties::update_version(&self.disk, &self.dir)?;
+        let mut fences = lock(&self.fences);
+        fences.insert(secret_key(), i64::from(secret));
+        checkpoint::write_offsets(&self.disk, &self.dir.join(FENCES), &fences)?;
+        Ok(slots)
     }
 
     fn close(&self, files: &mut Files) {

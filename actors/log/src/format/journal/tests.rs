@@ -5,6 +5,7 @@ use super::*;
 const HEADER: Header = Header {
     salt: 0x5a17_0001,
     first_sequence: 10,
+    synced_len: None,
 };
 
 fn entry(sequence: Sequence) -> Entry {
@@ -29,7 +30,7 @@ fn file(header: Header, entries: &[Entry]) -> Vec<u8> {
 }
 
 fn read(file: &[u8]) -> Vec<Entry> {
-    let read = |header| entries(header, &Bytes::copy_from_slice(file)).collect();
+    let read = |header| entries(header, &Bytes::copy_from_slice(file)).0;
     Header::parse(file).map(read).unwrap_or_default()
 }
 
@@ -60,11 +61,11 @@ fn unused_torn_and_newer_headers_are_told_apart() {
     assert_eq!(Header::parse(&[0; 100]), Err(NoHeader::Unused));
     let mut bytes = file(HEADER, &[]);
     assert_eq!(Header::parse(&bytes[..20]), Err(NoHeader::Invalid));
-    bytes[11] = 2;
+    bytes[11] = 3;
     assert_eq!(Header::parse(&bytes), Err(NoHeader::Invalid));
     let crc = crc32c(&bytes[..24]);
     bytes[24..].copy_from_slice(&crc.to_be_bytes());
-    assert_eq!(Header::parse(&bytes), Err(NoHeader::Version(2)));
+    assert_eq!(Header::parse(&bytes), Err(NoHeader::Version(3)));
 }
 
 #[test]
@@ -107,4 +108,39 @@ fn a_mutated_body_with_a_valid_checksum_is_rejected_or_well_formed() {
         }
     }
     assert!((1..3_000).contains(&accepted), "{accepted}");
+}
+
+#[test]
+fn an_invalid_entry_is_corruption_exactly_if_a_later_commit_follows() {
+    let header = Header {
+        synced_len: Some(0),
+        ..HEADER
+    };
+    let written: Vec<Entry> = (10..16).map(entry).collect();
+    let mut intact = file(header, &[]);
+    let start = intact.len();
+    for (index, entry) in written.iter().enumerate() {
+        entry.encode(
+            if index % 3 == 0 {
+                !header.salt
+            } else {
+                header.salt
+            },
+            &mut intact,
+        );
+    }
+    for at in start..intact.len() {
+        let (mut bytes, mut expected) = (intact.clone(), written.clone());
+        bytes[at] ^= 1 << (at % 8);
+        let index = (at - start) / written[0].size_bytes();
+        match index < 3 {
+            true => drop(expected.remove(index)),
+            false => expected.truncate(index),
+        }
+        assert_eq!(
+            entries(header, &bytes.into()),
+            (expected, index < 3),
+            "byte {at}"
+        );
+    }
 }

@@ -1,9 +1,10 @@
-//! The producers' state from snapshots and batches, and what follows from it: the transaction indexes.
+//! Rebuilds the producer state from snapshots and batches, and the transaction indexes that follow from it.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use odeon_model::Offset;
+use odeon_records::check_crc;
 
 use crate::error::{At, Result, later_if_full};
 use crate::file_io::files::remove_if_there;
@@ -21,14 +22,29 @@ use crate::partition::writer::{apply_to_producers, read_control};
 pub(crate) struct Rebuilt {
     pub(crate) producers: ProducerStates,
     pub(crate) last_snapshot: Option<Offset>,
-    /// As if no marker behind the snapshot lay below the high watermark.
+    /// The open transactions, assuming that no marker after the snapshot is below the high watermark.
     pub(crate) undecided: Undecided,
 }
 
-/// The producer state at the end of `log`: the newest sound snapshot and the batches behind it.
-/// Snapshots of offsets that do not exist any more, or beyond `trusted`, are removed. The transaction
-/// indexes of the segments from `remake_from` on are made anew, and durable but for the last.
+/// Returns the producer state at the end of `log`, from the newest valid snapshot and the batches after it. Removes
+/// the snapshots after the end or after `trusted`. Rebuilds the transaction indexes of the undamaged segments from
+/// `remake_from` on, and syncs all but the last.
 pub(crate) fn rebuild_producers(
+    place: &Place,
+    segments: &[Arc<Segment>],
+    log: Range<Offset>,
+    trusted: Offset,
+    remake_from: Option<Offset>,
+) -> Result<Rebuilt> {
+    let rebuilt = rebuild(place, segments, log.clone(), trusted, None)?;
+    if remake_from.is_some() {
+        // This pass starts from an older snapshot, which knows less about the producers after a compaction.
+        rebuild(place, segments, log, trusted, remake_from)?;
+    }
+    Ok(rebuilt)
+}
+
+fn rebuild(
     place: &Place,
     segments: &[Arc<Segment>],
     log: Range<Offset>,
@@ -43,8 +59,7 @@ pub(crate) fn rebuild_producers(
         .collect();
     offsets.sort_unstable();
     let mut rebuilt = Rebuilt::default();
-    // Not from the log start: the batches before it are not served any more, but as long as they
-    // are there, they say what their producers did after the newest snapshot.
+    // Batches before the log start still count while their segment exists.
     let held = segments.first().map_or(log.start, |s| s.base_offset);
     let (mut from, mut removed) = (held.min(log.start), false);
     while let Some(offset) = offsets.pop() {
@@ -55,7 +70,7 @@ pub(crate) fn rebuild_producers(
             continue;
         }
         if remake_from.is_some_and(|from| offset > from) {
-            // What was open before it is needed as well.
+            // The transactions that were open before this snapshot are needed too.
             continue;
         }
         let bytes = place.disk.read(&path).at("reading", &path)?;
@@ -81,10 +96,11 @@ pub(crate) fn rebuild_producers(
         place.disk.sync_dir(&folder).at("syncing", &folder)?;
     }
     let remake_from = remake_from.unwrap_or(Offset::MAX);
-    let remade = segments.iter().filter(|s| s.base_offset >= remake_from);
-    remade.clone().for_each(|s| s.txn_index.begin_rebuild());
+    let is_remade = |s: &&Arc<Segment>| s.base_offset >= remake_from && !s.is_damaged();
+    let remade: Vec<_> = segments.iter().filter(is_remade).collect();
+    remade.iter().for_each(|s| s.begin_txn_rebuild());
     replay(place, segments, from..log.end, &mut rebuilt, remake_from)?;
-    let (mut remade, mut changes) = (remade.peekable(), false);
+    let (mut remade, mut changes) = (remade.into_iter().peekable(), false);
     while let Some(segment) = remade.next() {
         segment.txn_index.finish_rebuild()?;
         if remade.peek().is_some() {
@@ -98,9 +114,8 @@ pub(crate) fn rebuild_producers(
     Ok(rebuilt)
 }
 
-/// Takes the batches of `log` into the state, and writes the snapshots that are missing where
-/// segments begin: when retention removes what lies before, they are the only memory. Not while
-/// transaction indexes are made anew, for which older snapshots are taken.
+/// Applies the batches of `log` to the state. Unless it rebuilds transaction indexes, it also writes the missing
+/// snapshots at segment starts, which retention relies on.
 fn replay(
     place: &Place,
     segments: &[Arc<Segment>],
@@ -124,32 +139,30 @@ fn replay(
                 state.last_snapshot = Some(segment.base_offset);
             }
         }
-        let Some((position, _)) = segment.find(log.start)? else {
-            continue;
-        };
-        let file = segment.log.get()?;
-        let mut walk = segment.walk(&*file, position);
-        while let Some((position, header)) = walk.next()? {
+        let is_remade = segment.base_offset >= remake_from && !segment.is_damaged();
+        segment.visit_headers(log.start, |position, header| {
             if header.last_offset() >= log.end {
                 return Ok(());
             }
-            let control = if header.is_control() {
-                read_control(&read_batch(segment, position, &header)?)
-            } else {
-                None
-            };
-            let step = apply_to_producers(&mut state.producers, &header, control.as_ref());
-            let Some(step) = step else { continue };
-            state.undecided.apply(step);
-            if let TxnStep::Ended {
-                aborted: Some(aborted),
-                ..
-            } = step
-                && segment.base_offset >= remake_from
-            {
-                segment.txn_index.push(aborted)?;
+            let mut control = None;
+            if header.is_control() {
+                let batch = read_batch(segment, position, header)?;
+                check_crc(&batch).map_err(|error| segment.corrupt(position, error))?;
+                control = read_control(&batch);
             }
-        }
+            let Some(step) = apply_to_producers(&mut state.producers, header, control.as_ref())
+            else {
+                return Ok(());
+            };
+            state.undecided.apply(step);
+            match step {
+                TxnStep::Ended {
+                    aborted: Some(aborted),
+                    ..
+                } if is_remade => segment.txn_index.push(aborted),
+                _ => Ok(()),
+            }
+        })?;
     }
     Ok(())
 }

@@ -1,15 +1,16 @@
-//! Making a folder that somebody else wrote one of ours.
+//! Converts an adopted partition directory, whose batches have already been verified.
 
 use odeon_model::Offset;
 
 use super::tidy::tidy;
-use super::{load_epochs, note_epoch, open_segments, rebuild_producers};
+use super::{load_epochs, open_segments, rebuild_producers};
 use crate::error::{At, Result};
 use crate::format::checkpoint::LEADER_EPOCHS;
+use crate::format::scan::scan;
 use crate::partition::segment::Place;
 
-/// Makes the indexes of all segments anew, cuts off what a killed writer left behind the last sound
-/// batch, and syncs everything. Epochs that only the batches tell are noted. Returns the log end.
+/// Rebuilds all indexes, truncates a torn tail, completes the epochs from the batches, and syncs everything. Returns
+/// the log end.
 pub(crate) fn remake(
     place: &Place,
     interval: u32,
@@ -17,14 +18,21 @@ pub(crate) fn remake(
 ) -> Result<Offset> {
     let names = tidy(place)?;
     let mut end = 0;
-    let (mut epochs, _) = load_epochs(place)?;
+    let mut epochs = load_epochs(place)?;
     let segments = open_segments(place, &names)?;
     for segment in &segments {
-        let found = segment.recover(interval, |header, batch| {
-            note_epoch(&mut epochs, header);
+        let (file, path) = (segment.log.get()?, segment.log.path());
+        let offsets = segment.base_offset..=segment.base_offset.saturating_add(i64::from(i32::MAX));
+        segment.begin_reindex();
+        let found = scan(&*file, &path, 0, offsets, |position, header, batch| {
+            let epoch = header.partition_leader_epoch;
+            if epochs.latest().is_none_or(|latest| latest.epoch < epoch) {
+                epochs.assign(epoch, header.base_offset);
+            }
             progress(batch.len() as u64);
-            Ok(())
+            segment.note(position, header, interval)
         })?;
+        segment.finish_reindex(found.valid_bytes)?;
         segment.seal(true)?;
         segment.close();
         end = found.next_offset;

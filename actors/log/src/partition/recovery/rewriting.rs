@@ -12,7 +12,7 @@ use odeon_model::Offset;
 use odeon_records::BatchHeader;
 
 use super::Loading;
-use crate::error::{At, LogError, Result};
+use crate::error::{At, Result};
 use crate::file_io::files::{keep_modified, rewrite};
 use crate::format::checkpoint::PARTITION_METADATA;
 use crate::format::names::{SNAPSHOT, parse_offset};
@@ -43,10 +43,18 @@ impl<'a> TailRewriter<'a> {
     }
 
     /// Takes the segment's next batch.
-    pub(super) fn visit(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<()> {
+    pub(super) fn visit(
+        &mut self,
+        position: u64,
+        header: &BatchHeader,
+        batch: &[u8],
+    ) -> Result<()> {
         if header.next_offset() <= self.recovery_point || is_planted(Bug::TrustedPageCache) {
-            self.position += batch.len() as u64;
             return Ok(());
+        }
+        if position != self.position + self.buffer.len() as u64 {
+            self.flush()?;
+            self.position = position;
         }
         self.buffer.extend_from_slice(batch);
         if self.buffer.len() >= WRITE_BYTES {
@@ -70,19 +78,6 @@ impl<'a> TailRewriter<'a> {
 }
 
 impl Loading<'_> {
-    /// Rebuilds the indexes of the segment that ends at the recovery point. It may have been the active segment when
-    /// that point was saved. Then its batches were synced, but not its indexes.
-    pub(super) fn rewrite_indexes(&mut self, segment: &Segment) -> Result<()> {
-        if self.names.iter().any(|name| name.ends_with(SNAPSHOT)) {
-            self.remake_txns(segment);
-        }
-        match self.rebuild(segment) {
-            // As in any other synced segment, corruption is left to replica repair.
-            Err(LogError::Corrupt { .. }) => Ok(()),
-            other => other,
-        }
-    }
-
     /// Rewrites the producer snapshots from the recovery point on, and the topic id of a log that was never synced.
     pub(super) fn rewrite_small_files(
         &self,
