@@ -12,6 +12,7 @@
 
 mod actor;
 mod directories;
+mod log_reports;
 mod logs;
 pub mod reconcile;
 mod session;

@@ -19,6 +19,7 @@ mod dispatch;
 mod election_counts;
 mod handle;
 mod link;
+mod log_report;
 mod machine;
 mod message;
 mod state;
@@ -30,6 +31,8 @@ pub use credentials::{NewToken, ScramChange, ScramCredential, TokenCommand};
 pub use election_counts::ElectionCounts;
 pub use handle::ControllerHandle;
 pub use link::{ControllerLink, serve};
+pub(crate) use log_report::LOG_REPORTS_FEATURE;
+pub use log_report::LogReport;
 pub use machine::{ImageObserver, ImageStateMachine};
 pub use message::{
     AlterConfigs, AlterPartition, AlteredPartition, AssignDirectories, BrokerHeartbeat,

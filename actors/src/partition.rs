@@ -12,6 +12,7 @@ pub mod follower;
 pub mod guards;
 pub mod isr;
 pub mod leader;
+pub mod losses;
 pub mod newest;
 pub mod replication;
 pub mod routing;

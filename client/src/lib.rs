@@ -76,7 +76,8 @@ pub use odeon_model::acl::{
 };
 pub use odeon_model::config::HostPort;
 pub use odeon_model::{
-    ErrorCode, LeaderEpoch, NodeId, Offset, PartitionId, TopicId, TopicPartition,
+    ErrorCode, LeaderEpoch, LossKind, NodeId, Offset, PartitionId, RecordLoss, TopicId,
+    TopicPartition,
 };
 pub use odeon_model::{PropertiesError, parse_properties};
 pub use odeon_records::{Codec, Compression, Limits, RecordHeader, RecordView};

@@ -35,6 +35,8 @@ tests:
         values: 1400-10x130
       - series: 'odeon_log_dir_capacity_bytes{job="odeon", instance="a", dir="/d"}'
         values: 10000+0x130
+      - series: 'odeon_log_data_loss_replicas{job="odeon", instance="a"}'
+        values: 1+0x130
       - series: 'odeon_log_corrupt_replicas{job="odeon", instance="a"}'
         values: 1+0x130
       - series: 'odeon_fsync_duration_seconds_bucket{job="odeon", instance="a", le="0.1"}'
@@ -91,6 +93,7 @@ tests:
           - {labels: '{alertname="OdeonLogDirOffline"}', value: 1}
           - {labels: '{alertname="OdeonDiskAlmostFull"}', value: 1}
           - {labels: '{alertname="OdeonDiskFillingUp"}', value: 1}
+          - {labels: '{alertname="OdeonDataLoss"}', value: 1}
           - {labels: '{alertname="OdeonCorruptReplicas"}', value: 1}
           - {labels: '{alertname="OdeonSlowFsync"}', value: 1}
           - {labels: '{alertname="OdeonSlowProduce"}', value: 1}
@@ -137,6 +140,8 @@ tests:
         values: 2000+0x130
       - series: 'odeon_log_dir_capacity_bytes{job="odeon", instance="a", dir="/d"}'
         values: 10000+0x130
+      - series: 'odeon_log_data_loss_replicas{job="odeon", instance="a"}'
+        values: 0+0x130
       - series: 'odeon_log_corrupt_replicas{job="odeon", instance="a"}'
         values: 0+0x130
       - series: 'odeon_fsync_duration_seconds_bucket{job="odeon", instance="a", le="0.1"}'

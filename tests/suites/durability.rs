@@ -15,6 +15,7 @@ use odeon_tests::{ClusterBuilder, ClusterClient, TestCluster};
 
 mod admin;
 mod deleted_records;
+mod elections;
 mod full_disk;
 mod lost_leaders;
 mod zero_timeout;

@@ -1,4 +1,6 @@
-//! The effects of a BrokerActor: registering, beating, starting and stopping replicas.
+//! The BrokerActor's shell: it starts the broker's background tasks, and starts and stops replicas.
+//!
+//! It acts only on images that contain this process's registration.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -16,11 +18,10 @@ use odeon_model::config::{BrokerConfig, ConfigMap};
 use odeon_model::{BrokerEpoch, NodeId, TopicId, Uuid};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use super::directories;
 use super::logs::set_aside;
 use super::reconcile::{Action, Which, actions, is_stray, renewed};
 use super::session::Session;
-use super::suspension;
+use super::{directories, log_reports, suspension};
 use crate::controller::ControllerHandle;
 use crate::coordinators::Coordinators;
 use crate::partition::replication::fetcher::{self, Fetchers};
@@ -28,7 +29,7 @@ use crate::partition::replication::server::ReplicaServer;
 use crate::partition::{IsrChanger, RoutingTable};
 use crate::quota::ReplicationQuotas;
 
-/// How many partitions change their role at once: a step waits for other actors, or for a disk.
+/// How many partitions change their role concurrently. Each change waits for other actors or for a disk.
 const AT_ONCE: usize = 32;
 /// How long a partition that could not be led waits for the next attempt.
 const RETRY: Duration = Duration::from_secs(1);
@@ -50,14 +51,14 @@ enum LeadError {
     NoFetcher(NodeId),
 }
 
-/// What a broker says of itself to the cluster, beyond the image.
+/// The state of a broker's session with the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerStatus {
     /// The epoch of the registration, -1 before the first.
     pub broker_epoch: BrokerEpoch,
     /// Whether the controller lets it serve.
     pub unfenced: bool,
-    /// Whether it wanted to stop, and nothing is left that others would miss.
+    /// Whether its controlled shutdown is complete.
     pub may_stop: bool,
     /// Whether the controller has acted on a report that a disk hangs.
     pub disk_hung: bool,
@@ -70,7 +71,7 @@ pub struct BrokerActor;
 /// What a broker actor is started with.
 #[derive(Debug, Clone)]
 pub struct BrokerArguments {
-    /// Where logs are read and written: a disk that blocks must not stall what decides who lives.
+    /// The runtime for log I/O, so that a blocked disk does not stall heartbeats.
     pub data: tokio::runtime::Handle,
     /// This node.
     pub node_id: NodeId,
@@ -86,9 +87,9 @@ pub struct BrokerArguments {
     pub properties: Arc<ConfigMap>,
     /// The committed metadata.
     pub image: Watch<MetadataImage>,
-    /// The way to the other nodes.
+    /// The links to the other nodes.
     pub mesh: Arc<dyn Mesh>,
-    /// Whom it registers with.
+    /// The active controller.
     pub controller: ControllerHandle,
     /// The log directories.
     pub logs: Arc<LogManager>,
@@ -100,7 +101,7 @@ pub struct BrokerArguments {
     pub quotas: ReplicationQuotas,
     /// The fetchers that run.
     pub fetchers: Arc<Fetchers>,
-    /// Whom leaders ask for another ISR.
+    /// Sends the leaders' ISR changes to the controller.
     pub changer: IsrChanger,
     /// Counts the leases of this node.
     pub leases: Arc<AtomicU64>,
@@ -108,9 +109,9 @@ pub struct BrokerArguments {
     pub rng: Arc<Rng>,
     /// The coordinators it keeps.
     pub coordinators: Coordinators,
-    /// Whether it shall hand over what it leads, and stop then.
+    /// Set to begin a controlled shutdown.
     pub stopping: Arc<watch::Sender<bool>>,
-    /// What it tells the node.
+    /// Where the broker publishes its status.
     pub status: Arc<View<BrokerStatus>>,
     /// Where blocking work goes.
     pub blocking: Blocking,
@@ -133,7 +134,7 @@ impl ractor::Message for BrokerMsg {}
 #[derive(Debug)]
 pub struct BrokerState {
     arguments: BrokerArguments,
-    acted_on: Arc<MetadataImage>,
+    acted_on: View<MetadataImage>,
     /// Replicas that could not be started.
     unled: Vec<Action>,
     /// The next attempt to start them.
@@ -144,6 +145,7 @@ pub struct BrokerState {
     _suspension: TaskGuard<()>,
     _session: TaskGuard<()>,
     _directories: TaskGuard<()>,
+    _log_reports: TaskGuard<()>,
 }
 
 #[ractor::async_trait]
@@ -181,7 +183,8 @@ impl Actor for BrokerActor {
         let session = TaskGuard::spawn(Session::new(arguments.clone()).run());
         let directories = TaskGuard::spawn(directories::tell(arguments.clone()));
         // A restart starts over: replicas that still run are found by their routes.
-        let acted_on = Arc::new(MetadataImage::new(arguments.cluster_id.clone()));
+        let acted_on = View::new(MetadataImage::new(arguments.cluster_id.clone()));
+        let log_reports = TaskGuard::spawn(log_reports::run(arguments.clone(), acted_on.watch()));
         Ok(BrokerState {
             arguments,
             acted_on,
@@ -192,6 +195,7 @@ impl Actor for BrokerActor {
             _suspension: suspension,
             _session: session,
             _directories: directories,
+            _log_reports: log_reports,
         })
     }
 
@@ -202,7 +206,7 @@ impl Actor for BrokerActor {
         state: &mut BrokerState,
     ) -> Result<(), ActorProcessingErr> {
         state.reconcile().await;
-        // In place of one that is arranged already, or there would be more and more.
+        // This replaces a retry that is already scheduled.
         state.retrying = (!state.unled.is_empty()).then(|| {
             let clock = state.arguments.clock.clone();
             TaskGuard::spawn(async move {
@@ -233,7 +237,8 @@ impl BrokerState {
         let again = again.filter_map(|action| renewed(action, &image)).collect();
         let wanted = Wanted::new(&image, &self.arguments);
         let mut unled = self.act_on_all(&wanted, again).await;
-        let new = actions(self.arguments.node_id, &self.acted_on, &image);
+        let acted_on = self.acted_on.get();
+        let new = actions(self.arguments.node_id, &acted_on, &image);
         self.tell_who_waits(&new);
         // A topic's successor of the same name starts when it is gone.
         let (deletions, others) = new
@@ -248,7 +253,7 @@ impl BrokerState {
         self.unled = unled;
         self.forget_offsets(&image);
         let joins = |broker: &BrokerImage| {
-            let before = self.acted_on.broker(broker.id);
+            let before = acted_on.broker(broker.id);
             let is_known =
                 before.is_some_and(|before| before.is_active() && before.epoch == broker.epoch);
             broker.is_active() && !is_known
@@ -258,12 +263,12 @@ impl BrokerState {
             let led = self.arguments.routing.all();
             led.iter().for_each(|route| route.leader.look_at_isr());
         }
-        self.acted_on = image;
+        self.acted_on.publish_arc(image);
     }
 
-    /// No group keeps offsets in topics that are gone, whether a replica of these was here or not.
+    /// Removes the committed offsets of deleted topics, whether or not this broker had a replica of them.
     fn forget_offsets(&self, image: &MetadataImage) {
-        let delta = MetadataDelta::between(&self.acted_on, image);
+        let delta = MetadataDelta::between(&self.acted_on.get(), image);
         let gone = delta.deleted_topics.iter().map(|topic| &*topic.name);
         let gone: Vec<String> = gone
             .filter(|name| image.topic(name).is_none())
@@ -274,15 +279,14 @@ impl BrokerState {
         }
     }
 
-    /// Drops the routes to replicas and fetchers that ended with their supervisor while this actor did
-    /// not run: they are started anew.
+    /// Removes the routes to replicas and fetchers that stopped with their supervisor, so that they are started again.
     async fn forget_the_dead(&self) {
         let arguments = &self.arguments;
         let routing = &arguments.routing;
         let living = arguments.replicas.which_children(usize::MAX).await;
         let living: BTreeSet<Arc<str>> = match living {
             Ok((children, _)) => children.into_iter().map(|child| child.name).collect(),
-            // Its own restart is under way, and nobody lives.
+            // The supervisor is restarting and has no children.
             Err(_) => BTreeSet::new(),
         };
         let followed = routing.followers().into_iter().map(|one| one.view);
@@ -307,8 +311,7 @@ impl BrokerState {
         arguments.coordinators.forget_the_dead().await;
     }
 
-    /// Renames the folders of logs that no partition of this node claims, and keeps them: as Kafka,
-    /// a broker never deletes what nobody told it to delete.
+    /// Renames the directories of logs that belong to no partition of this broker. Like Kafka, it does not delete them.
     async fn set_strays_aside(&self, image: &Arc<MetadataImage>) {
         let (node, logs, known) = (self.arguments.node_id, &self.arguments.logs, image.clone());
         let logs = logs.clone();
@@ -335,7 +338,7 @@ impl BrokerState {
         }
     }
 
-    /// Says it once, and not with each attempt.
+    /// Logs each offline replica once, not with every retry.
     fn tell_who_waits(&self, new: &[Action]) {
         for action in new {
             if let Action::Lead(which, partition) | Action::Follow(which, partition) = action
@@ -348,8 +351,7 @@ impl BrokerState {
         }
     }
 
-    /// Acts on several partitions at once, each at most once in `actions`; which replicas could not
-    /// be started.
+    /// Runs actions concurrently, at most one for each partition. Returns those to retry.
     async fn act_on_all(&self, wanted: &Wanted<'_>, actions: Vec<Action>) -> Vec<Action> {
         self.start_fetchers(&actions).await;
         stream::iter(actions)
@@ -360,7 +362,7 @@ impl BrokerState {
             .await
     }
 
-    /// Acts, and answers the action if it wants another attempt.
+    /// Runs an action, and returns it if it has to be retried.
     async fn act(&self, wanted: &Wanted<'_>, action: Action) -> Option<Action> {
         let (node, suspension) = (self.arguments.node_id, self.arguments.routing.suspension());
         match &action {

@@ -1,6 +1,6 @@
-//! Tells the controller in which log directories this broker's replicas are.
+//! Reports the log directory of each replica to the controller, and the replicas that lost records.
 //!
-//! It runs in a task of its own beside the session.
+//! Losses are reported before the first heartbeat, so that such a replica is never elected as if it were whole.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use odeon_model::{BrokerEpoch, TopicPartition, Uuid};
 use super::actor::BrokerArguments;
 use crate::controller::AssignDirectories;
 
-/// Until the next attempt when the controller did not listen, or does not know a partition yet.
+/// The backoff after a failed request, or before the broker is registered.
 const RETRY: Duration = Duration::from_millis(500);
-/// The same when it has listened: the metadata says so soon, or once a partition has a leader.
+/// The backoff after an accepted request. The controller may defer it until a partition has a leader.
 const LATER: Duration = Duration::from_secs(5);
 
-/// Tells what is news, as long as there are any.
+/// Reports new and moved logs until the metadata shows their directories.
 pub(super) async fn tell(arguments: BrokerArguments) {
     let mut waiter = Waiter::new();
     waiter.register(arguments.logs.homes_change());
@@ -35,7 +35,7 @@ pub(super) async fn tell(arguments: BrokerArguments) {
     }
 }
 
-/// How long to wait before what is news then is told again.
+/// Sends one report, and returns the time until the next one.
 async fn tell_once(arguments: &BrokerArguments, news: &[(TopicPartition, Uuid)]) -> Duration {
     let image = arguments.image.get();
     let node = arguments.node_id;
@@ -54,7 +54,7 @@ async fn tell_once(arguments: &BrokerArguments, news: &[(TopicPartition, Uuid)])
             (Some(topic), Some(noted)) if noted != *directory => {
                 replicas.push((topic.id, name.partition, *directory));
             }
-            // Nobody counts on it, or the metadata says so already.
+            // The replica is not assigned here, or the metadata is up to date.
             _ => known.push((name.clone(), *directory)),
         }
     }
@@ -66,6 +66,7 @@ async fn tell_once(arguments: &BrokerArguments, news: &[(TopicPartition, Uuid)])
         broker_id: node,
         broker_epoch: own.epoch,
         replicas,
+        logs: Vec::new(),
     };
     match arguments.controller.assign_directories(request).await {
         Ok(()) => LATER,
@@ -76,19 +77,34 @@ async fn tell_once(arguments: &BrokerArguments, news: &[(TopicPartition, Uuid)])
     }
 }
 
-/// Tells which replicas lack records that they had on disk, as if their directories were lost: nobody counts on
-/// them until a leader has filled them. Where they are is news again then. False if the controller did not listen.
+/// Reports the replicas that lack synced records as if their directories were lost, which makes them ineligible until
+/// they have caught up. Returns false if the report has to be retried.
 pub(super) async fn tell_losses(arguments: &BrokerArguments, broker_epoch: BrokerEpoch) -> bool {
     let losses = arguments.logs.losses();
     if losses.is_empty() {
         return true;
     }
-    let lost = losses.iter();
-    let lost = lost.map(|(name, topic_id)| (*topic_id, name.partition, directory::LOST));
+    // A log without a directory has no topic id. The image has it once it shows this registration.
+    let image = arguments.image.get();
+    if image
+        .broker(arguments.node_id)
+        .is_none_or(|own| own.epoch < broker_epoch)
+    {
+        return false;
+    }
+    let lost = losses.iter().filter_map(|(name, topic_id)| {
+        let topic = image.topic(&name.topic)?;
+        (topic_id.is_zero() || *topic_id == topic.id).then_some((
+            topic.id,
+            name.partition,
+            directory::LOST,
+        ))
+    });
     let request = AssignDirectories {
         broker_id: arguments.node_id,
         broker_epoch,
         replicas: lost.collect(),
+        logs: Vec::new(),
     };
     if let Err(refusal) = arguments.controller.assign_directories(request).await {
         tracing::debug!(%refusal, "failed to report replicas with lost records to the controller; retrying");

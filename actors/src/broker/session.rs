@@ -82,18 +82,30 @@ impl Session {
 
     async fn register(&mut self) -> bool {
         let arguments = &self.arguments;
+        let mut features = odeon_metadata::supported_features();
+        features.push(odeon_metadata::FeatureRange {
+            name: crate::controller::LOG_REPORTS_FEATURE.to_owned(),
+            min: 0,
+            max: 1,
+        });
         let registration = BrokerRegistration {
             broker_id: arguments.node_id,
             cluster_id: arguments.cluster_id.to_string(),
             incarnation_id: arguments.incarnation_id,
             endpoints: arguments.endpoints.clone(),
-            features: odeon_metadata::supported_features(),
+            features,
             rack: arguments.config.rack.clone(),
             log_dirs: arguments.logs.directories().map(|dir| dir.id()).collect(),
             previous_broker_epoch: arguments.logs.previous_broker_epoch(),
         };
         match arguments.controller.register_broker(registration).await {
             Ok(epoch) => {
+                // A clean shutdown stores this epoch. An older one would make the logs count as rolled back.
+                let status = (*arguments.status.get()).clone();
+                arguments.status.publish(BrokerStatus {
+                    broker_epoch: epoch,
+                    ..status
+                });
                 // Before the first heartbeat, which lets this broker lead.
                 if !tell_losses(arguments, epoch).await {
                     return false;

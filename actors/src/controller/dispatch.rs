@@ -94,6 +94,9 @@ pub(super) fn decide(
         }
         Command::AssignDirectories(request) => {
             decisions.assign_directories(draft, &request)?;
+            for report in request.logs {
+                decisions.report_log(draft, request.broker_id, report, now);
+            }
             Outcome::Done
         }
         Command::ElectLeaders {

@@ -300,7 +300,7 @@ pub struct AlterPartition {
     pub partitions: Vec<PartitionAlteration>,
 }
 
-/// A broker says in which of its log directories replicas are.
+/// A broker reports its replicas' log directories, or the state of their logs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignDirectories {
     /// The broker's node id.
@@ -309,6 +309,9 @@ pub struct AssignDirectories {
     pub broker_epoch: BrokerEpoch,
     /// Which replica is in which directory.
     pub replicas: Vec<(TopicId, PartitionId, Uuid)>,
+    /// The state of logs that an election may depend on. Controllers of older releases skip this field.
+    #[serde(default)]
+    pub logs: Vec<super::LogReport>,
 }
 
 /// A partition as it is after an accepted alteration.

@@ -12,7 +12,10 @@
 //! | `partitions` | a partition's next ISR, leader and eligible replicas |
 //! | `reassignments` | AlterPartitionReassignments, and when a move is complete |
 //! | `directories` | AssignReplicasToDirs |
-//! | `elections` | AlterPartition, ElectLeaders, and who leads when brokers come and go |
+//! | `elections` | ElectLeaders, and the elections when brokers join and leave |
+//! | `isr_changes` | AlterPartition |
+//! | `log_reports` | when the logs of a partition without a leader are compared |
+//! | `comparison` | which of those logs leads |
 //! | `balance` | when leaders go back to preferred replicas |
 //! | `quotas` | AlterClientQuotas |
 //! | `credentials` | SCRAM credentials and delegation tokens |
@@ -42,6 +45,7 @@ mod assignment;
 mod balance;
 mod brokers;
 mod cluster;
+mod comparison;
 mod configs;
 mod credentials;
 mod directories;
@@ -49,6 +53,8 @@ mod elections;
 mod features;
 mod hung_disks;
 mod ignored_configs;
+mod isr_changes;
+mod log_reports;
 mod min_insync;
 mod names;
 mod partitions;
@@ -104,6 +110,8 @@ pub struct ControllerSettings {
     pub properties: Arc<ConfigMap>,
     /// How long a broker may be silent before it is fenced (`broker.session.timeout.ms`).
     pub broker_session_timeout: Duration,
+    /// How long an election waits for the logs of absent replicas (`odeon.election.wait.ms`).
+    pub election_wait: Duration,
     /// How often leaders go back to preferred replicas (`leader.imbalance.check.interval.seconds`);
     /// `None` for never by themselves (`auto.leader.rebalance.enable`).
     pub leader_balance_interval: Option<Duration>,
@@ -131,6 +139,9 @@ impl ControllerSettings {
             .and_then(|value| value.as_bool());
         Self {
             broker_session_timeout: liveness(&properties).session_timeout,
+            election_wait: Duration::from_millis(
+                number(&layers, "odeon.election.wait.ms", 10_000).unsigned_abs(),
+            ),
             leader_balance_interval: balances
                 .then(|| Duration::from_secs(balance_s.unsigned_abs())),
             delete_topic_enable: delete.unwrap_or(true),
@@ -205,6 +216,7 @@ impl Draft {
 pub(super) struct Decisions {
     settings: ControllerSettings,
     sessions: Sessions,
+    log_reports: log_reports::LogReports,
     /// When it was last looked whether leaders are where they belong.
     last_balance: Duration,
     /// When expired delegation tokens are removed next.
@@ -228,6 +240,7 @@ impl Decisions {
         Self {
             settings,
             sessions,
+            log_reports: Default::default(),
             last_balance: now.monotonic,
             next_token_check: now.monotonic,
             rng,

@@ -272,6 +272,7 @@ impl Command {
             })),
             Self::AssignDirectories(request) => Some(Self::AssignDirectories(AssignDirectories {
                 replicas: halve(&mut request.replicas)?,
+                logs: Vec::new(),
                 ..*request
             })),
             Self::ElectLeaders {

@@ -12,6 +12,7 @@ use odeon_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionId, TopicId};
 use odeon_records::{BatchHeader, ValidationRules};
 
 use super::guards::{Guard, Guards};
+use super::losses::PendingLoss;
 use super::replication::subscription::Subscribers;
 use super::traffic::TopicTraffic;
 use crate::settings::validation_rules;
@@ -38,6 +39,7 @@ pub struct PartitionView {
     pub traffic: Arc<TopicTraffic>,
     /// The sessions of other nodes that follow this partition.
     pub(crate) followers: Subscribers,
+    pub(crate) loss: PendingLoss,
     /// Where the leader's epoch begins.
     epoch_start: AtomicI64,
     beginnings: AtomicU64,
@@ -73,6 +75,7 @@ impl PartitionView {
             signal: Signal::new(),
             traffic,
             followers: Subscribers::default(),
+            loss: PendingLoss::default(),
             epoch_start: AtomicI64::new(0),
             beginnings: AtomicU64::new(0),
             high_watermark: AtomicI64::new(0),

@@ -102,6 +102,13 @@ groups:
         annotations:
           summary: "{{ $labels.dir }} of {{ $labels.instance }} will be full within 12 hours."
           runbook: docs/alerts.md#odeondiskfillingup
+      - alert: OdeonDataLoss
+        expr: odeon_log_data_loss_replicas > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} report lost records."
+          runbook: docs/alerts.md#odeondataloss
       - alert: OdeonCorruptReplicas
         expr: odeon_log_corrupt_replicas > 0
         for: 5m

@@ -1,4 +1,4 @@
-//! `odeon partition`: reassign replicas, follow and cancel reassignments, and elect leaders.
+//! `odeon partition`: reassign replicas, follow and cancel reassignments, elect leaders, and accept losses.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -15,6 +15,7 @@ use super::selection::{self, PARTITIONS};
 use super::units::parse_bytes;
 use super::{ClusterArgs, Failure, interruptible, interruptible_with, output};
 
+mod accept_loss;
 mod elect;
 mod plan_file;
 
@@ -35,6 +36,8 @@ pub(super) enum PartitionCommand {
     Cancel(CancelArgs),
     /// Make the preferred replicas the leaders, or elect an out-of-sync replica where there is no leader.
     Elect(elect::ElectArgs),
+    /// List lost records and offline partitions, or give those records up so that the partitions continue.
+    AcceptLoss(accept_loss::AcceptLossArgs),
 }
 
 #[derive(Debug, Args)]
@@ -90,6 +93,7 @@ pub(super) async fn run(command: PartitionCommand) -> Result<(), Failure> {
         }
         PartitionCommand::Cancel(args) => interruptible(cancel(args)).await,
         PartitionCommand::Elect(args) => interruptible(elect::run(args)).await,
+        PartitionCommand::AcceptLoss(args) => interruptible(accept_loss::run(args)).await,
     }
 }
 

@@ -57,6 +57,12 @@ pub enum ProblemKind {
     LogDirOffline,
     /// A log directory has less than 5 % of free space.
     DiskAlmostFull,
+    /// Committed records were lost, or may have been, and no operator has accepted that yet.
+    DataLoss,
+    /// Replicas are corrupt and have not been repaired yet.
+    CorruptReplica,
+    /// Followers have committed records that their leaders lack.
+    ReplicaConflict,
 }
 
 impl ProblemKind {
@@ -71,6 +77,9 @@ impl ProblemKind {
         Self::VoterBehind,
         Self::LogDirOffline,
         Self::DiskAlmostFull,
+        Self::DataLoss,
+        Self::CorruptReplica,
+        Self::ReplicaConflict,
     ];
 
     /// Returns a stable name in snake case, such as `under_replicated`.
@@ -85,6 +94,9 @@ impl ProblemKind {
             Self::VoterBehind => "voter_behind",
             Self::LogDirOffline => "log_dir_offline",
             Self::DiskAlmostFull => "disk_almost_full",
+            Self::DataLoss => "data_loss",
+            Self::CorruptReplica => "corrupt_replica",
+            Self::ReplicaConflict => "replica_conflict",
         }
     }
 
@@ -245,7 +257,11 @@ impl Admin {
                         .extend(value.and_then(|text| Some((topic, text.parse::<usize>().ok()?))));
                 }
                 Err(error) if is_unauthorized(&error) && skipped.is_empty() => skipped.push(error),
-                Err(_) => {}
+                // The topic may have been deleted since it was listed.
+                Err(error)
+                    if is_unauthorized(&error)
+                        || error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+                Err(error) => return Err(error),
             }
         }
         Ok(min_isr)

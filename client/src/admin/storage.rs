@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, join3};
 use odeon_kernel::clock::timeout;
-use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition};
-use odeon_protocol::messages::DescribeLogDirsRequest;
+use odeon_model::{ErrorCode, NodeId, Offset, RecordLoss, TopicPartition};
+use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use odeon_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use odeon_protocol::messages::elect_leaders_request::TopicPartitions;
+use odeon_protocol::messages::{DescribeLogDirsRequest, ElectLeadersRequest};
 
 use super::Admin;
 use crate::error::check;
@@ -32,6 +34,8 @@ pub struct LogDir {
     pub usable_bytes: Option<u64>,
     /// The size of each replica in bytes, without copies that are being moved into the directory.
     pub replica_sizes: BTreeMap<TopicPartition, u64>,
+    /// The lost and unreadable records of its replicas, up to 1,000 entries. Only Odeon reports them.
+    pub losses: Vec<RecordLoss>,
 }
 
 /// The log directories of each live broker, or why the broker did not report them.
@@ -55,7 +59,13 @@ pub struct PartitionStats {
 const OFFSET_ATTEMPTS: usize = 4;
 
 impl LogDir {
-    fn read(result: DescribeLogDirsResult) -> Self {
+    /// Returns `None` if the list of losses is malformed.
+    fn read(result: DescribeLogDirsResult) -> Option<Self> {
+        let losses = result
+            .unknown_tagged_fields
+            .iter()
+            .find(|field| field.tag == RecordLoss::TAG);
+        let losses = str::from_utf8(losses.map_or(&[], |field| &field.value)).ok()?;
         let mut replica_sizes = BTreeMap::new();
         for topic in result.topics {
             let name: Arc<str> = topic.name.into();
@@ -64,13 +74,17 @@ impl LogDir {
                 replica_sizes.insert(partition, u64::try_from(one.partition_size).unwrap_or(0));
             }
         }
-        Self {
+        Some(Self {
             path: result.log_dir,
             error: (result.error_code != 0).then(|| ErrorCode::from_code(result.error_code)),
             total_bytes: u64::try_from(result.total_bytes).ok(),
             usable_bytes: u64::try_from(result.usable_bytes).ok(),
             replica_sizes,
-        }
+            losses: losses
+                .lines()
+                .map(RecordLoss::from_line)
+                .collect::<Option<_>>()?,
+        })
     }
 }
 
@@ -127,7 +141,49 @@ impl Admin {
         let what = || format!("the log directories of broker {broker}");
         let response = self.within(limit, what, to_the_end(Box::pin(call))).await?;
         check(|| format!("describe {}", what()), response.error_code, None)?;
-        Ok(response.results.into_iter().map(LogDir::read).collect())
+        let dirs: Option<_> = response.results.into_iter().map(LogDir::read).collect();
+        dirs.ok_or_else(|| ClientError::Malformed {
+            address: format!("broker {broker}").into(),
+            reason: "invalid list of lost records".into(),
+        })
+    }
+
+    /// Accepts the [losses](LogDir::losses) that a broker has reported for `partitions`, and clears the reports.
+    ///
+    /// **This can destroy records.** A follower discards those that its leader lacks, and a leader without other
+    /// in-sync replicas skips those that are corrupt. They do so in the background, and report it as a new loss.
+    ///
+    /// # Errors
+    /// The broker is unreachable or lacks this feature, or the caller lacks `Alter` on the cluster.
+    pub async fn accept_losses(
+        &self,
+        broker: NodeId,
+        partitions: &[TopicPartition],
+    ) -> Result<(), ClientError> {
+        let topics = by_topic(partitions.iter().map(|one| (one, one.partition))).into_iter();
+        let topics = topics.map(|(topic, partitions)| TopicPartitions {
+            topic: topic.to_string(),
+            partitions,
+            ..Default::default()
+        });
+        let request = ElectLeadersRequest {
+            // An invalid type, so that a broker which does not know the tag elects nothing.
+            election_type: -1,
+            topic_partitions: Some(topics.collect()),
+            timeout_ms: self.timeout_ms(),
+            unknown_tagged_fields: vec![RawTaggedField {
+                tag: RecordLoss::TAG,
+                value: Default::default(),
+            }],
+        };
+        let client = self.client.clone();
+        let call = async move { client.broker(broker).await?.call(&request).await };
+        let response = to_the_end(Box::pin(call)).await?;
+        check(
+            || format!("accept the losses of broker {broker}"),
+            response.error_code,
+            None,
+        )
     }
 
     /// Fails with a timeout if `call` takes longer than `limit`.

@@ -1,12 +1,15 @@
-//! A partition: who holds it, who leads it, and the epochs that fence the rest.
+//! A partition's replicas, leader and epochs, and how a change record applies to them.
 
 use odeon_model::{LeaderEpoch, NodeId, PartitionId, TopicId, Uuid};
+use odeon_schema::RawTaggedField;
 use odeon_schema::metadata::{PartitionChangeRecord, PartitionRecord};
 
 /// The leader of a partition that has none.
 pub const NO_LEADER: NodeId = -1;
 /// In a change record: the leader stays.
 const SAME_LEADER: NodeId = -2;
+/// The tagged field that holds [`PartitionImage::unclean_epoch`] in a snapshot. Older releases skip it.
+const UNCLEAN_EPOCH_TAG: u32 = 0x0DE0;
 
 /// Directory ids with a meaning of their own. Kafka: `DirectoryId`.
 pub mod directory {
@@ -70,6 +73,9 @@ pub struct PartitionImage {
     pub leader_epoch: LeaderEpoch,
     /// Counts the changes of this partition.
     pub partition_epoch: i32,
+    /// The leader epoch of the latest unclean election, until all replicas are in sync again. Only committed records of
+    /// earlier epochs may be truncated.
+    pub unclean_epoch: Option<LeaderEpoch>,
 }
 
 impl PartitionImage {
@@ -78,12 +84,17 @@ impl PartitionImage {
         self.leader != NO_LEADER
     }
 
+    /// Whether a replica should have every committed record: it is in the ISR or the ELR.
+    pub fn is_eligible(&self, broker: NodeId) -> bool {
+        self.isr.contains(&broker) || self.elr.contains(&broker)
+    }
+
     /// The replica that should lead when it can.
     pub fn preferred_leader(&self) -> Option<NodeId> {
         self.replicas.first().copied()
     }
 
-    /// Whether a reassignment is under way.
+    /// Whether a reassignment is in progress.
     pub fn is_reassigning(&self) -> bool {
         !self.removing_replicas.is_empty() || !self.adding_replicas.is_empty()
     }
@@ -101,6 +112,8 @@ impl PartitionImage {
     pub fn from_record(record: &PartitionRecord) -> Self {
         let mut directories = record.directories.clone();
         directories.resize(record.replicas.len(), directory::UNASSIGNED);
+        let mut fields = record.unknown_tagged_fields.iter();
+        let unclean_epoch = fields.find(|field| field.tag == UNCLEAN_EPOCH_TAG);
         Self {
             replicas: record.replicas.clone(),
             directories,
@@ -114,12 +127,18 @@ impl PartitionImage {
                 .unwrap_or_default(),
             leader_epoch: record.leader_epoch,
             partition_epoch: record.partition_epoch,
+            unclean_epoch: unclean_epoch
+                .and_then(|field| Some(i32::from_be_bytes(*field.value.first_chunk()?))),
         }
     }
 
     /// The record that creates this partition.
     pub fn to_record(&self, topic_id: TopicId, partition_id: PartitionId) -> PartitionRecord {
         let unless_empty = |ids: &Vec<NodeId>| (!ids.is_empty()).then(|| ids.clone());
+        let unclean_epoch = self.unclean_epoch.map(|epoch| RawTaggedField {
+            tag: UNCLEAN_EPOCH_TAG,
+            value: epoch.to_be_bytes().to_vec().into(),
+        });
         PartitionRecord {
             partition_id,
             topic_id,
@@ -134,7 +153,7 @@ impl PartitionImage {
             directories: self.directories.clone(),
             eligible_leader_replicas: unless_empty(&self.elr),
             last_known_elr: unless_empty(&self.last_known_elr),
-            ..Default::default()
+            unknown_tagged_fields: unclean_epoch.into_iter().collect(),
         }
     }
 
@@ -170,8 +189,14 @@ impl PartitionImage {
             next.leader = change.leader;
             next.leader_epoch = self.leader_epoch.saturating_add(1);
         }
+        if change.isr.is_some() && next.isr.len() == next.replicas.len() {
+            next.unclean_epoch = None;
+        }
         if let Some(state) = LeaderRecoveryState::from_code(change.leader_recovery_state) {
             next.leader_recovery_state = state;
+            if state == LeaderRecoveryState::Recovering {
+                next.unclean_epoch = Some(next.leader_epoch);
+            }
         }
         next.partition_epoch = self.partition_epoch.saturating_add(1);
         next

@@ -107,6 +107,23 @@ fn replicas_keep_their_directories_when_others_change() {
 }
 
 #[test]
+fn format_6_keeps_the_epoch_of_an_unclean_election_in_a_tagged_field() {
+    let change = |leader, leader_recovery_state| PartitionChangeRecord {
+        leader,
+        leader_recovery_state,
+        ..Default::default()
+    };
+    let partition = PartitionImage::default()
+        .merge(&change(1, 1))
+        .merge(&change(2, 0));
+    assert_eq!(partition.unclean_epoch, Some(1));
+    let record = partition.to_record(topic_id(1), 0);
+    let field = &record.unknown_tagged_fields[0];
+    assert_eq!((field.tag, &field.value[..]), (0x0DE0, &[0, 0, 0, 1][..]));
+    assert_eq!(PartitionImage::from_record(&record), partition);
+}
+
+#[test]
 fn removing_a_topic_removes_its_configuration_and_frees_its_name() {
     let mut image = image_of(&[topic(1), partition(1, 0), config("t1", "k", Some("v"))]);
     image.apply(

@@ -94,6 +94,7 @@ pub(super) fn new_partitions(
             isr,
             leader,
             leader_recovery_state: LeaderRecoveryState::Recovered,
+            unclean_epoch: None,
             leader_epoch: 0,
             partition_epoch: 0,
             ..PartitionImage::default()

@@ -1,5 +1,7 @@
-//! Brokers come, say that they live, and go. Kafka: `ClusterControlManager`,
+//! Registration, heartbeats, fencing and controlled shutdown of brokers. Kafka: `ClusterControlManager`,
 //! `BrokerHeartbeatManager`.
+//!
+//! Each registration gets a higher epoch, and stays fenced until the broker has applied it.
 
 use std::time::Duration;
 
@@ -19,12 +21,12 @@ const MAX_LIST: usize = 1_000;
 /// is one record, and a record has to fit in an entry of the log.
 const MAX_NAME_BYTES: usize = 1_024;
 const MAX_NAMES_BYTES: usize = 64 * 1024;
-/// The most brokers that one look at the sessions fences.
+/// The most brokers that one check of the sessions fences.
 const MAX_FENCED_AT_ONCE: usize = 10;
 
 impl Decisions {
-    /// A broker introduces itself. Answers its epoch. The new registration is fenced; what the
-    /// older one led gets another leader or none, and a higher epoch.
+    /// Registers a broker as fenced and returns its epoch. Its previous registration loses its leaderships and leaves
+    /// the ISRs.
     pub(in crate::controller) fn register_broker(
         &mut self,
         draft: &mut Draft,
@@ -37,7 +39,7 @@ impl Decisions {
         let before = image.broker(id).cloned();
         if let Some(before) = &before {
             if before.incarnation_id == request.incarnation_id {
-                // The answer to its first request was lost.
+                // The response to its first request was lost.
                 self.sessions.registered(id, before.epoch, now.monotonic);
                 return Ok(before.epoch);
             }
@@ -57,7 +59,13 @@ impl Decisions {
         let unclean = before
             .as_ref()
             .is_some_and(|b| b.epoch != request.previous_broker_epoch);
-        let directories = request.log_dirs.clone();
+        // The clean shutdown of an earlier registration shows that the directories are an older copy.
+        let is_rolled_back =
+            unclean && request.previous_broker_epoch >= 0 && !is_planted(Bug::UncomparedLogs);
+        let directories = match is_rolled_back {
+            true => Vec::new(),
+            false => request.log_dirs.clone(),
+        };
         let broker = BrokerImage {
             id,
             epoch,
@@ -143,7 +151,7 @@ impl Decisions {
         Ok(())
     }
 
-    /// A broker says that it lives, and what it wants.
+    /// Renews a broker's session, and fences or unfences the broker as it requests.
     pub(in crate::controller) fn broker_heartbeat(
         &mut self,
         draft: &mut Draft,
@@ -188,7 +196,7 @@ impl Decisions {
         Ok(reply)
     }
 
-    /// Moves the leaders of a broker that wants to stop, and says whether it may.
+    /// Moves the leaderships of a broker that is shutting down. Returns whether it may stop now.
     fn shut_down(&mut self, draft: &mut Draft, broker: &BrokerImage, now: Now) -> bool {
         let id = broker.id;
         if broker.fenced {
@@ -203,7 +211,7 @@ impl Decisions {
                     loss: Loss::default(),
                 },
             );
-            // Nobody else to wait for: a cluster of one stops at once.
+            // The last active broker stops immediately.
             return !draft
                 .image
                 .brokers()
@@ -219,8 +227,8 @@ impl Decisions {
         {
             return false;
         }
-        // The others have to know who leads now; its own last heartbeat was answered after the
-        // change was committed.
+        // The other brokers must learn the new leaders first. The change was committed before the response to this
+        // broker's previous heartbeat.
         let Some(session) = self.sessions.get_mut(id) else {
             return false;
         };
@@ -277,13 +285,12 @@ impl Decisions {
         );
     }
 
-    /// Takes note that the controller did not listen for a while: what came meanwhile comes late,
-    /// and nobody is silent for it.
+    /// Extends all sessions by the time for which the controller itself was stalled.
     pub(in crate::controller) fn note_stall(&mut self, stalled: Duration, now: Now) {
         self.sessions.extend(stalled, now.monotonic);
     }
 
-    /// Fences brokers that have been silent for a whole session. Returns them.
+    /// Fences the brokers whose sessions have expired, and returns them.
     pub(in crate::controller) fn fence_silent_brokers(
         &mut self,
         draft: &mut Draft,
@@ -323,7 +330,7 @@ impl Decisions {
         is_it
     }
 
-    /// UnregisterBroker: the broker is gone for good.
+    /// UnregisterBroker: removes a broker permanently.
     pub(in crate::controller) fn unregister_broker(
         &mut self,
         draft: &mut Draft,

@@ -14,35 +14,38 @@ use super::reassignments::Assignment;
 /// In a change record: the leader stays.
 pub(super) const SAME_LEADER: NodeId = -2;
 
-/// How far an election may go.
+/// Which replicas an election may choose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
-    /// To the first replica, if it holds everything; the present leader stays otherwise.
+    /// The first replica, if it is eligible; otherwise the current leader stays.
     Preferred,
-    /// To any replica that holds everything.
+    /// Any eligible replica.
     Online,
-    /// To any live replica.
+    /// Any live replica.
     Unclean,
+    /// The replica that a comparison of the logs has chosen.
+    Chosen { leader: NodeId, is_unclean: bool },
 }
 
-/// A change in the making.
+/// The inputs of a partition change.
 #[derive(Debug)]
 pub(super) struct PartitionChange<'a, F> {
     pub(super) current: &'a PartitionImage,
     pub(super) topic_id: TopicId,
     pub(super) partition: PartitionId,
-    /// Who shall hold it.
+    /// The target replicas.
     pub(super) assignment: Assignment,
-    /// The ISR to come to.
     pub(super) target_isr: Vec<NodeId>,
     pub(super) reach: Reach,
     /// Whether a broker may lead now.
     pub(super) may_lead: F,
     /// `min.insync.replicas`, with eligible leader replicas switched on.
     pub(super) elr_min_isr: Option<usize>,
-    /// Replicas that lost what they had: no longer eligible.
+    /// Whether a partition without a live in-sync replica stays offline until its logs have been compared.
+    pub(super) compares_logs: bool,
+    /// Replicas that lost records and are no longer eligible.
     pub(super) lost: &'a [NodeId],
-    /// The leader says that it has recovered, or still recovers.
+    /// The recovery state that the leader has reported.
     pub(super) recovery: Option<LeaderRecoveryState>,
 }
 
@@ -72,7 +75,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
                 recovery = LeaderRecoveryState::Recovering;
             }
             if leader != NO_LEADER && !isr.contains(&leader) {
-                // Elected from outside the ISR, which holds nobody that lives: it starts anew.
+                // A leader from outside the ISR starts a new one.
                 isr = vec![leader];
                 eligible.elr.retain(|replica| *replica != leader);
                 if is_unclean {
@@ -82,7 +85,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
                 let assignment = &self.assignment;
                 eligible.elr.retain(|replica| assignment.contains(*replica));
                 if !self.is_small(&isr) {
-                    // It acknowledges by itself from now on.
+                    // The leader commits records alone from now on.
                     eligible.elr.clear();
                 }
             }
@@ -90,7 +93,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         let replicas: Vec<NodeId> = self.assignment.ids().collect();
         let stays = |id: &NodeId| replicas.contains(id);
         if change.leader == SAME_LEADER && !current.replicas.iter().all(stays) {
-            // A replica that goes must not be counted by a leader that does not know yet.
+            // A new leader epoch keeps the leader from counting a removed replica.
             change.leader = leader;
         }
         if leader != NO_LEADER {
@@ -108,7 +111,8 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
             change.last_known_elr = Some(eligible.last_known);
         }
         self.assign(&mut change, replicas);
-        if recovery != current.leader_recovery_state {
+        // Every unclean election is recorded, because it permits followers to truncate committed records.
+        if recovery != current.leader_recovery_state || is_unclean {
             change.leader_recovery_state = recovery.code();
         }
         let unchanged = PartitionChangeRecord {
@@ -154,18 +158,21 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         Eligible { elr, ..kept }
     }
 
-    /// Whether nothing is acknowledged as long as this is the ISR, so that who left it holds everything.
+    /// Whether this ISR is too small to commit records, so that the replicas that left it stay eligible.
     fn is_small(&self, isr: &[NodeId]) -> bool {
         match self.elr_min_isr {
             Some(min_isr) => isr.len() < min_isr.min(self.assignment.replicas.len()),
-            // Switched off while nobody was in sync: only they can lead.
+            // If the feature was disabled while the ISR was empty, only the remaining ELR can lead.
             None => self.current.isr.is_empty() && isr.is_empty(),
         }
     }
 
-    /// The leader to be, and whether it may lack records.
+    /// The next leader, and whether it may lack committed records.
     fn elect(&self, elr: &[NodeId]) -> (NodeId, bool) {
         let current = self.current;
+        if let Reach::Chosen { leader, is_unclean } = self.reach {
+            return (leader, is_unclean);
+        }
         let isr = match (self.target_isr.is_empty(), self.elr_min_isr) {
             // The ISR will stay as it is.
             (true, None) => &current.isr,
@@ -173,7 +180,11 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         };
         let is_replica = |id: NodeId| self.assignment.contains(id);
         let is_able = |id: &NodeId| is_replica(*id) && (self.may_lead)(*id);
-        // As long as one in sync can lead, it acknowledges by itself to who settles for that.
+        let is_failover = current.has_leader() && isr.iter().any(is_able);
+        if self.compares_logs && self.assignment.replicas.len() > 1 && !is_failover {
+            return (NO_LEADER, false);
+        }
+        // In-sync replicas come first, because they also have the records that were written with `acks=1`.
         let elr: &[NodeId] = if isr.iter().any(is_able) { &[] } else { elr };
         let holds_all = |id: NodeId| isr.contains(&id) || elr.contains(&id);
         let valid = |id: NodeId| holds_all(id) && is_able(&id);
@@ -199,7 +210,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
             && is_replica(last)
             && (self.may_lead)(last)
         {
-            // Nobody is known to hold everything; the last leader is the best guess there is.
+            // No replica is eligible, and the last leader is the most likely to have all records.
             return (last, true);
         }
         if self.reach == Reach::Unclean

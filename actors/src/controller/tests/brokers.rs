@@ -267,6 +267,7 @@ fn a_failed_directory_moves_only_its_partitions() {
         broker_id: 3,
         broker_epoch: cluster.image.broker(3).unwrap().epoch,
         replicas: vec![(id, 0, dirs[0]), (other, 0, dirs[1]), (id, 7, dirs[1])],
+        logs: Vec::new(),
     };
     cluster
         .decide(|d, draft, _| d.assign_directories(draft, &assign))
@@ -292,6 +293,7 @@ fn a_replica_in_a_directory_that_has_failed_already_leads_nothing() {
         broker_id: 1,
         broker_epoch: epoch,
         replicas: vec![(cluster.image.topic("t").unwrap().id, 0, Uuid([9; 16]))],
+        logs: Vec::new(),
     };
     cluster
         .decide(|d, draft, _| d.assign_directories(draft, &assign))
@@ -347,6 +349,7 @@ fn a_replica_on_a_new_disk_leads_again_but_not_where_others_may_have_more() {
         broker_id: 1,
         broker_epoch: cluster.image.broker(1).unwrap().epoch,
         replicas: replicas.to_vec(),
+        logs: Vec::new(),
     };
     cluster
         .decide(|d, draft, _| d.assign_directories(draft, &assign))

@@ -321,6 +321,7 @@ fn a_replica_that_lost_records_leads_only_where_nobody_else_may_have_them() {
             broker_id: 1,
             broker_epoch: cluster.image.broker(1).unwrap().epoch,
             replicas: vec![of("both"), of("alone")],
+            logs: Vec::new(),
         };
         let told = cluster.decide(|d, draft, _| d.assign_directories(draft, &request));
         told.unwrap();

@@ -1,4 +1,6 @@
-//! The effects of a PartitionFollower: appending, cutting, syncing, saying where it is.
+//! The PartitionFollower's shell: it appends the leader's batches and reports its position.
+//!
+//! A reported position never includes corrupt records, and the high watermark is taken only from a matching log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,8 +29,9 @@ use crate::partition::writing::write;
 use crate::settings::log_config;
 
 mod syncing;
+mod truncating;
 
-/// How long a follower waits that could not write, or was sent nonsense.
+/// The backoff after a failed write or a response that cannot be applied.
 const RETRY: Duration = Duration::from_millis(500);
 
 /// The actor. See [`super`].
@@ -40,7 +43,7 @@ pub(super) struct PartitionFollower;
 pub struct FollowerArguments {
     /// This node.
     pub node_id: NodeId,
-    /// Where it is seen who counts on this replica.
+    /// The metadata, which says whether this replica is eligible to lead.
     pub image: Watch<MetadataImage>,
     /// The partition.
     pub key: Key,
@@ -50,7 +53,7 @@ pub struct FollowerArguments {
     pub leader_epoch: LeaderEpoch,
     /// Counts the leases of this node, so that each is newer than those before it.
     pub leases: Arc<AtomicU64>,
-    /// Who fetches for it; `None` while nobody leads.
+    /// The fetcher for the leader's node; `None` without a leader.
     pub fetcher: Option<FetcherHandle>,
     /// Its own handle, once there is one.
     pub handle: Option<FollowerHandle>,
@@ -62,7 +65,7 @@ pub struct FollowerArguments {
     pub producer_id_expiration_ms: i64,
     /// Newer settings, once there are any.
     pub settings: Settings,
-    /// Where syncs and cuts run.
+    /// Where syncs and truncations run.
     pub blocking: Blocking,
     /// Time.
     pub clock: SharedClock,
@@ -79,12 +82,11 @@ pub(super) struct Following {
     sync_to: Offset,
     /// Whether the log start offset is being saved.
     is_saving_start: bool,
-    /// Whether the upkeep of the log is under way.
     maintenance_running: bool,
     behind: WriteBehind,
-    /// The number of the last part it took in.
+    /// The sequence number of the last response.
     heard: u32,
-    /// What the leader sent last did not fit its checksum.
+    /// Whether the last response had an invalid batch.
     refuses: bool,
 }
 
@@ -123,7 +125,7 @@ impl Actor for PartitionFollower {
             is_saving_start: false,
             maintenance_running: false,
             behind: WriteBehind::new(now),
-            // Far from those of earlier lives.
+            // Far from the numbers of earlier incarnations.
             heard: (lease.incarnation as u32).wrapping_mul(0x9e37_79b9),
             refuses: false,
         };
@@ -195,7 +197,7 @@ impl Following {
     fn position(&self) -> Position {
         let (log, reader) = (&self.arguments.log, self.arguments.log.reader());
         let view = log.view();
-        // What is damaged does not count as there.
+        // The log counts only up to its corruption.
         let log_end = log.damage().unwrap_or(i64::MAX).min(view.log_end());
         let last_epoch = match log_end > view.log_start() {
             true => reader.epoch_at(log_end - 1).unwrap_or(-1),
@@ -213,7 +215,7 @@ impl Following {
         }
     }
 
-    /// Has itself fetched for.
+    /// Registers with the fetcher.
     fn introduce(&self) {
         if let Some(fetcher) = &self.arguments.fetcher {
             self.introduce_to(fetcher);
@@ -226,7 +228,7 @@ impl Following {
         }
     }
 
-    /// Says where it is.
+    /// Reports the position to the leader.
     fn say(&self) {
         if let Some(fetcher) = &self.arguments.fetcher {
             fetcher.moved(self.arguments.key, self.position());
@@ -276,7 +278,7 @@ impl Following {
             }
             Step::Append(batches) => self.append(myself, batches, &part).await?,
             Step::AskOn => self.say(),
-            Step::Truncate(offset) => self.truncate(offset, own.log_end).await?,
+            Step::Truncate(offset) => self.diverged(myself, &part, offset).await?,
             Step::StartAt(offset) => {
                 self.start_at(offset).await?;
                 self.save_start(myself);
@@ -288,6 +290,9 @@ impl Following {
                 self.refuses = true;
                 self.say_later(myself);
             }
+        }
+        if part.outcome == Outcome::Records {
+            self.finish_repair(&part).await?;
         }
         Ok(())
     }
@@ -311,7 +316,7 @@ impl Following {
             if error.takes_dir_offline() || matches!(error, LogError::Fenced { .. }) {
                 return Err(error);
             }
-            // A full disk: it may have room later.
+            // The disk is full; retry later.
             self.say_later(myself);
             return Ok(());
         }
@@ -320,7 +325,7 @@ impl Following {
         self.sync(myself)
     }
 
-    /// Takes over the leader's high watermark and log start, and its request for a sync.
+    /// Applies the leader's high watermark and log start offset, and its request for a sync.
     fn follow_leader(
         &mut self,
         myself: &ActorRef<FollowerMsg>,
@@ -339,84 +344,6 @@ impl Following {
         if log_start > view.durable_log_start() {
             self.save_start(myself);
         }
-        Ok(())
-    }
-
-    async fn truncate(&mut self, offset: i64, log_end: i64) -> Result<(), LogError> {
-        let high_watermark = self.arguments.log.view().high_watermark();
-        tracing::info!(
-            partition = %self.arguments.log.partition(),
-            log_end,
-            offset,
-            high_watermark,
-            "follower's log diverges from the leader's; truncating it"
-        );
-        let writer = self.writer.clone();
-        let cut = move || {
-            let mut writer = writer;
-            writer.truncate_to(offset)
-        };
-        self.arguments.blocking.run(cut).await?;
-        self.truncated();
-        self.say();
-        Ok(())
-    }
-
-    /// Cuts a damaged log where the damage begins, so that the leader's takes its place; but not before
-    /// nobody counts on this replica any more.
-    async fn repair(&mut self, myself: &ActorRef<FollowerMsg>, from: i64) -> Result<(), LogError> {
-        let image = self.arguments.image.get();
-        let (topic_id, partition) = self.arguments.key;
-        let own = self.arguments.node_id;
-        let counted = image
-            .partition_by_id(topic_id, partition)
-            .is_none_or(|is| is.isr.contains(&own) || is.elr.contains(&own) || is.leader == own);
-        if counted {
-            self.say_later(myself);
-            return Ok(());
-        }
-        let log = &self.arguments.log;
-        tracing::warn!(partition = %log.partition(), from, "follower is repairing its corrupt log from the leader");
-        let segments = log.reader().segments();
-        let base = segments
-            .iter()
-            .rev()
-            .find(|segment| segment.base_offset <= from);
-        let base = base.map_or(0, |segment| segment.base_offset);
-        let writer = self.writer.clone();
-        let cut = move || {
-            let mut writer = writer;
-            match writer.truncate_to(from) {
-                // Not even its place can be found: the whole segment goes.
-                Err(LogError::Corrupt { .. }) => writer.truncate_to(base.saturating_sub(1)),
-                other => other,
-            }
-        };
-        self.arguments.blocking.run(cut).await?;
-        self.truncated();
-        self.say();
-        Ok(())
-    }
-
-    /// A truncation ends any sync in flight, and may leave consumers beyond the log's end.
-    fn truncated(&mut self) {
-        self.is_syncing = false;
-        self.arguments.view.signal.notify();
-    }
-
-    async fn start_at(&mut self, offset: i64) -> Result<(), LogError> {
-        tracing::info!(
-            partition = %self.arguments.log.partition(),
-            offset,
-            "follower is discarding its log and restarting it at the given offset"
-        );
-        let writer = self.writer.clone();
-        let begin = move || {
-            let mut writer = writer;
-            writer.truncate_fully_and_start_at(offset)
-        };
-        self.arguments.blocking.run(begin).await?;
-        self.truncated();
         Ok(())
     }
 }

@@ -1,4 +1,8 @@
-//! What a follower does with an answer. Pure.
+//! Decides what a follower does with a fetch response. Pure.
+//!
+//! Only whole batches with a valid checksum are appended, and never over existing offsets.
+
+use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use odeon_model::{LeaderEpoch, Offset};
@@ -15,17 +19,17 @@ pub(super) enum Step {
     /// Append these, possibly none, and take over the leader's offsets. The first batch of an empty log may
     /// begin before its end: the leader's first offset lies within that batch.
     Append(Vec<PreparedBatch>),
-    /// A piece of a batch came: ask for the next. Or one that does not fit what is here: ask for that.
+    /// Fetch again: the response had only a piece of a batch, or does not continue this log.
     AskOn,
-    /// Cut the log's end here and ask again.
+    /// Truncate the log at this offset and fetch again.
     Truncate(Offset),
-    /// Throw the log away and begin here.
+    /// Discard the log and restart it at this offset.
     StartAt(Offset),
-    /// The answer makes no sense: ask again, after a while.
+    /// The response is invalid: fetch again after a backoff.
     Refuse(RecordsError),
 }
 
-/// A follower's own log, as far as an answer depends on it.
+/// The state of the follower's own log.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Own {
     pub(super) log_end: Offset,
@@ -35,7 +39,7 @@ pub(super) struct Own {
     pub(super) end_of_epoch: Option<(LeaderEpoch, Offset)>,
 }
 
-/// What a follower keeps between answers: the pieces of a batch.
+/// The pieces of a large batch that have arrived so far.
 #[derive(Debug, Default)]
 pub(super) struct FollowerState {
     pieces: BytesMut,
@@ -69,7 +73,7 @@ impl FollowerState {
     fn records(&mut self, part: &Part, own: Own) -> Step {
         let (offset, bytes) = part.after;
         if bytes == 0 {
-            // The batch from its beginning, perhaps once more.
+            // The batch starts, or is being sent again.
             self.pieces.clear();
         } else if (offset, bytes) != (own.log_end, self.has_bytes()) {
             return Step::AskOn;
@@ -115,8 +119,22 @@ fn batches(records: Bytes, own: Own) -> Result<Vec<PreparedBatch>, RecordsError>
     Ok(batches)
 }
 
-/// Where the common history ends, as far as is known by now; always before the log end. When this
-/// log does not know the leader's epoch, the next answer tells more.
+/// The committed records that a truncation at `offset` would lose. Those that the leader has deleted do not count.
+pub(super) fn lost_by_truncation(
+    part: &Part,
+    offset: Offset,
+    committed: Range<Offset>,
+    is_compacted: bool,
+) -> Range<Offset> {
+    let leader_has = match part.outcome {
+        // Compaction can remove all records of an epoch, and a leader that copied such a log does not know that epoch.
+        Outcome::Diverging(_, end) if is_compacted => end,
+        _ => offset,
+    };
+    leader_has.max(part.log_start).max(committed.start)..committed.end
+}
+
+/// An upper bound for the end of the common history. If this log lacks the leader's epoch, the next response lowers it.
 fn truncation(epoch: LeaderEpoch, end: Offset, own: Own) -> Offset {
     let common = match own.end_of_epoch {
         Some((same, own_end)) if same == epoch => own_end.min(end),

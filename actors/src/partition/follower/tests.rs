@@ -3,7 +3,7 @@ use odeon_model::Uuid;
 use odeon_records::BatchBuilder;
 use proptest::prelude::*;
 
-use super::state::{FollowerState, Own, Step};
+use super::state::{FollowerState, Own, Step, lost_by_truncation};
 use crate::partition::replication::wire::{Outcome, Part};
 
 fn part(outcome: Outcome, records: impl Into<Bytes>, is_piece: bool) -> Part {
@@ -47,6 +47,16 @@ fn offsets(step: Step) -> Vec<(i64, i64)> {
             .collect(),
         other => panic!("{other:?}"),
     }
+}
+
+#[test]
+fn a_truncation_loses_only_committed_records_that_the_leader_has_not_removed_itself() {
+    let diverging = part(Outcome::Diverging(1, 12), "", false);
+    assert_eq!(lost_by_truncation(&diverging, 7, 0..10, false), 7..10);
+    assert_eq!(lost_by_truncation(&diverging, 0, 0..10, false), 3..10);
+    assert_eq!(lost_by_truncation(&diverging, 7, 0..15, true), 12..15);
+    assert!(lost_by_truncation(&diverging, 10, 0..10, false).is_empty());
+    assert!(lost_by_truncation(&diverging, 7, 0..10, true).is_empty());
 }
 
 #[test]

@@ -1,4 +1,6 @@
-//! A PartitionLeader's start, what it is told, and what it tells.
+//! The PartitionLeader's shell: its start, its message loop, and the publication of the high watermark.
+//!
+//! The high watermark is published before the acknowledgements that depend on it, and never moves back in an epoch.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -47,7 +49,7 @@ pub struct LeaderArguments {
     pub isr: Vec<NodeId>,
     /// The partition epoch that they belong to.
     pub partition_epoch: i32,
-    /// Whom to ask for another ISR.
+    /// Sends ISR changes to the controller.
     pub changer: IsrChanger,
     /// Its own handle, once there is one.
     pub handle: Option<LeaderHandle>,
@@ -77,7 +79,7 @@ struct Unwritten {
     traffic: Option<(u64, u64)>,
 }
 
-/// An acknowledgement that is owed.
+/// A pending acknowledgement.
 #[derive(Debug)]
 struct Owed {
     appended: Appended,
@@ -91,14 +93,13 @@ pub(super) struct Leading {
     writer: LogWriter,
     decide: LeaderState<Owed>,
     unwritten: Vec<Unwritten>,
-    /// An acknowledgement that is due, and leaves behind the answer of a reader.
+    /// An acknowledgement that is sent after a waiting fetch has had its turn. See [`Leading::publish`].
     behind_reader: Option<Owed>,
     behind: WriteBehind,
-    /// Whether the upkeep of the log is under way.
     maintenance_running: bool,
-    /// When the next upkeep is due that this actor arranged itself.
+    /// When the log maintenance that this actor has scheduled is due.
     returns_at: Option<Duration>,
-    /// Whether `flush.ms` runs for something that was written.
+    /// Whether the `flush.ms` timer is running.
     flush_arranged: bool,
     /// Deletions that wait for the replicas.
     deletions: Vec<deleting::Deletion>,
@@ -106,9 +107,8 @@ pub(super) struct Leading {
     is_saving_start: bool,
     /// Administrative changes that wait for the replicas' disks, in offset order.
     barriers: Vec<barriers::Barrier>,
-    /// Whether the ISR will be looked at.
     isr_check_scheduled: bool,
-    /// Whether there was no room for the last write.
+    /// Whether the last write failed for lack of disk space.
     is_full: bool,
     /// The newest append time that a batch was given: the next one is not older.
     appended_ms: i64,
@@ -118,6 +118,7 @@ pub(super) struct Leading {
 mod barriers;
 mod deleting;
 mod insync;
+mod losses;
 mod syncing;
 mod transactions;
 mod upkeep;
@@ -137,7 +138,7 @@ impl Actor for PartitionLeader {
         myself: ActorRef<LeaderMsg>,
         mut arguments: LeaderArguments,
     ) -> Result<Leading, ActorProcessingErr> {
-        // What is said from now on is heard; what was said before is read below, or asked for.
+        // Messages arrive from here on. Earlier changes are read below or requested again.
         if let Some(handle) = &arguments.handle {
             handle.leads_to(myself.clone());
         }
@@ -164,13 +165,16 @@ impl Actor for PartitionLeader {
         {
             writer.truncate_to(log.view().flushed())?;
         }
-        // The view is new where the supervisor of all leaders has begun again.
+        // The view is new if the replicas' supervisor has restarted, so the log is checked too.
         let has_led = writer.latest_epoch() == Some(arguments.leader_epoch);
+        if !has_led {
+            losses::record_election(&arguments, &writer).await?;
+        }
         writer.begin_epoch()?;
         let offsets = log.view();
         let is_restart = arguments.view.begin_at(offsets.log_end()) > 0 || has_led;
         if offsets.log_end() < arguments.view.high_watermark() {
-            // What readers have seen is gone: only a new epoch may tell them so.
+            // Consumers can detect the truncation only in a new leader epoch.
             give_way(&arguments, Alone::NeedsAnEpoch);
             return Err("the log ends below its published high watermark".into());
         }
@@ -183,9 +187,9 @@ impl Actor for PartitionLeader {
             now,
         );
         if is_restart {
-            // What its predecessor asked for may still happen.
+            // The previous incarnation's ISR changes may still be applied.
             replicas.doubt();
-            // Those who follow say again where they are.
+            // This makes the followers report their positions again.
             arguments.view.publish_log_end();
             // Its predecessor may have moved the log start and not reported it.
             arguments.view.signal.notify();
@@ -218,7 +222,7 @@ impl Actor for PartitionLeader {
         leading.take_over_metadata();
         leading.publish_replicas();
         leading.publish();
-        // A recovery's.
+        // Recovery may have left records to sync.
         leading.sync_behind(&myself)?;
         leading.sync(&myself);
         leading.look_at_isr(&myself);
@@ -275,6 +279,7 @@ impl Actor for PartitionLeader {
             LeaderMsg::Altered(epoch, altered) => state.altered(&myself, epoch, altered),
             LeaderMsg::LookAtIsr => {
                 state.isr_check_scheduled = false;
+                state.skip_corruption(&myself).await?;
                 state.look_at_isr(&myself);
             }
             LeaderMsg::Maintain => state.maintain(&myself)?,
@@ -291,11 +296,11 @@ impl Actor for PartitionLeader {
 }
 
 impl Leading {
-    /// Publishes the high watermark and answers those whose wait is over. Readers are woken last: who is
-    /// woken last runs first, on this thread, and they are further from their clients.
+    /// Publishes the high watermark and sends the acknowledgements that are due. Fetches are woken last, because Tokio
+    /// runs the last woken task first and their responses take longer.
     ///
-    /// Two tasks that are woken at once wake another thread, which takes longer than either's answer. So one
-    /// producer and one reader, of a partition that has no followers to wake, go one after the other.
+    /// Waking two tasks together wakes another thread, which takes longer than either response. So with one producer,
+    /// one consumer and no followers, the two responses are sent in sequence.
     fn publish(&mut self) {
         // A replica that these wait for may have advanced or left the ISR.
         self.answer_deletions();

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use odeon_actors::node::NodeHandle;
+use odeon_actors::partition::losses;
 use odeon_actors::partition::traffic::TrafficCounts;
 use odeon_gateway::GatewayState;
 use odeon_metadata::{MetadataImage, PartitionImage};
-use odeon_model::TopicId;
+use odeon_model::{LossKind, TopicId};
 
 use super::Exposition;
 
@@ -210,7 +211,10 @@ fn by_topic(out: &mut Exposition, topics: &[Topic]) {
 /// Writes the metrics of the log directories, and returns the size of each topic on this node.
 fn logs(out: &mut Exposition, node: &NodeHandle) -> HashMap<TopicId, u64> {
     let (mut by_topic, mut by_dir, mut corrupt) = (HashMap::new(), BTreeMap::new(), 0.0);
+    let mut with_loss = 0.0;
     for log in node.logs.logs() {
+        let losses = losses::of_replica(&node.routing, &log);
+        with_loss += f64::from(losses.iter().any(|loss| loss.kind != LossKind::Corrupt));
         let size_bytes = log.reader().size_bytes();
         *by_topic.entry(log.topic_id()).or_default() += size_bytes;
         *by_dir.entry(log.directory().id()).or_insert(0) += size_bytes;
@@ -257,6 +261,11 @@ fn logs(out: &mut Exposition, node: &NodeHandle) -> HashMap<TopicId, u64> {
         "odeon_log_corrupt_replicas",
         "Replicas on this node with corruption that has not been repaired.",
         corrupt,
+    );
+    out.gauge(
+        "odeon_log_data_loss_replicas",
+        "Replicas on this node that lost committed records, or have some that their leader lacks.",
+        with_loss,
     );
     out.histograms(
         "odeon_fsync_duration_seconds",

@@ -8,14 +8,16 @@
 //! | 4 | total and usable bytes (KIP-827) |
 //! | 5 | cordoned (KIP-1066) |
 //!
-//! Deviations: none known.
+//! Deviations: from version 2, a directory with lost records lists them in a tagged field of Odeon's own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use odeon_actors::partition::losses;
 use odeon_log::Log;
-use odeon_model::ErrorCode;
+use odeon_model::{ErrorCode, RecordLoss};
+use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -27,7 +29,10 @@ use crate::context::RequestContext;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 1..=5;
 
-/// Tells what lies in which directory.
+/// The most losses that are listed for one directory.
+const MAX_LOSSES: usize = 1_000;
+
+/// Describes the log directories and their replicas.
 pub async fn handle(
     context: &RequestContext,
     request: DescribeLogDirsRequest,
@@ -45,7 +50,7 @@ pub async fn handle(
             .map(|topic| (topic.topic, topic.partitions.into_iter().collect()))
             .collect()
     });
-    let node = context.node().clone();
+    let (node, has_tags) = (context.node().clone(), context.api_version >= 2);
     let results = context.node().blocking.run(move || {
         let (logs, moves) = (node.logs.logs(), node.logs.moves());
         node.logs
@@ -53,6 +58,14 @@ pub async fn handle(
             .map(|dir| {
                 let is_here = |log: &Log| Arc::ptr_eq(&log.directory(), dir);
                 let mine = logs.iter().filter(|log| is_here(log));
+                let lost = mine
+                    .clone()
+                    .flat_map(|log| losses::of_replica(&node.routing, log));
+                let lost: String = lost.take(MAX_LOSSES).map(|loss| loss.to_line()).collect();
+                let lost = (has_tags && !lost.is_empty()).then(|| RawTaggedField {
+                    tag: RecordLoss::TAG,
+                    value: lost.into(),
+                });
                 let mine = mine.map(|log| (log, None));
                 let coming = moves.iter().filter(|one| is_here(&one.future));
                 let coming = coming.map(|one| (&one.future, Some(&one.current)));
@@ -72,6 +85,7 @@ pub async fn handle(
                     },
                     total_bytes: i64::try_from(total).unwrap_or(-1),
                     usable_bytes: i64::try_from(free).unwrap_or(-1),
+                    unknown_tagged_fields: lost.into_iter().collect(),
                     ..Default::default()
                 }
             })
@@ -90,7 +104,7 @@ fn absolute(path: &std::path::Path) -> String {
         .to_string()
 }
 
-/// The logs of a directory by topic. With each copy that is to take a log's place comes that log.
+/// The logs of a directory by topic. A future replica is paired with the log that it will replace.
 fn topics<'a>(
     logs: impl Iterator<Item = (&'a Log, Option<&'a Log>)>,
     wanted: Option<&BTreeMap<String, BTreeSet<i32>>>,

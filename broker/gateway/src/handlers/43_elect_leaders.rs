@@ -6,12 +6,13 @@
 //! | 1 | unclean elections (KIP-460) |
 //! | 2 | flexible |
 //!
-//! Deviations: none known.
+//! Deviations: with a tagged field of Odeon's own, the broker accepts the losses of its replicas instead.
 
 use std::ops::RangeInclusive;
 
 use odeon_actors::controller::{Election, ElectionResult};
-use odeon_model::{ErrorCode, PartitionId};
+use odeon_actors::partition::{log_error_code, losses};
+use odeon_model::{ErrorCode, PartitionId, RecordLoss, TopicPartition};
 use odeon_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use odeon_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
@@ -23,7 +24,7 @@ use crate::response::brief;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=2;
 
-/// Elects leaders; each partition has its own answer.
+/// Elects leaders; each partition has its own result.
 pub async fn handle(
     context: &RequestContext,
     request: ElectLeadersRequest,
@@ -38,7 +39,7 @@ pub async fn handle(
     });
     let named = partitions.clone().unwrap_or_default();
     let failed = |code: ErrorCode| match context.api_version {
-        // It has no place for what is wrong with the whole request.
+        // Version 0 has no top-level error code.
         0 => refuse_each(named, code),
         _ => ElectLeadersResponse {
             error_code: code.code(),
@@ -47,6 +48,13 @@ pub async fn handle(
     };
     if !context.allows_cluster(Operation::Alter) {
         return failed(ErrorCode::ClusterAuthorizationFailed);
+    }
+    if request
+        .unknown_tagged_fields
+        .iter()
+        .any(|field| field.tag == RecordLoss::TAG)
+    {
+        return accept_losses(context, partitions.unwrap_or_default()).await;
     }
     let election = match request.election_type {
         0 => Election::Preferred,
@@ -79,6 +87,36 @@ pub async fn handle(
         },
         Err(refusal) => failed(refusal.code),
     }
+}
+
+/// Stops at the first error, which becomes the response's.
+async fn accept_losses(
+    context: &RequestContext,
+    partitions: Vec<(String, PartitionId)>,
+) -> ElectLeadersResponse {
+    let node = context.node();
+    for (topic, partition) in partitions {
+        let log = node.logs.get(&TopicPartition::new(&*topic, partition));
+        let Some(log) = log.filter(|log| !losses::of_replica(&node.routing, log).is_empty()) else {
+            continue;
+        };
+        let routing = node.routing.clone();
+        let accepted = node
+            .blocking
+            .run(move || losses::accept(&routing, &log))
+            .await;
+        let code = accepted.map_or_else(|error| log_error_code(&error), |()| ErrorCode::None);
+        audited::audit(context, "loss_accepted", code, |event| {
+            audited::partition(event, &topic, partition)
+        });
+        if code.is_error() {
+            return ElectLeadersResponse {
+                error_code: code.code(),
+                ..Default::default()
+            };
+        }
+    }
+    ElectLeadersResponse::default()
 }
 
 fn refuse_each(partitions: Vec<(String, PartitionId)>, error: ErrorCode) -> ElectLeadersResponse {

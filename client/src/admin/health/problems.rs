@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
 
-use odeon_model::{NodeId, TopicPartition};
+use odeon_model::{LossKind, NodeId, TopicPartition};
 
 use super::{HealthProblem, ProblemKind, is_unauthorized};
 use crate::{LogDir, LogDirs, QuorumReplica, QuorumState, RegisteredBroker, Topic};
@@ -76,6 +76,11 @@ impl Observations<'_> {
             problems.push(problem(ProblemKind::VoterBehind, message, behind));
         }
         problems.extend(self.of_partitions());
+        problems.extend(
+            LossKind::ALL
+                .iter()
+                .filter_map(|kind| self.of_losses(*kind)),
+        );
         problems.sort_by_key(|one| std::cmp::Reverse(one.severity));
         problems
     }
@@ -105,6 +110,41 @@ impl Observations<'_> {
         };
         let followers = quorum.voters.iter().filter(|one| one.node != quorum.leader);
         followers.filter(is_behind).map(|one| one.node).collect()
+    }
+
+    fn of_losses(&self, kind: LossKind) -> Option<HealthProblem> {
+        let (mut nodes, mut partitions, mut places) =
+            (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        for (node, dirs) in self.log_dirs {
+            let losses = dirs.iter().flatten().flat_map(|dir| &dir.losses);
+            for loss in losses.filter(|loss| loss.kind == kind) {
+                nodes.insert(*node);
+                partitions.insert(loss.partition.clone());
+                places.push(format!("{loss} on node {node}"));
+            }
+        }
+        let (kind, symptom) = match kind {
+            LossKind::Corrupt => (
+                ProblemKind::CorruptReplica,
+                "Corrupt records await their repair from another replica",
+            ),
+            LossKind::Conflict => (
+                ProblemKind::ReplicaConflict,
+                "Followers have committed records that their leaders lack",
+            ),
+            _ => (
+                ProblemKind::DataLoss,
+                "Committed records were lost, or may have been",
+            ),
+        };
+        let message = format!(
+            "{symptom}: {}. `odeon partition accept-loss` lists them.",
+            list(&places)
+        );
+        (!places.is_empty()).then(|| HealthProblem {
+            partitions: Vec::from_iter(partitions),
+            ..problem(kind, message, Vec::from_iter(nodes))
+        })
     }
 
     /// Each partition counts for its worst problem only.

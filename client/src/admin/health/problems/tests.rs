@@ -109,6 +109,7 @@ fn failed_and_full_disks_and_silent_nodes_are_problems_but_a_denial_is_not() {
         total_bytes: Some(1000),
         usable_bytes: Some(usable),
         replica_sizes: BTreeMap::new(),
+        losses: Vec::new(),
     };
     let denied = ClientError::refused(
         "describe",

@@ -1,0 +1,168 @@
+//! Removes records from a follower's log: a divergent tail, a corrupt part, or the whole log.
+//!
+//! Committed records that the leader lacks are removed only after an unclean election or with an operator's consent,
+//! and the loss is recorded first.
+
+use std::sync::Arc;
+
+use odeon_kernel::sim::{Bug, is_planted};
+use odeon_log::LogError;
+use odeon_metadata::PartitionImage;
+use ractor::ActorRef;
+
+use super::{FollowerMsg, Following};
+use crate::partition::follower::state::lost_by_truncation;
+use crate::partition::replication::wire::Part;
+
+impl Following {
+    fn metadata(&self) -> Option<Arc<PartitionImage>> {
+        let (topic_id, partition) = self.arguments.key;
+        self.arguments
+            .image
+            .get()
+            .partition_by_id(topic_id, partition)
+            .cloned()
+    }
+
+    /// Truncates the log where it diverges from the leader's, or keeps it and raises an alarm.
+    pub(super) async fn diverged(
+        &mut self,
+        myself: &ActorRef<FollowerMsg>,
+        part: &Part,
+        offset: i64,
+    ) -> Result<(), LogError> {
+        let (log, pending) = (self.arguments.log.clone(), &self.arguments.view.loss);
+        let committed = log.view().log_start()..log.view().high_watermark();
+        let lost = lost_by_truncation(
+            part,
+            offset,
+            committed,
+            self.arguments.config.cleanup_policy.compact,
+        );
+        if !lost.is_empty() && !is_planted(Bug::UncomparedLogs) {
+            let unclean_epoch = self
+                .metadata()
+                .and_then(|partition| partition.unclean_epoch);
+            // The snapshots of older releases lack that epoch, so the topic's setting counts too.
+            let is_permitted = unclean_epoch > log.reader().epoch_at(lost.end - 1)
+                || self.arguments.config.unclean_leader_election_enable;
+            if !is_permitted && !pending.take_acceptance() {
+                if pending.conflict().is_none() {
+                    tracing::error!(
+                        partition = %log.partition(),
+                        offsets = ?lost,
+                        "the leader lacks committed records; this follower keeps them and stops replicating. Restart \
+                         the in-sync brokers together to elect it, or run `odeon partition accept-loss`"
+                    );
+                }
+                pending.set_conflict(Some(lost));
+                self.say_later(myself);
+                return Ok(());
+            }
+            self.arguments
+                .blocking
+                .run(move || log.record_loss(lost))
+                .await?;
+        }
+        pending.set_conflict(None);
+        self.truncate(offset).await
+    }
+
+    /// Marks a log that lost its tail as whole once it has all committed records again.
+    pub(super) async fn finish_repair(&mut self, part: &Part) -> Result<(), LogError> {
+        let (log, own) = (&self.arguments.log, self.arguments.node_id);
+        // A leader's high watermark can be out of date while its ISR is small, so an ELR member cannot rely on it.
+        let is_repaired = log.lost_tail()
+            && log.view().log_end() >= part.high_watermark
+            && self
+                .metadata()
+                .is_some_and(|partition| !partition.elr.contains(&own));
+        if is_repaired {
+            let log = log.clone();
+            self.arguments
+                .blocking
+                .run(move || log.mark_repaired())
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn truncate(&mut self, offset: i64) -> Result<(), LogError> {
+        let high_watermark = self.arguments.log.view().high_watermark();
+        tracing::info!(
+            partition = %self.arguments.log.partition(),
+            log_end = self.arguments.log.view().log_end(),
+            offset,
+            high_watermark,
+            "follower's log diverges from the leader's; truncating it"
+        );
+        let writer = self.writer.clone();
+        let cut = move || {
+            let mut writer = writer;
+            writer.truncate_to(offset)
+        };
+        self.arguments.blocking.run(cut).await?;
+        self.truncated();
+        self.say();
+        Ok(())
+    }
+
+    /// Truncates the log at its corruption, to fetch the rest again. It waits until the replica is no longer eligible.
+    pub(super) async fn repair(
+        &mut self,
+        myself: &ActorRef<FollowerMsg>,
+        from: i64,
+    ) -> Result<(), LogError> {
+        let own = self.arguments.node_id;
+        if self
+            .metadata()
+            .is_none_or(|partition| partition.is_eligible(own))
+        {
+            self.say_later(myself);
+            return Ok(());
+        }
+        let log = &self.arguments.log;
+        tracing::warn!(partition = %log.partition(), from, "follower is repairing its corrupt log from the leader");
+        let segments = log.reader().segments();
+        let base = segments
+            .iter()
+            .rev()
+            .find(|segment| segment.base_offset <= from);
+        let base = base.map_or(0, |segment| segment.base_offset);
+        let writer = self.writer.clone();
+        let cut = move || {
+            let mut writer = writer;
+            match writer.truncate_to(from) {
+                // The position of that offset cannot be found, so the whole segment is removed.
+                Err(LogError::Corrupt { .. }) => writer.truncate_to(base.saturating_sub(1)),
+                other => other,
+            }
+        };
+        self.arguments.blocking.run(cut).await?;
+        self.truncated();
+        self.say();
+        Ok(())
+    }
+
+    /// A truncation ends any sync in flight, and may leave consumers beyond the log's end.
+    fn truncated(&mut self) {
+        self.is_syncing = false;
+        self.arguments.view.signal.notify();
+    }
+
+    pub(super) async fn start_at(&mut self, offset: i64) -> Result<(), LogError> {
+        tracing::info!(
+            partition = %self.arguments.log.partition(),
+            offset,
+            "follower is discarding its log and restarting it at the given offset"
+        );
+        let writer = self.writer.clone();
+        let begin = move || {
+            let mut writer = writer;
+            writer.truncate_fully_and_start_at(offset)
+        };
+        self.arguments.blocking.run(begin).await?;
+        self.truncated();
+        Ok(())
+    }
+}

@@ -1,0 +1,68 @@
+//! What a leader does when its own log is not whole.
+//!
+//! A corrupt leader resigns as soon as another replica is in sync (see `replicas`). It skips corrupt records only if it
+//! is the only replica, or if an operator has accepted the loss. Every loss is recorded in the log.
+
+use odeon_log::{LogError, LogWriter};
+use odeon_model::config::Durability;
+use ractor::ActorRef;
+
+use super::{LeaderArguments, LeaderMsg, Leading};
+
+/// Records what the election of this leader has lost. To be called before its epoch begins.
+pub(super) async fn record_election(
+    arguments: &LeaderArguments,
+    writer: &LogWriter,
+) -> Result<(), LogError> {
+    let (log, mut writer, blocking) = (arguments.log.clone(), writer.clone(), arguments.blocking);
+    let (lost_tail, is_corrupt, end) = (
+        log.lost_tail(),
+        log.damage().is_some(),
+        log.view().log_end(),
+    );
+    if lost_tail && arguments.isr.len() > 1 {
+        // It has caught up, or it would not be in an ISR with other replicas.
+        return blocking.run(move || log.mark_repaired()).await;
+    }
+    if lost_tail && !is_corrupt || is_corrupt && arguments.replicas.len() == 1 {
+        return blocking.run(move || writer.accept_loss()).await;
+    }
+    if lost_tail {
+        // Only the tail is given up. Another replica may have the corrupt records.
+        return blocking
+            .run(move || log.record_loss(end..end).and_then(|()| log.mark_repaired()))
+            .await;
+    }
+    let partition = arguments
+        .changer
+        .partition(arguments.view.topic_id, arguments.view.partition);
+    let is_unclean = partition.is_some_and(|one| one.unclean_epoch == Some(arguments.leader_epoch));
+    // With `page-cache` durability, the election after every crash is unclean, even if nothing was lost.
+    if is_unclean && arguments.config.durability == Durability::Fsync {
+        return blocking.run(move || log.record_loss(end..end)).await;
+    }
+    Ok(())
+}
+
+impl Leading {
+    /// Replaces corrupt records with a gap, if no other replica can supply them.
+    pub(super) async fn skip_corruption(
+        &mut self,
+        myself: &ActorRef<LeaderMsg>,
+    ) -> Result<(), LogError> {
+        let is_accepted =
+            self.arguments.view.loss.take_acceptance() && self.decide.isr().len() == 1;
+        if self.arguments.log.damage().is_some()
+            && (is_accepted || self.decide.replicas().len() == 1)
+        {
+            self.flush(myself).await?;
+            let mut writer = self.writer.clone();
+            self.arguments
+                .blocking
+                .run(move || writer.accept_loss())
+                .await?;
+            self.arguments.view.wake_readers();
+        }
+        Ok(())
+    }
+}
