@@ -26,8 +26,8 @@ const STORAGE_SETTINGS: [(&str, &str); 4] = [
     // One pass takes two seconds.
     ("odeon.log.scrub.bytes.per.second", "33554432"),
     ("metadata.log.max.record.bytes.between.snapshots", "4000"),
-    // Raft's heartbeats take much of a run's CPU time.
-    ("controller.quorum.election.timeout.ms", "500"),
+    // A restarted voter waits five times as long for absent voters, which covers the delay between two starts.
+    ("controller.quorum.election.timeout.ms", "1000"),
 ];
 
 /// A family of runs.
