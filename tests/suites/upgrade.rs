@@ -11,6 +11,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use flate2::read::GzDecoder;
 use odeon_client::{Client, Isolation, Record, TransactionalConfig};
 use odeon_tests::process::{ClusterProcess, Surroundings};
 use tokio::runtime::Runtime;
@@ -148,12 +149,14 @@ fn a_cluster_opens_the_data_and_the_journals_of_2be55e4() {
 
 fn open_fixture(release: Release) -> ClusterProcess {
     let mut cluster = release.prepare();
+    let archive = fs::File::open(release.fixture("data.tar.gz")).unwrap();
+    let staging = tempfile::tempdir().unwrap();
+    tar::Archive::new(GzDecoder::new(archive))
+        .unpack(&staging)
+        .unwrap();
     for node in cluster.nodes() {
-        fs::create_dir_all(node.data()).unwrap();
-        let mut tar = Command::new("tar");
-        tar.arg("-xzf").arg(release.fixture("data.tar.gz"));
-        tar.arg("-C").arg(node.data()).arg("--strip-components=1");
-        run(tar.arg(format!("node-{}", node.id())));
+        let unpacked = staging.path().join(format!("node-{}", node.id()));
+        fs::rename(unpacked, node.data()).unwrap();
     }
     cluster.start_all();
     Runtime::new().unwrap().block_on(async {
