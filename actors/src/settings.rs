@@ -11,11 +11,13 @@ use odeon_model::config::{
 use odeon_records::{Codec, Compression, Limits, TargetCompression, ValidationRules};
 
 mod in_force;
+mod memory;
 
 pub use in_force::{
-    election_timeout, io_timeout, journal_bytes, listen_options, request_bytes, values_in_force,
-    with_values_in_force,
+    election_timeout, io_timeout, journal_bytes, listen_options, request_bytes, response_bytes,
+    values_in_force, with_values_in_force,
 };
+pub use memory::memory_limit_bytes;
 
 /// A resource's settings as plain text.
 pub fn config_map(configs: Option<&Configs>) -> ConfigMap {

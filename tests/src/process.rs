@@ -304,11 +304,12 @@ impl NodeProcess {
         let [clients, controllers] = ports;
         let (home, host) = (self.home(), self.place.host);
         let config = home.join(format!("server-{clients}.properties"));
+        let listeners = format!("PLAINTEXT://{host}:{clients},CONTROLLER://{host}:{controllers}");
         let mut text = format!(
             "process.roles=broker,controller\nnode.id={}\n\
              controller.quorum.voters={}\n\
              controller.listener.names=CONTROLLER\n\
-             listeners=PLAINTEXT://{host}:{clients},CONTROLLER://{host}:{controllers}\n\
+             listeners={listeners}\n\
              offsets.topic.replication.factor=1\noffsets.topic.num.partitions=4\n\
              log.dirs={}\n",
             self.id,
@@ -317,6 +318,8 @@ impl NodeProcess {
         );
         let settings = self.settings.iter().map(|(key, value)| (&**key, &**value));
         for (key, value) in settings.chain(more.iter().copied()) {
+            // A test adds a listener with `{listeners},NAME://...`.
+            let value = value.replace("{listeners}", &listeners);
             text.push_str(&format!("{key}={value}\n"));
         }
         fs::write(&config, text).expect("a temporary directory is writable");

@@ -10,6 +10,7 @@
 //! | [`hostile`] | ten thousand frames that want to do harm |
 //! | [`internal_topics`] | what may be done to the coordinators' topics |
 //! | [`amplification`] | no request costs much more than its size |
+//! | [`decompression`] | batches that decompress to much stall no other client |
 //! | [`large_batches`] | a large batch is read about once for each reader |
 //! | [`epochs`] | clients that know an old leader epoch or an old topic |
 //! | [`topics`], [`groups`] | the answers of Apache Kafka 4.4 to odd requests, line by line |
@@ -25,6 +26,7 @@ mod compaction;
 mod connections;
 mod consumers;
 mod controller_listener;
+mod decompression;
 mod dynamic;
 mod epochs;
 mod features;

@@ -22,6 +22,7 @@ mod sasl;
 mod sasl_settings;
 mod scram_users;
 mod secrets;
+mod stalled_readers;
 mod tls;
 mod token_endpoint;
 mod worker;

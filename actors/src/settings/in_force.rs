@@ -5,12 +5,12 @@ use std::time::Duration;
 use odeon_kernel::socket::ListenOptions;
 use odeon_model::config::{BrokerLayers, ConfigMap, ConfigSource, DescribedConfig, Value};
 
-use super::liveness;
+use super::{liveness, memory_limit_bytes};
 
 /// Kafka's 50 would drop connections when many clients reconnect together.
 const DEFAULT_BACKLOG: i32 = 1024;
-/// The memory for requests in flight, unless `queued.max.request.bytes` is positive.
-const DEFAULT_REQUEST_BYTES: u64 = 512 << 20;
+/// The largest default of the budgets for requests and for responses.
+const DEFAULT_BUDGET_BYTES: u64 = 512 << 20;
 
 /// The value of a numeric setting, if it is set.
 fn set_number(statics: &ConfigMap, key: &str) -> Option<i64> {
@@ -49,7 +49,15 @@ pub fn election_timeout(configured_ms: i64) -> Duration {
 /// The memory for all requests in flight, in bytes (`queued.max.request.bytes`).
 pub fn request_bytes(configured: i64) -> u64 {
     let bytes = u64::try_from(configured).ok().filter(|bytes| *bytes > 0);
-    bytes.unwrap_or(DEFAULT_REQUEST_BYTES)
+    bytes.unwrap_or(DEFAULT_BUDGET_BYTES.min(memory_limit_bytes() / 4))
+}
+
+/// The memory for all responses that clients have not read yet, in bytes (`odeon.queued.max.response.bytes`).
+pub fn response_bytes(statics: &ConfigMap) -> u64 {
+    match set_number(statics, "odeon.queued.max.response.bytes") {
+        Some(bytes @ 1..) => bytes.unsigned_abs(),
+        _ => DEFAULT_BUDGET_BYTES.min(memory_limit_bytes() / 8),
+    }
 }
 
 /// The maximum size of each log directory's journal, in bytes (`odeon.log.journal.bytes`).
@@ -85,6 +93,10 @@ pub fn values_in_force(statics: &ConfigMap) -> Vec<(&'static str, String)> {
         ),
         (election, millis(election_timeout(number(election)))),
         (protocols, offered.join(",")),
+        (
+            "odeon.queued.max.response.bytes",
+            response_bytes(statics).to_string(),
+        ),
         (queued, request_bytes(number(queued)).to_string()),
         ("socket.listen.backlog.size", listen.backlog.to_string()),
         (

@@ -1,4 +1,4 @@
-//! One client's connection: read frames, keep their order, answer.
+//! One client's connection: reads requests, starts them, and sends their responses in order.
 //!
 //! ```text
 //! handshake --> authenticate --> serve --> closed
@@ -6,14 +6,13 @@
 //!
 //! On a plaintext listener the first two states are skipped. [`crate::login`] has the second, and re-authentication.
 //!
-//! **Order.** Answers leave in request order. Produce overlaps only with Produce: its batches are
-//! handed to their leaders in arrival order and the answers are awaited behind; those that must ask a
-//! transaction's coordinator first let nothing pass. OffsetCommit overlaps with OffsetCommit in the same
-//! way. Any other request starts after all before it were answered, and nothing starts behind it.
+//! **Order.** Responses are sent in request order. Produce overlaps only with Produce: its batches reach their leaders
+//! in arrival order, and the acknowledgements are awaited afterwards. A batch that a transaction coordinator must
+//! verify blocks later requests. OffsetCommit overlaps with OffsetCommit in the same way. Any other request runs
+//! alone.
 //!
-//! One task serves a connection. It reads frames, starts their requests, and sends the answers that are
-//! ready together. When the client goes, the requests that wait (parked fetches, joins) are dropped; an
-//! append that was handed to its leader goes on.
+//! One task serves a connection, and combines the responses that are ready into one write. When the client
+//! disconnects, waiting requests such as fetches and joins are dropped, but appends continue.
 
 use std::collections::VecDeque;
 use std::future::{Future, pending};
@@ -32,7 +31,8 @@ use crate::dispatch::{self, Outcome};
 use crate::frame::{Frame, FrameError, Frames};
 use crate::local::Arrival;
 use crate::login::{self, ListenerSasl, PendingLogin, Screening, Session};
-use crate::response_writer::{self, Outlet};
+use crate::response_budget::SMALL_BYTES;
+use crate::response_writer::{Outlet, memory_bytes, send_charged};
 
 /// Limits of one connection.
 #[derive(Debug, Clone)]
@@ -43,21 +43,21 @@ pub struct ConnectionLimits {
     pub in_flight_bytes: usize,
     /// Requests in flight on this connection.
     pub in_flight_requests: usize,
-    /// How long a connection may stay silent, `connections.max.idle.ms`.
+    /// How long a connection may be idle, `connections.max.idle.ms`.
     pub idle: Duration,
 }
 
 /// A request that was started.
 pub(crate) struct Started {
-    /// What becomes of it.
+    /// The request's result.
     pub(crate) outcome: Pin<Box<dyn Future<Output = Outcome> + Send>>,
-    /// Whether it is dropped when the client goes.
+    /// Whether it is dropped when the client disconnects.
     pub(crate) cancellable: bool,
-    /// Whether the next request of the same API may start before it is answered.
+    /// Whether the next request of the same API may start before this one has its response.
     pub(crate) overlaps: bool,
 }
 
-/// Serves a connection until the client goes, a frame is broken, or it was silent for too long.
+/// Serves a connection until the client disconnects, sends a malformed frame, or is idle for too long.
 pub async fn serve<S>(stream: S, gateway: Arc<GatewayState>, peer: Peer, limits: ConnectionLimits)
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -122,7 +122,7 @@ async fn serve_frames<R: AsyncRead + Unpin, W: Outlet>(
     let budget = gateway.budget.child(limits.in_flight_bytes as u64);
     let (budget, frame_bytes) = (&budget, limits.frame_bytes);
     let is_receiving = frames.is_receiving();
-    // The stream keeps what was read of a frame while others are looked after.
+    // The stream keeps a partly read frame while the connection handles other events.
     let frames = stream::unfold(frames, |mut frames| async move {
         let frame = frames.next(frame_bytes, budget).await;
         Some((frame.map(Arrival::Frame), frames))
@@ -130,7 +130,7 @@ async fn serve_frames<R: AsyncRead + Unpin, W: Outlet>(
     serve_arrivals(frames, write, gateway, peer, limits, is_receiving, login).await;
 }
 
-/// Serves whoever sends `arrivals`; encoded answers go to `write`. Nobody is idle while `is_receiving`.
+/// Serves `arrivals`, and sends encoded responses to `write`. The client is not idle while `is_receiving`.
 pub(crate) async fn serve_arrivals<W: Outlet>(
     arrivals: impl Stream<Item = Result<Arrival, FrameError>>,
     write: W,
@@ -154,7 +154,7 @@ pub(crate) async fn serve_arrivals<W: Outlet>(
         started: VecDeque::new(),
         held: None,
         active_at,
-        answered_at: None,
+        responded_at: None,
         requests: MessageCounter::current(),
     };
     connection.run(arrivals).await;
@@ -170,14 +170,14 @@ struct Connection<W> {
     login: Option<Box<Session>>,
     write: W,
     session: dispatch::ConnectionState,
-    /// Requests without an answer yet, in their order.
+    /// Requests in flight, in arrival order.
     started: VecDeque<Started>,
-    /// What has to wait until all before it are answered; nothing is read meanwhile.
+    /// Waits until no request is in flight. Nothing is read meanwhile.
     held: Option<Held>,
-    /// When a request came or an answer left, monotonic.
+    /// When a request last arrived or a response was last sent, on the monotonic clock.
     active_at: Duration,
-    /// When the last answer left.
-    answered_at: Option<Duration>,
+    /// When the last response was sent.
+    responded_at: Option<Duration>,
     /// Counts requests as messages of the listener.
     requests: MessageCounter,
 }
@@ -193,19 +193,19 @@ enum Held {
 enum Event {
     Outcome(Outcome),
     Arrival(Result<Arrival, FrameError>),
-    Silent,
+    Idle,
 }
 
 impl<W: Outlet> Connection<W> {
     async fn run(&mut self, arrivals: impl Stream<Item = Result<Arrival, FrameError>>) {
         let mut arrivals = pin!(arrivals);
         let clock = self.gateway.node.clock.clone();
-        let mut silence = clock.sleep(self.limits.idle);
+        let mut idle_timer = clock.sleep(self.limits.idle);
         loop {
             if self.started.is_empty() {
                 match self.held.take() {
                     None => {}
-                    Some(Held::Request(request)) => self.start(*request),
+                    Some(Held::Request(request)) => self.start(*request).await,
                     Some(Held::Login(frame)) => {
                         let Some(login) = &mut self.login else { return };
                         let step = Box::pin(login.receive(frame, &mut self.write));
@@ -221,29 +221,29 @@ impl<W: Outlet> Connection<W> {
                 biased;
                 outcome = first_outcome(&mut self.started) => Event::Outcome(outcome),
                 Some(next) = arrivals.next(), if has_room && self.held.is_none() => Event::Arrival(next),
-                () = &mut silence => Event::Silent,
+                () = &mut idle_timer => Event::Idle,
             };
             match event {
                 Event::Outcome(outcome) => {
-                    if !self.answer(outcome).await {
+                    if !self.respond(outcome).await {
                         return;
                     }
                 }
-                Event::Arrival(Ok(arrival)) => self.take(arrival),
+                Event::Arrival(Ok(arrival)) => self.take(arrival).await,
                 Event::Arrival(Err(error)) => {
                     self.note_end(&error);
                     return self.finish().await;
                 }
-                Event::Silent => match self.patience() {
-                    Some(left) => silence = clock.sleep(left),
+                Event::Idle => match self.idle_time_left() {
+                    Some(left) => idle_timer = clock.sleep(left),
                     None => return,
                 },
             }
         }
     }
 
-    /// A request came: it starts now, or once all before it are answered.
-    fn take(&mut self, arrival: Arrival) {
+    /// Starts a request, or holds it until the earlier ones have their responses.
+    async fn take(&mut self, arrival: Arrival) {
         let arrived = self.gateway.node.clock.monotonic();
         self.active_at = arrived;
         self.requests.add(1);
@@ -259,8 +259,8 @@ impl<W: Outlet> Connection<W> {
             return;
         }
         if let Some(api) = arrival.api() {
-            let answered_at = self.answered_at.filter(|_| self.started.is_empty());
-            let pause = answered_at.map(|answered_at| arrived.saturating_sub(answered_at));
+            let responded_at = self.responded_at.filter(|_| self.started.is_empty());
+            let pause = responded_at.map(|responded_at| arrived.saturating_sub(responded_at));
             self.session.turnaround.note(api, pause);
         }
         let (gateway, peer) = (&self.gateway, &self.peer);
@@ -273,37 +273,38 @@ impl<W: Outlet> Connection<W> {
             }
         };
         let Some(request) = request else {
-            // An unknown API or version, or a broken header: as Kafka, close without an answer.
+            // Like Kafka, close without a response after an unknown API or version, or a malformed header.
             self.count_error();
             self.held = Some(Held::Close);
             return;
         };
         let overlaps = self.session.overlapping == Some(request.api);
         if overlaps || self.started.is_empty() {
-            self.start(request);
+            self.start(request).await;
         } else {
             self.held = Some(Held::Request(Box::new(request)));
         }
     }
 
-    fn start(&mut self, request: dispatch::Request) {
+    async fn start(&mut self, request: dispatch::Request) {
         let api = request.api;
-        let started = dispatch::start(request);
+        let started = dispatch::start(request).await;
         self.session.overlapping = started.overlaps.then_some(api);
         self.started.push_back(started);
     }
 
-    /// Sends an answer, and those behind it that are ready too. False: the connection ends.
-    async fn answer(&mut self, mut outcome: Outcome) -> bool {
+    /// Sends a response, with the following ones that are ready. Returns false if the connection must be closed.
+    async fn respond(&mut self, mut outcome: Outcome) -> bool {
         let (mut out, mut out_parts) = (Vec::new(), Vec::new());
-        let mut muted = Duration::ZERO;
-        let goes_on = loop {
+        let (mut muted, mut bytes) = (Duration::ZERO, 0);
+        let stays_open = loop {
             match outcome {
                 Outcome::Answer {
                     segments,
                     parts,
                     throttle,
                 } => {
+                    bytes += memory_bytes(&segments);
                     out.extend(segments);
                     out_parts.extend(parts);
                     muted = throttle;
@@ -314,7 +315,7 @@ impl<W: Outlet> Connection<W> {
                     break false;
                 }
             }
-            if !muted.is_zero() {
+            if !muted.is_zero() || bytes >= SMALL_BYTES {
                 break true;
             }
             match first_outcome(&mut self.started).now_or_never() {
@@ -323,21 +324,28 @@ impl<W: Outlet> Connection<W> {
             }
         };
         let clock = &self.gateway.node.clock;
-        let sent =
-            response_writer::send(&mut self.write, out, out_parts, clock, self.limits.idle).await;
-        if sent.is_err() || !goes_on {
+        let sent = send_charged(
+            &mut self.write,
+            out,
+            out_parts,
+            &self.gateway,
+            &self.peer,
+            &self.session.memory,
+            self.limits.idle,
+        )
+        .await;
+        if sent.is_err() || !stays_open {
             return false;
         }
         if !muted.is_zero() {
             clock.sleep(muted).await;
         }
         self.active_at = clock.monotonic();
-        self.answered_at = Some(self.active_at);
+        self.responded_at = Some(self.active_at);
         true
     }
 
-    /// The client went, or what it sends cannot be read: appends are awaited and told, the rest is
-    /// dropped.
+    /// After the last readable request, awaits and acknowledges the appends in flight, and drops other requests.
     async fn finish(&mut self) {
         while let Some(first) = self.started.front_mut() {
             let outcome = match first.cancellable {
@@ -345,16 +353,15 @@ impl<W: Outlet> Connection<W> {
                 false => Some(first_outcome(&mut self.started).await),
             };
             let Some(outcome) = outcome else { return };
-            if !self.answer(outcome).await {
+            if !self.respond(outcome).await {
                 return;
             }
         }
     }
 
-    /// How much longer the connection may stay as it is. A client may be silent for the idle time while
-    /// nothing is in flight, and a request may wait as long behind another one: nobody sees the client go
-    /// meanwhile.
-    fn patience(&self) -> Option<Duration> {
+    /// The time until the connection is closed as idle. The timeout also applies while a request is held, because a
+    /// disconnect is not noticed then.
+    fn idle_time_left(&self) -> Option<Duration> {
         let is_receiving = self.is_receiving.load(Ordering::Relaxed);
         if self.held.is_none() && (is_receiving || !self.started.is_empty()) {
             return Some(self.limits.idle);
@@ -382,8 +389,7 @@ impl<W: Outlet> Connection<W> {
     }
 }
 
-/// What became of the first request, which is then no more among them; never, where there is none.
-/// Cancel safe.
+/// Awaits and removes the first request. Never returns if there is none. Cancel safe.
 async fn first_outcome(started: &mut VecDeque<Started>) -> Outcome {
     let Some(first) = started.front_mut() else {
         return pending().await;

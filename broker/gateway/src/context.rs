@@ -16,7 +16,9 @@ use crate::authorizer::{Authorizer, Requester};
 use crate::connection_rate::Pace;
 use crate::login::Logins;
 use crate::metrics::RequestMetrics;
+use crate::offload::Offload;
 use crate::quotas::ClientQuotas;
+use crate::response_budget::{Account, ResponseBudget};
 use crate::response_writer::Parts;
 use crate::session::FetchSessions;
 use crate::telemetry::Telemetry;
@@ -53,6 +55,10 @@ pub struct GatewayState {
     pub peer_links: PeerLinks,
     /// The node-wide budget of request bytes in flight.
     pub budget: ByteBudget,
+    /// The node-wide budget of response bytes that clients have not read.
+    pub responses: ResponseBudget,
+    /// Limits the blocking work that requests cause.
+    pub offload: Offload,
     /// How fast connections may come.
     pub pace: Mutex<Pace>,
     /// Log every request with its API, version, client and outcome (at info level).
@@ -110,6 +116,8 @@ pub struct RequestContext {
     pub worthwhile_bytes: usize,
     /// Takes records that are sent from their file; without it they have to be read.
     pub parts: Option<Arc<Parts>>,
+    /// What the connection holds of the response budget.
+    pub memory: Arc<Account>,
 }
 
 impl RequestContext {

@@ -1,4 +1,4 @@
-//! From an API key and version to a handler, and from its answer back to bytes.
+//! Passes a request to the handler of its API, and encodes the response.
 //!
 //! [`crate::apis`] lists what is served.
 
@@ -26,38 +26,42 @@ use crate::local::{Body, Value};
 use crate::metrics::Answered;
 use crate::quotas::Usage;
 use crate::response::{ErrorCodes, Response};
+use crate::response_budget::Account;
+use crate::response_writer::memory_bytes;
 
-/// What becomes of a request.
+/// The result of a request.
 #[derive(Debug)]
 pub enum Outcome {
-    /// An answer, and how long the connection is muted after it.
+    /// A response, and how long the connection is muted after it.
     Answer {
-        /// The response's frame, in pieces; none, where it was given to the client as a value.
+        /// The response's frame, in pieces. Empty if the client received the response as a value.
         segments: Vec<Bytes>,
-        /// What the holes among them are filled with.
+        /// The file slices for the placeholders among the segments.
         parts: Vec<LogPart>,
         /// How long nothing is read from this connection.
         throttle: Duration,
     },
-    /// The request wants no answer (acks=0).
+    /// The request has no response (acks=0).
     Nothing {
         /// How long nothing is read from this connection.
         throttle: Duration,
     },
-    /// The connection is closed without an answer.
+    /// The connection is closed without a response.
     Close,
 }
 
-/// What the reader remembers between requests.
+/// A connection's state between requests.
 #[derive(Debug, Default)]
 pub struct ConnectionState {
-    /// The API whose next request may start before the last one is answered.
+    /// The API whose next request may start before the previous one has its response.
     pub overlapping: Option<ApiKey>,
     client_id: Option<Arc<str>>,
-    /// How soon the client comes back.
+    /// The client's round-trip time.
     pub turnaround: Turnaround,
     /// Whether records may go from their file to the socket.
     pub sends_parts: bool,
+    /// What the connection holds of the response budget.
+    pub memory: Arc<Account>,
 }
 
 /// A request whose header was understood.
@@ -66,11 +70,11 @@ pub struct Request {
     pub(crate) api: ApiKey,
     pub(crate) context: RequestContext,
     pub(crate) body: Body,
-    /// The budget it is charged to until it is answered.
+    /// The request's part of the byte budget, held until the response.
     pub(crate) permit: Permit,
-    /// Where the answer goes if it is not to be encoded.
+    /// Receives the response as a value, for a client in this process.
     pub(crate) to: Option<oneshot::Sender<Value>>,
-    /// ApiVersions with a version that is not served: answered in version 0 (KIP-511).
+    /// ApiVersions with an unsupported version, which gets a response of version 0 (KIP-511).
     pub(crate) unsupported_api_versions: bool,
 }
 
@@ -125,6 +129,7 @@ impl Request {
             request_bytes: frame.bytes.len() as u64,
             worthwhile_bytes: state.turnaround.worthwhile_bytes(),
             parts: (state.sends_parts && api == ApiKey::Fetch).then(Arc::default),
+            memory: state.memory.clone(),
         };
         Some(Self {
             api,
@@ -137,13 +142,13 @@ impl Request {
     }
 }
 
-/// Starts a request: when this returns, the batches of a Produce are with their leaders, and an OffsetCommit
-/// is with its group's coordinator.
-pub(crate) fn start(request: Request) -> Started {
+/// Starts a request. When this completes, the batches of a Produce have been sent to their leaders, and an
+/// OffsetCommit to its coordinator. Not cancel safe.
+pub(crate) fn start(request: Request) -> impl Future<Output = Started> {
     crate::quotas::timed(request, start_handler)
 }
 
-fn start_handler(request: Request) -> Started {
+async fn start_handler(request: Request) -> Started {
     if request.unsupported_api_versions {
         let context = request.context;
         return Started {
@@ -161,22 +166,62 @@ fn start_handler(request: Request) -> Started {
         };
     }
     if request.api == ApiKey::Produce {
-        return produce(request);
+        return Box::pin(produce(request)).await;
     }
     if request.api == ApiKey::OffsetCommit {
         return begun(route(request));
     }
     Started {
-        outcome: route(request),
+        outcome: match is_query(request.api) {
+            true => Box::pin(query(request)),
+            false => route(request),
+        },
         cancellable: true,
         overlaps: false,
     }
 }
 
+/// Whether a request may have a large response, and can safely be handled twice.
+fn is_query(api: ApiKey) -> bool {
+    use ApiKey::*;
+    matches!(
+        api,
+        Metadata | OffsetFetch | OffsetForLeaderEpoch | FindCoordinator | ConsumerGroupDescribe
+    ) || api.name().starts_with("Describe")
+        || api.name().starts_with("List")
+}
+
+/// Handles a query. If the budget lacks the memory for its response, drops the response, waits for that memory, and
+/// handles the query again.
+async fn query(request: Request) -> Outcome {
+    let Body::Encoded(body) = &request.body else {
+        return route(request).await;
+    };
+    let (body, context) = (Body::Encoded(body.clone()), &request.context);
+    let outcome = route(Request {
+        context: context.clone(),
+        body,
+        permit: context.gateway.budget.acquire(0).await,
+        to: None,
+        ..request
+    })
+    .await;
+    let Outcome::Answer { segments, .. } = &outcome else {
+        return outcome;
+    };
+    let (budget, bytes) = (&context.gateway.responses, memory_bytes(segments));
+    if budget.try_charge(&context.memory, bytes) {
+        return outcome;
+    }
+    drop(outcome);
+    budget.wait_for(&context.memory, bytes).await;
+    route(request).await
+}
+
 pub(crate) type Running = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
-/// A request whose handler first hands it to an actor and then only waits: the next ones come behind it
-/// there, and share its sync. Clients send thousands of commits without waiting for an answer.
+/// Polls a handler once, which sends the request to its actor. Later requests then queue after it and share its fsync.
+/// Clients send thousands of commits without waiting for a response.
 fn begun(mut running: Running) -> Started {
     let outcome = match (&mut running).now_or_never() {
         Some(outcome) => Box::pin(ready(outcome)),
@@ -189,7 +234,7 @@ fn begun(mut running: Running) -> Started {
     }
 }
 
-/// Decodes the body, runs the handler, encodes its answer.
+/// Decodes the body, runs the handler, and encodes its response.
 pub(crate) fn run<Q, A, F>(
     request: Request,
     handler: impl FnOnce(RequestContext, Q) -> F + Send + 'static,
@@ -214,7 +259,7 @@ where
             Ok(decoded) => decoded,
             Err(error) => return undecodable(api, &context, &error),
         };
-        // Who may wait for as long as it likes keeps little of its request, and holds up nobody with it.
+        // The client chooses how long these wait, so they must not hold the budget meanwhile.
         let may_wait = matches!(api, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
         let permit = (!may_wait).then_some(permit);
         let answer = handler(context.clone(), decoded).await;
@@ -242,8 +287,8 @@ fn since_arrival(context: &RequestContext) -> Duration {
     now.saturating_sub(context.arrived)
 }
 
-/// The one way out: quotas, counters, the request log, the encoder or, for a client in this process, `to`.
-/// `queue` is how long the request waited for its handler.
+/// Applies quotas, counts and logs the request, and encodes the response or passes it to `to`. `queue` is how long the
+/// request waited for its handler.
 fn finish<A: Response + 'static>(
     context: &RequestContext,
     api: ApiKey,
@@ -272,7 +317,10 @@ fn finish<A: Response + 'static>(
             match to {
                 None => encode(context, api, &answer, throttle),
                 Some(to) => {
-                    // Whoever gave up waiting does not care.
+                    context
+                        .memory
+                        .sent(answer.record_bytes() as usize, Duration::ZERO);
+                    // The client may have stopped waiting.
                     let _ = to.send(Box::new(answer));
                     Outcome::Answer {
                         segments: Vec::new(),
@@ -322,7 +370,7 @@ fn encode<A: Response>(
             parts: context.parts.as_ref().map_or_else(Vec::new, |p| p.take()),
             throttle,
         },
-        // A name that is not UTF-8 grows when it is read, and then it fits into no answer.
+        // A name that is not UTF-8 grows when it is decoded, and may then be too long for a response.
         Err(error @ EncodeError::StringTooLong(_)) => broken(api, context, &error),
         Err(error) => {
             tracing::error!(api = api.name(), version, %error, "failed to encode a response");
@@ -331,10 +379,9 @@ fn encode<A: Response>(
     }
 }
 
-/// Produce starts at once, so that batches reach their leaders in arrival order; what is left to
-/// await is only the acknowledgement. Where a transaction's coordinator is to be asked first, the next
-/// Produce has to wait.
-fn produce(request: Request) -> Started {
+/// Sends the batches to their leaders, in arrival order. The outcome awaits only the acknowledgements. If a
+/// transaction coordinator must verify a batch first, the next Produce has to wait.
+async fn produce(request: Request) -> Started {
     let Request {
         api,
         context,
@@ -356,13 +403,13 @@ fn produce(request: Request) -> Started {
         }
     };
     let acks = decoded.acks;
-    let pending = handlers::produce::begin(&context, decoded, &mut permit);
+    let pending = handlers::produce::begin(&context, decoded, &mut permit).await;
     let overlaps = pending.is_appended() && !pending.is_inflated;
     let outcome = Box::pin(async move {
         let answer = pending.answer(&context).await;
         drop(permit);
         match (acks, handlers::produce::failed(&answer)) {
-            // A client that wants no answer learns of a failure by the closed connection.
+            // With acks=0, closing the connection is the only way to report a failure.
             (0, true) => {
                 context.gateway.metrics.record_errors(api, answer.errors());
                 finish::<m::ProduceResponse>(&context, api, queue, None, None);

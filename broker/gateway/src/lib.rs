@@ -18,6 +18,8 @@
 //! | [`apis`] | the table of APIs, and which listener serves which |
 //! | [`dispatch`] | from an API key and version to a handler |
 //! | [`request_limits`] | bounds the memory and time that a request can cost |
+//! | [`response_budget`] | bounds the memory of responses that clients have not read |
+//! | [`offload`] | bounds the decompression and disk reads that run on other threads |
 //! | [`context`] | what a handler knows about its request |
 //! | [`authorizer`] | who may do what |
 //! | [`AclAuthorizer`] | the built-in authorizer |
@@ -48,10 +50,12 @@ pub mod listener;
 pub mod local;
 pub mod login;
 pub mod metrics;
+pub mod offload;
 pub mod port_demux;
 pub mod quotas;
 pub mod request_limits;
 pub mod response;
+pub mod response_budget;
 pub mod response_writer;
 pub mod session;
 pub mod telemetry;

@@ -61,6 +61,7 @@ impl LocalRequest {
             request_bytes: self.bytes as u64,
             worthwhile_bytes: state.turnaround.worthwhile_bytes(),
             parts: None,
+            memory: state.memory.clone(),
         };
         Some(Request {
             api: self.api,

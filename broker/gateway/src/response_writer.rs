@@ -1,49 +1,53 @@
-//! Answers on their way out.
+//! Writes responses to a client, within the response budget.
 //!
-//! Records may stay in their log's file until the answer is sent. The answer then has a hole in their
-//! place: bytes of the right length that nobody ever looks at. A socket fills it from the file by itself;
-//! what cannot do that is never given one.
+//! Records may stay in their log's file until they are sent. The response then has a placeholder of the same length,
+//! which the socket fills from the file. Only a connection whose [`Outlet`] has a socket gets placeholders.
 
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use odeon_kernel::SharedClock;
-use odeon_kernel::clock::timeout;
 use odeon_kernel::locks;
 use odeon_log::{LogPart, PART_BYTES_MAX};
 use tokio::io::{AsyncWrite, AsyncWriteExt, Interest, Sink, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedWriteHalf;
 
-/// All holes lie in it. It is neither written nor read, and so takes no memory.
-static NOTHING: LazyLock<Bytes> = LazyLock::new(|| vec![0; PART_BYTES_MAX].into());
+use crate::context::{GatewayState, Peer};
+use crate::response_budget::Account;
 
-/// Bytes that stand for so many bytes of a file, at most [`PART_BYTES_MAX`].
-pub(crate) fn hole(size_bytes: usize) -> Bytes {
-    NOTHING.slice(..size_bytes)
+/// How often a blocked write checks whether its connection must be closed.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Backs all placeholders. It is neither written nor read, and so takes no memory.
+static PLACEHOLDER: LazyLock<Bytes> = LazyLock::new(|| vec![0; PART_BYTES_MAX].into());
+
+/// A placeholder for `size_bytes` of a file, at most [`PART_BYTES_MAX`].
+pub(crate) fn placeholder(size_bytes: usize) -> Bytes {
+    PLACEHOLDER.slice(..size_bytes)
 }
 
-/// What the holes of one answer are filled with, in their order.
+/// The file slices for the placeholders of one response, in order.
 #[derive(Debug, Default)]
 pub struct Parts(Mutex<Vec<LogPart>>);
 
 impl Parts {
-    /// For the answer's next hole.
+    /// Adds the slice for the next placeholder.
     pub(crate) fn push(&self, part: LogPart) {
         let mut parts = locks::lock(&self.0);
         parts.push(part);
     }
 
-    /// All of them.
+    /// Removes and returns all slices.
     pub(crate) fn take(&self) -> Vec<LogPart> {
         std::mem::take(&mut *locks::lock(&self.0))
     }
 }
 
-/// Where answers go.
+/// The sending half of a connection.
 pub trait Outlet: AsyncWrite + Unpin {
     /// The socket, if it may take records from files.
     fn socket(&self) -> Option<&TcpStream> {
@@ -61,49 +65,124 @@ impl<S: AsyncWrite> Outlet for WriteHalf<S> {}
 
 impl Outlet for Sink {}
 
-/// Sends answers. A client that takes nothing of them for as long as a silent one may stay is given up
-/// like that one.
+/// On Linux, limits the unsent bytes of a socket to 256 KiB, and optionally how long they may wait. The kernel would
+/// otherwise hold megabytes for each stalled client, and charge them to the cgroup. Bytes in flight are not limited.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub fn limit_unsent(socket: &impl AsFd, timeout: Option<Duration>) {
+    #[cfg(target_os = "linux")]
+    {
+        // A sandbox may lack the options, and the socket works without them.
+        let socket = socket2::SockRef::from(socket);
+        let _ = socket.set_tcp_notsent_lowat(256 << 10);
+        let _ = socket.set_tcp_user_timeout(timeout);
+    }
+}
+
+/// The bytes of a response that are in memory.
+pub(crate) fn memory_bytes(segments: &[Bytes]) -> usize {
+    let in_memory = segments
+        .iter()
+        .filter(|one| one.as_ptr() != PLACEHOLDER.as_ptr());
+    in_memory.map(Bytes::len).sum()
+}
+
+/// Charges responses to `account` and sends them. Fails if the client reads nothing for `idle`, or if the response
+/// budget requires closing the connection.
+pub(crate) async fn send_charged(
+    outlet: &mut impl Outlet,
+    segments: Vec<Bytes>,
+    parts: Vec<LogPart>,
+    gateway: &GatewayState,
+    peer: &Peer,
+    account: &Account,
+    idle: Duration,
+) -> io::Result<()> {
+    let (budget, clock) = (&gateway.responses, &gateway.node.clock);
+    let bytes = segments.iter().map(Bytes::len).sum();
+    let close = |reason: &str| {
+        budget.count_closed();
+        if gateway
+            .warnings
+            .is_due("response budget", clock.monotonic())
+        {
+            tracing::warn!(
+                host = peer.host,
+                principal = peer.principal,
+                bytes,
+                reason,
+                "closed a client connection to keep within odeon.queued.max.response.bytes"
+            );
+        }
+        Err(io::ErrorKind::OutOfMemory.into())
+    };
+    if !budget.charge(account, memory_bytes(&segments)) {
+        return close("there is no memory for its response");
+    }
+    let progress = AtomicBool::new(false);
+    // Intervals are counted, so that a pause of the node itself does not count against the client.
+    let (mut elapsed, mut stalled) = (Duration::ZERO, Duration::ZERO);
+    let watchdog = async {
+        while stalled < idle {
+            progress.store(false, Ordering::Relaxed);
+            clock.sleep(CHECK_INTERVAL).await;
+            elapsed += CHECK_INTERVAL;
+            stalled = match progress.load(Ordering::Relaxed) {
+                true => Duration::ZERO,
+                false => stalled + CHECK_INTERVAL,
+            };
+            if budget.must_close(account, elapsed, stalled) {
+                return close("the client reads its response too slowly");
+            }
+        }
+        Err(io::ErrorKind::TimedOut.into())
+    };
+    let sent = tokio::select! {
+        biased;
+        sent = send(outlet, segments, parts, &progress) => sent,
+        failure = watchdog => failure,
+    };
+    account.sent(bytes, elapsed);
+    sent
+}
+
+/// Sends responses, and sets `progress` whenever the outlet accepts bytes.
 pub(crate) async fn send(
     outlet: &mut impl Outlet,
     segments: Vec<Bytes>,
     parts: Vec<LogPart>,
-    clock: &SharedClock,
-    idle: Duration,
+    progress: &AtomicBool,
 ) -> io::Result<()> {
     if parts.is_empty() {
-        return write_segments(outlet, segments, clock, idle).await;
+        return write_segments(outlet, segments, progress).await;
     }
     let mut parts = parts.into_iter();
     let mut plain = Vec::new();
     for segment in segments {
-        if segment.as_ptr() != NOTHING.as_ptr() {
+        if segment.as_ptr() != PLACEHOLDER.as_ptr() {
             plain.push(segment);
             continue;
         }
-        write_segments(outlet, std::mem::take(&mut plain), clock, idle).await?;
+        write_segments(outlet, std::mem::take(&mut plain), progress).await?;
         let (Some(part), Some(socket)) = (parts.next(), outlet.socket()) else {
-            unreachable!("a hole without a part, or without a socket")
+            unreachable!("a placeholder without a part, or without a socket")
         };
-        send_part(socket, part, clock, idle).await?;
+        send_part(socket, part, progress).await?;
     }
-    write_segments(outlet, plain, clock, idle).await
+    write_segments(outlet, plain, progress).await
 }
 
-async fn send_part(
-    socket: &TcpStream,
-    mut part: LogPart,
-    clock: &SharedClock,
-    idle: Duration,
-) -> io::Result<()> {
+async fn send_part(socket: &TcpStream, mut part: LogPart, progress: &AtomicBool) -> io::Result<()> {
     while part.size_bytes() > 0 {
         let sent = socket.try_io(Interest::WRITABLE, || part.send(socket.as_fd()));
         match sent {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                let room = timeout(&**clock, idle, socket.writable()).await;
-                room.map_err(|_| io::ErrorKind::TimedOut)??;
+                socket.writable().await?;
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            sent => sent?,
+            sent => {
+                sent?;
+                progress.store(true, Ordering::Relaxed);
+            }
         }
     }
     Ok(())
@@ -113,8 +192,7 @@ async fn send_part(
 async fn write_segments<W: AsyncWrite + Unpin>(
     write: &mut W,
     mut segments: Vec<Bytes>,
-    clock: &SharedClock,
-    idle: Duration,
+    progress: &AtomicBool,
 ) -> io::Result<()> {
     const BATCH: usize = 64;
     let mut start = 0;
@@ -125,8 +203,8 @@ async fn write_segments<W: AsyncWrite + Unpin>(
             .take(BATCH)
             .map(|s| IoSlice::new(s))
             .collect();
-        let written = timeout(&**clock, idle, write.write_vectored(&slices)).await;
-        let mut written = written.map_err(|_| io::ErrorKind::TimedOut)??;
+        let mut written = write.write_vectored(&slices).await?;
+        progress.store(true, Ordering::Relaxed);
         if written == 0 && slices.iter().any(|slice| !slice.is_empty()) {
             return Err(io::ErrorKind::WriteZero.into());
         }
@@ -140,6 +218,5 @@ async fn write_segments<W: AsyncWrite + Unpin>(
         }
     }
     // TLS holds back what the socket did not take.
-    let flushed = timeout(&**clock, idle, write.flush()).await;
-    flushed.map_err(|_| io::ErrorKind::TimedOut)?
+    write.flush().await
 }

@@ -242,6 +242,10 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
             Rng::from_seed(parts.rng.next_u64()),
         ),
         budget: ByteBudget::new(bytes),
+        responses: odeon_gateway::response_budget::ResponseBudget::new(
+            odeon_actors::settings::response_bytes(&parts.config.properties),
+        ),
+        offload: odeon_gateway::offload::Offload::default(),
         request_log: parts.request_log,
     }
 }

@@ -142,13 +142,19 @@ async fn the_values_in_force_are_described() {
         ..Default::default()
     };
     let configs = connection.call(4, &request).await.results.remove(0).configs;
+    let budget = |divisor: u64| {
+        (odeon_actors::settings::memory_limit_bytes() / divisor)
+            .min(512 << 20)
+            .to_string()
+    };
     for (name, expected) in [
         ("broker.session.timeout.ms", "1500"),
         ("broker.heartbeat.interval.ms", "150"),
         ("controller.quorum.election.timeout.ms", "150"),
         ("socket.send.buffer.bytes", "65536"),
         ("socket.receive.buffer.bytes", "-1"),
-        ("queued.max.request.bytes", "536870912"),
+        ("queued.max.request.bytes", &budget(4)),
+        ("odeon.queued.max.response.bytes", &budget(8)),
     ] {
         let config = configs.iter().find(|config| config.name == name).unwrap();
         assert_eq!(config.value.as_deref(), Some(expected), "{name}");

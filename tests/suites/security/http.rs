@@ -58,7 +58,7 @@ pub struct Http {
     host: &'static str,
     /// Further lines of the head.
     headers: String,
-    tls: Option<Arc<odeon_tls::rustls::ClientConfig>>,
+    pub tls: Option<Arc<odeon_tls::rustls::ClientConfig>>,
 }
 
 #[derive(Debug)]

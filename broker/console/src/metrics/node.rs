@@ -109,6 +109,21 @@ pub(super) fn requests(out: &mut Exposition, gateway: &GatewayState) {
         ["api", "code"],
         errors,
     );
+    out.gauge(
+        "odeon_response_budget_used_bytes",
+        "Bytes of unread responses that count against `odeon.queued.max.response.bytes`.",
+        gateway.responses.used_bytes() as f64,
+    );
+    out.gauge(
+        "odeon_response_budget_waiting_requests",
+        "Requests that wait for memory for their response.",
+        gateway.responses.waiting_requests() as f64,
+    );
+    out.counter(
+        "odeon_response_budget_closed_connections_total",
+        "Connections closed to keep within `odeon.queued.max.response.bytes`.",
+        gateway.responses.closed_connections() as f64,
+    );
     out.encoded(&gateway.metrics.prometheus());
     out.encoded(&gateway.logins.prometheus());
     out.encoded(&gateway.tls.prometheus());

@@ -3,7 +3,7 @@
 //! | version | what it brought |
 //! |---|---|
 //! | 3 | the oldest served: batches of magic 2 |
-//! | 5 | log start offset in the answer |
+//! | 5 | log start offset in the response |
 //! | 7 | zstd |
 //! | 8 | record errors and error message (KIP-467) |
 //! | 9 | flexible |
@@ -13,7 +13,7 @@
 //! | 13 | topics by id (KIP-516) |
 //!
 //! Deviations: no client id may write to internal topics. Versions 0 to 2 are advertised as Kafka advertises
-//! them, for a client that checks for them, and refused.
+//! them, for a client that checks for them, and rejected.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use odeon_protocol::messages::produce_response::{
     TopicProduceResponse,
 };
 use odeon_protocol::messages::{ProduceRequest, ProduceResponse, produce_request};
-use odeon_records::{ValidationError, validate};
+use odeon_records::ValidationError;
 
 use super::lookup;
 use super::produce_limits::ProduceCost;
@@ -41,12 +41,12 @@ use crate::session::TopicRef;
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 3..=13;
 
-/// A Produce whose batches are with their leaders.
+/// A Produce request whose batches were sent to their leaders.
 #[derive(Debug)]
 pub struct PendingProduce {
     topics: Vec<PendingTopic>,
     timeout: Duration,
-    /// The client's time-out is for these only.
+    /// Whether the request has `acks=all`, to which alone its timeout applies.
     waits_for_replicas: bool,
     transactional_id: String,
     /// Recompression made the batches much larger, so the connection's next request must wait for them.
@@ -62,22 +62,22 @@ struct PendingTopic {
 
 #[derive(Debug)]
 enum Pending {
-    Refused(Refusal),
+    Rejected(Rejection),
     Waiting(Receiver),
-    /// Not with its leader yet: it may begin a transaction there.
+    /// Not sent to its leader yet, because the transaction coordinator must verify it first.
     Unverified(Box<Unverified>),
 }
 
 #[derive(Debug)]
-struct Refusal {
+struct Rejection {
     code: ErrorCode,
     message: Option<String>,
     records: Vec<(i32, String)>,
-    /// Told only when records were refused, as Kafka does; -1 otherwise.
+    /// Set only if records were rejected, as in Kafka; otherwise -1.
     log_start_offset: i64,
 }
 
-impl Refusal {
+impl Rejection {
     fn new(code: ErrorCode, message: &str) -> Self {
         Self {
             message: Some(message.to_owned()),
@@ -86,7 +86,7 @@ impl Refusal {
     }
 }
 
-impl From<ErrorCode> for Refusal {
+impl From<ErrorCode> for Rejection {
     fn from(code: ErrorCode) -> Self {
         Self {
             code,
@@ -97,7 +97,7 @@ impl From<ErrorCode> for Refusal {
     }
 }
 
-impl From<AppendError> for Refusal {
+impl From<AppendError> for Rejection {
     fn from(AppendError { code, message }: AppendError) -> Self {
         Self {
             message,
@@ -106,7 +106,7 @@ impl From<AppendError> for Refusal {
     }
 }
 
-impl From<ValidationError> for Refusal {
+impl From<ValidationError> for Rejection {
     fn from(error: ValidationError) -> Self {
         Self {
             code: error.error,
@@ -117,13 +117,13 @@ impl From<ValidationError> for Refusal {
     }
 }
 
-/// Written records take no memory while they wait for disks and replicas. Then they are charged only this
-/// part of their bytes, so that more of them share a sync than the connection's budget would hold.
+/// Written records take no memory while they wait for disks and replicas. They are then charged only this fraction of
+/// their bytes, so that more of them share an fsync than the connection's budget would hold.
 const WAITING_PART: u64 = 32;
-/// Of smaller requests there is room for many anyway.
+/// Smaller requests keep their whole permit, because many of them fit into the budget.
 const CHARGED_FROM_BYTES: u64 = 16 << 10;
 
-/// Has the records give back most of the permit once they are written.
+/// Ties most of the permit to the records, which release it when they are written.
 fn charge(request: &mut ProduceRequest, permit: &mut Permit) {
     let bytes = permit.bytes();
     if bytes < CHARGED_FROM_BYTES {
@@ -137,9 +137,9 @@ fn charge(request: &mut ProduceRequest, permit: &mut Permit) {
     }
 }
 
-/// Checks every batch and hands it to its leader, in the request's order. What `permit` keeps is held until
-/// the answer.
-pub fn begin(
+/// Validates each batch and sends it to its leader, in the request's order. The caller holds the rest of `permit`
+/// until the response.
+pub async fn begin(
     context: &RequestContext,
     mut request: ProduceRequest,
     permit: &mut Permit,
@@ -151,46 +151,33 @@ pub fn begin(
     let allowed = transactional
         .is_none_or(|id| context.allows(Operation::Write, Resource::transactional_id(id)));
     let mut cost = ProduceCost::default();
-    let topics = request
-        .topic_data
-        .into_iter()
-        .map(|topic| {
-            let wanted = TopicRef {
-                name: topic.name.into(),
-                id: topic.topic_id,
+    let mut topics = Vec::with_capacity(request.topic_data.len());
+    for topic in request.topic_data {
+        let requested = TopicRef {
+            name: topic.name.into(),
+            id: topic.topic_id,
+        };
+        let by_id = context.api_version >= 13;
+        let found = lookup::permitted(context, &image, Operation::Write, by_id, &requested);
+        let mut partitions = Vec::with_capacity(topic.partition_data.len());
+        for partition in topic.partition_data {
+            let (index, has_id) = (partition.index, transactional.is_some());
+            let pending = match (&found, acks) {
+                _ if !allowed => Err(ErrorCode::TransactionalIdAuthorizationFailed.into()),
+                (Err(code), _) => Err((*code).into()),
+                (_, None) => Err(ErrorCode::InvalidRequiredAcks.into()),
+                (Ok(topic), Some(acks)) => {
+                    append(context, topic, partition, acks, has_id, &mut cost).await
+                }
             };
-            let by_id = context.api_version >= 13;
-            let found = lookup::permitted(context, &image, Operation::Write, by_id, &wanted);
-            let partitions = topic
-                .partition_data
-                .into_iter()
-                .map(|partition| {
-                    let index = partition.index;
-                    let pending = (|| {
-                        if !allowed {
-                            return Err(ErrorCode::TransactionalIdAuthorizationFailed.into());
-                        }
-                        let topic = found.as_ref().map_err(|code| *code)?;
-                        let acks = acks.ok_or(ErrorCode::InvalidRequiredAcks)?;
-                        append(
-                            context,
-                            topic,
-                            partition,
-                            acks,
-                            transactional.is_some(),
-                            &mut cost,
-                        )
-                    })();
-                    (index, pending.unwrap_or_else(Pending::Refused))
-                })
-                .collect();
-            PendingTopic {
-                name: wanted.name,
-                id: wanted.id,
-                partitions,
-            }
-        })
-        .collect();
+            partitions.push((index, pending.unwrap_or_else(Pending::Rejected)));
+        }
+        topics.push(PendingTopic {
+            name: requested.name,
+            id: requested.id,
+            partitions,
+        });
+    }
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     PendingProduce {
         topics,
@@ -210,34 +197,35 @@ fn acks_of(acks: i16) -> Option<Acks> {
     }
 }
 
-fn append(
+async fn append(
     context: &RequestContext,
     topic: &odeon_metadata::TopicImage,
     partition: produce_request::PartitionProduceData,
     acks: Acks,
     has_transactional_id: bool,
     cost: &mut ProduceCost,
-) -> Result<Pending, Refusal> {
+) -> Result<Pending, Rejection> {
     if is_internal(&topic.name) {
         let message = "Only coordinators can write to an internal topic.";
-        return Err(Refusal::new(ErrorCode::InvalidTopicException, message));
+        return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
     }
     let route = lookup::route(context, topic, partition.index)?;
     if cost.is_exhausted() {
         let message =
             "The request's batches are too large after recompression; send fewer at a time.";
-        return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
+        return Err(Rejection::new(ErrorCode::MessageTooLarge, message));
     }
     let records = partition.records.unwrap_or_default();
     let sent_bytes = records.len();
     let rules = route.view.rules(context.now_ms(), context.api_version);
-    let batch = validate(records, &rules).map_err(|error| {
-        let mut refusal = Refusal::from(error);
-        if !refusal.records.is_empty() {
-            cost.add_record_errors(&mut refusal.records);
-            refusal.log_start_offset = route.view.log_start_offset();
+    let validated = cost.validate(context, records, rules).await;
+    let batch = validated.map_err(|error| {
+        let mut rejection = Rejection::from(error);
+        if !rejection.records.is_empty() {
+            cost.add_record_errors(&mut rejection.records);
+            rejection.log_start_offset = route.view.log_start_offset();
         }
-        refusal
+        rejection
     })?;
     cost.add_batch(sent_bytes, batch.size_bytes());
     if !batch.header().is_transactional() {
@@ -256,13 +244,13 @@ fn append(
 }
 
 impl PendingProduce {
-    /// Whether all batches are with their leaders, so that the connection's next may follow.
+    /// Whether all batches were sent to their leaders, so that the connection's next request may start.
     pub fn is_appended(&self) -> bool {
         let mut all = self.topics.iter().flat_map(|topic| &topic.partitions);
         !all.any(|(_, pending)| matches!(pending, Pending::Unverified(_)))
     }
 
-    /// Appends what has to be verified first.
+    /// Verifies and appends the batches that may begin a transaction.
     async fn append_unverified(&mut self, context: &RequestContext) {
         let all = self
             .topics
@@ -270,8 +258,8 @@ impl PendingProduce {
             .flat_map(|topic| &mut topic.partitions);
         let (mut places, mut batches) = (Vec::new(), Vec::new());
         for (_, pending) in all {
-            // What is not appended when the time is over is refused like this.
-            let timed_out = Pending::Refused(ErrorCode::RequestTimedOut.into());
+            // This result remains if the timeout cancels the verification.
+            let timed_out = Pending::Rejected(ErrorCode::RequestTimedOut.into());
             match std::mem::replace(pending, timed_out) {
                 Pending::Unverified(unverified) => {
                     places.push(pending);
@@ -284,12 +272,12 @@ impl PendingProduce {
         for (place, appended) in places.into_iter().zip(appended) {
             *place = match appended {
                 Ok(waiting) => Pending::Waiting(waiting),
-                Err(error) => Pending::Refused(error.into()),
+                Err(error) => Pending::Rejected(error.into()),
             };
         }
     }
 
-    /// Waits for the acknowledgements, at most as long as the client said.
+    /// Waits for the acknowledgements, up to the request's timeout.
     pub async fn answer(mut self, context: &RequestContext) -> ProduceResponse {
         let clock = &context.node().clock;
         let mut deadline = clock.sleep(self.timeout);
@@ -305,17 +293,17 @@ impl PendingProduce {
             let mut partition_responses = Vec::with_capacity(topic.partitions.len());
             for (index, pending) in topic.partitions {
                 let result = match pending {
-                    Pending::Refused(refusal) => Err(refusal),
+                    Pending::Rejected(rejection) => Err(rejection),
                     Pending::Unverified(_) => Err(ErrorCode::RequestTimedOut.into()),
                     Pending::Waiting(receiver) => tokio::select! {
                         biased;
                         appended = receiver => match appended {
                             Ok(Ok(appended)) => Ok(appended),
                             Ok(Err(error)) => Err(error.into()),
-                            // The leader ended with the batch in hand: it may or may not be written.
+                            // The leader stopped after it received the batch, so the outcome is unknown.
                             Err(_) => Err(ErrorCode::NotLeaderOrFollower.into()),
                         },
-                        // Nobody else's time is the client's to limit: what is written shall not come again.
+                        // Timing out an `acks=1` write would make the client resend a batch that is in the log.
                         () = &mut deadline, if self.waits_for_replicas => {
                             Err(ErrorCode::RequestTimedOut.into())
                         }
@@ -342,7 +330,7 @@ impl PendingProduce {
     }
 }
 
-fn partition_response(index: i32, result: Result<Appended, Refusal>) -> PartitionProduceResponse {
+fn partition_response(index: i32, result: Result<Appended, Rejection>) -> PartitionProduceResponse {
     match result {
         Ok(appended) => PartitionProduceResponse {
             index,
@@ -351,13 +339,13 @@ fn partition_response(index: i32, result: Result<Appended, Refusal>) -> Partitio
             log_start_offset: appended.log_start_offset,
             ..Default::default()
         },
-        Err(refusal) => PartitionProduceResponse {
+        Err(rejection) => PartitionProduceResponse {
             index,
-            error_code: refusal.code.code(),
+            error_code: rejection.code.code(),
             base_offset: -1,
             log_append_time_ms: -1,
-            log_start_offset: refusal.log_start_offset,
-            record_errors: refusal
+            log_start_offset: rejection.log_start_offset,
+            record_errors: rejection
                 .records
                 .into_iter()
                 .map(|(batch_index, message)| BatchIndexAndErrorMessage {
@@ -366,13 +354,13 @@ fn partition_response(index: i32, result: Result<Appended, Refusal>) -> Partitio
                     ..Default::default()
                 })
                 .collect(),
-            error_message: refusal.message,
+            error_message: rejection.message,
             ..Default::default()
         },
     }
 }
 
-/// Tells clients who went to the wrong broker which one is right (KIP-951).
+/// Adds the current leaders of the partitions that this broker does not lead (KIP-951).
 fn name_leaders(context: &RequestContext, image: &MetadataImage, response: &mut ProduceResponse) {
     let mut nodes = Vec::new();
     for topic in &mut response.responses {

@@ -191,7 +191,7 @@ async fn find(
                 MAX_TIMESTAMP => view.reader.max_timestamp(bound),
                 time => view.reader.offset_for_timestamp(time, bound),
             };
-            let found = context.node().blocking.run(look_up).await;
+            let found = context.gateway.look_up(look_up).await;
             let found = found.map_err(|error| lookup::log_error(&error))?;
             Ok(found.map_or(nothing, |at| (at.timestamp, at.offset, epoch_of(at.offset))))
         }

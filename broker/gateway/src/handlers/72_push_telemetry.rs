@@ -11,20 +11,26 @@ use std::ops::RangeInclusive;
 use odeon_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
 use crate::context::RequestContext;
+use crate::offload::Job;
 
 /// The versions served.
 pub const VERSIONS: RangeInclusive<i16> = 0..=0;
 
-/// Takes a client's metrics. Nobody needs a right to that.
+/// Stores a client's metrics. This requires no ACL.
 pub async fn handle(
     context: &RequestContext,
     request: PushTelemetryRequest,
 ) -> PushTelemetryResponse {
-    let node = context.node();
-    let client = context.client_instance(request.client_instance_id);
-    let (image, now) = (node.image.get(), node.clock.monotonic());
-    let telemetry = &context.gateway.telemetry;
-    let pushed = telemetry.push(&image, client, &request, now);
+    let push = move |context: &RequestContext| {
+        let node = context.node();
+        let client = context.client_instance(request.client_instance_id);
+        let (image, now) = (node.image.get(), node.clock.monotonic());
+        context
+            .gateway
+            .telemetry
+            .push(&image, client, &request, now)
+    };
+    let pushed = context.decompress(Job::Small, push).await;
     PushTelemetryResponse {
         error_code: pushed.err().map_or(0, |code| code.code()),
         ..Default::default()

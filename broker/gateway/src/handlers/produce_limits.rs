@@ -1,5 +1,29 @@
-//! Bounds what the compressed batches of one Produce request can turn into.
+//! Bounds the time and memory that the compressed batches of one Produce request can cost.
+//!
+//! A batch's decompressed size is unknown in advance. It is therefore validated with a low limit on the connection's
+//! thread, and only if that fails with higher limits on other threads. The result is that of the topic's own limits.
 
+use std::time::Duration;
+
+use bytes::Bytes;
+use odeon_model::ErrorCode;
+use odeon_records::{
+    BatchHeader, Compression, PreparedBatch, TargetCompression, ValidationError, ValidationRules,
+    validate,
+};
+
+use crate::context::RequestContext;
+use crate::offload::Job;
+
+/// On the connection's thread, a batch may decompress to this multiple of its size, up to [`MAX_INLINE_BYTES`].
+const INLINE_RATIO: usize = 64;
+const MAX_INLINE_BYTES: usize = 4 << 20;
+/// The bytes that count as one of the 128 operations after which Tokio lets other tasks run.
+const OPERATION_BYTES: usize = MAX_INLINE_BYTES / 128;
+/// The most that a batch may decompress to in a [`Job::Small`].
+const MAX_SMALL_BYTES: usize = 8 << 20;
+/// After this time, a request's remaining compressed batches get a retriable error, which frees its byte budget.
+const MAX_TIME: Duration = Duration::from_secs(10);
 /// How much recompression for a topic's `compression.type` may add to one request before further batches are rejected.
 const MAX_GROWTH_BYTES: usize = 64 << 20;
 /// A request that grows by more than this multiple of its size is inflated.
@@ -12,9 +36,69 @@ const MAX_RECORD_ERRORS: usize = 10_000;
 pub(super) struct ProduceCost {
     growth_bytes: usize,
     record_errors: usize,
+    /// When the first compressed batch was validated, on the monotonic clock.
+    began: Option<Duration>,
+}
+
+/// Validates with a lower limit on the decompressed size. Returns `None` for an error that this limit may have caused.
+fn validate_within(
+    records: Bytes,
+    mut rules: ValidationRules,
+    max_bytes: usize,
+) -> Option<Result<PreparedBatch, ValidationError>> {
+    rules.limits.max_decompressed_bytes = rules.limits.max_decompressed_bytes.min(max_bytes);
+    match validate(records, &rules) {
+        Err(error) if error.record_errors.is_empty() => None,
+        result => Some(result),
+    }
 }
 
 impl ProduceCost {
+    /// Validates a batch without blocking the connection's thread for long.
+    pub(super) async fn validate(
+        &mut self,
+        context: &RequestContext,
+        records: Bytes,
+        rules: ValidationRules,
+    ) -> Result<PreparedBatch, ValidationError> {
+        let Ok(source) = BatchHeader::parse(&records).and_then(|header| header.compression())
+        else {
+            return validate(records, &rules);
+        };
+        let recompresses = matches!(rules.target, TargetCompression::Codec(target) if target.compression != source);
+        if source == Compression::None && !recompresses || records.len() > rules.max_message_bytes {
+            return validate(records, &rules);
+        }
+        let now = context.node().clock.monotonic();
+        if now > *self.began.get_or_insert(now) + MAX_TIME {
+            return Err(ValidationError {
+                error: ErrorCode::RequestTimedOut,
+                message: "Decompressing the request took too long; this batch was not written."
+                    .to_owned(),
+                record_errors: Vec::new(),
+            });
+        }
+        if !recompresses && records.len() <= MAX_INLINE_BYTES / 2 {
+            let max_bytes = (records.len() * INLINE_RATIO).clamp(OPERATION_BYTES, MAX_INLINE_BYTES);
+            for _ in 0..max_bytes / OPERATION_BYTES {
+                tokio::task::coop::consume_budget().await;
+            }
+            if let Some(result) = validate_within(records.clone(), rules, max_bytes) {
+                return result;
+            }
+        }
+        if records.len() <= MAX_SMALL_BYTES {
+            let records = records.clone();
+            let job = context.decompress(Job::Small, move |_| {
+                validate_within(records, rules, MAX_SMALL_BYTES)
+            });
+            if let Some(result) = Box::pin(job).await {
+                return result;
+            }
+        }
+        Box::pin(context.decompress(Job::Large, move |_| validate(records, &rules))).await
+    }
+
     /// Counts a batch that is stored with another size than it was sent with.
     pub(super) fn add_batch(&mut self, sent_bytes: usize, stored_bytes: usize) {
         self.growth_bytes += stored_bytes.saturating_sub(sent_bytes);

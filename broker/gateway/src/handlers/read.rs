@@ -1,8 +1,8 @@
-//! Reading one partition for a fetch.
+//! Reads one partition for a fetch. Records are read only into memory that the response budget has granted.
 
 use bytes::Bytes;
 use odeon_actors::partition::PartitionView;
-use odeon_log::{AbortedTxn, LogPart, LogPlace, LogRead};
+use odeon_log::{AbortedTxn, LogError, LogPart, LogPlace, LogRead};
 use odeon_model::ErrorCode;
 use odeon_protocol::messages::FetchRequest;
 use odeon_protocol::messages::fetch_response::AbortedTransaction;
@@ -10,21 +10,20 @@ use odeon_protocol::messages::fetch_response::AbortedTransaction;
 use super::lookup;
 use crate::context::RequestContext;
 use crate::quotas::ClientQuotas;
-use crate::response_writer::hole;
+use crate::response_writer::placeholder;
 use crate::session::{Told, Wanted};
 
-/// What a fetch asks of all its partitions together.
+/// The limits of a fetch, for all its partitions together.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
     pub(super) max_bytes: usize,
     pub(super) min_bytes: usize,
     pub(super) committed: bool,
-    /// The client allows more.
+    /// Whether `max_bytes` is less than the client allows.
     pub(super) is_shortened: bool,
 }
 
-/// What an answer may hold: what the client asks for, the broker allows, the link makes worthwhile, and the
-/// client's quota lets pass without a long wait.
+/// Limits a response by the request, `fetch.max.bytes`, the client's round-trip time and its quota.
 pub(super) fn limits(context: &RequestContext, request: &FetchRequest) -> Limits {
     let allowed = context.node().config.network.fetch_max_bytes;
     let bytes = |asked: i32| usize::try_from(i64::from(asked).min(allowed)).unwrap_or(0);
@@ -35,7 +34,7 @@ pub(super) fn limits(context: &RequestContext, request: &FetchRequest) -> Limits
     let quota_bytes = quota_bytes.map_or(usize::MAX, |bytes| {
         usize::try_from(bytes).unwrap_or(usize::MAX)
     });
-    // More than may come would be waited for in vain.
+    // A fetch must not wait for more bytes than it can return.
     let min_bytes = bytes(request.min_bytes.min(request.max_bytes)).min(quota_bytes / 2);
     let worthwhile_bytes = context.worthwhile_bytes.max(min_bytes).min(quota_bytes);
     Limits {
@@ -46,23 +45,23 @@ pub(super) fn limits(context: &RequestContext, request: &FetchRequest) -> Limits
     }
 }
 
-/// What reading a partition gave.
+/// The result of reading a partition.
 #[derive(Debug, Default)]
 pub(super) struct Read {
     pub(super) error: Option<ErrorCode>,
     pub(super) records: Bytes,
-    /// The records are a hole, to be filled with this.
+    /// The file slice to send, if `records` is a placeholder.
     pub(super) part: Option<LogPart>,
-    /// The transactions among the records that were aborted; only for who reads committed records.
+    /// The aborted transactions among the records, for `read_committed` only.
     pub(super) aborted: Vec<AbortedTransaction>,
-    /// There is more behind them.
+    /// Whether more records are readable after these.
     pub(super) has_more: bool,
     pub(super) diverging: Option<(i32, i64)>,
     pub(super) offsets: Told,
 }
 
 impl Read {
-    /// What a follower says of it: where its own log lacks what is asked for, the leader decides.
+    /// The result on a follower, which redirects the client to the leader if its log lacks the offset.
     pub(super) fn of_follower(self) -> Self {
         let is_beyond = self.error == Some(ErrorCode::OffsetOutOfRange);
         if !is_beyond && self.diverging.is_none() {
@@ -76,9 +75,9 @@ impl Read {
     }
 }
 
-/// What becomes of a partition of a fetch.
+/// The result of checking a partition of a fetch.
 pub(super) enum Admitted {
-    /// It needs no record.
+    /// The result is known without reading records.
     Answered(Read),
     /// Records are to be read.
     Reads(Range, Told),
@@ -94,8 +93,8 @@ pub(super) struct Range {
     committed: bool,
 }
 
-/// Whether every replica in sync has that offset, or will have it next. What none has only the leader says:
-/// others send the client back to it.
+/// Whether every in-sync replica has the offset, or will have it next. For other offsets, a follower redirects the
+/// client to the leader.
 pub(super) fn holds(view: &PartitionView, offset: i64) -> bool {
     (view.log_start_offset()..=view.high_watermark()).contains(&offset)
 }
@@ -124,7 +123,7 @@ pub(super) fn admit(
     first: bool,
 ) -> Admitted {
     let offsets = told(view);
-    let refuse = |code| {
+    let reject = |code| {
         Admitted::Answered(Read {
             error: Some(code),
             offsets,
@@ -132,12 +131,12 @@ pub(super) fn admit(
         })
     };
     if view.is_closed() {
-        return refuse(ErrorCode::NotLeaderOrFollower);
+        return reject(ErrorCode::NotLeaderOrFollower);
     }
     if wanted.last_fetched_epoch >= 0 {
         let end = view.reader.end_offset_for_epoch(wanted.last_fetched_epoch);
         match end {
-            None => return refuse(ErrorCode::OffsetOutOfRange),
+            None => return reject(ErrorCode::OffsetOutOfRange),
             Some((epoch, end))
                 if epoch < wanted.last_fetched_epoch || end < wanted.fetch_offset =>
             {
@@ -152,7 +151,7 @@ pub(super) fn admit(
     }
     if wanted.fetch_offset < offsets.log_start_offset || wanted.fetch_offset > view.log_end_offset()
     {
-        return refuse(ErrorCode::OffsetOutOfRange);
+        return reject(ErrorCode::OffsetOutOfRange);
     }
     let bound = offsets.readable_end(limits.committed);
     let max_bytes = left_bytes.min(usize::try_from(wanted.max_bytes).unwrap_or(0));
@@ -181,29 +180,14 @@ pub(super) async fn read_records(
 ) -> Read {
     let Range {
         offset,
-        max_bytes,
         bound,
-        at_least_one,
         committed,
+        ..
     } = range;
     let blocking = context.node().blocking;
     let read = async {
         let reader = &view.reader;
-        let part = match context.parts {
-            Some(_) => reader.part(offset, max_bytes, bound)?,
-            None => None,
-        };
-        let read = match &part {
-            Some(part) => LogRead {
-                records: hole(part.size_bytes()),
-                next_offset: part.next_offset(),
-                ..LogRead::default()
-            },
-            None => {
-                let read = reader.read_aside(blocking, (offset, max_bytes), bound, at_least_one);
-                read.await?
-            }
-        };
+        let (read, part) = read_batches(context, view, range).await?;
         let aborted = match committed && !read.records.is_empty() {
             true => reader.aborted_aside(blocking, offset..read.next_offset),
             false => return Ok((read, part, Vec::new())),
@@ -235,7 +219,51 @@ pub(super) async fn read_records(
     }
 }
 
-/// A partition's records as an answer carries them, to be called in the answer's order.
+/// Reads whole batches, or locates them for zero-copy. A first batch that exceeds the range waits for its memory.
+async fn read_batches(
+    context: &RequestContext,
+    view: &PartitionView,
+    range: Range,
+) -> Result<(LogRead, Option<LogPart>), LogError> {
+    let (gateway, reader) = (&context.gateway, &view.reader);
+    let (offset, mut max_bytes, bound) = (range.offset, range.max_bytes, range.bound);
+    loop {
+        if context.parts.is_some()
+            && let Some(part) = reader.part(offset, max_bytes, bound)?
+        {
+            let read = LogRead {
+                records: placeholder(part.size_bytes()),
+                next_offset: part.next_offset(),
+                ..LogRead::default()
+            };
+            return Ok((read, Some(part)));
+        }
+        if max_bytes > range.max_bytes {
+            gateway.responses.wait_for(&context.memory, max_bytes).await;
+        }
+        let mut read = match reader.read_cached(offset, max_bytes, bound, false)? {
+            Some(read) => read,
+            None => {
+                let _permit = gateway.offload.cold_reads.acquire().await;
+                let blocking = gateway.node.blocking;
+                reader
+                    .read_aside(blocking, (offset, max_bytes), bound, false)
+                    .await?
+            }
+        };
+        if let Some(bytes) = read.too_large_bytes.filter(|_| range.at_least_one) {
+            max_bytes = bytes;
+            continue;
+        }
+        // The buffer also holds the bytes that were read after the records, for which the budget is not charged.
+        if read.records.len() < max_bytes / 2 && read.next_offset < view.log_end_offset() {
+            read.records = Bytes::copy_from_slice(&read.records);
+        }
+        return Ok((read, None));
+    }
+}
+
+/// Returns a partition's records for the response, and registers their file slice. Call it in the response's order.
 pub(super) fn carried(context: &RequestContext, records: Bytes, part: Option<LogPart>) -> Bytes {
     if let (Some(part), Some(parts)) = (part, &context.parts) {
         parts.push(part);

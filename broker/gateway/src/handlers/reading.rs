@@ -1,4 +1,6 @@
 //! Reads the partitions of a fetch, and waits until they have enough records.
+//!
+//! Each pass over the partitions first reserves its memory. A fetch that waits for records holds no reservation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +15,14 @@ use super::read::{Admitted, Limits, Read, admit, end, holds, read_records, told}
 use super::replica_selector::{nearer, selects_by_rack};
 use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
+use crate::response_budget::SMALL_BYTES;
 use crate::session::{Conditions, EntryId, Found, Plan, Source, Told, TopicRef, Visit, Wanted};
 
 /// A fetch that lacks fewer bytes than this reads again at once, which is cheaper than estimating the logs' growth.
 const COMPARED_BYTES: usize = 16 << 10;
+/// A fetch with more failed partitions returns their errors without waiting for memory. Their number is not bounded by
+/// the partitions that exist, and the fetch would hold their state meanwhile.
+const MAX_WAITING_ERRORS: usize = 1_000;
 
 /// One partition that a fetch reads.
 #[derive(Debug)]
@@ -73,8 +79,6 @@ pub(super) struct Reading {
     limits: Limits,
     /// In fetch order.
     parts: Vec<Part>,
-    /// Which of them is read first.
-    first: usize,
 }
 
 impl Reading {
@@ -112,7 +116,6 @@ impl Reading {
             part
         });
         Self {
-            first: first(&plan, limits, &parts),
             plan,
             limits,
             parts,
@@ -128,6 +131,7 @@ impl Reading {
             return;
         }
         self.note_read_ends(missing);
+        let mut has_dropped = self.release_memory(context);
         // Registering costs more than reading an idle partition, so only a fetch that waits does it.
         let mut waiter = self.register();
         let mut is_stale = self.plan.session_id == 0 && self.has_moved();
@@ -142,6 +146,7 @@ impl Reading {
                     return;
                 }
                 self.note_read_ends(missing);
+                has_dropped = self.release_memory(context);
                 is_stale = false;
             }
             tokio::select! {
@@ -150,7 +155,7 @@ impl Reading {
                 () = &mut deadline => break,
             }
         }
-        if is_stale {
+        if is_stale || has_dropped {
             self.read_all(context).await;
         }
     }
@@ -169,6 +174,18 @@ impl Reading {
             (part.id, found)
         });
         self.parts
+    }
+
+    /// Releases the reservation before a wait. Returns whether records were dropped, and must be read again.
+    fn release_memory(&mut self, context: &RequestContext) -> bool {
+        let bytes: usize = self.parts.iter().map(|part| part.read.records.len()).sum();
+        if bytes > SMALL_BYTES {
+            for part in &mut self.parts {
+                (part.read.records, part.read.part) = Default::default();
+            }
+        }
+        context.memory.release();
+        bytes > SMALL_BYTES
     }
 
     fn register(&self) -> Waiter {
@@ -242,12 +259,24 @@ impl Reading {
 
     /// Reads every part. Returns how many bytes are missing, which is 0 if the response must be sent now.
     async fn read_all(&mut self, context: &RequestContext) -> usize {
+        let budget = &context.gateway.responses;
+        let max_bytes = budget.reserve(&context.memory, self.limits.max_bytes);
+        let limits = Limits {
+            max_bytes,
+            min_bytes: self.limits.min_bytes.min(max_bytes),
+            is_shortened: self.limits.is_shortened || max_bytes < self.limits.max_bytes,
+            ..self.limits
+        };
+        let errors = self.parts.iter().filter(|part| part.source.is_err());
+        let may_wait =
+            errors.count() <= MAX_WAITING_ERRORS || !budget.is_contended(&context.memory);
+        let first = first(&self.plan, limits, &self.parts);
         let mut total = 0;
         let mut urgent = false;
         let (mut is_full, mut has_more) = (false, false);
-        let (last, first) = self.parts.split_at_mut(self.first);
+        let (last, first) = self.parts.split_at_mut(first);
         for part in first.iter_mut().chain(last) {
-            let left = self.limits.max_bytes.saturating_sub(total);
+            let left = limits.max_bytes.saturating_sub(total);
             let left = if is_full { 0 } else { left };
             let read = match &part.source {
                 Ok(Source { view, .. }) if part.nearer >= 0 => Read {
@@ -255,7 +284,7 @@ impl Reading {
                     ..Read::default()
                 },
                 Ok(Source { view, .. }) => {
-                    match admit(view, &part.wanted, self.limits, left, total == 0) {
+                    match admit(view, &part.wanted, limits, left, total == 0 && may_wait) {
                         Admitted::Answered(read) => read,
                         Admitted::Reads(range, offsets) => {
                             read_records(context, view, range, offsets).await
@@ -274,22 +303,22 @@ impl Reading {
             total += part.read.records.len();
             urgent |= part.read.error.is_some() || part.read.diverging.is_some();
             urgent |= part.nearer >= 0;
-            // What does not fit comes first the next time. The rest of the room is not worth looking for
-            // batches that are small enough.
+            // The partition that does not fit comes first in the next fetch. Searching the others for batches that fit
+            // into the remaining bytes would cost more than it gains.
             let fills = usize::try_from(part.wanted.max_bytes).is_ok_and(|most| left <= most);
-            is_full |= self.limits.is_shortened && part.read.has_more && fills;
+            is_full |= limits.is_shortened && part.read.has_more && fills;
             has_more |= part.read.has_more;
         }
-        // What did not fit does not become more by waiting.
+        // Waiting cannot add to a response that is already full.
         match urgent || has_more && total > 0 {
             true => 0,
-            false => self.limits.min_bytes.saturating_sub(total),
+            false => limits.min_bytes.saturating_sub(total),
         }
     }
 }
 
-/// The partitions take turns where the answer has no room for all that they may bring, and keep the
-/// order in which they are named where it has, or where the client itself asked for less.
+/// The index of the partition to read first. The partitions take turns if the broker has shortened the response so
+/// that not all may fit. Otherwise they keep the request's order.
 fn first(plan: &Plan, limits: Limits, parts: &[Part]) -> usize {
     let bytes = parts.iter().map(|part| part.wanted.max_bytes);
     let bytes = bytes.map(|bytes| usize::try_from(bytes).unwrap_or(0));

@@ -66,7 +66,7 @@ impl HttpAccess {
         };
         let (now, mut state) = (gateway.node.clock.monotonic(), ConnectionState::default());
         let request = Request::parse(gateway, &peer, frame, now, &mut state).ok_or_else(invalid)?;
-        match dispatch::start(request).outcome.await {
+        match dispatch::start(request).await.outcome.await {
             Outcome::Answer {
                 segments, throttle, ..
             } => Ok(Relayed {

@@ -22,6 +22,7 @@ pub(super) async fn serve(
     if !crate::quotas::admit_connection(&gateway, &peer.host).await {
         return;
     }
+    crate::response_writer::limit_unsent(&stream, None);
     let (limits, sasl) = (config.connection, config.sasl);
     if config.tls.is_none() && sasl.is_none() {
         let (read, write) = stream.into_split();

@@ -125,7 +125,7 @@ async fn api_versions_response(
 ) -> Option<Vec<Bytes>> {
     let (now, mut state) = (gateway.node.clock.monotonic(), Default::default());
     let request = dispatch::Request::parse(gateway, peer, frame, now, &mut state)?;
-    match dispatch::start(request).outcome.await {
+    match dispatch::start(request).await.outcome.await {
         Outcome::Answer { segments, .. } => Some(segments),
         _ => None,
     }
@@ -311,8 +311,10 @@ impl Session {
 
     async fn send(&self, write: &mut impl Outlet, response: Vec<Bytes>) -> bool {
         let clock = &self.gateway.node.clock;
-        let sent = response_writer::send(write, response, Vec::new(), clock, WRITE_TIMEOUT);
-        sent.await.is_ok()
+        let progress = Default::default();
+        let sent = response_writer::send(write, response, Vec::new(), &progress);
+        let sent = odeon_kernel::clock::timeout(&**clock, WRITE_TIMEOUT, sent).await;
+        matches!(sent, Ok(Ok(())))
     }
 
     fn misuse(&self, reason: &str) {

@@ -4,17 +4,22 @@
 //! waits. The step that sends a response is charged after it, so it delays the client's next response.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 
 use super::Kind;
 use crate::connection::Started;
 use crate::context::RequestContext;
 use crate::dispatch::Request;
+use crate::offload::Job;
 
 /// Starts a request with `start`, and charges the client for its time if the client has such a quota.
-pub(crate) fn timed(request: Request, start: fn(Request) -> Started) -> Started {
+pub(crate) async fn timed<F: Future<Output = Started>>(
+    request: Request,
+    start: fn(Request) -> F,
+) -> Started {
     if request.context.account(Kind::RequestTime).is_none() {
-        return start(request);
+        return start(request).await;
     }
     let context = request.context.clone();
     context
@@ -22,12 +27,26 @@ pub(crate) fn timed(request: Request, start: fn(Request) -> Started) -> Started 
         .quotas
         .has_timed
         .store(true, Ordering::Relaxed);
-    let started = charged(&context, || start(request));
+    let mut starting = pin!(start(request));
+    let started = poll_fn(|task| charged(&context, || starting.as_mut().poll(task))).await;
     let mut outcome = started.outcome;
     let outcome = poll_fn(move |task| charged(&context, || outcome.as_mut().poll(task)));
     Started {
         outcome: Box::pin(outcome),
         ..started
+    }
+}
+
+impl RequestContext {
+    /// Runs work that decompresses on another thread, and charges the client for its time.
+    pub(crate) async fn decompress<T: Send + 'static>(
+        &self,
+        job: Job,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> T {
+        let context = self.clone();
+        let work = move || charged(&context, || work(&context));
+        self.gateway.decompress(job, work).await
     }
 }
 

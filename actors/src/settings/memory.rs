@@ -1,0 +1,65 @@
+//! Finds the memory that this process may use, from which the defaults of its byte budgets are derived.
+
+use std::path::Path;
+use std::sync::LazyLock;
+
+/// The smallest of the machine's memory, the limits of the process's cgroup and its ancestors, and the process's
+/// limits on data and address space. It is read once. Systems other than Linux report `u64::MAX`.
+pub fn memory_limit_bytes() -> u64 {
+    static LIMIT: LazyLock<u64> =
+        LazyLock::new(|| smallest_limit(&|path| std::fs::read_to_string(path).ok()));
+    *LIMIT
+}
+
+/// A missing file sets no limit, and neither does `max` or `unlimited`.
+fn smallest_limit(read: &dyn Fn(&Path) -> Option<String>) -> u64 {
+    let number = |path: &Path, key: &str| -> Option<u64> {
+        let text = read(path)?;
+        let line = text.lines().find_map(|line| line.strip_prefix(key))?;
+        line.split_whitespace().next()?.parse().ok()
+    };
+    let mut limits = vec![
+        number(Path::new("/proc/meminfo"), "MemTotal:").map(|kib| kib << 10),
+        number(Path::new("/proc/self/limits"), "Max data size"),
+        number(Path::new("/proc/self/limits"), "Max address space"),
+    ];
+    let groups = read(Path::new("/proc/self/cgroup"));
+    for line in groups.iter().flat_map(|text| text.lines()) {
+        let (mount, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => ("/sys/fs/cgroup", "memory.max", group),
+            [_, "memory", group] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
+            _ => continue,
+        };
+        // The last ancestor is the mount point, where a container finds its own group.
+        for group in Path::new(group.trim_start_matches('/')).ancestors() {
+            limits.push(number(&Path::new(mount).join(group).join(file), ""));
+        }
+    }
+    limits.into_iter().flatten().min().unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_smallest_limit_of_any_source_applies() {
+        let mut files = vec![("/proc/self/cgroup", "4:memory:/docker/1\n0::/pod/node\n")];
+        for (path, text, expected) in [
+            ("/sys/fs/cgroup/pod/node/memory.max", "max\n", u64::MAX),
+            ("/proc/meminfo", "MemTotal:  8 kB\n", 8192),
+            ("/sys/fs/cgroup/other/memory.max", "1\n", 8192),
+            ("/sys/fs/cgroup/pod/memory.max", "7000\n", 7000),
+            ("/sys/fs/cgroup/memory.max", "6000\n", 6000),
+            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "50\n", 50),
+            ("/proc/self/limits", "Max data size  40  unlimited", 40),
+        ] {
+            files.push((path, text));
+            let read = |path: &Path| {
+                let file = files.iter().find(|file| Path::new(file.0) == path)?;
+                Some(file.1.to_owned())
+            };
+            assert_eq!(smallest_limit(&read), expected, "{path}");
+        }
+    }
+}
