@@ -101,7 +101,24 @@ impl Request {
         Rights::of_caller(worker, self.user.clone().or_else(remote))
     }
 
+    /// Parses a body that has a connector's name, if the caller may alter that connector. Until then, the other
+    /// fields are only skipped. A name that is missing or not a string counts as empty.
+    fn parse_named_body(&self, worker: &Shared) -> Result<Json, Response> {
+        #[derive(serde::Deserialize)]
+        struct Named {
+            name: String,
+        }
+        self.parse::<serde::de::IgnoredAny>()?;
+        let name = self.parse().map_or(String::new(), |Named { name }| name);
+        self.rights(worker).check_alter_connector(name.trim())?;
+        self.parse()
+    }
+
     fn parse_body(&self) -> Result<Json, Response> {
+        self.parse()
+    }
+
+    fn parse<T: serde::de::DeserializeOwned>(&self) -> Result<T, Response> {
         let text = self
             .body
             .strip_prefix(b"\xEF\xBB\xBF")

@@ -2,10 +2,9 @@
 
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use actix_web::http::Method;
-use actix_web::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use actix_web::http::header::CONTENT_TYPE;
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, web};
 use bytes::Bytes;
 use odeon_connect::Worker;
@@ -14,6 +13,7 @@ use serde_json::Value;
 use tokio::sync::{OnceCell, Semaphore};
 
 use crate::agent::NodeAgent;
+use crate::bodies::Bodies;
 use crate::guard;
 
 mod acls;
@@ -28,6 +28,7 @@ mod offsets;
 mod plugins;
 mod produce;
 mod records;
+mod rights;
 mod routes;
 mod session;
 mod target;
@@ -40,14 +41,14 @@ use session::Identified;
 use target::Target;
 
 const MAX_BODY_BYTES: usize = 2 << 20;
-/// How long a client may take to send a body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Further requests get status 429.
 const MAX_REQUESTS: usize = 256;
 /// The same for requests that wait for records.
 const MAX_FOLLOWERS: usize = 64;
 /// Further requests for records wait, which bounds the memory of scans.
 const MAX_SCANS: usize = 4;
+/// Further queries wait, because each may hold a copy of the cluster's metadata.
+const MAX_QUERIES: usize = 32;
 
 type Outcome = Result<Value, ApiError>;
 
@@ -59,6 +60,8 @@ pub(crate) struct Api {
     requests: Semaphore,
     followers: Semaphore,
     scans: Semaphore,
+    queries: Semaphore,
+    bodies: Bodies,
     node_history: Mutex<cluster::NodeHistory>,
     history: Mutex<history::History>,
 }
@@ -79,6 +82,8 @@ impl Api {
             requests: Semaphore::new(MAX_REQUESTS),
             followers: Semaphore::new(MAX_FOLLOWERS),
             scans: Semaphore::new(MAX_SCANS),
+            queries: Semaphore::new(MAX_QUERIES),
+            bodies: Bodies::default(),
             node_history: Mutex::default(),
             history: Mutex::default(),
         })
@@ -188,18 +193,10 @@ async fn read_body(
         let message = "the request needs the header Content-Type: application/json";
         return Err(ApiError::new(415, message));
     }
-    let too_large = || ApiError::new(413, format!("the body exceeds {max_bytes} bytes"));
-    if header(CONTENT_LENGTH).and_then(|length| length.parse().ok()) > Some(max_bytes) {
-        return Err(too_large());
-    }
-    match actix_rt::time::timeout(BODY_TIMEOUT, payload.to_bytes_limited(max_bytes)).await {
-        Ok(Ok(Ok(body))) => Ok(body),
-        Ok(Ok(Err(error))) => Err(ApiError::invalid(format!(
-            "failed to read the body: {error}"
-        ))),
-        Ok(Err(_)) => Err(too_large()),
-        Err(_) => Err(ApiError::new(408, "the body did not arrive in time")),
-    }
+    Api::of(request)?
+        .bodies
+        .read(request, payload, max_bytes)
+        .await
 }
 
 /// Parses a body. An empty one counts as `{}`.

@@ -4,22 +4,20 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix_web::http::header::{
-    AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE,
-};
+use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE};
 use actix_web::http::{Method, StatusCode};
 use actix_web::{HttpRequest, HttpResponse, web};
 use odeon_connect::{MAX_REQUEST_BYTES, Request, Response, User, Worker};
 use odeon_gateway::warnings::Warnings;
+use odeon_kernel::budget::Permit;
 use odeon_kernel::{Clock, SystemClock};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
+use crate::bodies::{Bodies, parsed_bytes};
 use crate::{ConsoleMsg, ConsoleState, PortSecurity, guard, listen, server};
 
 /// Further connections wait until one closes.
 const MAX_CONNECTIONS: usize = 512;
-/// How long a client may take to send a body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay before a wrong password of the credentials file is reported, as for a failed SASL login.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
@@ -41,6 +39,7 @@ impl Actor for ConnectRest {
         let socket = socket.try_clone()?;
         let api = web::Data::new(Api {
             worker,
+            bodies: Bodies::default(),
             security: security.clone(),
             warnings: Warnings::default(),
             clock: SystemClock::new(),
@@ -65,6 +64,7 @@ impl Actor for ConnectRest {
 
 struct Api {
     worker: Worker,
+    bodies: Bodies,
     security: PortSecurity,
     warnings: Warnings,
     clock: SystemClock,
@@ -119,9 +119,9 @@ async fn serve(http: HttpRequest, payload: web::Payload, api: web::Data<Api>) ->
             }
         }
     }
-    let response = match (read(&http, payload).await, user) {
-        (Ok(request), Some(user)) => api.worker.request(request.user(user)).await,
-        (Ok(request), None) => api.worker.request(request).await,
+    let response = match (read(&api.bodies, &http, payload).await, user) {
+        (Ok((request, _memory)), Some(user)) => api.worker.request(request.user(user)).await,
+        (Ok((request, _memory)), None) => api.worker.request(request).await,
         (Err(response), _) => response,
     };
     if response.status == 401 && http.headers().contains_key(AUTHORIZATION) {
@@ -144,7 +144,11 @@ fn respond(response: Response) -> HttpResponse {
 }
 
 /// Reads a request, and rejects one that a web page could have made a browser send.
-async fn read(http: &HttpRequest, payload: web::Payload) -> Result<Request, Response> {
+async fn read(
+    bodies: &Bodies,
+    http: &HttpRequest,
+    payload: web::Payload,
+) -> Result<(Request, Permit), Response> {
     let header = |name| {
         http.headers()
             .get(name)
@@ -156,23 +160,11 @@ async fn read(http: &HttpRequest, payload: web::Payload) -> Result<Request, Resp
             "Requests with an Origin header cannot change connectors",
         ));
     }
-    if header(CONTENT_LENGTH).and_then(|length| length.parse().ok()) > Some(MAX_REQUEST_BYTES) {
-        return Err(Response::too_large());
-    }
-    let body =
-        match actix_rt::time::timeout(BODY_TIMEOUT, payload.to_bytes_limited(MAX_REQUEST_BYTES))
-            .await
-        {
-            Ok(Ok(Ok(body))) => body,
-            Ok(Ok(Err(error))) => {
-                return Err(Response::error(
-                    400,
-                    format!("Failed to read the body: {error}"),
-                ));
-            }
-            Ok(Err(_)) => return Err(Response::too_large()),
-            Err(_) => return Err(Response::error(408, "The body did not arrive in time")),
-        };
+    let body = bodies.read(http, payload, MAX_REQUEST_BYTES).await;
+    let body = body.map_err(|error| match error.status {
+        413 => Response::too_large(),
+        status => Response::error(status, error.message),
+    })?;
     let media_type = header(CONTENT_TYPE).and_then(|value| value.split(';').next());
     if !body.is_empty()
         && !media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case("application/json"))
@@ -186,7 +178,8 @@ async fn read(http: &HttpRequest, payload: web::Payload) -> Result<Request, Resp
         .uri()
         .path_and_query()
         .map_or("/", |target| target.as_str());
-    Ok(Request::new(http.method().as_str(), target)
-        .body(body)
-        .remote(header(AUTHORIZATION)))
+    let memory = bodies.admit(parsed_bytes(&body)).await;
+    let memory = memory.map_err(|error| Response::error(error.status, error.message))?;
+    let request = Request::new(http.method().as_str(), target).body(body);
+    Ok((request.remote(header(AUTHORIZATION)), memory))
 }

@@ -37,6 +37,7 @@ use serde_json::{Value, json};
 
 mod agent;
 mod api;
+mod bodies;
 mod connect_rest;
 mod guard;
 mod kill;
@@ -47,6 +48,7 @@ mod pages;
 mod server;
 mod site;
 mod starting;
+mod unsent;
 
 pub use agent::NodeAgent;
 pub use connect_rest::ConnectRest;
@@ -59,8 +61,10 @@ const CHILDREN_SHOWN: usize = 1_000;
 /// How long `/tree` waits for the supervisors.
 const TREE_LIMIT: Duration = Duration::from_secs(2);
 
-/// Further connections wait until one closes. This is actix-web's default.
-const MAX_CONNECTIONS: usize = 25_600;
+/// One connection for each MiB of the node's memory, up to actix-web's default. Further ones wait until one closes.
+fn max_connections() -> usize {
+    (odeon_actors::settings::memory_limit_bytes() >> 20).clamp(512, 25_600) as usize
+}
 
 /// What the console shows.
 #[derive(Clone)]
@@ -184,6 +188,7 @@ fn serve(
             .route("/kill", web::post().to(kill::kill));
         config
             .app_data(sources.clone())
+            .app_data(web::JsonConfig::default().limit(16 << 10))
             .app_data(guarded.clone())
             .service(site::scope(api.clone(), is_loopback))
             .service(routes);
@@ -191,7 +196,7 @@ fn serve(
     listen::serve(
         socket,
         PortSecurity::Node(access),
-        MAX_CONNECTIONS,
+        max_connections(),
         Arc::new(routes),
     )
 }

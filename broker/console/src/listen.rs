@@ -6,6 +6,7 @@
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::pin::Pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -13,11 +14,16 @@ use std::time::Duration;
 use actix_http::HttpService;
 use actix_http::error::DispatchError;
 use actix_rt::net::TcpStream;
-use actix_service::{ServiceFactoryExt, fn_service, map_config};
+use actix_service::{Service, ServiceFactoryExt, fn_service, map_config};
 use actix_web::dev::{AppConfig, Extensions, Server};
 use actix_web::{App, HttpServer, web};
 use odeon_gateway::http::{Channel, HttpAccess, WorkerTls};
 use tokio::io::{AsyncRead, AsyncWrite, Join, ReadBuf};
+
+use crate::unsent::Unsent;
+
+/// A connection whose client reads nothing of a response for this long is closed.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Adds a server's routes and their data.
 pub(crate) type Routes = Arc<dyn Fn(&mut web::ServiceConfig) + Send + Sync>;
@@ -66,7 +72,16 @@ pub(crate) fn serve(
     max_connections: usize,
     routes: Routes,
 ) -> io::Result<Server> {
-    let app = move || App::new().configure(|config| routes(config));
+    // Accepted connections inherit the options.
+    odeon_gateway::response_writer::limit_unsent(&socket, Some(WRITE_TIMEOUT));
+    let app = move || {
+        let unsent = Rc::new(Unsent::default());
+        let app = App::new().configure(|config| routes(config));
+        app.wrap_fn(move |request, service| {
+            let (response, unsent) = (service.call(request), unsent.clone());
+            async move { Ok(response.await?.map_body(|_, body| unsent.track(body))) }
+        })
+    };
     if !security.uses_tls() {
         let server = HttpServer::new(app)
             .workers(1)

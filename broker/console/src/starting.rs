@@ -37,6 +37,7 @@ fn serve(socket: TcpListener, reason: Arc<dyn Fn() -> String + Send + Sync>) -> 
         )
     })
     .workers(1)
+    .max_connections(crate::max_connections())
     .keep_alive(None)
     .disable_signals()
     .listen(socket);

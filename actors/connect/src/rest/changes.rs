@@ -53,7 +53,7 @@ fn named(mut config: Properties, name: &str) -> Result<Properties, Response> {
 }
 
 pub(super) async fn create(worker: &Arc<Shared>, request: &Request) -> Outcome {
-    let body = request.parse_body()?;
+    let body = request.parse_named_body(worker)?;
     let (Some(name), Some(config)) = (body["name"].as_str().map(str::trim), body.get("config"))
     else {
         return Err(Response::error(

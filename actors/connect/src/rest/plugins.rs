@@ -116,7 +116,7 @@ pub(super) fn keys(worker: &Shared, class: &str) -> Outcome {
 }
 
 pub(super) async fn validate(worker: &Arc<Shared>, class: &str, request: &Request) -> Outcome {
-    let mut config = changes::merge(Properties::new(), &request.parse_body()?)?;
+    let mut config = changes::merge(Properties::new(), &request.parse_named_body(worker)?)?;
     let named = config
         .entry("connector.class".to_owned())
         .or_insert_with(|| class.to_owned())

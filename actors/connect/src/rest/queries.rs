@@ -120,7 +120,7 @@ pub(super) fn tasks(worker: &Shared, name: &str) -> Outcome {
     let config_bytes: usize = record
         .config
         .iter()
-        .map(|(key, value)| key.len() + value.len())
+        .map(|(key, value)| key.len() + value.len() + size_of::<(String, Json)>())
         .sum();
     if config_bytes * ids.len() > MAX_TASK_CONFIG_BYTES {
         let message = format!(

@@ -27,6 +27,9 @@ const MAX_STUCK_THREADS: usize = 3;
 /// How long other nodes get to register after the control topic is created.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The most errors that are reported of one configuration.
+const MAX_ERRORS: usize = 1_000;
+
 /// A configuration that may be stored.
 pub(super) struct Validated {
     pub(super) plugin: PluginInfo,
@@ -99,6 +102,7 @@ pub(super) async fn validate(
     }
     let keys: Vec<ConfigKey> = review.keys.iter().map(|(_, key)| key.clone()).collect();
     let secrets = Secrets::new(&properties, &keys, resolved);
+    review.errors.truncate(MAX_ERRORS);
     for error in &mut review.errors {
         error.message = secrets.mask(&error.message);
     }

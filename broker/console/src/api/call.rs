@@ -38,7 +38,7 @@ pub(super) struct Call {
     pub(super) link: Arc<Link>,
     /// Whether the console makes the request itself, to record history.
     pub(super) is_background: bool,
-    body: Bytes,
+    pub(super) body: Bytes,
     client: OnceCell<Client>,
     warnings: Mutex<BTreeSet<String>>,
 }

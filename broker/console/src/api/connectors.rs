@@ -156,7 +156,7 @@ pub(super) struct NewConnector {
 
 pub(super) async fn create(call: &Call) -> Outcome {
     let NewConnector { name, config } = call.body()?;
-    let body = json!({"name": name, "config": config});
+    let body = Value::from_iter([("name", Value::from(name)), ("config", config.into())]);
     rest(call, "POST", "/connectors", Some(&body)).await?;
     Ok(json!({}))
 }

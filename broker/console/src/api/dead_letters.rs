@@ -103,7 +103,7 @@ pub(super) async fn resend(call: &Call, name: &str) -> Outcome {
         let topic =
             topic.ok_or_else(|| reject("is not from one of a sink's topics; name a topic"))?;
         let record = Record::to(topic);
-        bytes += letter.size_bytes;
+        bytes += letter.size_bytes + size_of_val(&letter.headers[..]);
         if bytes > MAX_RESENT_BYTES {
             return Err(ApiError::new(
                 413,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use odeon_client::{ProducerConfig, Record, RecordHeader};
 use odeon_model::PartitionId;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -19,8 +20,8 @@ const MAX_RECORD_BYTES: usize = 1_000_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Body {
-    records: Vec<NewRecord>,
+struct Body<R> {
+    records: Vec<R>,
 }
 
 #[derive(Deserialize)]
@@ -73,14 +74,15 @@ fn bytes_of(data: Option<Box<RawValue>>) -> Result<Option<Bytes>, ApiError> {
 }
 
 pub(super) async fn produce(call: &Call, topic: &str) -> Outcome {
-    let body: Body = call.body()?;
+    // Counting the records first takes no memory.
+    let body: Body<IgnoredAny> = call.body()?;
     if !(1..=MAX_ITEMS).contains(&body.records.len()) {
         return Err(ApiError::invalid(format!(
             "records must have 1 to {MAX_ITEMS} entries"
         )));
     }
     let mut records = Vec::new();
-    for new in body.records {
+    for new in call.body::<Body<NewRecord>>()?.records {
         if new.timestamp_ms.is_some_and(i64::is_negative) {
             return Err(ApiError::invalid("timestamp_ms must not be negative"));
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join_all;
 use odeon_client::{RecordView, Topic, TopicPartition};
+use odeon_gateway::offload::Job;
 use odeon_gateway::{Operation, Resource};
 use odeon_model::{ErrorCode, NodeId, PartitionId};
 use odeon_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -28,8 +29,10 @@ use scan::{Need, Scan};
 const FETCH_VERSION: i16 = 12;
 /// The most that one fetch returns, unless a batch is larger.
 const FETCH_BYTES: i32 = 4 << 20;
-/// A scan makes no further fetch after this time.
+/// A scan makes no further fetch after this time, and decodes no further partition after twice this time.
 const SCAN_TIME: Duration = Duration::from_secs(3);
+/// The most headers that are returned of one record.
+const MAX_HEADERS: usize = 10_000;
 const MAX_WAIT_MS: usize = 30_000;
 /// How often a request that waits checks for new records.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -75,6 +78,12 @@ pub(super) async fn read(
     let wait = Duration::from_millis(wait_ms as u64);
     let Page { scan, follow } = Box::pin(reader.wait_for_page(cursor, wait)).await?;
     let records = scan.taken.iter().filter_map(|(partition, record)| {
+        if record.headers.len() > MAX_HEADERS {
+            let (offset, count) = (record.offset, record.headers.len());
+            call.warn(format!(
+                "the record at {offset} of {topic}-{partition} has {count} headers; only {MAX_HEADERS} are returned"
+            ));
+        }
         let mut json = record_json(*partition, record, truncate.unwrap_or(usize::MAX));
         extend(record, &mut json).then_some(json)
     });
@@ -83,9 +92,9 @@ pub(super) async fn read(
         "follow": follow.to_string(),
         "more": scan.has_more(),
         "scanned": scan.scanned_records,
-        "warnings": call.warnings(),
     });
     page["records"] = records.collect();
+    page["warnings"] = call.warnings().into();
     Ok(page)
 }
 
@@ -258,7 +267,7 @@ impl<'a> Reader<'a> {
             let clock = &call.gateway().node.clock;
             let deadline = clock.monotonic() + SCAN_TIME;
             while !needs.is_empty() && clock.monotonic() < deadline {
-                self.fetch(&topic, needs, &mut scan).await?;
+                self.fetch(&topic, needs, &mut scan, deadline).await?;
                 needs = scan.advance();
             }
         }
@@ -271,6 +280,7 @@ impl<'a> Reader<'a> {
         topic: &Topic,
         needs: Vec<Need>,
         scan: &mut Scan,
+        deadline: Duration,
     ) -> Result<(), ApiError> {
         let mut by_leader: BTreeMap<NodeId, Vec<Need>> = BTreeMap::new();
         for need in needs {
@@ -301,15 +311,20 @@ impl<'a> Reader<'a> {
                     code => self.call.warn(ApiError::of_code(what(), code).message),
                 }
                 let aborted = one.aborted_transactions.unwrap_or_default();
-                if !scan.is_spent()
-                    && let Some(error) =
-                        scan.absorb(index, one.records.unwrap_or_default(), aborted)
-                {
+                let (gateway, batches) = (self.call.gateway(), one.records.unwrap_or_default());
+                let is_late = scan.scanned_records > 0
+                    && gateway.node.clock.monotonic() > deadline + SCAN_TIME;
+                if scan.is_spent() || is_late {
+                    continue;
+                }
+                let mut moved = std::mem::take(scan);
+                let absorb = move || (moved.absorb(index, batches, aborted), moved);
+                let error;
+                (error, *scan) = Box::pin(gateway.decompress(Job::Small, absorb)).await;
+                if let Some(error) = error {
                     self.call
                         .warn(format!("{}: skipped a batch: {error}", what()));
                 }
-                // The thread also serves health checks.
-                tokio::task::yield_now().await;
             }
             missing
                 .into_iter()
@@ -342,7 +357,7 @@ impl<'a> Reader<'a> {
 fn record_json(partition: PartitionId, record: &RecordView, max_bytes: usize) -> Value {
     let data =
         |bytes: Option<&[u8]>| bytes.map_or(Value::Null, |bytes| data_json(bytes, max_bytes));
-    let headers = record.headers.iter().map(|header| {
+    let headers = record.headers.iter().take(MAX_HEADERS).map(|header| {
         let key = String::from_utf8_lossy(&header.key[..header.key.len().min(max_bytes.max(256))]);
         Value::from_iter([
             ("key", key.into()),

@@ -4,8 +4,9 @@ use futures_util::future::{FutureExt, LocalBoxFuture};
 
 use super::{
     ApiError, Call, Outcome, acls, cluster, connectors, dead_letters, groups, plugins, produce,
-    records, session, topics, users,
+    records, rights, session, topics, users,
 };
+use crate::bodies::{MAX_PARSED_BYTES, parsed_bytes};
 
 const LIST: &str = "search page per_page";
 const RECORDS: &str = "from partition cursor limit filter wait_ms truncate isolation";
@@ -27,6 +28,24 @@ pub(super) async fn route(call: &Call) -> Outcome {
         check_writable(call)?;
     }
     call.target.accept(parameters)?;
+    if method == "GET" {
+        // Requests for records have their own limits, because they may wait for long.
+        let _permit = match parameters {
+            RECORDS => None,
+            _ => Some(call.api.queries.acquire().await),
+        };
+        return handler.await;
+    } else if method != "DELETE" {
+        rights::check(call, &segments)?;
+    }
+    let bytes = match segments[..] {
+        // The JSON values of records stay text, so their number needs no limit.
+        ["topics", _, "records"] => parsed_bytes(&call.body).min(MAX_PARSED_BYTES),
+        // The handler holds the dead letters that it has read.
+        ["connectors", _, "dead-letters", _] => parsed_bytes(&call.body).max(MAX_PARSED_BYTES),
+        _ => parsed_bytes(&call.body),
+    };
+    let _memory = call.api.bodies.admit(bytes).await?;
     handler.await
 }
 

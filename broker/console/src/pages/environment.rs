@@ -1,5 +1,6 @@
 //! The template engine, with the console's filters and functions.
 
+use std::cell::Cell;
 use std::sync::LazyLock;
 
 use base64::Engine;
@@ -7,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::{Kwargs, Serde, ValueKind};
 use minijinja::{
-    AutoEscape, Environment, Error, HtmlEscape, Output, State, UndefinedBehavior, Value,
+    AutoEscape, Environment, Error, ErrorKind, HtmlEscape, Output, State, UndefinedBehavior, Value,
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -17,9 +18,18 @@ use super::{chart, embedded, payload, units};
 const UNKNOWN: &str = "–";
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
+/// The most text that rendering one page may build. A macro's output counts again where it is inserted.
+const MAX_RENDERED_BYTES: usize = 64 << 20;
+
+thread_local! {
+    /// The text that the current rendering has built. A limit on the output would miss the buffers of macros.
+    static RENDERED_BYTES: Cell<usize> = const { Cell::new(0) };
+}
+
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(environment);
 
 pub(super) fn render(template: &str, context: Value) -> Result<String, Error> {
+    RENDERED_BYTES.set(0);
     ENVIRONMENT.get_template(template)?.render(context)
 }
 
@@ -74,6 +84,13 @@ fn write_value(
     state: &mut State<'_, '_>,
     value: &Value,
 ) -> Result<(), Error> {
+    // Escaping turns a byte into at most six.
+    let growth = if value.is_safe() { 1 } else { 6 };
+    RENDERED_BYTES.set(RENDERED_BYTES.get() + growth * value.as_str().map_or(0, str::len));
+    if RENDERED_BYTES.get() > MAX_RENDERED_BYTES {
+        let message = "the page is too large; request fewer entries, or use the API";
+        return Err(Error::new(ErrorKind::InvalidOperation, message));
+    }
     let shown = match value.as_str() {
         Some(text) if !value.is_safe() => Value::from(&*payload::reveal(text)),
         None if value.is_none() => Value::UNDEFINED,
@@ -150,6 +167,14 @@ mod tests {
     fn rendered(source: &str, name: &str) -> String {
         let html = ENVIRONMENT.render_str(source, context! { name }).unwrap();
         html.replace("&#x2f;", "/")
+    }
+
+    #[test]
+    fn text_in_a_macro_counts_against_the_limit_of_a_page() {
+        let source = "{% macro m() %}{% for _ in range(99) %}{{ text|safe }}{% endfor %}{% endmacro %}{{ m()|length }}";
+        let result = ENVIRONMENT.render_str(source, context! { text => "x".repeat(1 << 20) });
+        RENDERED_BYTES.set(0);
+        assert!(result.unwrap_err().to_string().contains("too large"));
     }
 
     #[test]

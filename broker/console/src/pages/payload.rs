@@ -10,6 +10,8 @@ use serde::de::IgnoredAny;
 const MAX_DEPTH: usize = 32;
 /// The same for JSON with more values and keys than this, each of which becomes an element.
 const MAX_TOKENS: usize = 10_000;
+/// The same for JSON whose HTML would be larger than this multiple of its size, counted as at least 1 KiB.
+const MAX_GROWTH: usize = 16;
 
 /// Whether a character is invisible or changes the direction of the text around it. Joiners are not included, because
 /// emoji and several scripts need them.
@@ -105,7 +107,10 @@ fn json_html(text: &str) -> Option<String> {
                 tokens += 1;
             }
         }
-        if depth > MAX_DEPTH || tokens > MAX_TOKENS {
+        if depth > MAX_DEPTH
+            || tokens > MAX_TOKENS
+            || html.len() > MAX_GROWTH * text.len().max(1024)
+        {
             return None;
         }
     }

@@ -72,6 +72,21 @@ async fn a_user_has_the_rights_and_quotas_of_kafka_clients_on_every_node() {
         );
         assert_eq!(bob.status(method, path, body).await, 403, "{method} {path}");
     }
+    // Rights are checked before a body is parsed, and a body with too many values is never parsed.
+    let costly = json!({"name": "c", "config": {"a": vec![json!({}); 30_000]}});
+    for (method, path, _) in changes().into_iter().filter(|one| one.0 != "DELETE") {
+        assert_eq!(
+            bob.status(method, path, costly.clone()).await,
+            403,
+            "{path}"
+        );
+        let expected = if path.ends_with("/records") { 400 } else { 413 };
+        assert_eq!(
+            admin.status(method, path, costly.clone()).await,
+            expected,
+            "{path}"
+        );
+    }
     let hidden = "overview nodes nodes/1 actors topics/orders topics/orders/partitions topics/orders/configs \
                   topics/orders/records topics/unknown groups/billing groups/billing/offsets connectors/c \
                   connectors/c/dead-letters users acls acls/explain?principal=a&operation=alter&resource_type=cluster";

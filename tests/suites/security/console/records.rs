@@ -1,7 +1,7 @@
 //! Producing, browsing and following records.
 
 use odeon::Node;
-use odeon_client::{Record, TransactionalConfig};
+use odeon_client::{Record, RecordHeader, TransactionalConfig};
 use serde_json::{Value, json};
 
 use super::{cluster, column, stop};
@@ -102,5 +102,26 @@ async fn a_record_larger_than_a_message_of_the_mesh_is_read_and_an_aborted_one_c
         column(&all["records"], "/value/size"),
         json!([1, 1_200_000, 999_000])
     );
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_that_would_take_too_much_memory_are_limited_with_a_reason() {
+    let (nodes, apis) = cluster(Node::builder()).await;
+    let api = &apis[0];
+    api.create_topic("orders", 1).await;
+    let client = nodes[0].client().await.unwrap();
+    let producer = client.producer(Default::default()).unwrap();
+    let mut record = Record::to("orders");
+    record.headers = vec![RecordHeader::new("", ""); 100_000];
+    producer.send(record.clone()).await.unwrap();
+    producer.send(record).await.unwrap();
+    let page = api.get(RECORDS).await;
+    assert_eq!(column(&page["records"], "/offset"), json!([1]));
+    assert_eq!(
+        page["records"][0]["headers"].as_array().unwrap().len(),
+        10_000
+    );
+    assert!(page["more"] == true && page["warnings"].to_string().contains("100000 headers"));
     stop(nodes).await;
 }

@@ -22,6 +22,10 @@ const MAX_SCANNED_BYTES: usize = 32 << 20;
 const MAX_RETURNED_BYTES: usize = 4 << 20;
 /// What a record or header counts as, besides its data.
 const OVERHEAD_BYTES: usize = 64;
+/// What a returned header counts as in addition, because it becomes two JSON objects.
+const RETURNED_HEADER_BYTES: usize = 192;
+/// The most headers that are buffered of one batch.
+const MAX_BUFFERED_HEADERS: usize = MAX_SCANNED_BYTES / OVERHEAD_BYTES;
 /// The most that one fetch returns for a partition, unless a batch is larger.
 const MAX_PARTITION_BYTES: usize = 1 << 20;
 const MIN_PARTITION_BYTES: usize = 16 << 10;
@@ -48,7 +52,7 @@ pub(super) struct Need {
     pub(super) max_bytes: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Scan {
     is_backward: bool,
     limit: usize,
@@ -143,7 +147,9 @@ impl Scan {
         });
         let first = heads.min_by_key(|(order, ..)| *order);
         let record = first.and_then(|(_, id, lane)| Some((id, lane.buffer.pop_front()?)));
-        self.taken_bytes += record.as_ref().map_or(0, |(_, record)| weight(record));
+        self.taken_bytes += record.as_ref().map_or(0, |(_, record)| {
+            weight(record) + RETURNED_HEADER_BYTES * record.headers.len()
+        });
         record.map(|record| self.taken.push(record)).is_some()
     }
 
@@ -232,21 +238,32 @@ impl Scan {
         room: usize,
     ) -> (VecDeque<RecordView>, Option<RecordsError>) {
         let (mut found, mut scratch, mut bytes) = (VecDeque::new(), Vec::new(), 0);
+        let mut headers = 0;
         let decoded = batch.decode(MAX_SCANNED_BYTES, &mut |record| {
             bytes += weight(&record);
             let continues = record.offset + 1 < offsets.end;
             if offsets.contains(&record.offset) {
                 self.scanned_records += 1;
                 if matches(self.filter.as_ref(), &record, &mut scratch) {
+                    headers += record.headers.len();
                     found.push_back(record);
                 }
                 if found.len() > room {
-                    found.pop_front();
+                    headers -= found.pop_front().map_or(0, |old| old.headers.len());
                 }
             }
-            continues && (self.is_backward || found.len() < room)
+            continues && headers <= MAX_BUFFERED_HEADERS && (self.is_backward || found.len() < room)
         });
         self.scanned_bytes += bytes.max(batch.size_bytes());
+        if let Err(RecordsError::DecompressedTooLarge { limit }) = &decoded {
+            self.scanned_bytes += limit;
+        } else if headers > MAX_BUFFERED_HEADERS {
+            let (what, limit) = ("the number of headers in a batch", MAX_BUFFERED_HEADERS);
+            return (
+                VecDeque::new(),
+                Some(RecordsError::TooLarge { what, limit }),
+            );
+        }
         found.iter_mut().for_each(detach);
         (found, decoded.err())
     }
