@@ -112,6 +112,7 @@ impl CleanerArguments {
             keys_bytes: share("log.cleaner.dedupe.buffer.size") as u64,
             load_factor: self.number("log.cleaner.io.buffer.load.factor"),
             buffer_bytes: share("log.cleaner.io.buffer.size") as usize,
+            copy_lag_max_ms: self.number("odeon.log.cleaner.copy.lag.max.ms") as i64,
         }
     }
 

@@ -9,6 +9,7 @@ use odeon_tests::cluster::ops::Trouble;
 use odeon_tests::{ClusterClient, TestCluster};
 
 mod committed;
+mod compaction;
 mod damage;
 mod deletions;
 mod disks;

@@ -9,6 +9,7 @@ pub(crate) mod meta;
 pub(crate) mod names;
 pub(crate) mod producer_snapshot;
 pub(crate) mod producer_state;
+pub(crate) mod provenance;
 pub(crate) mod salvage;
 pub(crate) mod scan;
 pub(crate) mod summary;

@@ -3,6 +3,7 @@
 mod aborted;
 mod accept_loss;
 pub(crate) mod compaction;
+pub(crate) mod copies;
 pub(crate) mod journaling;
 pub(crate) mod last_stable_offset;
 pub(crate) mod log;

@@ -124,7 +124,11 @@ impl TestTopic {
         }
     }
 
-    async fn produce_batch(&self, partition: i32, batch: Bytes) -> i64 {
+    /// Produces a batch, with retries, and returns its base offset.
+    ///
+    /// # Panics
+    /// It takes too long.
+    pub async fn produce_batch(&self, partition: i32, batch: Bytes) -> i64 {
         let mut asking = Asking::new(self, partition);
         loop {
             let leader = asking.leader().await;

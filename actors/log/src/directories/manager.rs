@@ -264,17 +264,11 @@ impl LogManager {
         recovered: Recovered,
     ) -> Log {
         dir.state.count_log(1);
-        Log::assemble(
-            partition.clone(),
-            topic_id,
-            Home {
-                place,
-                dir: dir.state.clone(),
-            },
-            self.clock.clone(),
-            config,
-            recovered,
-        )
+        let (dir, clock) = (dir.state.clone(), self.clock.clone());
+        let home = Home { place, dir };
+        let log = Log::assemble(partition.clone(), topic_id, home, clock, config, recovered);
+        log.load_provenance(&self.rng);
+        log
     }
 
     /// A log that is there, working or in a failed directory.

@@ -188,6 +188,30 @@ impl ProducerStates {
         };
     }
 
+    /// Forgets the batches below `imported_to` that have the producer id of a new batch, because another cluster may
+    /// have given that id to another producer. A retry of one of them, which has the same timestamp, changes nothing.
+    pub(crate) fn forget_imported(&mut self, header: &BatchHeader, imported_to: Offset) {
+        let Some(entry) = self.producers.get_mut(&header.producer_id) else {
+            return;
+        };
+        let imported = entry
+            .batches()
+            .iter()
+            .take_while(|batch| batch.last_offset < imported_to);
+        let is_retried = |batch: &BatchMeta| {
+            (batch.last_sequence, batch.timestamp) == (header.last_sequence(), header.max_timestamp)
+        };
+        let count = imported.clone().count();
+        if count == 0 || imported.clone().any(is_retried) {
+            return;
+        }
+        entry.batches.copy_within(count.., 0);
+        entry.count -= count as u8;
+        if entry.count == 0 && entry.current_txn_first_offset.is_none() {
+            self.producers.remove(&header.producer_id);
+        }
+    }
+
     /// Checks a data batch against the state. `may_begin`: it may be the first one of a transaction.
     pub(crate) fn check(&self, header: &BatchHeader, may_begin: bool) -> Check {
         let Some(entry) = self.producers.get(&header.producer_id) else {

@@ -1,4 +1,4 @@
-//! Compaction: of each key the newest record stays.
+//! Compaction: keeps the latest record of each key.
 //!
 //! ```text
 //! 0          first dirty      known to     bound        log end
@@ -8,16 +8,18 @@
 //!   segment 0 unchanged: not written      segments 10, 20, 30 become one (`target`)
 //! ```
 //!
-//! A [`Cleaning`] goes through one log in steps, beside its writer and its readers. Offsets stay, and so does
-//! everything behind the bound: what is not on disk, not replicated or not decided, and the active segment.
+//! A [`Cleaning`] is one pass over a log. It runs in steps, concurrently with the writer and the readers. It changes
+//! no offset, and nothing after the bound: records that are not on disk or not replicated, open transactions and the
+//! active segment. It keeps the tombstones and markers that another copy of the log lacks (`hold`).
 //!
-//! As Kafka does it, but for this: a segment that loses nothing is not written again, and the last batch
-//! of a rewritten segment leaves at least its header, so that no segment begins behind a gap.
+//! Unlike in Kafka, a segment that loses nothing is not rewritten, and the last batch of a rewritten segment keeps at
+//! least its header, so that there is no gap between segments.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use odeon_kernel::Rng;
 use odeon_kernel::clock::SharedClock;
 use odeon_kernel::locks::lock;
 use odeon_model::{Offset, TopicPartition};
@@ -30,6 +32,7 @@ use crate::partition::retention::drop_snapshots;
 use crate::partition::segment::Segment;
 
 mod filter;
+mod hold;
 mod keys;
 mod plan;
 mod reading;
@@ -43,32 +46,34 @@ pub use plan::Dirt;
 use target::Target;
 use txns::Transactions;
 
-/// What one cleaning may use.
+/// The limits of one pass.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CleaningLimits {
-    /// Bytes of the table of keys; what does not fit is left to the next cleaning.
+    /// The size of the key table, in bytes. Keys that do not fit are left to the next pass.
     pub keys_bytes: u64,
     /// How full the table may get, from 0 to 1.
     pub load_factor: f64,
-    /// Bytes read at once; a larger batch is read whole.
+    /// The size of one read, in bytes. A larger batch is read whole.
     pub buffer_bytes: usize,
+    /// How long expired tombstones and markers are kept for a copy that lacks them, in milliseconds.
+    pub copy_lag_max_ms: i64,
 }
 
-/// What a step of a cleaning came to.
+/// The result of one step of a pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CleaningStep {
-    /// So many bytes were read and written, and there is more to do.
+    /// The step read and wrote this number of bytes, and the pass continues.
     Went(usize),
     /// The log is clean up to `offsets.end`.
     Done(Cleaned),
-    /// The log was shortened, moved or closed meanwhile: what was begun is dropped.
+    /// The log was truncated, moved or closed, so the unfinished segment is dropped.
     Overtaken,
 }
 
-/// What a cleaning did.
+/// The result of a pass.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Cleaned {
-    /// The offsets whose keys were looked at.
+    /// The offsets whose keys were put in the key table.
     pub offsets: Range<Offset>,
     /// Bytes of the closed segments before.
     pub bytes_before: u64,
@@ -97,7 +102,7 @@ impl Log {
         pairs.map(source).collect()
     }
 
-    /// Whether a closed segment is on disk and the checkpoint does not say so.
+    /// Whether a closed segment is on disk but above the checkpointed recovery point.
     pub(crate) fn is_ahead_of_checkpoint(&self) -> bool {
         let checkpoints = &self.directory().checkpoints;
         let known = checkpoints.get(RECOVERY_POINT, self.partition());
@@ -106,7 +111,7 @@ impl Log {
         closed.any(|segment| news.contains(&segment.end))
     }
 
-    /// What a cleaning would do to the log at `now_ms`. May read the ends of time indexes.
+    /// Returns what a pass could compact at `now_ms`. May read the ends of time indexes.
     ///
     /// # Errors
     /// `Io`, `Corrupt`, `Closed`, `Offline`.
@@ -116,10 +121,10 @@ impl Log {
         // The high watermark first: see `LogView::first_unstable_offset`.
         let replicated = view.high_watermark();
         let decided = view.first_unstable_offset().min(replicated);
-        // By the checkpoint: recovery reads nothing again that is cleaned.
+        // Use the checkpoint, so that recovery never reads a compacted segment.
         let dir = self.directory();
         let on_disk = dir.checkpoints.get(RECOVERY_POINT, self.partition());
-        // Nor what is damaged, until it is repaired.
+        // A corrupt part is not compacted until it is repaired.
         let sound = self.damage().unwrap_or(Offset::MAX);
         let bound = decided.min(on_disk.unwrap_or(0)).min(sound);
         let known = dir.checkpoints.get(CLEANED_TO, self.partition());
@@ -146,31 +151,34 @@ impl Log {
     }
 }
 
-/// A log that is being cleaned. Dropped, it leaves the log as far as it got.
+/// A compaction pass. If it is dropped, the segments that it has replaced stay replaced.
 #[derive(Debug)]
 pub struct Cleaning {
     log: Log,
     clock: SharedClock,
+    rng: Arc<Rng>,
+    /// False if a copy has exceeded [`CleaningLimits::copy_lag_max_ms`].
+    waits_for_copies: bool,
     buffer_bytes: usize,
-    /// The log's generation; another one means that segments are not what they were.
+    /// The log's generation, which changes when segments are truncated or replaced.
     generation: u64,
     first_dirty: Offset,
     sources: Vec<Source>,
     filter: Filter,
-    /// The keys are not all known yet.
+    /// Whether the key table is still being built.
     is_learning: bool,
     /// The source that is being read, and up to where.
     at: usize,
     position: u64,
     /// The transactions as they were where this source begins.
     before: Transactions,
-    /// What is written, once something changes.
+    /// The replacement segment, created at the first batch that changes.
     target: Option<Target>,
     done: Cleaned,
 }
 
 impl Cleaning {
-    /// Begins with the offsets that [`Log::dirt`] found. `secret` keeps keys apart.
+    /// Starts a pass over the offsets that [`Log::dirt`] found.
     ///
     /// # Errors
     /// `Closed`, `Offline`.
@@ -178,7 +186,7 @@ impl Cleaning {
         log: Log,
         dirty: Range<Offset>,
         limits: CleaningLimits,
-        secret: [u8; 16],
+        rng: Arc<Rng>,
         clock: SharedClock,
     ) -> Result<Self> {
         log.shared.check_usable()?;
@@ -186,6 +194,7 @@ impl Cleaning {
         let mut sources = log.closed_segments();
         sources.retain(|source| source.end <= dirty.end);
         let expected = (dirty.end - dirty.start).unsigned_abs();
+        let secret = rng.bytes16();
         let keys = Keys::new(secret, expected, limits.keys_bytes, limits.load_factor);
         let producers = lock(&log.shared.core).producers.clone();
         let retention_ms = log.config().delete_retention_ms;
@@ -193,8 +202,10 @@ impl Cleaning {
         filter.known_to = dirty.start;
         let at = sources.partition_point(|source| source.end <= dirty.start);
         Ok(Self {
+            waits_for_copies: hold::waits_for_copies(&log, clock.now_ms(), limits.copy_lag_max_ms),
             log,
             clock,
+            rng,
             buffer_bytes: limits.buffer_bytes,
             generation,
             first_dirty: dirty.start,
@@ -209,12 +220,12 @@ impl Cleaning {
         })
     }
 
-    /// Whose log it is.
+    /// The log's partition.
     pub fn partition(&self) -> &TopicPartition {
         self.log.partition()
     }
 
-    /// Goes a little further. Blocks on the disk.
+    /// Processes one buffer. Blocks on the disk.
     ///
     /// # Errors
     /// `Corrupt`: the log is damaged, which is noted. `Io`, which takes the directory offline unless it is
@@ -227,13 +238,13 @@ impl Cleaning {
             (true, false) => self.rewrite(),
         };
         match done {
-            // What was removed under it cannot be read.
+            // The read failed because its segment was removed.
             Err(_) if !self.is_steady() => Ok(CleaningStep::Overtaken),
             done => self.log.shared.judge(done),
         }
     }
 
-    /// Whether the log still is what it was.
+    /// Whether the log is open and still has the segments that the pass reads.
     fn is_steady(&self) -> bool {
         let shared = &self.log.shared;
         let listed = shared.segments();
@@ -243,7 +254,7 @@ impl Cleaning {
             && self.sources.get(self.at).is_none_or(is_there)
     }
 
-    /// Notes the keys of what comes next.
+    /// Adds the keys of the next buffer to the key table.
     fn learn(&mut self) -> Result<CleaningStep> {
         let Some(source) = self.sources.get(self.at).cloned() else {
             return self.end_learning(0);
@@ -282,8 +293,8 @@ impl Cleaning {
         Ok(CleaningStep::Went(went))
     }
 
-    /// Removes the producers' states within what is cleaned: a transaction that was open there would seem
-    /// to be so for ever once its marker is gone. The state at the end of it stays.
+    /// Removes the producer snapshots within the compacted part. A transaction that is open in one of them would stay
+    /// open once its marker is removed. The snapshot at the end of that part is kept.
     fn forget_snapshots(&self) -> Result<()> {
         let Some(end) = self.sources.last().map(|source| source.end) else {
             return Ok(());
@@ -299,11 +310,14 @@ impl Cleaning {
         disk.sync_dir(&folder).at("syncing", &folder)
     }
 
-    /// Decides about what comes next.
+    /// Filters the batches of the next buffer.
     fn rewrite(&mut self) -> Result<CleaningStep> {
         let Some(source) = self.sources.get(self.at).cloned() else {
             return self.finish();
         };
+        if self.waits_for_copies {
+            self.filter.removable_to = self.log.removable_to();
+        }
         if self.position == 0 {
             self.before = self.filter.txns.clone();
             self.enter(&source, 0)?;
@@ -334,7 +348,7 @@ impl Cleaning {
         Ok(CleaningStep::Went(went))
     }
 
-    /// Begins anew with a source, writing what stays of it.
+    /// Reads a source again from its start, and writes the batches that are kept.
     fn write_from(&mut self, source: &Source) -> Result<()> {
         self.target = Some(Target::create(&self.log, source.segment.base_offset)?);
         self.filter.txns = std::mem::take(&mut self.before);
@@ -342,7 +356,7 @@ impl Cleaning {
         Ok(())
     }
 
-    /// Goes on to the next source, into the same target if both fit there. False if overtaken.
+    /// Continues with the next source, in the same target if it fits. Returns `false` if the log has changed.
     fn leave(&mut self, source: Source) -> Result<bool> {
         let next = self.sources.get(self.at + 1).cloned();
         match self.target.take() {
@@ -368,6 +382,7 @@ impl Cleaning {
                         return Ok(false);
                     };
                     self.generation = generation;
+                    self.filter.removed_to = 0;
                     self.done.bytes_after += size;
                 }
             }
@@ -376,7 +391,7 @@ impl Cleaning {
         Ok(true)
     }
 
-    /// Whether a segment may become one with what comes behind it.
+    /// Whether a segment can be merged with the next one.
     fn fit(&self, segment: &Segment, next: &Source) -> Result<bool> {
         let config = self.log.config();
         let offsets = segment.index.len()? + next.segment.index.len()?;
@@ -390,12 +405,13 @@ impl Cleaning {
     }
 
     fn finish(&mut self) -> Result<CleaningStep> {
+        self.save_hold()?;
         let (dir, known_to) = (self.log.directory(), self.done.offsets.end);
         let mut is_steady = false;
         dir.checkpoints.update(CLEANED_TO, |table| {
             let mut table = table.clone();
-            // Whoever cuts or closes the log says so before changing the checkpoint: what is written there
-            // later has not been looked at.
+            // Truncating or closing a log sets these flags before it changes the checkpoint, so records that are
+            // appended afterwards never count as compacted.
             let shared = &self.log.shared;
             is_steady = !shared.closed.load(Ordering::Acquire)
                 && shared.generation.load(Ordering::Acquire) == self.generation;

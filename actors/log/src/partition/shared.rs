@@ -17,6 +17,7 @@ use crate::format::epoch_cache::EpochCache;
 use crate::format::producer_state::{ProducerEntry, ProducerStates};
 use crate::format::txn_index::TxnStep;
 use crate::lease::Lease;
+use crate::partition::copies::Copies;
 use crate::partition::journaling::AppendCopy;
 use crate::partition::log::LogView;
 use crate::partition::losses::Losses;
@@ -167,6 +168,7 @@ pub(crate) struct Shared {
     /// What their file says, `None` if that is not known.
     pub(crate) stored_epochs: Mutex<Option<EpochCache>>,
     pub(crate) positions: Positions,
+    pub(crate) copies: Mutex<Copies>,
     /// Odd while segments are cut or replaced; changes with it.
     pub(crate) generation: AtomicU64,
     pub(crate) closed: AtomicBool,

@@ -130,6 +130,10 @@ impl LogWriter {
         }
         let header = *batch.header();
         let control = control_record(&batch);
+        if origin != Origin::Replica && header.has_producer_id() {
+            let imported_to = lock(&self.shared.copies).provenance.imported_to;
+            core.producers.forget_imported(&header, imported_to);
+        }
         if let Some(original) = self.check_producer(&core.producers, &header, &control, origin)? {
             return Ok(original);
         }

@@ -224,3 +224,29 @@ fn a_stray_is_kept_through_restarts_and_can_be_taken_back() {
     bed.manager().keep(taken).unwrap();
     assert!(!stray.exists());
 }
+
+#[test]
+fn a_producer_with_the_id_of_an_imported_one_is_not_taken_for_it() {
+    let mut source = written();
+    assert_eq!(source.manager().shutdown(-1), 1);
+    source.manager = None;
+    let adoption = adoption(&find(source.dir.path()), false).unwrap();
+    let id = idempotent(0, 0, 1).header().producer_id;
+    let batch = |sequence| {
+        let mut builder = BatchBuilder::new().producer(id, 0, sequence);
+        (0..2).for_each(|_| builder.push(777, None, Some(b"new"), &[]).unwrap());
+        PreparedBatch::from_trusted(Bytes::from(builder.build().unwrap())).unwrap()
+    };
+    let mut target = Bed::new();
+    target.manager().adopt(&adoption, &mut |_| ()).unwrap();
+    // The last imported batches have these sequences too. Each load rebuilds their state.
+    for (sequence, offset) in [(58, 152), (60, 154)] {
+        target.load();
+        let log = target.manager().get(&adoption.partition).unwrap();
+        let mut writer = log.take_lease(lease(6)).unwrap();
+        let first = append(&mut writer, batch(sequence));
+        assert_eq!((first.duplicate, first.base_offset), (false, offset));
+        let retry = writer.stage(batch(sequence), Origin::Client).unwrap();
+        assert_eq!((retry.duplicate, retry.base_offset), (true, offset));
+    }
+}

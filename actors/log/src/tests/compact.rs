@@ -8,14 +8,15 @@ use super::*;
 mod model;
 mod swaps;
 
-const LIMITS: CleaningLimits = CleaningLimits {
+pub(super) const LIMITS: CleaningLimits = CleaningLimits {
     keys_bytes: 1 << 20,
     load_factor: 0.9,
     buffer_bytes: 300,
+    copy_lag_max_ms: 0,
 };
 
 /// Cleans as soon as something can be cleaned.
-fn eager() -> LogConfig {
+pub(super) fn eager() -> LogConfig {
     LogConfig {
         compact: true,
         delete: false,
@@ -31,7 +32,7 @@ fn eager() -> LogConfig {
 /// A record: its key, and its value or none.
 type Pair = (u8, Option<i64>);
 
-fn pairs(builder: BatchBuilder, pairs: &[Pair]) -> PreparedBatch {
+pub(super) fn pairs(builder: BatchBuilder, pairs: &[Pair]) -> PreparedBatch {
     let mut builder = builder;
     for (key, value) in pairs {
         let value = value.map(i64::to_be_bytes);
@@ -95,7 +96,7 @@ fn content(batch: &Bytes) -> Vec<(i64, Pair)> {
     records.map(|record| pair(&record.unwrap())).collect()
 }
 
-fn all_content(log: &Log) -> Vec<(i64, Pair)> {
+pub(super) fn all_content(log: &Log) -> Vec<(i64, Pair)> {
     let data = batches(log).into_iter().filter(|(h, _)| !h.is_control());
     data.flat_map(|(_, batch)| content(&batch)).collect()
 }

@@ -59,6 +59,7 @@ fn use_log(manager: &LogManager) -> Result<()> {
         keys_bytes: 1 << 12,
         load_factor: 0.9,
         buffer_bytes: 4_000,
+        copy_lag_max_ms: 0,
     };
     let mut cleaning = manager.begin_cleaning(&log, &log.dirt(0)?, limits)?;
     while let CleaningStep::Went(_) = cleaning.step()? {}

@@ -333,6 +333,7 @@ fn replay_does_not_overwrite_a_compacted_segment_even_without_recovery_points() 
         keys_bytes: 10_000,
         load_factor: 0.9,
         buffer_bytes: 10_000,
+        copy_lag_max_ms: 0,
     };
     let mut cleaning = node.manager.begin_cleaning(&log, &dirt, limits).unwrap();
     while matches!(cleaning.step().unwrap(), CleaningStep::Went(_)) {}

@@ -8,6 +8,8 @@ use odeon_kernel::sim::DiskOp;
 use super::*;
 use crate::format::names::{FUTURE_DIR, LOG, file_name};
 
+mod compacted;
+
 const RECORDS: i64 = 120;
 
 /// Two directories on a simulated disk.

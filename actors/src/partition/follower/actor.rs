@@ -28,6 +28,7 @@ use crate::partition::write_behind::WriteBehind;
 use crate::partition::writing::write;
 use crate::settings::log_config;
 
+mod provenance;
 mod syncing;
 mod truncating;
 
@@ -256,6 +257,9 @@ impl Following {
         self.heard = part.number;
         if let Some(from) = self.arguments.log.damage() {
             return self.repair(myself, from).await;
+        }
+        if part.outcome == Outcome::Records && !self.continue_from(myself, &part).await? {
+            return Ok(());
         }
         let reader = self.arguments.log.reader();
         let own = Own {

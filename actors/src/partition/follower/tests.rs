@@ -14,6 +14,8 @@ fn part(outcome: Outcome, records: impl Into<Bytes>, is_piece: bool) -> Part {
         high_watermark: 0,
         log_start: 3,
         sync_to: 0,
+        copied_to: 0,
+        provenance: Default::default(),
         number: 1,
         after: (5, 0),
         records: records.into(),

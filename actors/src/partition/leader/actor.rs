@@ -171,6 +171,7 @@ impl Actor for PartitionLeader {
             losses::record_election(&arguments, &writer).await?;
         }
         writer.begin_epoch()?;
+        writer.continue_from(odeon_log::Provenance::default())?;
         let offsets = log.view();
         let is_restart = arguments.view.begin_at(offsets.log_end()) > 0 || has_led;
         if offsets.log_end() < arguments.view.high_watermark() {
@@ -307,6 +308,7 @@ impl Leading {
         self.release_barriers();
         let mut done: Vec<_> = self.decide.advance().collect();
         let high_watermark = self.decide.high_watermark();
+        self.arguments.log.set_copied_to(self.decide.copied_to());
         self.arguments.log.view().set_high_watermark(high_watermark);
         let has_moved = self.arguments.view.move_high_watermark(high_watermark);
         let is_short = self.decide.is_under_min_isr();

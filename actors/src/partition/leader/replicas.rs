@@ -213,6 +213,14 @@ impl Replicas {
         Some(slowest)
     }
 
+    /// Returns the position of the slowest replica, in sync or not. One that has not reported in this epoch is at 0.
+    pub(super) fn copied_to(&self, own: Offset, durability: Durability) -> Offset {
+        let others = self.all.iter().filter(|id| **id != self.own);
+        let followers = others.map(|id| self.followers.get(id));
+        let positions = followers.map(|one| one.map_or(0, |one| position(&one.report, durability)));
+        positions.fold(own, Offset::min)
+    }
+
     pub(super) fn set_log_start(&mut self, log_start: Offset) {
         self.log_start = log_start;
     }

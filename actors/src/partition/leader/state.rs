@@ -214,6 +214,12 @@ impl<R> LeaderState<R> {
         synced.filter(|_| !self.is_under_min_isr())
     }
 
+    /// The offset up to which every replica has the log.
+    pub(super) fn copied_to(&self) -> Offset {
+        self.replicas
+            .copied_to(self.position(), self.rules.durability)
+    }
+
     /// Whether an append may be staged at all.
     pub(super) fn admit(&self, acks: Acks) -> Result<(), ErrorCode> {
         if acks == Acks::All && self.is_under_min_isr() {

@@ -304,12 +304,13 @@ impl ReplicaServer {
             Next::Send if is_throttled && self.is_held_back(session, key) => return None,
             Next::Tell(outcome) => part.outcome = outcome,
             Next::Send => match self.read(view?, &follower, left, first).await {
-                Ok(None) => {
+                Ok(Some(read)) if view?.reader.provenance() == part.provenance => {
+                    (part.records, part.is_piece) = read;
+                }
+                // The batch does not fit, or compaction replaced a segment during the read.
+                Ok(_) => {
                     session.ring(key);
                     return None;
-                }
-                Ok(Some((records, is_piece))) => {
-                    (part.records, part.is_piece) = (records, is_piece)
                 }
                 Err(error) => {
                     tracing::warn!(partition = ?key, %error, "failed to read records for a follower");

@@ -3,6 +3,7 @@
 //! Pure, but for the handles it keeps.
 
 use bytes::Bytes;
+use odeon_log::Provenance;
 use odeon_model::{LeaderEpoch, Offset};
 
 use super::Key;
@@ -34,6 +35,9 @@ pub(super) struct Leader {
     pub(super) high_watermark: Offset,
     /// The offset up to which followers are asked to sync.
     pub(super) sync_to: Offset,
+    /// The offset up to which every replica has the log.
+    pub(super) copied_to: Offset,
+    pub(super) provenance: Provenance,
     /// The largest epoch not above the follower's last one, and where it ends here.
     pub(super) end_of_last_epoch: Option<(LeaderEpoch, Offset)>,
 }
@@ -96,6 +100,8 @@ impl Follower {
             } else {
                 0
             },
+            copied_to: leader.copied_to,
+            provenance: leader.provenance,
             number: self.sent.wrapping_add(1),
             after: (self.at.log_end, self.at.has_bytes),
             records: Bytes::new(),

@@ -22,6 +22,8 @@ fn leader(end_of_last_epoch: Option<(i32, i64)>) -> Leader {
         leader_epoch: 5,
         log_start: 10,
         sync_to: 0,
+        copied_to: 0,
+        provenance: Default::default(),
         log_end: 20,
         high_watermark: 15,
         end_of_last_epoch,
@@ -132,6 +134,8 @@ fn an_answer_survives_its_bytes_and_short_ones_are_refused() {
         high_watermark: 1,
         log_start: 2,
         sync_to: 4,
+        copied_to: 0,
+        provenance: Default::default(),
         number: 3,
         after: (4, 5),
         records: records.into(),
@@ -146,4 +150,32 @@ fn an_answer_survives_its_bytes_and_short_ones_are_refused() {
     for len in 0..bytes.len() {
         assert!(Answer::parse(bytes.slice(..len)).is_err(), "{len}");
     }
+}
+
+#[test]
+fn the_largest_response_head_fits_its_limit() {
+    let max = i64::MAX;
+    let part = Part {
+        key: (Uuid([255; 16]), i32::MAX),
+        leader_epoch: i32::MAX,
+        outcome: Outcome::Diverging(i32::MAX, max),
+        high_watermark: max,
+        log_start: max,
+        sync_to: max,
+        copied_to: max - 1,
+        provenance: odeon_log::Provenance {
+            removed_to: max - 2,
+            removal_id: i64::MIN,
+            imported_to: max - 3,
+        },
+        number: u32::MAX,
+        after: (max, u32::MAX),
+        records: bytes::Bytes::new(),
+        is_piece: false,
+    };
+    let answer = Answer {
+        known: true,
+        parts: vec![part; super::wire::MAX_PARTS],
+    };
+    assert_eq!(Answer::parse(answer.to_bytes().unwrap()).unwrap(), answer);
 }

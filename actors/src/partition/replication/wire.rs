@@ -1,10 +1,11 @@
-//! What passes between the nodes of followers and leaders.
+//! The replication messages between nodes. A new field needs a default that is safe for older releases.
 //!
 //! ```text
-//! answer to replica-fetch:  length of the head, u32   head, MessagePack   records of all parts
+//! replica-fetch response:  length of the head, u32   head, MessagePack   records of all parts
 //! ```
 
 use bytes::{BufMut, Bytes, BytesMut};
+use odeon_log::Provenance;
 use odeon_mesh::{CodecError, decode, encode};
 use odeon_model::{BrokerEpoch, LeaderEpoch, Offset, PartitionId, TopicId};
 use serde::{Deserialize, Serialize};
@@ -15,23 +16,23 @@ use super::Key;
 pub(super) const FETCH: &str = "replica-fetch";
 /// The service that takes positions while a fetch waits.
 pub(super) const PROGRESS: &str = "replica-progress";
-/// The largest request, and the largest head of an answer.
+/// The maximum size of a request, and of a response's head.
 pub(super) const MAX_HEAD_BYTES: usize = 640 * 1024;
 /// Positions in one request, so that it stays below [`MAX_HEAD_BYTES`].
 pub(super) const MAX_CHANGES: usize = 3_000;
-/// Bytes of records in one answer; a batch that is larger comes in pieces.
+/// The maximum size of the records in one response. A larger batch is sent in pieces.
 pub(super) const REPLY_BYTES: usize = 256 * 1024;
-/// Parts in one answer.
+/// The maximum number of parts in one response.
 pub(super) const MAX_PARTS: usize = 2_000;
 
-/// Where a follower is. Partitions that are not named are where they were.
+/// A follower's position. A request contains only those that changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Position {
     /// The epoch it follows in.
     pub leader_epoch: LeaderEpoch,
     /// Its first offset.
     pub log_start: Offset,
-    /// One past its last record: what it wants next.
+    /// Its log end offset, from which it fetches.
     pub log_end: Offset,
     /// One past what it has on disk.
     pub flushed: Offset,
@@ -39,9 +40,9 @@ pub(crate) struct Position {
     pub last_epoch: LeaderEpoch,
     /// Bytes that it has of the batch at `log_end`, which came in pieces.
     pub has_bytes: u32,
-    /// The number of the last part it took in. One that begins takes a number of its own.
+    /// The number of the last part that it processed. A restarted follower chooses a distant number.
     pub heard: u32,
-    /// What it was last sent does not fit its checksum: the leader's log may be damaged there.
+    /// The last records failed their checksum, so the leader's log may be corrupt there.
     #[serde(default)]
     pub refuses: bool,
 }
@@ -60,20 +61,20 @@ impl Change {
     }
 }
 
-/// What a fetcher says of its followers.
+/// A fetcher's report about its followers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Progress {
     /// The session it belongs to.
     pub(super) session: u64,
-    /// The first request of a session: it need not be known.
+    /// Whether this request starts the session.
     pub(super) begins: bool,
     /// Counts the requests of the session, which may overtake each other.
     pub(super) sequence: u64,
     /// The epoch of the followers' registration.
     pub(super) broker_epoch: BrokerEpoch,
-    /// Where followers are.
+    /// The positions that changed.
     pub(super) changes: Vec<Change>,
-    /// What is not followed any more.
+    /// The partitions that are no longer followed.
     pub(super) forgotten: Vec<Key>,
 }
 
@@ -81,19 +82,18 @@ pub(super) struct Progress {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Fetch {
     pub(super) progress: Progress,
-    /// How long to wait for something to tell.
+    /// How long the leader's node may wait for data.
     pub(super) max_wait_ms: u32,
 }
 
-/// What becomes of a follower.
+/// The result of a fetch for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Outcome {
     /// Records, or only newer offsets.
     Records,
     /// The node does not lead this partition in this epoch, or not yet.
     NotLeader,
-    /// The leader's history is another: the largest epoch not above the follower's last, and where
-    /// it ends.
+    /// The logs diverge. Holds the leader's largest epoch not above the follower's last, and its end offset.
     Diverging(LeaderEpoch, Offset),
     /// The follower's log end lies outside the leader's log, which ends there.
     OutOfRange(Offset),
@@ -101,7 +101,7 @@ pub(crate) enum Outcome {
     Failed,
 }
 
-/// A partition's part of an answer.
+/// A [`Part`] as it is encoded in the response's head.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Head {
     pub(super) topic_id: TopicId,
@@ -112,11 +112,19 @@ pub(super) struct Head {
     pub(super) log_start: Offset,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(super) sync_to: Offset,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) copied_to: Offset,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) removed_to: Offset,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) removal_id: i64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) imported_to: Offset,
     pub(super) number: u32,
     pub(super) after: (Offset, u32),
-    /// Bytes of it behind the head.
+    /// The size of its records, which follow the head.
     pub(super) bytes: u32,
-    /// Whether the batch goes on in the next answer.
+    /// Whether the batch continues in the next response.
     pub(super) is_piece: bool,
 }
 
@@ -124,14 +132,14 @@ fn is_zero(offset: &Offset) -> bool {
     *offset == 0
 }
 
-/// A partition's part of an answer, with its records.
+/// A partition's part of a response, with its records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Part {
     /// The partition.
     pub key: Key,
-    /// The epoch that the answer is for.
+    /// The leader epoch of the request.
     pub leader_epoch: LeaderEpoch,
-    /// What becomes of the follower.
+    /// The result of the fetch.
     pub outcome: Outcome,
     /// The leader's high watermark.
     pub high_watermark: Offset,
@@ -139,9 +147,13 @@ pub(crate) struct Part {
     pub log_start: Offset,
     /// The follower syncs up to this offset even in `page-cache` mode; 0 for no request.
     pub sync_to: Offset,
-    /// What the follower has heard when it has taken this in.
+    /// Every replica has the log up to this offset; 0 if the leader does not know.
+    pub copied_to: Offset,
+    /// The provenance of the leader's log when `records` were read.
+    pub provenance: Provenance,
+    /// The part's sequence number, which the follower returns in [`Position::heard`].
     pub number: u32,
-    /// Where the follower was that this goes on from: its log end, and its bytes of the batch there.
+    /// The position that the records continue: the follower's log end, and its bytes of the batch there.
     pub after: (Offset, u32),
     /// Whole batches, or a piece of one.
     pub records: Bytes,
@@ -151,12 +163,12 @@ pub(crate) struct Part {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Heads {
-    /// False: the session is not known, begin another.
+    /// `false` if the session is unknown and the fetcher must start a new one.
     known: bool,
     parts: Vec<Head>,
 }
 
-/// An answer to a fetch.
+/// The response to a fetch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Answer {
     pub(super) known: bool,
@@ -173,6 +185,10 @@ impl Answer {
             high_watermark: part.high_watermark,
             log_start: part.log_start,
             sync_to: part.sync_to,
+            copied_to: part.copied_to,
+            removed_to: part.provenance.removed_to,
+            removal_id: part.provenance.removal_id,
+            imported_to: part.provenance.imported_to,
             number: part.number,
             after: part.after,
             bytes: u32::try_from(part.records.len()).unwrap_or(u32::MAX),
@@ -193,7 +209,7 @@ impl Answer {
         Ok(bytes.freeze())
     }
 
-    /// Takes an answer apart; its records share the bytes.
+    /// Decodes a response without copying its records.
     pub(super) fn parse(mut bytes: Bytes) -> Result<Self, CodecError> {
         let short = || CodecError::Decode("the response is too short".to_owned());
         let head_bytes = bytes.get(..4).and_then(|head| head.try_into().ok());
@@ -216,6 +232,12 @@ impl Answer {
                 high_watermark: head.high_watermark,
                 log_start: head.log_start,
                 sync_to: head.sync_to,
+                copied_to: head.copied_to,
+                provenance: Provenance {
+                    removed_to: head.removed_to,
+                    removal_id: head.removal_id,
+                    imported_to: head.imported_to,
+                },
                 number: head.number,
                 after: head.after,
                 records: rest.split_to(len),

@@ -251,6 +251,8 @@ impl LogManager {
         let defaults = self.defaults.clone();
         let (partition, topic_id) = (&adoption.partition, adoption.topic_id);
         let log = self.assemble(partition, topic_id, place, dir, defaults, recovered);
+        log.mark_imported()
+            .inspect_err(|_| dir.state.count_log(-1))?;
         write(&self.logs).insert(partition.clone(), log.clone());
         Ok(log)
     }

@@ -38,7 +38,7 @@ impl LogManager {
         dirt: &Dirt,
         limits: CleaningLimits,
     ) -> Result<Cleaning> {
-        let (secret, clock) = (self.rng.bytes16(), self.clock.clone());
-        Cleaning::begin(log.clone(), dirt.offsets.clone(), limits, secret, clock)
+        let (rng, clock) = (self.rng.clone(), self.clock.clone());
+        Cleaning::begin(log.clone(), dirt.offsets.clone(), limits, rng, clock)
     }
 }

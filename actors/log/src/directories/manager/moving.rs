@@ -386,6 +386,7 @@ impl LogManager {
             incarnation: 0,
         };
         let writer = Mutex::new(log.take_lease(lease)?);
+        lock(&current.shared.copies).moving = Arc::downgrade(&log.shared);
         lock(&self.futures).insert(partition, Arc::new(Future { log, writer }));
         Ok(())
     }

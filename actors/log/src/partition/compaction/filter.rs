@@ -1,12 +1,12 @@
-//! What stays of each batch.
+//! Decides which records of each batch compaction keeps. Does no I/O.
 //!
-//! | | stays |
+//! | Item | Kept |
 //! |---|---|
 //! | a record | while no newer one has its key |
-//! | a tombstone | for `delete.retention.ms` after the first cleaning that left it |
-//! | a record of an aborted transaction, one without a key | not |
-//! | a transaction's marker | while batches of the transaction do, and then as long as a tombstone |
-//! | the last batch of a producer that is remembered | at least its header |
+//! | a tombstone | for `delete.retention.ms` after the first pass that kept it, and until every copy has it |
+//! | a record of an aborted transaction, or without a key | never |
+//! | a transaction's marker | while batches of the transaction remain, and then as long as a tombstone |
+//! | the last batch of a known producer | at least its header |
 
 use std::collections::HashMap;
 
@@ -21,35 +21,41 @@ use crate::format::producer_state::ProducerStates;
 use crate::format::txn_index::AbortedTxn;
 use crate::partition::writer::read_control;
 
-/// What becomes of a batch.
+/// The decision for a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// It stays as it is.
+    /// The batch is kept unchanged.
     Stays,
-    /// This takes its place.
+    /// The batch is replaced by these bytes.
     Changes(Bytes),
-    /// It goes.
+    /// The batch is removed.
     Goes,
 }
 
-/// Where the last batch of a producer is whose sequence or epoch must not be forgotten.
+/// The batch that holds a producer's latest sequence or epoch.
 #[derive(Debug, Clone, Copy)]
 enum Last {
     Batch(Offset),
-    /// Only markers are left of it, of this epoch.
+    /// The producer has only markers of this epoch.
     Marker(ProducerEpoch),
 }
 
-/// Decides about batches, in their order.
+/// Filters batches in offset order.
 #[derive(Debug, Clone)]
 pub(super) struct Filter {
     pub(super) keys: Keys,
     /// The newest records of keys are known up to here.
     pub(super) known_to: Offset,
     pub(super) txns: Transactions,
+    /// Tombstones and markers from this offset on are kept, because a copy lacks them.
+    pub(super) removable_to: Offset,
+    /// The offset after the last expired tombstone or marker that was kept for a copy, or 0.
+    pub(super) held_to: Offset,
+    /// The offset after the last one that was removed from the segment being written, or 0.
+    pub(super) removed_to: Offset,
     last: HashMap<ProducerId, Last>,
     now_ms: i64,
-    /// From when on what is a tombstone now may go.
+    /// The deletion time for tombstones and markers that have none yet.
     horizon_ms: i64,
 }
 
@@ -71,13 +77,16 @@ impl Filter {
             keys,
             known_to: 0,
             txns: Transactions::default(),
+            removable_to: Offset::MAX,
+            held_to: 0,
+            removed_to: 0,
             last: last.collect(),
             now_ms,
             horizon_ms: now_ms.saturating_add(delete_retention_ms),
         }
     }
 
-    /// Notes the keys of a batch from the offset `from` on. False once there is no room for more.
+    /// Adds a batch's keys from the offset `from` on to the key table. Returns `false` if the table is full.
     ///
     /// # Errors
     /// Records that cannot be read.
@@ -106,7 +115,7 @@ impl Filter {
         Ok(true)
     }
 
-    /// Decides about the next batch. With it comes what the transaction index has to say of it.
+    /// Returns the decision for the next batch, and its entry for the transaction index.
     ///
     /// # Errors
     /// Records that cannot be read or written.
@@ -150,7 +159,7 @@ impl Filter {
         Ok((Fate::Changes(Bytes::from(changed)), None))
     }
 
-    fn stays(&self, header: &BatchHeader, record: &RecordView) -> bool {
+    fn stays(&mut self, header: &BatchHeader, record: &RecordView) -> bool {
         if record.offset >= self.known_to {
             return true;
         }
@@ -161,13 +170,23 @@ impl Filter {
             .keys
             .newest(key)
             .is_none_or(|newest| record.offset >= newest);
-        is_newest && (record.value.is_some() || !self.is_over(header))
+        is_newest && (record.value.is_some() || !self.removes(header))
     }
 
-    /// Whether the tombstones or the marker of a batch have been there long enough.
-    fn is_over(&self, header: &BatchHeader) -> bool {
+    /// Decides whether the tombstones or the marker of a batch are removed, and records the decision.
+    fn removes(&mut self, header: &BatchHeader) -> bool {
         let horizon = header.delete_horizon_ms();
-        horizon.is_some_and(|horizon| horizon <= self.now_ms) || is_planted(Bug::EagerTombstones)
+        if horizon.is_none_or(|horizon| horizon > self.now_ms) && !is_planted(Bug::EagerTombstones)
+        {
+            return false;
+        }
+        let end = header.next_offset();
+        let is_copied = end <= self.removable_to;
+        match is_copied {
+            true => self.removed_to = end,
+            false => self.held_to = end,
+        }
+        is_copied
     }
 
     fn judge_marker(
@@ -176,7 +195,7 @@ impl Filter {
         batch: &Bytes,
     ) -> Result<(Fate, Option<AbortedTxn>), RecordsError> {
         let Some(control) = read_control(batch) else {
-            // Kafka leaves empty ones.
+            // Kafka's compaction leaves empty control batches.
             return Ok((Fate::Goes, None));
         };
         match self.txns.pass_marker(header, &control) {
@@ -193,19 +212,19 @@ impl Filter {
             self.last.get(&header.producer_id),
             Some(Last::Marker(epoch)) if *epoch == header.producer_epoch
         );
-        match self.is_over(header) && !is_last {
+        match !is_last && self.removes(header) {
             true => Ok((Fate::Goes, None)),
             false => Ok((Fate::Stays, None)),
         }
     }
 }
 
-/// What is left of a batch that goes, where the end of its segment has to be seen.
+/// Returns an empty batch that replaces the removed last batch of a segment, to keep the segment's end offset.
 ///
 /// # Errors
 /// None: it has no records.
 pub(super) fn end_mark(header: &BatchHeader) -> Result<Vec<u8>, RecordsError> {
-    // Of no producer: a transaction whose marker is gone would be open again.
+    // It has no producer, because it would reopen a transaction whose marker is removed.
     let mark = BatchHeader {
         producer_id: -1,
         producer_epoch: -1,

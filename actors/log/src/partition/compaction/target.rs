@@ -1,4 +1,4 @@
-//! The segment that a cleaning writes, and how it takes the place of others.
+//! Writes a compacted segment and swaps it for its sources, atomically with respect to crashes.
 //!
 //! ```text
 //! 00.log.cleaned        written and synced              a crash: removed
@@ -7,9 +7,10 @@
 //! 00.log                synced
 //! ```
 //!
-//! Only then the next one is begun: a `.cleaned` beside a `.swap` is taken for a part of it.
+//! The next segment starts only after that, because recovery treats a `.swap` and a `.cleaned` as one unfinished
+//! swap.
 //!
-//! Readers of the old segments go on with them until `file.delete.delay.ms` is over.
+//! Readers can use the old segments for `file.delete.delay.ms`.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -27,26 +28,28 @@ use crate::error::{At, LogError, Result};
 use crate::file_io::dir::DirState;
 use crate::file_io::disk_headroom;
 use crate::format::names::{CLEANED, SWAP};
+use crate::format::provenance::Provenance;
 use crate::format::txn_index::AbortedTxn;
+use crate::partition::copies::Copies;
 use crate::partition::log::Log;
 use crate::partition::retention::Deletion;
 use crate::partition::segment::Segment;
 use crate::partition::shared::{Core, Shared};
 
-/// A segment in the making.
+/// A segment that is being written.
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) segment: Arc<Segment>,
-    /// Whose place it takes.
+    /// The segments that it replaces.
     sources: Vec<Source>,
     interval: u32,
     /// Batches that are not in the file yet.
     waiting: Vec<(BatchHeader, Bytes)>,
-    /// The last batch, if nothing of it stays.
+    /// The last batch, if it was removed.
     gone: Option<BatchHeader>,
     is_in_place: bool,
     dir: Arc<DirState>,
-    /// Which is asked for room; none for an internal topic, which may use all there is.
+    /// The disk whose free space is checked; `None` for an internal topic, which may use all of it.
     disk: Option<SharedDisk>,
 }
 
@@ -70,7 +73,7 @@ impl Target {
         self.sources.push(source);
     }
 
-    /// Takes what stays of a batch.
+    /// Buffers what is kept of a batch.
     pub(super) fn take(
         &mut self,
         header: &BatchHeader,
@@ -99,7 +102,7 @@ impl Target {
         Ok(())
     }
 
-    /// Writes what waits; how many bytes.
+    /// Writes the buffered batches and returns their size.
     pub(super) fn write(&mut self) -> Result<usize> {
         let start = self.segment.size();
         if let Some(disk) = &self.disk {
@@ -119,12 +122,12 @@ impl Target {
         Ok(usize::try_from(position - start).unwrap_or(usize::MAX))
     }
 
-    /// Replaces the sources by what was written, durably. The log's generation then, and the segment's
-    /// size; `None` if the log is not what it was.
+    /// Replaces the sources durably. Returns the log's new generation and the segment's size, or `None` if the log
+    /// has changed.
     pub(super) fn take_place(mut self, cleaning: &Cleaning) -> Result<Option<(u64, u64)>> {
         let (log, clock) = (&cleaning.log, &cleaning.clock);
         let dir = log.directory();
-        // While a node stops, syncs are put off, and this relies on them.
+        // A stopping node defers the syncs that a swap depends on.
         let is_over = lock(&dir.swaps_are_over);
         if *is_over {
             return Ok(None);
@@ -153,11 +156,21 @@ impl Target {
             return Ok(None);
         }
         log.shared.leave_journal(&mut core)?;
+        let Copies {
+            mut provenance,
+            hold,
+            ..
+        } = log.shared.copies();
+        if cleaning.filter.removed_to > 0 {
+            provenance.removed_to = provenance.removed_to.max(cleaning.filter.removed_to);
+            provenance.removal_id = cleaning.rng.next_u64() as i64;
+            log.shared.write_provenance(provenance, hold)?;
+        }
         let delay_ms = log.config().file_delete_delay_ms.max(0).unsigned_abs();
         let due = clock.monotonic() + Duration::from_millis(delay_ms);
         self.is_in_place = true;
-        if let Err(error) = self.replace(&log.shared, &mut core, due) {
-            // Nobody knows which of the segments are there, before the next start looks.
+        if let Err(error) = self.replace(&log.shared, &mut core, provenance, due) {
+            // Which segments exist is unknown until the next recovery.
             match error.is_out_of_descriptors() {
                 true => log.shared.closed.store(true, Ordering::Release),
                 false => dir.fail(&format!("cannot replace segments: {error}")),
@@ -172,7 +185,7 @@ impl Target {
         Ok(Some((generation, self.segment.size())))
     }
 
-    /// Whether the sources are there, one behind the other, and closed.
+    /// Whether the sources are still consecutive closed segments of the log.
     fn may_replace(&self, shared: &Shared) -> bool {
         let listed = shared.segments();
         let is_first = |s: &Arc<Segment>| s.base_offset == self.segment.base_offset;
@@ -185,7 +198,13 @@ impl Target {
         same.count() == self.sources.len() && at + self.sources.len() < listed.len()
     }
 
-    fn replace(&self, shared: &Shared, core: &mut Core, due: Duration) -> Result<()> {
+    fn replace(
+        &self,
+        shared: &Shared,
+        core: &mut Core,
+        provenance: Provenance,
+        due: Duration,
+    ) -> Result<()> {
         let place = shared.place();
         let folder = place.folder.path();
         let sync = || place.disk.sync_dir(&folder).at("syncing", &folder);
@@ -196,6 +215,8 @@ impl Target {
         sync()?;
         self.segment.rename("")?;
         let is_old = |s: &Arc<Segment>| olds.iter().any(|old| Arc::ptr_eq(old, s));
+        let mut copies = lock(&shared.copies);
+        copies.provenance = provenance;
         shared.turn();
         shared.change_segments(|segments| {
             let at = segments.iter().position(&is_old).unwrap_or(0);
@@ -203,6 +224,7 @@ impl Target {
             segments.insert(at, self.segment.clone());
         });
         shared.turn();
+        drop(copies);
         core.unsynced.segments.retain(|segment| !is_old(segment));
         core.unsynced.sealed.retain(|segment| !is_old(segment));
         let deletion = |segment| Deletion { segment, due };

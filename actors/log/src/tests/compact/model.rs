@@ -273,3 +273,76 @@ fn committed_readers_find_the_newest_of_each_key_and_producers_go_on_whatever_ha
     }
     assert!(cleanings > 100, "{cleanings}");
 }
+
+/// Copies a few batches as a follower does. Returns whether the copy had to be emptied.
+fn follow(source: &Log, writer: &mut LogWriter, max_bytes: usize) -> bool {
+    if !writer.continue_from(source.reader().provenance()).unwrap() {
+        writer.truncate_fully_and_start_at(0).unwrap();
+        return true;
+    }
+    let from = writer.log().view().log_end();
+    let read = source
+        .reader()
+        .read(from, max_bytes, i64::MAX, true)
+        .unwrap();
+    for (_, batch) in split_batches(read.records).map(Result::unwrap) {
+        writer
+            .stage(PreparedBatch::from_trusted(batch).unwrap(), Origin::Replica)
+            .unwrap();
+    }
+    writer.write().unwrap();
+    false
+}
+
+#[test]
+fn a_copy_that_lags_or_loses_its_tail_ends_with_the_committed_keys_of_its_source() {
+    let mut rebuilds = 0;
+    for seed in 0..40 {
+        let (mut run, mut other) = (Run::new(seed), Bed::simulated());
+        let lead = |log: Log| {
+            log.set_config(eager());
+            log.take_lease(lease(0)).unwrap()
+        };
+        let (mut source, mut copy) = (lead(run.bed.create(eager())), lead(other.create(eager())));
+        for _ in 0..60 {
+            (0..3).for_each(|_| run.append(&mut source));
+            settle(&run.bed, &mut source);
+            clean(&run.bed, &source.log());
+            match run.rng.below(10) {
+                0 => source = lead(run.bed.end_somehow(&run.rng, eager())),
+                1 => copy = lead(other.end_somehow(&run.rng, eager())),
+                2 => {
+                    let end = copy.log().view().log_end().unsigned_abs();
+                    copy.truncate_to(run.rng.below(end + 1) as i64).unwrap();
+                }
+                3 => {
+                    settle(&other, &mut copy);
+                    clean(&other, &copy.log());
+                }
+                _ => {
+                    rebuilds += usize::from(follow(
+                        &source.log(),
+                        &mut copy,
+                        run.rng.below(2_000) as usize,
+                    ))
+                }
+            }
+        }
+        let end = source.log().view().log_end();
+        let mut restarts = 0;
+        while copy.log().view().log_end() < end {
+            restarts += usize::from(follow(&source.log(), &mut copy, 300));
+            assert!(restarts <= 1, "seed {seed}");
+        }
+        let table = |log: Log| {
+            log.view().set_high_watermark(end);
+            let stable = log.view().first_unstable_offset().min(end);
+            let records = run.committed(&log, stable).into_iter();
+            let mut table: BTreeMap<_, _> = records.map(|(_, pair)| pair).collect();
+            table.retain(|_, value| value.is_some());
+            (stable, table)
+        };
+        assert_eq!(table(copy.log()), table(source.log()), "seed {seed}");
+    }
+    assert!(rebuilds > 40, "{rebuilds}");
+}

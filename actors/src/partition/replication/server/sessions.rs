@@ -111,6 +111,8 @@ impl Session {
                 log_end: -1,
                 high_watermark: -1,
                 sync_to: 0,
+                copied_to: 0,
+                provenance: Default::default(),
                 end_of_last_epoch: None,
             },
             |view| leader(view, follower.at.last_epoch),
@@ -185,6 +187,8 @@ fn leader(view: &PartitionView, last_epoch: LeaderEpoch) -> Leader {
         log_end: view.log_end_offset(),
         high_watermark: view.high_watermark(),
         sync_to: view.sync_to(),
+        copied_to: view.reader.copied_to(),
+        provenance: view.reader.provenance(),
         end_of_last_epoch: view.reader.end_offset_for_epoch(last_epoch),
     }
 }

@@ -1,4 +1,5 @@
-//! What a copy takes from its log: batches, and in the end its home.
+//! Copies a moving log's batches, and finally switches the log to the copy's files. A copy that has missed a removed
+//! tombstone or marker starts again.
 
 use std::sync::atomic::Ordering;
 
@@ -11,14 +12,14 @@ use crate::partition::log::Log;
 use crate::partition::shared::{Core, Shared, Unsynced};
 use crate::partition::writer::{LogWriter, Origin};
 
-/// Whether all that a copy has is what the log begins with.
+/// Whether the copy is a prefix of the log.
 pub(super) fn is_beginning_of(copy: &Log, log: &Log) -> bool {
     let (copied, view) = (copy.view().log_end(), log.view());
     if copied < view.log_start() || copied > view.log_end() {
         return false;
     }
     if copy.view().log_start() > view.log_start() {
-        // A power cut took its first segment: nothing of it was synced yet.
+        // A power loss removed the copy's unsynced first segment.
         return false;
     }
     let Some(latest) = copy.reader().latest_epoch() else {
@@ -28,7 +29,7 @@ pub(super) fn is_beginning_of(copy: &Log, log: &Log) -> bool {
     same.is_some_and(|(epoch, end)| epoch == latest.epoch && copied <= end)
 }
 
-/// Copies what comes next; how many bytes.
+/// Copies the next batches. Returns the number of bytes read.
 pub(super) fn copy(
     from: &Log,
     to: &Log,
@@ -36,9 +37,22 @@ pub(super) fn copy(
     max_bytes: usize,
 ) -> Result<usize> {
     let reader = from.reader();
+    let source = reader.provenance();
+    if !writer.continue_from(source)? {
+        tracing::warn!(
+            partition = %from.partition(),
+            "compaction removed tombstones or markers that a moving copy lacks; restarting the move"
+        );
+        writer.truncate_fully_and_start_at(from.view().log_start())?;
+        writer.continue_from(source)?;
+    }
     let at = to.view().log_end();
     let read = reader.read(at, max_bytes, from.view().log_end(), true)?;
     let bytes = read.records.len();
+    if reader.provenance() != source {
+        // Compaction replaced a segment during the read. The next step reads again.
+        return Ok(bytes);
+    }
     let corrupt = |detail: String| {
         reader.note_damage(at);
         let path = from.folder();
@@ -58,15 +72,14 @@ pub(super) fn copy(
     Ok(bytes)
 }
 
-/// Takes back what a failed step has staged or began to sync. The next one would stumble over the first, and
-/// take the second for done.
+/// Discards the staged batches and the unfinished sync of a failed step.
 pub(super) fn begin_anew(writer: &mut LogWriter) {
     let held = writer.lease();
     let newer = Lease {
         incarnation: held.incarnation + 1,
         ..held
     };
-    // A copy that is closed refuses, and the next step as well.
+    // If the copy is closed, the next step fails too.
     if let Ok(newer) = writer.log().take_lease(newer) {
         *writer = newer;
     }
@@ -81,20 +94,22 @@ pub(super) fn sync(writer: &mut LogWriter) -> Result<()> {
 }
 
 impl Shared {
-    /// Takes over another log's files, which hold the same and are on disk. The caller holds the writer
-    /// up.
+    /// Switches to the files of a complete and synced copy. The caller holds the writer's lock.
     pub(super) fn adopt_home(&self, core: &mut Core, other: &Log) {
         let mut theirs = lock(&other.shared.core);
+        let (adopted, mut copies) = (other.shared.copies(), lock(&self.copies));
+        (copies.provenance, copies.is_saved) = (adopted.provenance, false);
         self.turn();
         *write(&self.segments) = other.shared.segments();
         *write(&self.home) = read(&other.shared.home).clone();
         self.turn();
+        drop(copies);
         core.reserve = std::mem::take(&mut theirs.reserve);
         core.last_snapshot = theirs.last_snapshot;
         core.deletions.clear();
         core.append_copy = None;
         core.touched = true;
-        // A sync in progress publishes nothing of its own; one that is awaited finds something to do.
+        // A sync in flight can no longer publish its result, so leave work for the next one.
         let is_awaited = core.syncing.take().is_some() || !core.unsynced.is_empty();
         core.unsynced = Unsynced::default();
         if is_awaited && let Some(active) = self.segments().last() {
