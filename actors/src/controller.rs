@@ -24,6 +24,7 @@ mod machine;
 mod message;
 mod state;
 mod vocabulary;
+mod voters;
 
 pub use acls::MAX_ACLS_PER_REQUEST;
 pub use actor::{ClusterController, ControllerArguments, ControllerState};

@@ -1,10 +1,14 @@
-//! Who writes, and the producer ids that this node may hand out.
+//! Hands out producer ids from blocks that the controller allocates. No id is handed out twice, and none below the
+//! cluster's own range once that exists.
 
 use odeon_model::{ErrorCode, ProducerEpoch, ProducerId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use crate::controller::{ControllerHandle, ProducerIdBlock};
+
+/// The lowest start of a cluster's own range. Kafka and older releases allocate the ids below it, from 0.
+pub(crate) const FIRST_RANGE_START: ProducerId = 1 << 40;
 
 /// One incarnation of a producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -25,8 +29,7 @@ impl Producer {
     }
 }
 
-/// What is left of the block that the controller gave to this node. Blocks are never given twice,
-/// so what a crash leaves unused stays unused.
+/// The unused part of this node's block. It is lost on a restart.
 #[derive(Debug, Default)]
 pub struct ProducerIds {
     left: Mutex<Option<ProducerIdBlock>>,
@@ -36,11 +39,15 @@ impl ProducerIds {
     /// The next id, from a new block when the last one is used up. Cancel safe.
     ///
     /// # Errors
-    /// `COORDINATOR_LOAD_IN_PROGRESS` if the controller gives none, whatever it says: producers ask again
-    /// then, and take its own codes for the end.
+    /// `COORDINATOR_LOAD_IN_PROGRESS` for any error of the controller, because producers retry that code and
+    /// treat the others as fatal.
     pub async fn next(&self, controller: &ControllerHandle) -> Result<ProducerId, ErrorCode> {
         let mut left = self.left.lock().await;
-        let block = match left.take().filter(|block| block.len > 0) {
+        let min_id = controller.min_producer_id();
+        let block = match left
+            .take()
+            .filter(|block| block.len > 0 && block.first >= min_id)
+        {
             Some(block) => block,
             None => match controller.allocate_producer_ids().await {
                 Ok(block) => block,

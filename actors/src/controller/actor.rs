@@ -29,6 +29,7 @@ use super::handle::ControllerHandle;
 use super::message::Refusal;
 use super::state::{ControllerSettings, Decisions, Draft};
 use super::vocabulary::{Command, ControllerMsg, Message, Now, Reply};
+use super::voters;
 use crate::shell::{Shell, Ticket};
 
 /// How often silent brokers are looked for.
@@ -79,6 +80,7 @@ pub struct ControllerState {
     _watching: TaskGuard<()>,
     _ticking: TaskGuard<()>,
     _mourning: TaskGuard<()>,
+    _registering: Option<TaskGuard<()>>,
 }
 
 #[derive(Debug)]
@@ -137,6 +139,7 @@ impl Actor for ClusterController {
         settings.first_users.clone_from(&arguments.first_users);
         Ok(ControllerState {
             settings: settings.with_own_features(),
+            _registering: voters::register(&arguments),
             arguments,
             role: QuorumRole::default(),
             phase: Phase::Standby,
@@ -247,12 +250,13 @@ impl ControllerState {
             );
             return;
         }
-        let records = Decisions::activate(&self.settings, &image);
+        let mut records = Decisions::activate(&self.settings, &image);
         let rng = Rng::from_seed(self.arguments.rng.next_u64());
         let mut decisions = Decisions::new(self.settings.clone(), &image, rng, self.now());
         if let Some((predecessor, heard)) = self.arguments.quorum.leader_last_heard() {
             decisions.succeeds(predecessor, heard, self.now());
         }
+        records.extend(decisions.claim_producer_ids(&image));
         let shell = Shell::new(image);
         let active = Active {
             proposer,
@@ -314,7 +318,8 @@ impl ControllerState {
             }
             Phase::Active(active) => {
                 let mut draft = Draft::new(active.shell.state());
-                let decided = decide(&mut active.decisions, &mut draft, now, command);
+                let voters = || voters::others(&self.arguments);
+                let decided = decide(&mut active.decisions, &mut draft, now, command, voters);
                 self.stage(myself, draft.records, later(reply, decided));
             }
         }

@@ -1,6 +1,6 @@
 //! From a command to its decision, and from the decision to the answer that waits.
 
-use odeon_model::ErrorCode;
+use odeon_model::{ErrorCode, NodeId};
 
 use super::message::Refusal;
 use super::state::{Decisions, Draft};
@@ -50,6 +50,7 @@ pub(super) fn decide(
     draft: &mut Draft,
     now: Now,
     command: Command,
+    voters: impl FnOnce() -> Vec<NodeId>,
 ) -> Result<Outcome, Refusal> {
     Ok(match command {
         Command::CreateTopics {
@@ -113,11 +114,15 @@ pub(super) fn decide(
         } => {
             Outcome::ProducerIds(decisions.allocate_producer_ids(draft, broker_id, broker_epoch)?)
         }
+        Command::RegisterController { id, features } => {
+            Decisions::register_controller(draft, id, features)?;
+            Outcome::Done
+        }
         Command::UpdateFeatures {
             updates,
             validate_only,
         } => {
-            decisions.update_features(draft, &updates, validate_only)?;
+            decisions.update_features(draft, &updates, &voters(), validate_only)?;
             Outcome::Done
         }
     })

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use odeon_kernel::Slot;
 use odeon_model::acl::{Acl, AclFilter};
-use odeon_model::{BrokerEpoch, ErrorCode, NodeId, PartitionId, Uuid};
+use odeon_model::{BrokerEpoch, ErrorCode, NodeId, PartitionId, ProducerId, Uuid};
 
 use super::acls::{AclChange, PackedAcl, PackedFilter, SizeLimit};
 use super::credentials::{ScramChange, TokenCommand};
@@ -16,6 +16,7 @@ use super::message::{
     TopicCreation, TopicRef, TopicResult,
 };
 use super::vocabulary::{Command, ControllerMsg, Outcome};
+use crate::producer_ids::FIRST_RANGE_START;
 
 /// Takes the outcome of a kind out of what was decided.
 macro_rules! expect {
@@ -318,6 +319,25 @@ impl ControllerHandle {
             broker_epoch,
         };
         expect!(self, command, Outcome::ProducerIds)
+    }
+
+    /// Returns the lowest producer id that may still be given to a producer.
+    pub(crate) fn min_producer_id(&self) -> ProducerId {
+        let next = self.courier.link.image.get().next_producer_id();
+        if next < FIRST_RANGE_START {
+            0
+        } else {
+            FIRST_RANGE_START
+        }
+    }
+
+    /// Registers the feature levels that this node's controller supports.
+    pub(super) async fn register_controller(&self) -> Result<(), Refusal> {
+        let command = Command::RegisterController {
+            id: self.courier.link.mesh.node_id(),
+            features: odeon_metadata::supported_features(),
+        };
+        self.courier.deliver(command).await.map(drop)
     }
 
     /// Sets feature levels, all or none.

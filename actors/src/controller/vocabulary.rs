@@ -114,6 +114,11 @@ pub(super) enum Command {
         updates: Vec<FeatureUpdate>,
         validate_only: bool,
     },
+    /// Record the feature levels that a node without a broker supports. Older releases reject this command.
+    RegisterController {
+        id: NodeId,
+        features: Vec<odeon_metadata::FeatureRange>,
+    },
     /// Set and delete SCRAM credentials.
     AlterScram(Vec<ScramChange>),
     /// Create, renew or remove a delegation token.
@@ -170,6 +175,7 @@ impl Command {
     pub(super) fn is_repeatable(&self) -> bool {
         match self {
             Self::RegisterBroker(_)
+            | Self::RegisterController { .. }
             | Self::BrokerHeartbeat(_)
             | Self::BrokerDied { .. }
             | Self::AlterPartition(_)
@@ -219,6 +225,7 @@ impl Command {
             Self::AlterPartition(request) => Some(request.broker_id),
             Self::AssignDirectories(request) => Some(request.broker_id),
             Self::AllocateProducerIds { broker_id, .. } => Some(*broker_id),
+            Self::RegisterController { id, .. } => Some(*id),
             _ => None,
         }
     }

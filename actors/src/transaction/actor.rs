@@ -30,6 +30,9 @@ pub trait Surroundings: fmt::Debug + Send + Sync + 'static {
     /// The version by which the coordinator itself ends transactions.
     fn version(&self) -> TransactionVersion;
 
+    /// The lowest producer id that may still be given to a producer.
+    fn min_producer_id(&self) -> ProducerId;
+
     /// A producer id that nobody has or had.
     fn producer_id(&self) -> Pending<Result<ProducerId, ErrorCode>>;
 
@@ -215,6 +218,7 @@ impl CoordinatorState {
             now,
             version: self.arguments.surroundings.version(),
             spare_id,
+            min_producer_id: self.arguments.surroundings.min_producer_id(),
             effects: &mut effects,
         };
         let decided = decide(transactions, &mut turn);

@@ -61,6 +61,8 @@ pub struct Turn<'a> {
     pub version: TransactionVersion,
     /// A producer id that nobody has, if one was fetched.
     pub spare_id: Option<ProducerId>,
+    /// InitProducerId replaces a lower producer id, which imported batches may have too.
+    pub min_producer_id: ProducerId,
     /// Where effects go.
     pub effects: &'a mut Effects,
 }

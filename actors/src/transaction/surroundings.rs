@@ -27,6 +27,10 @@ impl Surroundings for ClusterSurroundings {
         TransactionVersion::of_level(image.transaction_version())
     }
 
+    fn min_producer_id(&self) -> ProducerId {
+        self.controller.min_producer_id()
+    }
+
     fn producer_id(&self) -> Pending<Result<ProducerId, ErrorCode>> {
         let Self {
             producer_ids,

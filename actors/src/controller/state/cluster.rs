@@ -1,4 +1,4 @@
-//! Producer ids, and what a controller writes first.
+//! Allocates producer ids, which only increase, and decides the first records of a newly active controller.
 
 use odeon_metadata::{MetadataImage, MetadataRecord};
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId};
@@ -6,12 +6,31 @@ use odeon_schema::metadata::{AbortTransactionRecord, NoOpRecord, ProducerIdsReco
 
 use super::{ControllerSettings, Decisions, Draft};
 use crate::controller::message::{ProducerIdBlock, Refusal};
+use crate::producer_ids::FIRST_RANGE_START;
 
 /// How many producer ids a broker gets at a time.
 pub const PRODUCER_ID_BLOCK: i32 = 1_000;
 
 impl Decisions {
-    /// Gives a broker a block of producer ids that nobody else ever gets.
+    /// Returns the record that moves the cluster to its own range of producer ids, unless it has one. The range
+    /// starts at a random multiple of 2^32 below 2^53, so that its ids are exact as JSON numbers.
+    pub(in crate::controller) fn claim_producer_ids(
+        &self,
+        image: &MetadataImage,
+    ) -> Option<MetadataRecord> {
+        (image.next_producer_id() < FIRST_RANGE_START).then(|| {
+            let ranges = ((1 << 53) - FIRST_RANGE_START.unsigned_abs()) >> 32;
+            let record = ProducerIdsRecord {
+                broker_id: -1,
+                broker_epoch: -1,
+                next_producer_id: FIRST_RANGE_START + (self.rng.below(ranges) << 32) as i64,
+                ..Default::default()
+            };
+            record.into()
+        })
+    }
+
+    /// Allocates a block of unused producer ids to a broker.
     pub(in crate::controller) fn allocate_producer_ids(
         &self,
         draft: &mut Draft,
@@ -36,8 +55,8 @@ impl Decisions {
         })
     }
 
-    /// What a controller writes first: an entry of its own term, before which it answers nothing.
-    /// It ends a bracket that its predecessor left open, and gives a new cluster its features and first users.
+    /// Returns the first entry of a controller's term, which is committed before any response. It aborts a metadata
+    /// transaction that the previous controller left open, and gives a new cluster its features and first users.
     pub(in crate::controller) fn activate(
         settings: &ControllerSettings,
         image: &MetadataImage,

@@ -63,7 +63,9 @@ impl Node {
                     CONTROLLER://:0\ncontroller.listener.names=CONTROLLER\n\
                     controller.quorum.voters=1@localhost:9093\nlog.dirs=/nowhere\n";
         let properties = odeon_model::parse_properties(text).unwrap();
-        let (config, _) = BrokerConfig::from_properties(&properties).unwrap();
+        let (mut config, _) = BrokerConfig::from_properties(&properties).unwrap();
+        // The third node registers as a controller without a broker does.
+        config.roles.broker = id != 3;
         let slot = Slot::new(clock.clone());
         let link = ControllerLink {
             mesh: mesh.clone(),
@@ -154,7 +156,9 @@ async fn what_was_answered_is_in_the_image_and_survives_a_restart() {
     assert_eq!(topic.partition(0).unwrap().leader, 1);
     assert_eq!(node.create("t").await, ErrorCode::TopicAlreadyExists);
     let block = node.controller.allocate_producer_ids().await.unwrap();
-    assert_eq!(block.first, 0);
+    let range_start = block.first;
+    assert!((1 << 40..1 << 53).contains(&range_start));
+    assert_eq!(range_start % (1 << 32), 0);
     node.quorum.take_snapshot().await.unwrap();
     node.stop().await;
 
@@ -171,7 +175,7 @@ async fn what_was_answered_is_in_the_image_and_survives_a_restart() {
         "none in between, then us"
     );
     let block = node.controller.allocate_producer_ids().await.unwrap();
-    assert_eq!(block.first, 1000);
+    assert_eq!(block.first, range_start + 1000);
     node.stop().await;
 }
 

@@ -116,7 +116,7 @@ impl Model {
             Step::Eligibility(on) => {
                 let update = super::features::eligibility(on);
                 self.cluster
-                    .decide(|d, draft, _| d.update_features(draft, &[update], false))
+                    .decide(|d, draft, _| d.update_features(draft, &[update], &[], false))
                     .unwrap();
             }
             Step::NewController => {

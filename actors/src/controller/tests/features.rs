@@ -14,7 +14,7 @@ fn update(name: &str, level: i16, update: UpdateType) -> FeatureUpdate {
 pub(super) fn eligibility(on: bool) -> FeatureUpdate {
     let kind = match on {
         true => UpdateType::Upgrade,
-        false => UpdateType::SafeDowngrade,
+        false => UpdateType::UnsafeDowngrade,
     };
     update(ELIGIBLE_LEADER_REPLICAS_FEATURE, i16::from(on), kind)
 }
@@ -55,14 +55,15 @@ fn features_move_within_what_everybody_supports() {
         ("x", 2, Upgrade, Ok(()), 2),
         ("x", 2, Upgrade, Ok(()), 2),
         ("x", 1, Upgrade, refused, 2),
-        ("x", 1, SafeDowngrade, Ok(()), 1),
+        ("x", 1, SafeDowngrade, refused, 2),
+        ("x", 1, UnsafeDowngrade, Ok(()), 1),
         ("x", 0, UnsafeDowngrade, Ok(()), 0),
         ("metadata.version", 0, UnsafeDowngrade, refused, latest),
         ("metadata.version", 1, UnsafeDowngrade, refused, latest),
     ];
     for (name, level, kind, wanted, after) in rows {
         let updates = [update(name, level, kind)];
-        let outcome = cluster.decide(|d, draft, _| d.update_features(draft, &updates, false));
+        let outcome = cluster.decide(|d, draft, _| d.update_features(draft, &updates, &[], false));
         let outcome = outcome.map_err(|refusal| refusal.code);
         let row = format!("{name} to {level} by {kind:?}");
         assert_eq!(
@@ -79,7 +80,7 @@ fn features_change_together_or_not_at_all() {
     let raise = |name, level| update(name, level, UpdateType::Upgrade);
     let mut run = |updates: &[FeatureUpdate], validate_only| {
         let outcome =
-            cluster.decide(|d, draft, _| d.update_features(draft, updates, validate_only));
+            cluster.decide(|d, draft, _| d.update_features(draft, updates, &[], validate_only));
         (
             outcome.map_err(|refusal| refusal.code),
             cluster.image.feature("x"),
@@ -104,7 +105,7 @@ fn with_eligible_replicas_no_broker_has_its_own_min_insync_replicas() {
     let (all, own) = (ConfigResource::default_broker(), ConfigResource::broker(1));
     let switch = |cluster: &mut Cluster, on| {
         let updates = [eligibility(on)];
-        cluster.decide(|d, draft, _| d.update_features(draft, &updates, false))
+        cluster.decide(|d, draft, _| d.update_features(draft, &updates, &[], false))
     };
     let is_set = |cluster: &Cluster, of| {
         let value = cluster.image.config_value(of, key);
@@ -125,4 +126,63 @@ fn with_eligible_replicas_no_broker_has_its_own_min_insync_replicas() {
     switch(&mut cluster, true).unwrap();
     assert_eq!(is_set(&cluster, &all).as_deref(), Some("2"));
     assert_eq!(is_set(&cluster, &own), None);
+}
+
+/// Applies one update. Returns the message if it is rejected.
+fn rejection(cluster: &mut Cluster, update: FeatureUpdate, voters: &[NodeId]) -> Option<String> {
+    let result = cluster.decide(|d, draft, _| d.update_features(draft, &[update], voters, false));
+    result.err().map(|refusal| refusal.message.unwrap())
+}
+
+#[test]
+fn a_new_level_needs_the_registration_of_every_current_voter() {
+    let mut cluster = cluster();
+    let raise = |level| update("x", level, UpdateType::Upgrade);
+    let message = rejection(&mut cluster, raise(1), &[1, 9]).unwrap();
+    assert!(message.contains("unregistered controller 9"), "{message}");
+
+    let x = FeatureRange {
+        name: "x".to_owned(),
+        min: 0,
+        max: 1,
+    };
+    let mut register =
+        |features| cluster.decide(|_, draft, _| Decisions::register_controller(draft, 9, features));
+    assert_eq!(
+        register(vec![x.clone(); 101]).unwrap_err().code,
+        ErrorCode::InvalidRegistration
+    );
+    register(vec![x]).unwrap();
+    assert_eq!(rejection(&mut cluster, raise(1), &[1, 9]), None);
+    let message = rejection(&mut cluster, raise(2), &[1, 9]).unwrap();
+    assert!(
+        message.contains("Controller 9 supports 0 to 1"),
+        "{message}"
+    );
+    assert_eq!(rejection(&mut cluster, raise(2), &[1]), None);
+}
+
+#[test]
+fn a_level_of_the_first_release_is_lowered_safely_until_it_is_in_use() {
+    let properties = ConfigMap::from([("min.insync.replicas".to_owned(), "2".to_owned())]);
+    let settings = ControllerSettings::new(Arc::new(properties)).with_own_features();
+    for name in ["group.version", ELIGIBLE_LEADER_REPLICAS_FEATURE] {
+        let mut cluster = Cluster::with_settings(settings.clone());
+        (1..=2).for_each(|id| cluster.start(id));
+        let set = |cluster: &mut Cluster, level, kind| {
+            rejection(cluster, update(name, level, kind), &[9])
+        };
+        assert_eq!(set(&mut cluster, 0, UpdateType::SafeDowngrade), None);
+        assert_eq!(set(&mut cluster, 1, UpdateType::Upgrade), None);
+
+        cluster.create_on(crate::node::OFFSETS_TOPIC, &[1, 2]);
+        let fence = BrokerHeartbeat {
+            want_fence: true,
+            ..cluster.beat(2)
+        };
+        cluster.heartbeat(fence).unwrap();
+        let message = set(&mut cluster, 0, UpdateType::SafeDowngrade).unwrap();
+        assert!(message.contains("may be in use"), "{message}");
+        assert_eq!(set(&mut cluster, 0, UpdateType::UnsafeDowngrade), None);
+    }
 }

@@ -204,3 +204,20 @@ async fn a_node_speaks_for_itself_only() {
     assert_eq!(forged.unwrap_err().code, ErrorCode::InvalidRequest);
     three.stop().await;
 }
+
+#[tokio::test]
+async fn only_a_node_without_a_broker_registers_as_a_controller() {
+    let three = Three::start().await;
+    let mut image = three.node(1).image.clone();
+    let registered = image.wait_for(|image| image.controllers().count() > 0);
+    let image = odeon_kernel::clock::timeout(&SystemClock::new(), PATIENCE, registered)
+        .await
+        .unwrap()
+        .unwrap();
+    let found: Vec<_> = image
+        .controllers()
+        .map(|one| (one.id, one.features.clone()))
+        .collect();
+    assert_eq!(found, [(3, odeon_metadata::supported_features())]);
+    three.stop().await;
+}

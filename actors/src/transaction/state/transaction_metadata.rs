@@ -11,7 +11,7 @@ use crate::transaction::record;
 
 /// No producer id.
 pub(crate) const NO_ID: ProducerId = -1;
-/// No epoch: nobody may go on from it.
+/// No epoch.
 const NO_EPOCH: ProducerEpoch = -1;
 /// The last epoch that a producer is given: one more is kept to fence it with.
 const LAST_EPOCH: ProducerEpoch = ProducerEpoch::MAX - 1;
@@ -19,14 +19,13 @@ const LAST_EPOCH: ProducerEpoch = ProducerEpoch::MAX - 1;
 /// One transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Transaction {
-    /// Who has the id. While a transaction ends, its markers name this producer.
+    /// The current producer. While a transaction ends, its markers name this producer.
     pub(crate) producer: Producer,
-    /// The producer id at the last change: of a producer that did not hear of its new one.
+    /// The producer id before the last change, which a producer sends if it missed its new id.
     pub(crate) previous_id: ProducerId,
-    /// The producer id that takes over when the transaction is complete, for want of epochs.
+    /// The producer id to use after the transaction completes, if the epochs are exhausted.
     pub(crate) next_id: ProducerId,
-    /// The epoch from which the producer may still ask for the current one, having missed the
-    /// answer. Not in the log: after a change of coordinators it is fenced instead.
+    /// The epoch that a retried request may have. It is not stored, so a new coordinator fences such a retry.
     pub(crate) last_epoch: ProducerEpoch,
     /// How long a transaction may take, in ms.
     pub(crate) timeout_ms: i32,
@@ -41,7 +40,7 @@ pub(crate) struct Transaction {
 }
 
 impl Transaction {
-    /// An id that somebody takes for the first time.
+    /// Returns the state of a new transactional id.
     pub(super) fn new(producer: Producer, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             producer,
@@ -57,13 +56,13 @@ impl Transaction {
         }
     }
 
-    /// Writes down how it stands now.
+    /// Appends the current state to the log.
     pub(super) fn save(&self, turn: &mut Turn<'_>, id: &str) {
         // The id's length was checked when it was new, the topics' names when they were created.
         turn.effects.records.extend(record::encode(id, Some(self)));
     }
 
-    /// Takes the id over.
+    /// Handles InitProducerId, which fences earlier producers.
     pub(super) fn init(
         &mut self,
         turn: &mut Turn<'_>,
@@ -83,7 +82,7 @@ impl Transaction {
                     return Err(ErrorCode::ProducerFenced.into());
                 }
                 self.fence(turn, id);
-                // Who asks comes again, and gets an epoch behind the abort.
+                // The client retries, and gets its epoch after the abort.
                 return Err(ErrorCode::ConcurrentTransactions.into());
             }
             _ => self.renew(turn, expected)?,
@@ -96,19 +95,19 @@ impl Transaction {
         Ok(self.producer)
     }
 
-    /// Whether a producer that says who it is may be the one that has the id; its epoch is looked
-    /// at later. One whose epochs were used up may not have heard of its new id.
+    /// Whether the producer has the current id, or may have missed the response that replaced its id.
     fn knows(&self, expected: Producer) -> bool {
-        expected.id == self.producer.id
-            || (expected.id == self.previous_id && expected.epoch >= LAST_EPOCH)
+        let was_replaced = expected.epoch >= LAST_EPOCH || expected.epoch == self.last_epoch;
+        expected.id == self.producer.id || (expected.id == self.previous_id && was_replaced)
     }
 
-    /// Gives the producer its next epoch, or a new id once there are no more.
+    /// Gives the producer its next epoch, or a new id if its epochs are exhausted or its id is below the cluster's
+    /// range.
     fn renew(&mut self, turn: &mut Turn<'_>, expected: Option<Producer>) -> Result<(), Refusal> {
         let current = self.producer;
         match expected {
-            Some(expected) if expected.epoch != current.epoch => {
-                // It may have missed the answer to its last request, if nobody came after it.
+            Some(expected) if expected != current => {
+                // This is a retry, unless another producer has initialized since.
                 let is_repeated = expected.epoch >= 0 && expected.epoch == self.last_epoch;
                 return match is_repeated {
                     true => Ok(()),
@@ -117,7 +116,7 @@ impl Transaction {
             }
             _ => {}
         }
-        self.producer = match current.epoch >= LAST_EPOCH {
+        self.producer = match current.epoch >= LAST_EPOCH || current.id < turn.min_producer_id {
             true => Producer::new(turn.take_producer_id()?, 0),
             false => Producer::new(current.id, current.epoch + 1),
         };
@@ -231,7 +230,7 @@ impl Transaction {
         if asked.id != current.id && !got_new_id {
             return Err(ErrorCode::InvalidProducerIdMapping.into());
         }
-        // Shut out at the last epoch, it has none to go on with.
+        // A producer that was fenced at the last epoch has no epoch to continue with.
         let is_shut_out = current.epoch > LAST_EPOCH && self.next_id == NO_ID;
         let is_next = asked.epoch.checked_add(1) == Some(current.epoch);
         let is_repeated = got_new_id || is_next && !is_shut_out;
@@ -265,8 +264,8 @@ impl Transaction {
         Ok(self.successor())
     }
 
-    /// Aborts a transaction that took too long. In version 2 its producer goes on when it aborts as well, which
-    /// counts as a request that is repeated (KAFKA-19367).
+    /// Aborts a transaction that timed out. In version 2 its producer can continue by aborting too, which counts as a
+    /// retry (KAFKA-19367).
     pub(super) fn time_out(&mut self, turn: &mut Turn<'_>, id: &str) {
         let bumps = turn.version == TransactionVersion::EpochBump;
         match bumps && self.producer.epoch < LAST_EPOCH {
@@ -275,7 +274,7 @@ impl Transaction {
         }
     }
 
-    /// Aborts the transaction and shuts its producer out, who does not hear of the new epoch.
+    /// Aborts the transaction and fences its producer.
     pub(super) fn fence(&mut self, turn: &mut Turn<'_>, id: &str) {
         self.producer.epoch = self.producer.epoch.saturating_add(1);
         self.prepare(turn, id, false, turn.version, NO_ID);
@@ -335,7 +334,7 @@ impl Transaction {
         self.save(turn, id);
     }
 
-    /// Who goes on when the transaction is complete.
+    /// The producer id and epoch after the transaction completes.
     fn successor(&self) -> Producer {
         match self.next_id {
             NO_ID => self.producer,
@@ -343,8 +342,7 @@ impl Transaction {
         }
     }
 
-    /// Whether a producer has heard how its last transaction ends, and asks for the next one before all
-    /// markers are written.
+    /// Whether the producer starts its next transaction before all markers of the last one are written.
     fn is_early(&self, producer: Producer) -> bool {
         self.state.is_ending() && producer == self.successor()
     }
@@ -355,7 +353,7 @@ impl Transaction {
         self.state == TransactionState::Ongoing && until_ms < now_ms
     }
 
-    /// Whether nothing is open and nobody has used the id since.
+    /// Whether no transaction is open and the id has not changed after `since_ms`.
     pub(super) fn is_unused(&self, since_ms: i64) -> bool {
         let is_open = self.state == TransactionState::Ongoing || self.state.is_ending();
         !is_open && self.last_update_ms <= since_ms

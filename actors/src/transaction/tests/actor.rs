@@ -30,6 +30,10 @@ impl Surroundings for Cluster {
         TransactionVersion::EpochBump
     }
 
+    fn min_producer_id(&self) -> ProducerId {
+        0
+    }
+
     fn producer_id(&self) -> Pending<Result<ProducerId, ErrorCode>> {
         let mut next = self.next_producer_id.lock().unwrap();
         *next += 1;

@@ -19,6 +19,7 @@ pub(super) struct Bench {
     pub(super) log: Vec<CoordinatorRecord>,
     /// Transactions whose markers are not written.
     pub(super) endings: Vec<Ending>,
+    pub(super) min_producer_id: i64,
     next_producer_id: i64,
 }
 
@@ -33,6 +34,7 @@ impl Bench {
             version,
             log: Vec::new(),
             endings: Vec::new(),
+            min_producer_id: 0,
             next_producer_id: 1_000,
         };
         bench.act(|transactions, turn| transactions.loaded(turn));
@@ -57,6 +59,7 @@ impl Bench {
             now: self.now,
             version: self.version,
             spare_id,
+            min_producer_id: self.min_producer_id,
             effects: &mut effects,
         };
         let decided = decide(&mut self.transactions, &mut turn);

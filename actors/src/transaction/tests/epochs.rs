@@ -258,3 +258,21 @@ fn ids_are_listed_by_state_producer_and_age() {
         assert_eq!(listed.len(), count, "{filter:?}");
     }
 }
+
+#[test]
+fn a_producer_id_below_the_clusters_range_is_replaced_once() {
+    for names_itself in [false, true] {
+        let mut bench = Bench::new(TransactionVersion::EpochBump);
+        let old = bench.take_over();
+        bench.min_producer_id = old.id + 1;
+        let new = Producer::new(old.id + 1, 0);
+        assert_eq!(bench.init(names_itself.then_some(old)), Ok(new));
+        let retried = names_itself.then_some(new).ok_or(ErrorCode::ProducerFenced);
+        assert_eq!(bench.init(Some(old)), retried);
+        assert_eq!(
+            bench.add(old, &[0]),
+            Err(ErrorCode::InvalidProducerIdMapping)
+        );
+        assert_eq!(bench.take_over(), Producer::new(new.id, 1));
+    }
+}

@@ -7,7 +7,7 @@
 //! | 2 | one answer for all features (KIP-1022) |
 //!
 //! All features are changed or none, so that a refusal is the whole request's in every version.
-//! Deviations: nodes that are controllers only are not asked what they support.
+//! Deviations: lowering a level that may be in use needs an unsafe downgrade.
 
 use std::ops::RangeInclusive;
 

@@ -1,0 +1,42 @@
+//! Makes the quorum's voters known to the feature gate. A voter that is also a broker registers as a broker.
+
+use std::time::Duration;
+
+use odeon_kernel::TaskGuard;
+use odeon_metadata::{MetadataImage, supported_features};
+use odeon_model::NodeId;
+
+use super::actor::ControllerArguments;
+
+/// The time between attempts. They fail for as long as the active controller runs an older release.
+const BACKOFF: Duration = Duration::from_secs(1);
+
+/// On a node without a broker, registers the supported feature levels whenever the metadata does not show them.
+pub(super) fn register(arguments: &ControllerArguments) -> Option<TaskGuard<()>> {
+    if arguments.config.roles.broker {
+        return None;
+    }
+    let controller = arguments.controller.patient_for(Duration::ZERO);
+    let (mut image, clock) = (arguments.image.clone(), arguments.clock.clone());
+    let (id, features) = (arguments.mesh.node_id(), supported_features());
+    Some(TaskGuard::spawn(async move {
+        let is_missing = |image: &MetadataImage| {
+            !image
+                .controllers()
+                .any(|one| one.id == id && one.features == features)
+        };
+        while image.wait_for(is_missing).await.is_ok() {
+            if let Err(refusal) = controller.register_controller().await {
+                tracing::debug!(%refusal, "failed to register this controller's feature levels; retrying");
+            }
+            clock.sleep(BACKOFF).await;
+        }
+    }))
+}
+
+/// Returns the voters other than this node.
+pub(super) fn others(arguments: &ControllerArguments) -> Vec<NodeId> {
+    let voters = arguments.quorum.status().voters;
+    let ids = voters.iter().map(|voter| voter.node_id);
+    ids.filter(|id| *id != arguments.mesh.node_id()).collect()
+}
