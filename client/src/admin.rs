@@ -19,6 +19,7 @@ use crate::{Client, ClientError, Cluster, Topic};
 
 mod acls;
 mod configs;
+mod features;
 mod group_cleanup;
 mod groups;
 mod health;
@@ -34,6 +35,7 @@ mod users;
 
 pub use acls::{AclSettings, Identity};
 pub use configs::{ConfigChange, ConfigDetails, ConfigEntry, ConfigResource, ConfigSource};
+pub use features::FeatureLevel;
 pub use groups::{DescribedGroup, GroupListing, GroupMember};
 pub use health::{ClusterHealth, HealthProblem, HealthStatus, ProblemKind};
 pub use nodes::{Placement, QuorumReplica, QuorumState, RegisteredBroker};

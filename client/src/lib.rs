@@ -55,8 +55,8 @@ pub use admin::ScramCredential;
 pub use admin::{
     AclSettings, Admin, ClientQuotas, ClusterHealth, ConfigChange, ConfigDetails, ConfigEntry,
     ConfigResource, ConfigSource, CreatedTopic, DescribedGroup, DescribedTransaction,
-    ElectionResults, ElectionType, GroupListing, GroupMember, HealthProblem, HealthStatus,
-    Identity, LogDir, LogDirs, NewTopic, OffsetChange, OffsetResetPlan, OffsetTarget,
+    ElectionResults, ElectionType, FeatureLevel, GroupListing, GroupMember, HealthProblem,
+    HealthStatus, Identity, LogDir, LogDirs, NewTopic, OffsetChange, OffsetResetPlan, OffsetTarget,
     OpenTransaction, PartitionStats, Placement, ProblemKind, QuorumReplica, QuorumState,
     Reassignment, RegisteredBroker, Results, TransactionListing,
 };

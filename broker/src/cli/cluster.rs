@@ -16,6 +16,7 @@ use super::{ClusterArgs, Failure, interruptible, interruptible_with, output};
 mod config;
 mod health;
 mod rebalance;
+mod upgrade;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
@@ -30,6 +31,8 @@ pub(super) enum ClusterCommand {
     Config(config::ConfigCommand),
     /// Show or change the log levels of running nodes. A change lasts until the node restarts.
     LogLevel(config::LogLevelArgs),
+    /// Raise all feature levels, after every node has been upgraded to a new release.
+    Upgrade(upgrade::UpgradeArgs),
 }
 
 #[derive(Debug, Args)]
@@ -50,6 +53,7 @@ pub(super) async fn run(command: ClusterCommand) -> Result<(), Failure> {
         }
         ClusterCommand::Config(command) => interruptible(config::run(command)).await,
         ClusterCommand::LogLevel(args) => interruptible(config::log_level(args)).await,
+        ClusterCommand::Upgrade(args) => interruptible(upgrade::run(args)).await,
     }
 }
 
@@ -60,7 +64,14 @@ async fn status(args: StatusArgs) -> Result<(), Failure> {
         output::json(&status.to_json())
     } else {
         output::line(&status.heading())?;
-        status.print_nodes()
+        status.print_nodes()?;
+        match upgrade::upgradable(&client.admin()).await?.len() {
+            0 => Ok(()),
+            count => output::line(&format!(
+                "\n{} can be raised. Run `odeon cluster upgrade` once all nodes run the same release.",
+                output::count(count, "feature level")
+            )),
+        }
     }
 }
 

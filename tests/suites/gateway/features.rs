@@ -72,3 +72,26 @@ async fn a_level_that_is_not_served_is_refused_with_a_reason() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_status_suggests_the_upgrade_that_raises_a_level() {
+    let node = TestNode::start().await;
+    let mut c = node.connect().await;
+    let mut downgrade = request(ELIGIBLE, 0);
+    downgrade.feature_updates[0].upgrade_type = 2;
+    assert_eq!(c.call(1, &downgrade).await.error_code, 0);
+    let run = |command: &str| {
+        let line = format!("cluster {command} -b {}", node.address());
+        let output = crate::cli::odeon(&line.split(' ').collect::<Vec<_>>(), "");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert!(run("status").contains("odeon cluster upgrade"));
+    assert!(run("upgrade --validate-only").contains(ELIGIBLE));
+    assert_eq!(level(&mut c, ELIGIBLE).await, None);
+    assert!(run("upgrade").contains(ELIGIBLE));
+    assert_eq!(level(&mut c, ELIGIBLE).await, Some(1));
+    assert!(!run("status").contains("odeon cluster upgrade"));
+    assert_eq!(run("upgrade --json").trim(), "[]");
+    node.stop().await;
+}
