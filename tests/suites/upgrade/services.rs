@@ -10,12 +10,14 @@ use odeon_tests::process::{ClusterProcess, binary};
 use super::contents::{eventually, read_partition};
 use super::run;
 
-pub const SETTINGS: [(&str, &str); 3] = [
+pub const SETTINGS: [(&str, &str); 5] = [
     (
         "authorizer.class.name",
         "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     ),
     ("super.users", "User:ANONYMOUS"),
+    ("odeon.cluster.secret", "known-to-the-nodes-of-a-test"),
+    ("odeon.connect.security.protocol", "PLAINTEXT"),
     ("odeon.connect.value.converter", "StringConverter"),
 ];
 
