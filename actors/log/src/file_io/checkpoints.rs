@@ -64,7 +64,7 @@ impl Checkpoints {
             let table = match checkpoint::read_offsets(&self.disk, &path) {
                 Err(LogError::Corrupt { path, detail }) => {
                     tracing::warn!(path = %path.display(), detail, "ignoring a corrupt checkpoint file");
-                    sound &= [CLEANED_TO, LOST_RECORDS].contains(&name);
+                    sound &= name == CLEANED_TO;
                     continue;
                 }
                 other => other?,

@@ -82,6 +82,8 @@ struct Queue {
     is_damaged: bool,
     /// Whether its files have entries that could not be read or applied.
     keeps_files: bool,
+    /// The end offsets of the entries that cannot be replayed because their fences are unusable.
+    skipped_ends: Table,
     submitted: Vec<Submitted>,
     /// Whether a [`JournalCommit`] exists.
     has_committer: bool,

@@ -104,6 +104,20 @@ impl LogWriter {
         shared.turn();
         let rebuilt = self.rebuild_state(core, first_changed);
         shared.turn();
+        let lost_to = self.log().lost_ranges().last().map(|range| range.end);
+        if let Some(first_offset) = core
+            .producers
+            .open_offsets()
+            .min()
+            .filter(|first| Some(*first) < lost_to)
+        {
+            tracing::error!(
+                partition = %shared.partition,
+                first_offset,
+                "an open transaction may have lost its marker; if the last stable offset stays at this offset, \
+                 end it with `kafka-transactions.sh abort`"
+            );
+        }
         rebuilt.map(|()| shared.reset_damage())
     }
 

@@ -229,16 +229,14 @@ impl LogReader {
         if first.last_offset() >= upper {
             return Ok(Some(found));
         }
+        if size > left {
+            return Err(segment.corrupt(position, "a batch extends past the end of the segment"));
+        }
         if size > max_bytes && !min_one_batch {
             found.too_large_bytes = Some(size);
             return Ok(Some(found));
         }
         if probes || size > buffer.as_ref().len() {
-            if size > left {
-                return Err(
-                    segment.corrupt(position, "a batch extends past the end of the segment")
-                );
-            }
             let Some(whole) = fetch(size.max(max_bytes))? else {
                 return Ok(None);
             };

@@ -126,7 +126,7 @@ pub(crate) fn load(place: &Place, config: &LogConfig, known: Known<'_>) -> Resul
     loaded.recovery_point = recovery_point.max(clean_end.unwrap_or(0));
     loaded.check_synced(clean)?;
     let mut log_end = clean_end.map_or_else(|| loaded.recover(), Ok)?;
-    let (log_start, trusted) = loaded.find_start(&stored_epochs, clean);
+    let (log_start, trusted) = loaded.find_start(&stored_epochs, clean)?;
     if log_start > log_end {
         log_end = log_start;
         loaded.start_at(log_start)?;
@@ -213,7 +213,7 @@ impl Loading<'_> {
     }
 
     /// Returns the log start, and the offset up to which producer snapshots are valid. Notes missing first segments.
-    fn find_start(&mut self, stored: &EpochCache, clean: bool) -> (Offset, Offset) {
+    fn find_start(&mut self, stored: &EpochCache, clean: bool) -> Result<(Offset, Offset)> {
         // Retention saves the epochs before it removes a segment. The checkpoint of the start may lag after a crash.
         let first_epoch = stored.entries().first().map(|epoch| epoch.start_offset);
         let saved = self.known.log_start;
@@ -225,28 +225,28 @@ impl Loading<'_> {
         let is_head_known = first_epoch.is_some() || (clean && saved.is_some());
         if is_head_known && head < first.min(self.synced_end()) && !self.gaps.allow(head, first) {
             self.note_damage(head);
-            return (head, Offset::MAX);
+            return Ok((head, Offset::MAX));
         }
-        // If the checkpoint is lost, the epochs keep deleted records from returning.
+        // If the checkpoint is lost or outdated, the epochs keep deleted records from returning.
         let is_verified = self
             .known
             .summary
             .is_some_and(|summary| summary.epochs == stored.checksum());
-        let start = saved
-            .or(first_epoch.filter(|_| is_verified))
-            .unwrap_or(0)
-            .max(first);
+        let mut start = saved.unwrap_or(0).max(first);
+        if is_verified
+            && start < head
+            && let Some(segment) = self.segments.first()
+            && let Some((_, batch)) = segment.find(first).unless_corrupt()?.flatten()
+            && batch.base_offset < head
+            && batch.partition_leader_epoch >= 0
+        {
+            start = head;
+        }
         // First segments that were never durable are gone. A snapshot that covers them would make their producers'
         // retries look like duplicates.
         let durable = head.max(self.recovery_point);
-        (
-            start,
-            if clean || first <= durable {
-                Offset::MAX
-            } else {
-                durable
-            },
-        )
+        let is_trusted = clean || first <= durable;
+        Ok((start, if is_trusted { Offset::MAX } else { durable }))
     }
 
     fn losses(&self, log_end: Offset) -> Result<Losses> {

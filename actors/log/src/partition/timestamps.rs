@@ -90,6 +90,13 @@ fn search(
     let entry = segment.time_entry(|e| {
         e.timestamp < timestamp && segment.base_offset + i64::from(e.relative_offset) < upper_bound
     })?;
+    let entry = match entry.filter(|_| segment.is_inherited(0)) {
+        // A corrupt entry can name a later batch with the same timestamp, so the lower of two entries counts.
+        Some(last) => segment.time_entry(|e| {
+            e.timestamp < last.timestamp && e.relative_offset < last.relative_offset
+        })?,
+        None => entry,
+    };
     let from = entry.map_or(0, |e| i64::from(e.relative_offset)) + segment.base_offset;
     let Some((position, _)) = segment.find(from.max(start))? else {
         return Ok(None);

@@ -27,6 +27,10 @@ impl LogWriter {
         let mut core = self.core()?;
         self.shared.unstage(&mut core);
         if offset >= self.shared.view.log_end() {
+            // A leader requests this if it does not know the last epoch.
+            self.log()
+                .reader()
+                .check_last_epoch(self.lease.leader_epoch)?;
             return Ok(self.shared.view.log_end());
         }
         self.shared.judge(self.shared.leave_journal(&mut core))?;

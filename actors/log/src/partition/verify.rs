@@ -6,9 +6,9 @@
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
-use odeon_kernel::locks::read;
+use odeon_kernel::locks::{read, write};
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_model::Offset;
+use odeon_model::{LeaderEpoch, Offset};
 use odeon_records::{BatchHeader, check_crc};
 
 use crate::error::{LogError, Result, UnlessCorrupt};
@@ -134,6 +134,46 @@ impl LogReader {
             )),
             _ => Ok(Some((size, next))),
         }
+    }
+
+    /// Checks that the consecutive batches at `position` overlap neither each other nor the next one.
+    pub(super) fn check_order<'a>(
+        &self,
+        segment: &Segment,
+        mut position: u64,
+        headers: impl Iterator<Item = &'a BatchHeader>,
+    ) -> Result<()> {
+        let (mut next, mut is_ordered) = (segment.base_offset, true);
+        for header in headers {
+            is_ordered &= header.base_offset >= next;
+            (next, position) = (header.next_offset(), position + header.size_bytes() as u64);
+        }
+        if is_ordered && next <= self.offset_at(segment, position)? {
+            return Ok(());
+        }
+        self.note_damage(segment.base_offset);
+        Err(segment.corrupt(position, "an earlier batch has a wrong base offset"))
+    }
+
+    /// Notes damage if only the last batch has an epoch above the partition's `current` one, and an earlier process
+    /// wrote it. Recovery has nothing to compare that epoch with.
+    pub(super) fn check_last_epoch(&self, current: LeaderEpoch) -> Result<()> {
+        let latest = self.latest_epoch().filter(|latest| latest.epoch > current);
+        if let Some(start) = latest.map(|latest| latest.start_offset)
+            && self.epoch_at(start - 1) <= Some(current)
+            && let Some(segment) = self
+                .shared
+                .segments()
+                .iter()
+                .rfind(|segment| segment.base_offset <= start)
+            && let Some((position, header)) = segment.find(start)?
+            && segment.is_inherited(position)
+            && header.next_offset() == self.view().log_end()
+        {
+            write(&self.shared.epochs).truncate_end(start);
+            self.note_damage(start);
+        }
+        Ok(())
     }
 
     /// Returns the base offset of the batch at `position`, or else that of the next segment.

@@ -95,6 +95,7 @@ impl LogWriter {
     pub fn begin_epoch(&mut self) -> Result<()> {
         let core = self.core()?;
         let epoch = self.lease.leader_epoch;
+        self.log().reader().check_last_epoch(epoch)?;
         let latest = read(&self.shared.epochs).latest();
         if let Some(latest) = latest.filter(|latest| latest.epoch > epoch) {
             let partition = self.shared.partition.clone();

@@ -255,11 +255,13 @@ fn a_move_that_met_damage_goes_on_once_that_is_cut_off() {
     let second = (copied.unsigned_abs() / 2 + 1) * idempotent(0, 0, 2).size_bytes() as u64;
     let path = log.folder().join(file_name(0, LOG));
     two.disk.corrupt(&path, second + 70, 1).unwrap();
-    for _ in 0..2 {
-        let failed = two.manager.advance_move(&partition(), 500);
-        assert!(
-            matches!(failed, Err(LogError::Corrupt { .. })),
-            "{failed:?}"
+    // Once the damage is known, a read returns the intact batch before it.
+    for fails in [true, false, true] {
+        let step = two.manager.advance_move(&partition(), 500);
+        assert_eq!(
+            matches!(step, Err(LogError::Corrupt { .. })),
+            fails,
+            "{step:?}"
         );
     }
     let end = writer.truncate_to(log.damage().unwrap()).unwrap();
@@ -267,6 +269,7 @@ fn a_move_that_met_damage_goes_on_once_that_is_cut_off() {
     for n in end / 2..RECORDS / 2 {
         append(&mut writer, idempotent(0, (n * 2) as i32, 2));
     }
+    log.mark_repaired().unwrap();
     two.finish();
     check(&log, RECORDS);
 }

@@ -15,7 +15,7 @@ use super::LogManager;
 use super::dir::Dir;
 use crate::error::{At, Result};
 use crate::file_io::quarantine;
-use crate::format::checkpoint::{LOST_RECORDS, RECOVERY_POINT};
+use crate::format::checkpoint::{LOST_RECORDS, RECOVERY_POINT, read_topic_id};
 use crate::format::names::{DELETE_DIR, parse_dir_name, parse_retired_dir_name};
 use crate::partition::log::Log;
 use crate::partition::recovery::Recovered;
@@ -33,7 +33,10 @@ impl Dir {
             journal.keep_files();
         }
         // A log without a segment cannot have had journal entries.
-        let suspected = (journal.is_damaged() && !log.segments.is_empty()).then_some(log.log_end);
+        let suspected = journal
+            .lost_end(partition)
+            .filter(|_| !log.segments.is_empty())
+            .map(|end| end.max(log.log_end));
         let mut tail = lock(&log.losses.tail);
         *tail = (*tail)
             .max(suspected)
@@ -87,6 +90,7 @@ impl LogManager {
             let known = missing.entry(partition).or_default();
             *known = end.max(*known);
         }
+        drop(journal);
         for other in std::iter::once(dir).chain(&self.dirs) {
             if missing.is_empty() || is_planted(Bug::UnreportedLoss) {
                 return Ok(BTreeMap::new());
@@ -97,9 +101,22 @@ impl LogManager {
                 Err(_) if !std::ptr::eq(other, dir) => continue,
                 listed => listed.at("listing", root)?,
             };
-            let parse = |name: &str| {
-                parse_dir_name(name).or_else(|| parse_retired_dir_name(name, DELETE_DIR))
+            // A move or an earlier topic of the same name also leaves a `-delete` directory.
+            let is_deletion =
+                |name: &str, partition: &TopicPartition| match std::ptr::eq(other, dir) {
+                    true => {
+                        let found = read_topic_id(&self.disk, &root.join(name)).ok().flatten();
+                        found
+                            .zip(dir.known_topic_id(partition))
+                            .is_none_or(|(found, known)| found == known)
+                    }
+                    false => checkpoints.summary(partition).is_none(),
+                };
+            let deleted = |name: &str| {
+                parse_retired_dir_name(name, DELETE_DIR)
+                    .filter(|partition| is_deletion(name, partition))
             };
+            let parse = |name: &str| parse_dir_name(name).or_else(|| deleted(name));
             for partition in entries.iter().filter_map(|entry| parse(&entry.name)) {
                 missing.remove(&partition);
             }
@@ -134,7 +151,7 @@ impl LogManager {
         for partition in lock(&dir.failed).keys() {
             let end = checkpoints
                 .get(LOST_RECORDS, partition)
-                .or(journal.is_damaged().then_some(0));
+                .or(journal.lost_end(partition));
             lost.extend(end.map(|end| (partition.clone(), end)));
         }
         checkpoints.update(LOST_RECORDS, |_| lost)
@@ -177,12 +194,13 @@ impl LogManager {
         }
     }
 
-    /// Removes the quarantined files of a directory that are old enough, or all if it is low on space.
+    /// Removes the quarantined files that are old enough and whose log is whole, or all if space is low.
     pub(super) fn expire_quarantine(&self, dir: &Dir) {
-        let expire = |has_files: &AtomicBool, folder: &Path| {
+        let expire = |has_files: &AtomicBool, folder: &Path, is_needed: bool| {
             if has_files.swap(false, Ordering::AcqRel) {
                 let before_ms = match dir.state.is_low_on_space() {
                     true => i64::MAX,
+                    false if is_needed => i64::MIN,
                     false => self.clock.now_ms() - quarantine::KEEP_MS,
                 };
                 // The log may have just moved. The next call tries again.
@@ -190,9 +208,13 @@ impl LogManager {
                 has_files.fetch_or(has_more, Ordering::AcqRel);
             }
         };
-        expire(&dir.state.journal.has_quarantine, dir.state.path());
+        expire(&dir.state.journal.has_quarantine, dir.state.path(), false);
         for log in self.logs_in(dir) {
-            expire(&log.shared.losses.has_quarantine, &log.folder());
+            expire(
+                &log.shared.losses.has_quarantine,
+                &log.folder(),
+                !log.is_whole(),
+            );
         }
     }
 }

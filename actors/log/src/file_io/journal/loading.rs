@@ -11,7 +11,7 @@ use bytes::Bytes;
 use odeon_kernel::disk::OpenMode;
 use odeon_kernel::locks::lock;
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_model::TopicPartition;
+use odeon_model::{Offset, TopicPartition};
 
 use super::{Files, Journal, Phase};
 use crate::error::{At, LogError, Result, UnlessCorrupt, later_if_full};
@@ -72,14 +72,19 @@ impl Journal {
             let Some((header, file)) = self.read_file(&path, must_exist)? else {
                 continue;
             };
+            let (entries, is_damaged) = entries(header, &file);
             if secret != Some(header.secret()) {
+                for entry in entries {
+                    let mut queue = lock(&self.queue);
+                    let end = queue.skipped_ends.entry(entry.partition).or_default();
+                    *end = entry.end_offset.max(*end);
+                }
                 self.note_damage(
                     &path,
                     "its fences are missing, corrupt or of another journal",
                 );
                 continue;
             }
-            let (entries, is_damaged) = entries(header, &file);
             if is_damaged {
                 self.note_damage(&path, "committed entries are corrupt or missing");
             }
@@ -99,9 +104,12 @@ impl Journal {
         self.keep_files();
     }
 
-    /// Returns whether committed entries of the earlier process may be missing.
-    pub(crate) fn is_damaged(&self) -> bool {
-        lock(&self.queue).is_damaged
+    /// If committed entries may be missing, returns an end offset that the partition may have had, or 0.
+    pub(crate) fn lost_end(&self, partition: &TopicPartition) -> Option<Offset> {
+        let queue = lock(&self.queue);
+        queue
+            .is_damaged
+            .then(|| queue.skipped_ends.get(partition).copied().unwrap_or(0))
     }
 
     /// Makes [`Journal::remove`] quarantine the files of the earlier process.

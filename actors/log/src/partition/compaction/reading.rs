@@ -53,6 +53,10 @@ impl Cleaning {
                 }
             }
         }
+        let headers = found.iter().map(|(header, _)| header);
+        self.log
+            .reader()
+            .check_order(&source.segment, self.position, headers)?;
         Ok(found)
     }
 }

@@ -110,8 +110,13 @@ impl Loading<'_> {
             if let Some(segment) = self.segments[..after].last()
                 && let Some((_, header)) = segment.find(offset).unless_corrupt()?.flatten()
                 && header.base_offset < synced.end
-                && ![-1, epochs.epoch_at(header.last_offset()).unwrap_or(-1)]
-                    .contains(&header.partition_leader_epoch)
+                && ![
+                    -1,
+                    epochs
+                        .epoch_at(offset.max(header.base_offset))
+                        .unwrap_or(-1),
+                ]
+                .contains(&header.partition_leader_epoch)
             {
                 return Ok(false);
             }

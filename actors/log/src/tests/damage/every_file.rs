@@ -96,7 +96,7 @@ fn history(seed: u64) -> History {
             _ => batch_at(&[2_000 + i64::from(step); 2], rng.below(100) as usize),
         };
         for (writer, batch) in writers.iter_mut().zip([next, batch(1)]) {
-            writer.stage(batch, Origin::Verified).unwrap();
+            writer.stage(batch, Origin::Coordinator).unwrap();
             writer.write().unwrap();
         }
         sync_together(&mut writers).unwrap();
@@ -250,8 +250,9 @@ impl History {
                 let offset = batch.0.base_offset;
                 let is_listed = lost.iter().any(|range| range.contains(&offset));
                 // A damaged journal does not tell how far the log went.
-                let is_in_tail =
-                    file.contains("journal") && offset >= log.view().log_end() && !lost.is_empty();
+                let is_in_tail = file.ends_with("journal-0")
+                    && offset >= log.view().log_end()
+                    && !lost.is_empty();
                 assert!(is_listed || is_in_tail, "{offset} is not in {lost:?}");
             }
         }

@@ -69,12 +69,18 @@ fn a_repair_keeps_the_removed_bytes_for_seven_days() {
     let kept = bed.folder().join(&bed.files(".damaged")[0]);
     assert_eq!(read_file(&kept), bytes[3 * batch(1).size_bytes()..]);
     bed.manager = None;
-    for (after_ms, exists) in [(KEEP_MS / 2, true), (KEEP_MS + 1, false)] {
+    // The first round finds the log still unrepaired.
+    for (after_ms, exists) in [
+        (KEEP_MS + 1, true),
+        (KEEP_MS / 2, true),
+        (KEEP_MS + 1, false),
+    ] {
         let later = Arc::new(SimClock::new(clock().now_ms() + after_ms));
         let manager = try_manager_at(Arc::new(RealDisk), later, bed.dir.path()).unwrap();
         manager.load_all().unwrap();
         manager.checkpoint();
         assert_eq!(kept.exists(), exists);
+        manager.logs()[0].mark_repaired().unwrap();
     }
 }
 
@@ -89,7 +95,7 @@ fn a_transaction_stays_aborted_if_its_marker_is_lost() {
         unnumbered(7, 1),
         marker(7, 0, true),
     ] {
-        writer.stage(batch, Origin::Verified).unwrap();
+        writer.stage(batch, Origin::Coordinator).unwrap();
     }
     writer.write().unwrap();
     let aborted = log.reader().aborted(0..4).unwrap();
@@ -199,4 +205,93 @@ fn the_journal_waits_for_a_linked_disk_that_is_mounted_late() {
     std::fs::rename(&unmounted, &target).unwrap();
     assert_eq!(create(&bed).unwrap().view().log_end(), 2);
     assert_eq!(bed.manager().losses(), []);
+}
+
+#[test]
+fn an_outdated_log_start_checkpoint_restores_no_deleted_record() {
+    let (mut bed, ..) = bed_with_a_tail();
+    let path = bed.dir.path().join(crate::format::checkpoint::LOG_START);
+    let outdated = read_file(&path);
+    bed.crash()
+        .take_lease(lease(2))
+        .unwrap()
+        .delete_records(2, 9)
+        .unwrap();
+    bed.manager().shutdown(-1);
+    write_file(&path, &outdated);
+    assert_eq!(bed.crash().view().log_start(), 2);
+}
+
+#[test]
+fn compaction_stops_at_a_wrong_base_offset() {
+    let (mut bed, ..) = bed_with_a_tail();
+    flip(&bed, 7);
+    let log = bed.crash();
+    log.set_config(LogConfig {
+        compact: true,
+        ..LogConfig::default()
+    });
+    log.view().set_high_watermark(9);
+    let limits = CleaningLimits {
+        keys_bytes: 10_000,
+        load_factor: 0.9,
+        buffer_bytes: 1,
+        copy_lag_max_ms: 0,
+    };
+    let cleaning = bed
+        .manager()
+        .begin_cleaning(&log, &log.dirt(2_000).unwrap(), limits);
+    assert!(matches!(
+        cleaning.unwrap().step(),
+        Err(LogError::Corrupt { .. })
+    ));
+    assert_eq!(log.damage(), Some(0));
+}
+
+#[test]
+fn the_deleted_directory_of_an_earlier_topic_does_not_hide_a_missing_one() {
+    let mut bed = Bed::new();
+    bed.manager()
+        .create(&partition(), Uuid::ONE, LogConfig::default())
+        .unwrap();
+    bed.manager().delete(&partition()).unwrap();
+    append(
+        &mut bed
+            .create(LogConfig::default())
+            .take_lease(lease(1))
+            .unwrap(),
+        batch(5),
+    );
+    bed.manager().shutdown(-1);
+    odeon_kernel::Disk::remove_dir_all(&RealDisk, &bed.folder()).unwrap();
+    for _ in 0..2 {
+        bed.load();
+        assert_eq!(bed.manager().losses(), [(partition(), TOPIC_ID)]);
+    }
+    let mut writer = bed
+        .create(LogConfig::default())
+        .take_lease(lease(2))
+        .unwrap();
+    writer.accept_loss().unwrap();
+    assert_eq!(append(&mut writer, batch(1)).base_offset, 5);
+}
+
+#[test]
+fn an_impossible_epoch_in_the_last_batch_is_damage_for_a_leader_and_a_follower() {
+    for leads in [true, false] {
+        let (mut bed, path, size) = bed_with_a_tail();
+        let mut bytes = read_file(&path);
+        let at = bytes.len() - size + 13;
+        bytes[at] ^= 1;
+        write_file(&path, &bytes);
+        let log = bed.crash();
+        let mut writer = log.take_lease(lease(2)).unwrap();
+        match leads {
+            true => writer.begin_epoch().unwrap(),
+            false => assert_eq!(writer.truncate_to(20).unwrap(), 9),
+        }
+        assert_eq!(log.damage(), Some(6));
+        writer.accept_loss().unwrap();
+        assert_eq!(read_from(&log.reader(), 6), [(6, 3)]);
+    }
 }

@@ -6,7 +6,7 @@ use std::io::IoSlice;
 use super::*;
 
 fn fixture(version: u32) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("src/tests/journal/format{version}"))
+    format!("src/tests/journal/format{version}").into()
 }
 
 fn copy_tree((from, source): (&dyn Disk, &Path), (to, target): (&dyn Disk, &Path)) {
@@ -66,8 +66,5 @@ fn write_the_fixture() {
     node.writers[1].shared.set_lost_end(Some(6)).unwrap();
     node.manager.checkpoint();
     node.disk.power_cut_losing_all();
-    copy_tree(
-        (&node.disk, Path::new(DIR)),
-        (&RealDisk, Path::new("src/tests/journal/format6")),
-    );
+    copy_tree((&node.disk, Path::new(DIR)), (&RealDisk, &fixture(6)));
 }
