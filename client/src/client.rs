@@ -31,7 +31,7 @@ mod replicas;
 
 pub(crate) use asking::found;
 pub use config::ClientConfig;
-pub(crate) use departures::DepartureWatch;
+pub(crate) use departures::{DepartureWatch, is_lookup};
 
 /// How long a connection attempt to any broker may take before the next address is tried concurrently.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_secs(1);

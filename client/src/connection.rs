@@ -268,7 +268,7 @@ impl Connection {
             || session.is_some_and(|session| session.is_closed())
     }
 
-    /// Whether the broker's last metadata named no controller, which suggests that it is cut off.
+    /// Whether the broker may be cut off: its last metadata named no controller, or a lookup was abandoned.
     pub(crate) fn is_stale(&self) -> bool {
         self.inner.link.is_stale.load(Ordering::Relaxed)
     }

@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! - A broker with a session and working disks suspends nothing.
-//! - The loss of all controllers suspends nothing while the brokers reach each other.
+//! - The loss of all controllers suspends nothing while the running brokers reach each other.
 //! - No acknowledged `acks=all` write depends on this module; leader epochs protect those.
 
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use odeon_mesh::{MAX_MESSAGE_BYTES, MeshError, decode, encode, handler};
+use odeon_mesh::{LinkEvent, MAX_MESSAGE_BYTES, MeshError, decode, encode, handler};
 use odeon_metadata::{MetadataImage, PartitionImage};
 use odeon_model::NodeId;
 
@@ -81,13 +81,17 @@ pub(super) fn actions(own: NodeId, routing: &RoutingTable, image: &MetadataImage
 pub(super) async fn monitor(arguments: BrokerArguments, on_change: impl Fn()) {
     serve(&arguments);
     let mut statuses = arguments.status.watch();
+    let (mut links, mut exited) = (arguments.mesh.links(), BTreeSet::new());
     loop {
+        while let Ok(event) = links.try_recv() {
+            note_link(&mut exited, event);
+        }
         let status = statuses.see();
         let mut suspension = status.disk_hung.then_some(Suspension::DiskHung);
         if !status.unfenced {
             let check = async {
                 arguments.clock.sleep(CHECK_INTERVAL).await;
-                ask_brokers(&arguments).await
+                ask_brokers(&arguments, &exited).await
             };
             tokio::select! {
                 biased;
@@ -105,10 +109,22 @@ pub(super) async fn monitor(arguments: BrokerArguments, on_change: impl Fn()) {
             }
             on_change();
         }
-        if status.unfenced && statuses.changed().await.is_err() {
-            return;
+        if status.unfenced {
+            tokio::select! {
+                biased;
+                _ = statuses.changed() => {}
+                Some(event) = links.recv() => note_link(&mut exited, event),
+            }
         }
     }
+}
+
+/// Tracks the nodes whose exit the mesh has confirmed. They cannot have taken over.
+fn note_link(exited: &mut BTreeSet<NodeId>, event: LinkEvent) {
+    match event {
+        LinkEvent::Dead(id, _) => exited.insert(id),
+        LinkEvent::Up(id, _) | LinkEvent::Down(id, _) => exited.remove(&id),
+    };
 }
 
 fn serve(arguments: &BrokerArguments) {
@@ -125,7 +141,7 @@ fn serve(arguments: &BrokerArguments) {
     arguments.mesh.register(FENCED_AT, respond);
 }
 
-async fn ask_brokers(arguments: &BrokerArguments) -> Option<Suspension> {
+async fn ask_brokers(arguments: &BrokerArguments, exited: &BTreeSet<NodeId>) -> Option<Suspension> {
     let image = arguments.image.get();
     let own = image.broker(arguments.node_id)?;
     if own.fenced || own.incarnation_id != arguments.incarnation_id {
@@ -148,6 +164,7 @@ async fn ask_brokers(arguments: &BrokerArguments) -> Option<Suspension> {
             }
             // Older releases and starting brokers do not offer the service.
             Ok(Ok(_)) | Err(MeshError::UnknownService(_)) => {}
+            _ if exited.contains(&id) => {}
             _ => drop(unreachable.insert(id)),
         }
     }

@@ -3,7 +3,7 @@
 //! A broker that hangs or is cut off does not close its connections, but the other brokers stop listing it.
 //!
 //! Invariants:
-//! - A request to a broker that is still listed waits for its full timeout, so a slow broker causes no retries.
+//! - A request to an address that is still listed waits for its full timeout.
 //! - All waiting requests of a client share one check.
 
 use std::collections::BTreeMap;
@@ -82,6 +82,11 @@ impl DepartureWatch {
     }
 }
 
+/// Whether a request is harmless to repeat on another broker.
+pub(crate) fn is_lookup(api: ApiKey) -> bool {
+    matches!(api, ApiKey::Metadata | ApiKey::FindCoordinator)
+}
+
 // Boxed, because the check's own request is guarded too.
 fn has_departed(client: Client, address: &str, api: ApiKey) -> BoxFuture<'_, bool> {
     Box::pin(async move {
@@ -89,8 +94,8 @@ fn has_departed(client: Client, address: &str, api: ApiKey) -> BoxFuture<'_, boo
         let was_listed = locks::lock(&state.seen)
             .values()
             .any(|one| one.to_string() == address);
-        // A bootstrap address may be another name of a live broker. Only lookups are harmless to repeat elsewhere.
-        if !was_listed && !matches!(api, ApiKey::Metadata | ApiKey::FindCoordinator) {
+        // A bootstrap address may be another name of a live broker.
+        if !was_listed && !is_lookup(api) {
             return false;
         }
         let mut valid_until = state.valid_until.lock().await;

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Connection;
 use crate::ClientError;
+use crate::client::is_lookup;
 use crate::response::throttle_time;
 
 /// Receives a response.
@@ -74,7 +75,7 @@ impl<R: Request> Pending<R> {
 }
 
 impl Connection {
-    /// Waits for a response. Any failure closes the connection.
+    /// Waits for a response. A failure closes the connection, except the first time that a lookup is abandoned.
     pub(super) async fn wait_for<T>(
         &self,
         api: ApiKey,
@@ -91,6 +92,17 @@ impl Connection {
             link.fail(reason);
             link.failure()
         };
+        if let Err(reason) = waited
+            && is_lookup(api)
+            && !self.is_stale()
+        {
+            // The broker may only be slow, so the other requests in flight continue.
+            self.set_stale(true);
+            return Err(ClientError::Disconnected {
+                address: link.address.clone(),
+                reason: reason.into(),
+            });
+        }
         match waited.map_err(closed)? {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(_)) => Err(closed("closed by the broker")),

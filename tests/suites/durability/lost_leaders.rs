@@ -9,9 +9,13 @@ use odeon_tests::{ClusterBuilder, TestCluster, records};
 
 use super::{eventually, simulate};
 
-/// The default `odeon.log.dir.io.timeout.ms`, a probe interval and an election, in seconds.
-const HANG_DETECTED: u64 = 22;
+/// The I/O timeout, a probe interval, an election and a session, in seconds.
+const HANG_DETECTED: u64 = 7;
 const NOT_LEADER: Tried<()> = Err(Trouble::Code(ErrorCode::NotLeaderOrFollower));
+
+fn three() -> ClusterBuilder {
+    ClusterBuilder::new(3).set("odeon.log.dir.io.timeout.ms", "2500")
+}
 
 async fn pass(cluster: &TestCluster, seconds: u64) {
     cluster.clock().sleep(Duration::from_secs(seconds)).await;
@@ -65,7 +69,7 @@ async fn write(cluster: &TestCluster, node: NodeId, topic: &str) -> Tried<()> {
 
 /// Checks that the preferred replica of `orders` catches up and leads again.
 async fn assert_resumes(cluster: &TestCluster, node: NodeId) {
-    pass(cluster, 10).await;
+    pass(cluster, 4).await;
     cluster
         .client("admin")
         .elect_preferred(node, "orders", 0)
@@ -78,7 +82,7 @@ async fn assert_resumes(cluster: &TestCluster, node: NodeId) {
 #[test]
 fn a_broker_or_active_controller_whose_disk_hangs_is_replaced_until_the_disk_resumes() {
     for first in [0, 1] {
-        simulate(ClusterBuilder::new(3), move |cluster| async move {
+        simulate(three(), move |cluster| async move {
             let mut replicas = nodes(&cluster);
             replicas.rotate_left(first);
             let (hung, orders) = (replicas[0], topic_on(&cluster, "orders", &replicas).await);
@@ -98,7 +102,7 @@ fn a_broker_or_active_controller_whose_disk_hangs_is_replaced_until_the_disk_res
 fn a_broker_whose_disk_hangs_keeps_only_the_partitions_that_no_other_can_lead() {
     for (metadata_dir, first) in [("/data", 1), ("/metadata", 1), ("/metadata", 0)] {
         simulate(
-            ClusterBuilder::new(3).set("metadata.log.dir", metadata_dir),
+            three().set("metadata.log.dir", metadata_dir),
             move |cluster| async move {
                 let [hung, other] = [first, 2].map(|index| nodes(&cluster)[index]);
                 topic_on(&cluster, "sole", &[hung]).await;
@@ -108,7 +112,7 @@ fn a_broker_whose_disk_hangs_keeps_only_the_partitions_that_no_other_can_lead() 
                 cluster.hang_disk(hung, Some("/data"));
                 pass(&cluster, HANG_DETECTED).await;
                 let settled = cluster.image(other).unwrap().position();
-                pass(&cluster, 5).await;
+                pass(&cluster, 1).await;
                 assert_eq!(
                     cluster.image(other).unwrap().position(),
                     settled,
@@ -129,16 +133,16 @@ fn a_broker_whose_disk_hangs_keeps_only_the_partitions_that_no_other_can_lead() 
 
 #[test]
 fn a_slow_disk_or_a_short_hang_moves_no_leader() {
-    simulate(ClusterBuilder::new(3), |cluster| async move {
+    simulate(three(), |cluster| async move {
         let replicas = nodes(&cluster);
         topic_on(&cluster, "orders", &replicas).await;
         let before = cluster.leader_of("orders", 0);
         cluster.hang_disk(replicas[0], Some("/data"));
-        pass(&cluster, 14).await;
+        pass(&cluster, 2).await;
         cluster.hang_disk(replicas[0], None);
         pass(&cluster, 1).await;
-        cluster.slow_disk(replicas[0], Some(Duration::from_secs(7)));
-        pass(&cluster, 30).await;
+        cluster.slow_disk(replicas[0], Some(Duration::from_millis(1_200)));
+        pass(&cluster, 8).await;
         assert_eq!(cluster.leader_of("orders", 0), before);
         assert_eq!(cluster.controller(), Some(replicas[0]));
     });
@@ -146,15 +150,15 @@ fn a_slow_disk_or_a_short_hang_moves_no_leader() {
 
 #[test]
 fn a_cluster_whose_disks_all_hang_serves_reads_and_resumes() {
-    simulate(ClusterBuilder::new(3), |cluster| async move {
+    simulate(three(), |cluster| async move {
         let orders = topic_on(&cluster, "orders", &[1, 2, 3]).await;
         cluster
             .ids()
             .for_each(|id| cluster.hang_disk(id, Some("/data")));
-        pass(&cluster, HANG_DETECTED + 5).await;
+        pass(&cluster, HANG_DETECTED).await;
         assert_eq!(read(&cluster, 1, "orders").await, Ok(()));
         cluster.ids().for_each(|id| cluster.hang_disk(id, None));
-        pass(&cluster, 10).await;
+        pass(&cluster, 4).await;
         assert_eq!(
             write(&cluster, leader(&cluster, "orders"), "orders").await,
             Ok(())
@@ -166,7 +170,7 @@ fn a_cluster_whose_disks_all_hang_serves_reads_and_resumes() {
 #[test]
 fn a_broker_that_is_cut_off_from_the_controller_or_from_all_stops_posing_as_leader() {
     for is_isolated in [false, true] {
-        simulate(ClusterBuilder::new(3), move |cluster| async move {
+        simulate(three(), move |cluster| async move {
             let [controller, old, third] = nodes(&cluster);
             topic_on(&cluster, "orders", &[old, controller, third]).await;
             let mut groups = (0..).map(|n| format!("group{n}"));
@@ -213,11 +217,13 @@ fn a_broker_that_is_cut_off_from_the_controller_or_from_all_stops_posing_as_lead
 
 #[test]
 fn without_any_controller_a_leader_serves_while_it_reaches_its_possible_successors() {
-    simulate(ClusterBuilder::new(3).voters(1), |cluster| async move {
+    simulate(three().voters(1), |cluster| async move {
         topic_on(&cluster, "orders", &[2, 3]).await;
         topic_on(&cluster, "sole", &[2]).await;
+        topic_on(&cluster, "shared", &[2, 1]).await;
         cluster.kill(1);
-        pass(&cluster, 10).await;
+        pass(&cluster, 6).await;
+        assert_eq!(read(&cluster, 2, "shared").await, Ok(()));
         assert_eq!(write(&cluster, 2, "orders").await, Ok(()));
         cluster.cut(2, 3);
         pass(&cluster, 5).await;

@@ -1,4 +1,4 @@
-//! What others hold of a PartitionLeader.
+//! The handle through which other components send messages to a PartitionLeader. It outlives the actor's restarts.
 
 use std::sync::Arc;
 
@@ -25,14 +25,13 @@ impl LeaderHandle {
         Self { slot, settings }
     }
 
-    /// An incarnation that starts has what is sent from now on in its mailbox.
+    /// Directs all further messages to a new incarnation.
     pub(super) fn leads_to(&self, leader: ActorRef<LeaderMsg>) {
         self.slot.publish(leader);
     }
 
-    /// Queues a batch behind those queued before it. The answer comes when the acknowledgement that
-    /// `acks` asks for is reached. A receiver that ends without an answer means that the outcome is
-    /// unknown: the batch may or may not be written.
+    /// Queues a batch after those queued before it. The reply comes when `acks` is satisfied. If the receiver closes
+    /// without a reply, the batch may or may not be written.
     pub fn append(
         &self,
         batch: PreparedBatch,
@@ -51,13 +50,21 @@ impl LeaderHandle {
     }
 
     /// Moves the log start offset to `before_offset`, or to the high watermark for -1, and waits until it is durable on
-    /// all replicas that are live or could be elected. `timeout` ends the wait for the followers, but not for the
-    /// leader's own write. Returns the low watermark. Cancel safe; the log start stays moved.
+    /// all replicas that are live or could be elected. Returns the low watermark. Cancel safe; the log start stays
+    /// moved.
     ///
     /// # Errors
-    /// `OFFSET_OUT_OF_RANGE` beyond the high watermark, `NOT_LEADER_OR_FOLLOWER` when no leader runs, and
-    /// `REQUEST_TIMED_OUT`.
-    pub async fn delete_records(
+    /// `OFFSET_OUT_OF_RANGE` beyond the high watermark, `NOT_LEADER_OR_FOLLOWER` when no leader runs.
+    pub async fn delete_records(&self, before_offset: Offset) -> Result<Offset, ErrorCode> {
+        self.delete_records_until(before_offset, std::future::pending())
+            .await
+    }
+
+    /// As [`LeaderHandle::delete_records`]. `timeout` ends the wait for the followers, but not for the leader's write.
+    ///
+    /// # Errors
+    /// Also `REQUEST_TIMED_OUT`.
+    pub async fn delete_records_until(
         &self,
         before_offset: Offset,
         timeout: impl Future<Output = ()>,
@@ -85,7 +92,7 @@ impl LeaderHandle {
         synced.ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    /// The leader's own account of itself, `None` when none runs.
+    /// The leader's status, or `None` if no leader runs.
     pub async fn status(&self) -> Option<LeaderStatus> {
         self.ask(LeaderMsg::Status).await
     }
@@ -113,12 +120,12 @@ impl LeaderHandle {
         });
     }
 
-    /// Says that somebody who may not have been fit for the ISR may be now.
+    /// Makes the leader check whether its ISR should change.
     pub(crate) fn look_at_isr(&self) {
         let _ = self.slot.cast(LeaderMsg::LookAtIsr);
     }
 
-    /// Says where a follower is.
+    /// Reports a follower's position.
     pub(crate) fn report(&self, follower: NodeId, report: Report) {
         let _ = self.slot.cast(LeaderMsg::Report { follower, report });
     }

@@ -373,7 +373,7 @@ fn name_leaders(context: &RequestContext, image: &MetadataImage, response: &mut 
             {
                 continue;
             }
-            let leader = lookup::leader(&found, partition.index);
+            let leader = lookup::leader(context, &found, partition.index);
             partition.current_leader = LeaderIdAndEpoch {
                 leader_id: leader.id,
                 leader_epoch: leader.epoch,

@@ -213,7 +213,7 @@ fn partition_data(
     {
         let image = context.node().image.get();
         if let Ok(topic) = lookup::topic(&image, &wanted.topic.name, wanted.topic.id) {
-            let leader = lookup::leader(&topic, wanted.partition);
+            let leader = lookup::leader(context, &topic, wanted.partition);
             data.current_leader = LeaderIdAndEpoch {
                 leader_id: leader.id,
                 leader_epoch: leader.epoch,

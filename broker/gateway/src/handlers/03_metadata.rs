@@ -82,7 +82,7 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
         ..Default::default()
     };
     if let Some(suspension) = context.node().routing.suspension() {
-        redirect(context.node().node_id, &suspension, &request, &mut response);
+        redirect(context, &suspension, &request, &mut response);
     }
     response
 }
@@ -91,7 +91,7 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
 /// broker while it is listed. It remains listed for the partitions that it still leads, and, unless it is known to be
 /// fenced, for tools that inspect the whole cluster.
 fn redirect(
-    own: NodeId,
+    context: &RequestContext,
     suspension: &Suspension,
     request: &MetadataRequest,
     response: &mut MetadataResponse,
@@ -101,9 +101,20 @@ fn redirect(
         .topics
         .as_ref()
         .is_some_and(|topics| !topics.is_empty());
-    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-    let leads = partitions.any(|partition| partition.leader_id == own);
-    if !leads && response.brokers.len() > 1 && (names_topics || *suspension == Suspension::Fenced) {
+    let (own, routing) = (context.node().node_id, &context.node().routing);
+    let has_leader = |id| {
+        response
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .any(|one| one.leader_id == id)
+    };
+    // The client may use other topics here, unless it has to look for a leader elsewhere.
+    let is_needed = has_leader(own) || !(routing.is_empty() || has_leader(-1));
+    if !is_needed
+        && response.brokers.len() > 1
+        && (names_topics || *suspension == Suspension::Fenced)
+    {
         response.brokers.retain(|broker| broker.node_id != own);
     }
 }

@@ -122,9 +122,7 @@ async fn find(
             .clone()?,
     };
     let partition = coordinator_for(key, topic.partition_count());
-    let leader = topic
-        .partition(partition)
-        .map_or(-1, |one| context.node().leader_for_clients(one));
+    let leader = lookup::leader(context, &topic, partition).id;
     let (image, listener) = (context.node().image.get(), &context.peer.listener);
     if let Some((host, port, _)) = lookup::endpoint(&image, leader, listener) {
         return Ok((leader, host, port));

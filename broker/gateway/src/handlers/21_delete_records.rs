@@ -112,7 +112,10 @@ async fn delete(
     let deleted = async {
         let followers_timeout = clock.sleep(wait);
         route.view.until_readable().await;
-        route.leader.delete_records(offset, followers_timeout).await
+        route
+            .leader
+            .delete_records_until(offset, followers_timeout)
+            .await
     };
     let deleted = timeout(clock, wait.max(LOCAL_WRITE_TIMEOUT), deleted).await;
     deleted.unwrap_or(Err(ErrorCode::RequestTimedOut))

@@ -160,11 +160,11 @@ pub fn route(
 }
 
 /// Who leads a partition by the image, for the `current_leader` of an answer.
-pub fn leader(topic: &TopicImage, partition: PartitionId) -> Leader {
+pub fn leader(context: &RequestContext, topic: &TopicImage, partition: PartitionId) -> Leader {
     topic
         .partition(partition)
         .map_or(Leader { id: -1, epoch: -1 }, |partition| Leader {
-            id: partition.leader,
+            id: context.node().leader_for_clients(partition),
             epoch: partition.leader_epoch,
         })
 }
