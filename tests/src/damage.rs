@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use odeon_kernel::{Disk, OpenMode, Rng};
 
-/// A copy of everything below a directory.
+/// A copy of a directory, without what a node never reads: reserved space, and files that were set aside as corrupt.
 #[derive(Debug)]
 pub struct Backup {
     root: PathBuf,
@@ -25,6 +25,9 @@ impl Backup {
         let (mut entries, mut pending) = (BTreeMap::new(), vec![root.to_owned()]);
         while let Some(directory) = pending.pop() {
             for entry in disk.read_dir(&directory)? {
+                if entry.name.starts_with(".reserve-") || entry.name.ends_with(".corrupt") {
+                    continue;
+                }
                 let path = directory.join(entry.name);
                 let bytes = (!entry.is_dir).then(|| disk.read(&path)).transpose()?;
                 pending.extend(entry.is_dir.then(|| path.clone()));

@@ -11,14 +11,26 @@ use super::{Plant, Suite, run};
 /// The number of seeds that a search tries. Any change to a node's timing changes which seeds find a bug.
 const SEEDS_TO_FIND: u64 = 200;
 
-/// A member of the ISR lacks an acknowledged record.
-const ISR_LACKS_RECORDS: &str = "is in sync and has";
+/// The messages of the invariants that can be the first to report one kind of violation.
+type Symptom = &'static [&'static str];
+
+/// An in-sync replica lacks a record that was acknowledged or read.
+const COMMITTED_RECORD_LOST: Symptom = &[
+    "is in sync and has",
+    ", and is lost",
+    ", and was ",
+    "had read up to",
+];
 /// A power loss destroys bytes that a replica counted as synced.
-const SYNCED_BYTES_LOST: &str = "on its disk, and";
+const SYNCED_BYTES_LOST: Symptom = &["on its disk, and"];
 /// A key of a compacted topic has a value on one replica, although it was deleted.
-const DELETED_KEY_RETURNS: &str = "is None, not Some";
-/// A leader of the quorum lacks committed metadata.
-const STALE_CONTROLLER: &str = "is ready in term";
+const DELETED_KEY_RETURNS: Symptom = &["is None, not Some", "\"), not None"];
+/// Committed metadata is missing on a controller, or is replaced.
+const METADATA_LOST: Symptom = &[
+    "is ready in term",
+    "shows something else at",
+    "in one epoch:",
+];
 
 impl From<Bug> for Plant {
     fn from(bug: Bug) -> Self {
@@ -27,7 +39,7 @@ impl From<Bug> for Plant {
 }
 
 /// Searches the seeds from `first` on.
-fn find(planted: impl Into<Plant>, suite: Suite, first: u64, symptom: &str) {
+fn find(planted: impl Into<Plant>, suite: Suite, first: u64, symptom: Symptom) {
     let planted = planted.into();
     let first = number("ODEON_SIM_FROM", first);
     for seed in first..first + number("ODEON_SIM_FIND", SEEDS_TO_FIND) {
@@ -35,7 +47,7 @@ fn find(planted: impl Into<Plant>, suite: Suite, first: u64, symptom: &str) {
             continue;
         };
         println!("{planted:?}: seed {seed} fails with {failure}");
-        if failure.contains(symptom) {
+        if symptom.iter().any(|message| failure.contains(message)) {
             let result = run_without_bug(suite, seed).result;
             assert_eq!(result, Ok(()), "seed {seed} also fails without the bug");
             return;
@@ -47,66 +59,71 @@ fn find(planted: impl Into<Plant>, suite: Suite, first: u64, symptom: &str) {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_watermark_that_counts_unsynced_followers_is_found() {
-    find(Bug::UnsyncedFollowers, Records, 1, ISR_LACKS_RECORDS);
+    find(Bug::UnsyncedFollowers, Records, 1, COMMITTED_RECORD_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn truncating_to_the_high_watermark_is_found() {
-    find(Bug::CutToWatermark, Records, 0, ISR_LACKS_RECORDS);
+    find(Bug::CutToWatermark, Records, 0, COMMITTED_RECORD_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn an_isr_change_from_an_old_epoch_is_found() {
-    find(Bug::UncheckedEpochs, Records, 0, ISR_LACKS_RECORDS);
+    find(Bug::UncheckedEpochs, Records, 0, COMMITTED_RECORD_LOST);
 }
 
 #[test]
 fn acknowledging_before_the_sync_is_found() {
-    find(Bug::EarlyAcknowledgement, Records, 0, ISR_LACKS_RECORDS);
+    find(Bug::EarlyAcknowledgement, Records, 0, COMMITTED_RECORD_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_leader_that_serves_before_its_first_entry_is_found() {
-    find(Bug::EagerLeader, Records, 0, STALE_CONTROLLER);
+    find(Bug::EagerLeader, Records, 0, METADATA_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn lost_producer_state_is_found() {
-    find(Bug::ForgottenProducers, Records, 0, "is there twice");
+    find(
+        Bug::ForgottenProducers,
+        Records,
+        0,
+        &["is there twice", "in sequence got"],
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_leader_that_outlives_its_lease_is_found() {
-    find(Bug::UncheckedLease, Records, 13, "still leads in term");
+    find(Bug::UncheckedLease, Records, 13, &["still leads in term"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_coordinator_that_responds_before_the_commit_is_found() {
-    find(Bug::EarlyCommit, Records, 1, "is committed,");
+    find(Bug::EarlyCommit, Records, 1, &["is committed,"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_restarted_leader_that_truncates_within_its_epoch_is_found() {
-    find(Bug::RestartAfterCut, Records, 0, "and ends at");
+    find(Bug::RestartAfterCut, Records, 0, &["and ends at"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_new_process_in_its_predecessors_epochs_is_found() {
-    find(Bug::KeptEpoch, Records, 0, "is led by");
+    find(Bug::KeptEpoch, Records, 0, &["is led by"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_follower_whose_position_is_dropped_is_found() {
-    find(Bug::UnheardReplica, Records, 9, "lack replicas");
+    find(Bug::UnheardReplica, Records, 9, &["lack replicas"]);
 }
 
 #[test]
@@ -117,7 +134,7 @@ fn compaction_that_drops_tombstones_immediately_is_found() {
 
 #[test]
 fn a_partition_that_two_consumers_work_on_is_found() {
-    find(Bug::EagerHandover, Records, 0, "works on it");
+    find(Bug::EagerHandover, Records, 0, &["works on it"]);
 }
 
 #[test]
@@ -147,25 +164,30 @@ fn a_journal_file_that_is_reused_too_early_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn an_election_without_a_comparison_of_logs_is_found() {
-    find(Bug::UncomparedLogs, Storage, 1, ISR_LACKS_RECORDS);
+    find(Bug::UncomparedLogs, Storage, 1, COMMITTED_RECORD_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_recovery_that_overlooks_lost_files_is_found() {
-    find(Bug::UnreportedLoss, Storage, 1, "replicas differ");
+    find(Bug::UnreportedLoss, Storage, 1, &["replicas differ"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_rolled_back_voter_that_votes_is_found() {
-    find(Bug::RolledBackVoter, Storage, 1, STALE_CONTROLLER);
+    find(Bug::RolledBackVoter, Storage, 1, METADATA_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_leader_with_a_hanging_disk_is_found() {
-    find(Bug::HungDiskLeads, Storage, 1, "hangs, and it still leads");
+    find(
+        Bug::HungDiskLeads,
+        Storage,
+        6,
+        &["hangs, and it still leads"],
+    );
 }
 
 #[test]

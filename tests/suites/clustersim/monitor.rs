@@ -74,7 +74,7 @@ fn look(world: &World, seen: &mut Seen, id: NodeId) {
         is_ready: role.ready,
         applied: image.position().index,
     };
-    quorum::check(&mut known, seen, role, now);
+    quorum::check(&mut known, seen, role, now, world.setup.quorum_lease());
     leaders::check(&mut known, seen, life, led);
     if term > seen.term {
         known.counts.elections += u64::from(seen.term > 0);

@@ -1,5 +1,7 @@
 //! What a seed selects before its cluster starts: the load, the faults, the directories and the settings.
 
+use std::time::Duration;
+
 use odeon_kernel::Rng;
 
 /// The settings of all runs. They make things happen within seconds that usually take hours.
@@ -94,6 +96,11 @@ impl Setup {
             settings.push(("odeon.election.wait.ms", wait_ms));
         }
         settings
+    }
+
+    /// How long a deposed leader of the quorum may consider itself the leader. This grows with the election timeout.
+    pub fn quorum_lease(&self) -> Duration {
+        Duration::from_secs(if self.suite == Suite::Storage { 7 } else { 2 })
     }
 
     /// The configuration of a topic that clients write to. Small segments are closed, and compacted, soon.

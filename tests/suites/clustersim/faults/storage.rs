@@ -20,6 +20,8 @@ use crate::clustersim::invariants::repaired;
 use crate::clustersim::{Place, World};
 
 const ROUNDS: usize = 2;
+/// The longest delay between two starts. A rollback is safe only if the voters wait for longer than this.
+const START_DELAY_MAX_MS: u64 = 4_000;
 /// How long a node with a hanging disk may hold up its partitions or the metadata.
 const HANG_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -42,6 +44,7 @@ pub async fn inject(world: &World) -> Result<(), String> {
 async fn lose_data(world: &World, victim: NodeId) {
     let (cluster, rng) = (&world.cluster, &world.rng);
     let backup = back_up(world, victim).await;
+    let mut stale = vec![victim];
     match rng.below(4) {
         0 => super::one(world, rng.below(FAULTS_WITHOUT_DISK_ERRORS)).await,
         1 => {
@@ -49,6 +52,7 @@ async fn lose_data(world: &World, victim: NodeId) {
             let others = shuffled_nodes(world).into_iter().filter(|id| *id != victim);
             for id in others.take((cluster.ids().count() - 1) / 2) {
                 take_down(world, id).await;
+                stale.push(id);
             }
             world.pause(3_000).await;
         }
@@ -63,7 +67,9 @@ async fn lose_data(world: &World, victim: NodeId) {
         let is_segment = |path: &Path| path.extension() == Some("log".as_ref());
         return damage(world, victim, Damage::FlipBit, &backup, is_segment);
     }
-    let restarts_all = rng.below(2) == 0;
+    // In the worst case, the victim and the nodes that fell behind return first, and form a majority.
+    let is_worst_case = stale.len() > 1 && rng.below(3) > 0;
+    let restarts_all = is_worst_case || rng.below(2) == 0;
     for id in shuffled_nodes(world) {
         if restarts_all || id == victim {
             take_down(world, id).await;
@@ -72,6 +78,16 @@ async fn lose_data(world: &World, victim: NodeId) {
     // An earlier fault may have restarted the victim.
     cluster.kill(victim);
     damage_at_random(world, victim, &backup);
+    if is_worst_case {
+        for id in stale {
+            come_back(world, id, 20);
+        }
+        world
+            .clock
+            .sleep(Duration::from_millis(START_DELAY_MAX_MS))
+            .await;
+        return;
+    }
     start_in_any_order(world).await;
     if rng.below(4) == 0 {
         world.pause(1_000).await;
@@ -105,7 +121,9 @@ async fn take_down(world: &World, id: NodeId) {
 async fn start_in_any_order(world: &World) {
     for id in shuffled_nodes(world) {
         if !world.cluster.is_on(id) {
-            world.pause(*world.pick(&[20, 500, 4_000]).unwrap()).await;
+            world
+                .pause(*world.pick(&[20, 500, START_DELAY_MAX_MS]).unwrap())
+                .await;
             come_back(world, id, 1);
         }
     }

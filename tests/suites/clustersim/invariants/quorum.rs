@@ -1,5 +1,5 @@
-//! Who leads the quorum by its own word knows all that any node has applied, and all that was acknowledged,
-//! before its term, and does not long outlast the beginning of another's.
+//! A serving leader of the quorum has every entry that was applied or acknowledged before its term. It stops serving
+//! soon after its successor starts.
 
 use std::time::Duration;
 
@@ -8,10 +8,7 @@ use odeon_model::NodeId;
 use crate::clustersim::known::Known;
 use crate::clustersim::monitor::Seen;
 
-/// Within this time a leader that nobody answers knows that it leads no more.
-const LEASE: Duration = Duration::from_secs(2);
-
-/// What a node says of itself.
+/// A node's own view of its role.
 #[derive(Debug, Clone, Copy)]
 pub struct Role {
     pub id: NodeId,
@@ -22,7 +19,8 @@ pub struct Role {
     pub applied: u64,
 }
 
-pub fn check(known: &mut Known, seen: &mut Seen, role: Role, now: Duration) {
+/// `lease` is how long a deposed leader may take to notice.
+pub fn check(known: &mut Known, seen: &mut Seen, role: Role, now: Duration, lease: Duration) {
     let (newest, since) = seen.ready;
     let Role {
         id, term, applied, ..
@@ -35,7 +33,7 @@ pub fn check(known: &mut Known, seen: &mut Seen, role: Role, now: Duration) {
                 "node {id} is ready in term {term} at {applied}, others are at {others}"
             ));
         }
-    } else if role.is_ready && term < newest && now.saturating_sub(since) > LEASE {
+    } else if role.is_ready && term < newest && now.saturating_sub(since) > lease {
         known.wrong(format!(
             "node {id} still leads in term {term}, and term {newest} began at {since:?}"
         ));
