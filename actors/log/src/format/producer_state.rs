@@ -202,7 +202,9 @@ impl ProducerStates {
             (batch.last_sequence, batch.timestamp) == (header.last_sequence(), header.max_timestamp)
         };
         let count = imported.clone().count();
-        if count == 0 || imported.clone().any(is_retried) {
+        // An entry that has only markers belongs to a transactional producer.
+        let is_foreign = imported_to > 0 && entry.count == 0 && !header.is_transactional();
+        if (count == 0 && !is_foreign) || imported.clone().any(is_retried) {
             return;
         }
         entry.batches.copy_within(count.., 0);

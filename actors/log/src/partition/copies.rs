@@ -68,7 +68,8 @@ impl Shared {
 }
 
 impl Log {
-    /// Reads the file. Without a valid one, assumes every removal that was possible, which can only cause a rebuild.
+    /// Reads the file. If it is missing, assumes removals up to the cleaner's checkpoint, and if it is corrupt, up to
+    /// the high watermark. The end of imported batches is unknown in both cases.
     pub(crate) fn load_provenance(&self, rng: &Rng) {
         let place = self.shared.place();
         let path = place.folder.join(PROVENANCE);
@@ -78,6 +79,8 @@ impl Log {
             .checkpoints
             .get(CLEANED_TO, self.partition());
         let mut removed_to = cleaned_to.unwrap_or(0).min(self.view().log_end());
+        // The same at each start, so that a restart does not interrupt a copy.
+        let mut removal_id = i128::from_le_bytes(self.directory().id().0) as i64;
         let found =
             read_text(&place.disk, &path).map(|text| text.as_deref().map(provenance::parse));
         let mut copies = lock(&self.shared.copies);
@@ -89,6 +92,7 @@ impl Log {
             Ok(None) => {}
             Ok(Some(None)) | Err(_) => {
                 removed_to = removed_to.max(self.view().high_watermark());
+                removal_id = rng.next_u64() as i64;
                 tracing::warn!(
                     path = %path.display(),
                     offset = removed_to,
@@ -98,7 +102,7 @@ impl Log {
         }
         if removed_to > 0 {
             copies.provenance.removed_to = removed_to;
-            copies.provenance.removal_id = rng.next_u64() as i64;
+            copies.provenance.removal_id = removal_id;
         }
     }
 

@@ -127,10 +127,10 @@ impl LogWriter {
         Ok(is_damaged)
     }
 
-    /// Removes segments, or quarantines them if the log is damaged.
+    /// Removes segments, or quarantines them if the log is damaged or being repaired.
     fn discard(&self, segments: &[Arc<Segment>]) -> Result<()> {
         let shared = &*self.shared;
-        let is_damaged = shared.damage().is_some();
+        let is_damaged = shared.damage().is_some() || shared.lost_end().is_some();
         shared
             .losses
             .has_quarantine

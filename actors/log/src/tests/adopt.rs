@@ -250,3 +250,16 @@ fn a_producer_with_the_id_of_an_imported_one_is_not_taken_for_it() {
         assert_eq!((retry.duplicate, retry.base_offset), (true, offset));
     }
 }
+
+#[test]
+fn an_imported_marker_does_not_fence_an_idempotent_producer_with_its_id() {
+    let bed = Bed::new();
+    let log = bed.create(small_segments());
+    let mut writer = log.take_lease(lease(0)).unwrap();
+    let marker = super::transactions::marker(idempotent(0, 0, 1).header().producer_id, 9, true);
+    writer.stage(marker, Origin::Coordinator).unwrap();
+    writer.write().unwrap();
+    assert!(writer.stage(idempotent(0, 0, 1), Origin::Client).is_err());
+    log.mark_imported().unwrap();
+    assert_eq!(append(&mut writer, idempotent(0, 0, 1)).base_offset, 1);
+}

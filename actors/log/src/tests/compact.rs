@@ -264,8 +264,8 @@ fn a_segment_that_loses_nothing_is_not_written_again() {
     let written = sim.count(odeon_kernel::sim::DiskOp::Write);
     clean(&bed, &log).unwrap();
     assert_eq!(log.reader().segments(), before);
-    // The checkpoint.
-    assert_eq!(sim.count(odeon_kernel::sim::DiskOp::Write), written + 1);
+    // The checkpoint and the provenance file.
+    assert_eq!(sim.count(odeon_kernel::sim::DiskOp::Write), written + 2);
 }
 
 #[test]

@@ -38,6 +38,10 @@ impl LogManager {
         let save_epochs = |logs: &[Log]| logs.iter().try_for_each(|log| log.shared.save_epochs());
         // Most are saved before the lock is taken. A failure may be that of a log that is being deleted or moved.
         let _ = save_epochs(&self.logs_in(dir));
+        for log in self.logs_in(dir) {
+            // A disk error takes the directory offline, and the next checkpoint retries after any other error.
+            let _ = log.release_hold();
+        }
         let _no_log_comes_or_goes = lock(&self.changes);
         let mine = self.logs_in(dir);
         // Recovery takes the epochs before the recovery point from their file, so the points are read first.

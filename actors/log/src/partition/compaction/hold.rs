@@ -29,6 +29,20 @@ pub(super) fn waits_for_copies(log: &Log, now_ms: i64, limit_ms: i64) -> bool {
     expired.is_none() && limit_ms > 0
 }
 
+impl Log {
+    /// Ends a hold that every copy has passed, so that its time does not count against a copy that falls behind later.
+    pub(crate) fn release_hold(&self) -> Result<()> {
+        if self.shared.copies().hold.to == 0 || pending_hold(self).is_some() {
+            return Ok(());
+        }
+        let _core = lock(&self.shared.core);
+        self.shared.check_usable()?;
+        let provenance = self.shared.copies().provenance;
+        self.shared
+            .judge(self.shared.save_provenance(provenance, Hold::default()))
+    }
+}
+
 impl Cleaning {
     /// Records what the finished pass has kept. It precedes the cleaner's checkpoint, because a log with a checkpoint
     /// and no provenance file counts as compacted by an older release.

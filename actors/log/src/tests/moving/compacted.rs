@@ -67,6 +67,9 @@ fn a_tombstone_is_kept_until_the_move_is_complete_or_cancelled() {
             true => two.manager.cancel_move(&partition()),
             false => two.finish(),
         }
+        assert_eq!(writer.log().shared.copies().hold.to, 31);
+        two.manager.checkpoint();
+        assert_eq!(writer.log().shared.copies().hold.to, 0);
         two.compact(&mut writer, i64::MAX);
         assert_eq!(remains(&writer.log()), []);
     }
