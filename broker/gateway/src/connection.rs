@@ -55,6 +55,8 @@ pub(crate) struct Started {
     pub(crate) cancellable: bool,
     /// Whether the next request of the same API may start before this one has its response.
     pub(crate) overlaps: bool,
+    /// Whether the connection is closed after its response, without starting another request.
+    pub(crate) is_last: bool,
 }
 
 /// Serves a connection until the client disconnects, sends a malformed frame, or is idle for too long.
@@ -290,6 +292,9 @@ impl<W: Outlet> Connection<W> {
         let api = request.api;
         let started = dispatch::start(request).await;
         self.session.overlapping = started.overlaps.then_some(api);
+        if started.is_last {
+            self.held = Some(Held::Close);
+        }
         self.started.push_back(started);
     }
 

@@ -154,6 +154,7 @@ async fn start_handler(request: Request) -> Started {
         return Started {
             cancellable: true,
             overlaps: false,
+            is_last: false,
             outcome: Box::pin(async move {
                 let answer = handlers::api_versions::unsupported();
                 let context = RequestContext {
@@ -178,6 +179,7 @@ async fn start_handler(request: Request) -> Started {
         },
         cancellable: true,
         overlaps: false,
+        is_last: false,
     }
 }
 
@@ -210,7 +212,7 @@ async fn query(request: Request) -> Outcome {
         return outcome;
     };
     let (budget, bytes) = (&context.gateway.responses, memory_bytes(segments));
-    if budget.try_charge(&context.memory, bytes) {
+    if budget.try_charge(&context.memory, bytes) || budget.has_spare_overflow(bytes) {
         return outcome;
     }
     drop(outcome);
@@ -231,6 +233,7 @@ fn begun(mut running: Running) -> Started {
         outcome,
         cancellable: true,
         overlaps: true,
+        is_last: false,
     }
 }
 
@@ -399,11 +402,13 @@ async fn produce(request: Request) -> Started {
                 outcome: Box::pin(async move { outcome }),
                 cancellable: false,
                 overlaps: false,
+                is_last: false,
             };
         }
     };
     let acks = decoded.acks;
     let pending = handlers::produce::begin(&context, decoded, &mut permit).await;
+    let is_last = pending.has_timed_out;
     let overlaps = pending.is_appended() && !pending.is_inflated;
     let outcome = Box::pin(async move {
         let answer = pending.answer(&context).await;
@@ -423,5 +428,6 @@ async fn produce(request: Request) -> Started {
         outcome,
         cancellable: false,
         overlaps,
+        is_last,
     }
 }

@@ -15,8 +15,8 @@ use crate::context::GatewayState;
 /// The node's memory for each concurrent job that may decompress a batch of the maximum size.
 const MEMORY_PER_LARGE_JOB: u64 = 2 << 30;
 const MAX_COLD_READS: usize = 32;
-/// A lookup that takes longer stops counting, so that a hung disk does not block the lookups on other disks.
-const MAX_LOOKUP_TIME: Duration = Duration::from_secs(10);
+/// A read or lookup that takes longer stops counting, so that a hung disk does not block those on other disks.
+const MAX_DISK_TIME: Duration = Duration::from_secs(2);
 
 /// The size of a decompression job.
 #[derive(Debug, Clone, Copy)]
@@ -34,7 +34,7 @@ pub struct Offload {
     large: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
     /// For reads that miss the page cache.
-    pub(crate) cold_reads: Semaphore,
+    cold_reads: Semaphore,
 }
 
 impl Default for Offload {
@@ -66,6 +66,17 @@ impl GatewayState {
             .await
     }
 
+    /// Awaits a read that misses the page cache.
+    pub(crate) async fn read_cold<F: Future>(&self, read: F) -> F::Output {
+        let permit = self.offload.cold_reads.acquire().await;
+        let mut read = Box::pin(read);
+        if let Ok(result) = timeout(&*self.node.clock, MAX_DISK_TIME, &mut read).await {
+            return result;
+        }
+        drop(permit);
+        read.await
+    }
+
     /// Runs a lookup by timestamp, which reads from disk and decompresses a batch of any size.
     pub(crate) async fn look_up<T: Send + 'static>(
         &self,
@@ -74,7 +85,7 @@ impl GatewayState {
         let permit = Arc::clone(&self.offload.lookups).acquire_owned().await;
         let ((running, ended), clock) = (oneshot::channel::<()>(), self.node.clock.clone());
         odeon_kernel::spawn(async move {
-            let _ = timeout(&*clock, MAX_LOOKUP_TIME, ended).await;
+            let _ = timeout(&*clock, MAX_DISK_TIME, ended).await;
             drop(permit);
         });
         self.run_holding(running, work).await

@@ -1,7 +1,8 @@
 //! Bounds the memory of responses that clients have not read (`odeon.queued.max.response.bytes`).
 //!
 //! The budget is divided into pools, and a connection draws from the pool that matches how it has read so far. Slow
-//! readers therefore compete with each other, and not with new clients or with clients that keep up.
+//! and new readers therefore cannot take the memory of clients that keep up. A connection that stalls stays in its
+//! pool until it is closed.
 //!
 //! Invariants:
 //! - While a response is written, all of it but [`UNCHARGED_BYTES`] is charged. A small response never waits.
@@ -96,7 +97,7 @@ impl Pool {
 #[derive(Debug)]
 pub struct ResponseBudget {
     pools: [Pool; 3],
-    /// For responses that do not fit into their pool and cannot be built again later.
+    /// For responses that do not fit into their pool. Half of it is kept for those that cannot be built again.
     overflow: ByteBudget,
     closed: AtomicU64,
 }
@@ -169,6 +170,11 @@ impl ResponseBudget {
         state.held_bytes() == needed
     }
 
+    /// Whether half of the overflow would stay free after a response of `bytes`.
+    pub(crate) fn has_spare_overflow(&self, bytes: usize) -> bool {
+        self.overflow.available_bytes() >= self.overflow.capacity_bytes() / 2 + bytes as u64
+    }
+
     /// Like [`Self::try_charge`], but may use the overflow. If it returns false, the connection must be closed.
     pub(crate) fn charge(&self, account: &Account, bytes: usize) -> bool {
         if self.try_charge(account, bytes) {
@@ -189,8 +195,9 @@ impl ResponseBudget {
     ) -> bool {
         let state = lock(&account.0);
         let (pool, holds) = (self.pool(&state), state.permit.is_some());
-        let is_needed = holds && pool.waiting() > 0 || state.overflow.is_some();
-        let is_scarce = is_needed || holds && pool.bytes.is_scarce();
+        let overflows = state.overflow.is_some();
+        let is_needed = holds && pool.waiting() > 0 || overflows && self.overflow.is_scarce();
+        let is_scarce = is_needed || overflows || holds && pool.bytes.is_scarce();
         is_needed && stalled >= SLOW_AFTER || is_scarce && elapsed >= MAX_HOLD
     }
 

@@ -93,12 +93,14 @@ async fn stall(uses_tls: bool, batch_bytes: usize, clients: usize, request: Vec<
     let address = if uses_tls { secure } else { node.address() };
     let tls = Http::to(secure).tls(&pki, None).tls.unwrap();
     let connect = || -> Box<dyn Stream> {
-        let socket = TcpStream::connect(address).unwrap();
+        let mut socket = TcpStream::connect(address).unwrap();
         socket.set_read_timeout(Some(4 * LIMIT)).unwrap();
         if !uses_tls {
             return Box::new(socket);
         }
-        let session = ClientConnection::new(tls.clone(), secure.ip().into()).unwrap();
+        let mut session = ClientConnection::new(tls.clone(), secure.ip().into()).unwrap();
+        // The node closes a connection that delays its handshake.
+        session.complete_io(&mut socket).unwrap();
         Box::new(StreamOwned::new(session, socket))
     };
     let mut healthy = connect();

@@ -51,6 +51,8 @@ pub struct PendingProduce {
     transactional_id: String,
     /// Recompression made the batches much larger, so the connection's next request must wait for them.
     pub(crate) is_inflated: bool,
+    /// Decompression timed out. The connection's pipelined batches must not overtake those that the client retries.
+    pub(crate) has_timed_out: bool,
 }
 
 #[derive(Debug)]
@@ -182,6 +184,7 @@ pub async fn begin(
     PendingProduce {
         topics,
         timeout,
+        has_timed_out: cost.has_timed_out,
         is_inflated: cost.is_inflated(context.request_bytes),
         waits_for_replicas: acks == Some(Acks::All),
         transactional_id: request.transactional_id.unwrap_or_default(),

@@ -38,6 +38,7 @@ pub(super) struct ProduceCost {
     record_errors: usize,
     /// When the first compressed batch was validated, on the monotonic clock.
     began: Option<Duration>,
+    pub(super) has_timed_out: bool,
 }
 
 /// Validates with a lower limit on the decompressed size. Returns `None` for an error that this limit may have caused.
@@ -71,6 +72,7 @@ impl ProduceCost {
         }
         let now = context.node().clock.monotonic();
         if now > *self.began.get_or_insert(now) + MAX_TIME {
+            self.has_timed_out = true;
             return Err(ValidationError {
                 error: ErrorCode::RequestTimedOut,
                 message: "Decompressing the request took too long; this batch was not written."

@@ -244,11 +244,9 @@ async fn read_batches(
         let mut read = match reader.read_cached(offset, max_bytes, bound, false)? {
             Some(read) => read,
             None => {
-                let _permit = gateway.offload.cold_reads.acquire().await;
-                let blocking = gateway.node.blocking;
-                reader
-                    .read_aside(blocking, (offset, max_bytes), bound, false)
-                    .await?
+                let read =
+                    reader.read_aside(gateway.node.blocking, (offset, max_bytes), bound, false);
+                gateway.read_cold(read).await?
             }
         };
         if let Some(bytes) = read.too_large_bytes.filter(|_| range.at_least_one) {
