@@ -36,6 +36,7 @@ mod presence;
 #[cfg(test)]
 mod tests;
 
+pub use crate::network::announce_loading;
 pub use crate::store::verify;
 use decision::{Verdict, decide};
 pub use presence::{Presence, owner};

@@ -19,7 +19,8 @@ mod server;
 mod wire;
 
 pub(crate) use client::Network;
-pub(crate) use hello::{answer_as_seeker, answer_with, ask, ask_presence, inquire};
+pub use hello::announce_loading;
+pub(crate) use hello::{answer_as_seeker, answer_with, ask, ask_presence, inquire, is_loading};
 pub use mesh::MeshPeers;
 pub(crate) use server::Server;
 pub(crate) use wire::{Answer, Inquiry, Question, Standing};

@@ -67,6 +67,7 @@ pub(crate) struct Parts {
     pub(crate) clock: SharedClock,
     pub(crate) heard: Arc<Heard>,
     pub(crate) guard: Arc<RollbackGuard>,
+    pub(crate) failed: watch::Sender<Option<String>>,
     peers: Arc<dyn Peers>,
     contacts: Vec<i32>,
     endpoint: String,
@@ -151,6 +152,7 @@ impl Quorum {
             cluster_id: cluster_id.clone(),
             clock: config.clock,
             heard: Arc::default(),
+            failed: watch::Sender::new(None),
             guard: Arc::new(RollbackGuard::new(raft.clone(), store.clone())),
             peers: config.peers.clone(),
             contacts: config.contacts,
@@ -185,7 +187,7 @@ impl Quorum {
         } = &parts;
         let (role_sender, role) = watch::channel(QuorumRole::default());
         let (caught_up_sender, caught_up) = watch::channel(CaughtUp::new());
-        let (failed_sender, failed) = watch::channel(None);
+        let (failed_sender, failed) = (parts.failed.clone(), parts.failed.subscribe());
         let (stopping, _) = watch::channel(false);
         let observer = Observer {
             raft: raft.clone(),

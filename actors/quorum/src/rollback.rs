@@ -12,7 +12,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use odeon_kernel::locks::lock;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{SharedClock, watch};
@@ -22,7 +22,7 @@ use openraft::raft::VoteRequest;
 use crate::Raft;
 use crate::config::Timers;
 use crate::heard::Heard;
-use crate::network::Network;
+use crate::network::{Network, is_loading};
 use crate::store::LogStore;
 use crate::types::{LogId, ReplicaId, Types, Vote, log_id};
 
@@ -118,7 +118,18 @@ impl Surveyor {
         let absent = loop {
             let query =
                 |node| async move { Some((node, self.network.report_of(node, election).await?)) };
-            let reports = join_all(survey.nodes().into_iter().map(query)).await;
+            let loads = |node| async move {
+                is_loading(&*self.network.peers, node, election)
+                    .await
+                    .then_some(node)
+            };
+            let nodes = survey.nodes().into_iter();
+            let (reports, loading) = join(
+                join_all(nodes.clone().map(query)),
+                join_all(nodes.map(loads)),
+            )
+            .await;
+            survey.loading = loading.into_iter().flatten().collect();
             let now = self.clock.monotonic();
             // Time during which this process was stalled does not count against the others.
             let elapsed = now.saturating_sub(previous).min(self.timers.election_max);
@@ -136,7 +147,16 @@ impl Surveyor {
             }
             self.clock.sleep(ROUND_INTERVAL).await;
         };
-        if !absent.is_empty() && voters.contains(&own) {
+        let (last, reported) = (guard.store.last(), survey.newest());
+        if reported > last && voters.contains(&own) {
+            tracing::error!(
+                ?absent,
+                last = last.map(|id| id.index),
+                reported = reported.map(|id| id.index),
+                "a voter with newer metadata entries stopped responding before this node had copied them; this node \
+                 votes without them, so they may be lost"
+            );
+        } else if !absent.is_empty() && voters.contains(&own) {
             tracing::warn!(
                 ?absent,
                 "this node votes in the metadata quorum without having compared its log with all voters; if it was \

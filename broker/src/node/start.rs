@@ -5,6 +5,7 @@ use std::sync::Arc;
 use odeon_kernel::{Blocking, Rng, SharedDisk, TaskGuard};
 use odeon_mesh::ClusterMesh;
 use odeon_model::config::BrokerConfig;
+use odeon_quorum::{MeshPeers, bootstrap};
 
 use super::directories::{self, State, Stored};
 use super::find::{Plan, Search};
@@ -37,6 +38,9 @@ pub(super) async fn find_cluster(
         let stored = search.stored.clone();
         let repair = move || directories::repair(&config, &stored, &disk, &rng);
         search.blocking.run(repair).await?;
+    }
+    if search.stored.state == State::Member {
+        bootstrap::announce_loading(&MeshPeers(search.joined.mesh.clone()));
     }
     search.startup.working("loading the partition logs");
     Ok(plan)

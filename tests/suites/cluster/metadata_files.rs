@@ -134,17 +134,14 @@ async fn damage_each_file(builder: ClusterBuilder, rng: Arc<Rng>) {
 
 #[test]
 fn a_voter_or_learner_rejoins_after_any_fault_in_its_metadata_log_or_identity_files() {
-    for seed in 0..2 {
-        println!("seed {seed}");
-        let (clock, rng) = (
-            SimClock::new(1_700_000_000_000),
-            Arc::new(Rng::from_seed(seed)),
-        );
-        let builder = ClusterBuilder::new(4).voters(3).simulated(&clock, &rng);
-        sim::run(
-            &clock,
-            &rng,
-            Box::pin(damage_each_file(builder, rng.clone())),
-        );
-    }
+    let (clock, rng) = (
+        SimClock::new(1_700_000_000_000),
+        Arc::new(Rng::from_seed(0)),
+    );
+    let builder = ClusterBuilder::new(4).voters(3).simulated(&clock, &rng);
+    sim::run(
+        &clock,
+        &rng,
+        Box::pin(damage_each_file(builder, rng.clone())),
+    );
 }

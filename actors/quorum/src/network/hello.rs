@@ -1,4 +1,4 @@
-//! Messages beside the log: who is there, and what only a leader can answer.
+//! Requests outside Raft: a node's state, and membership requests to the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +9,28 @@ use super::wire::{Answer, Inquiry, Message, Reply, Standing, decode, encode};
 use super::{CallFuture, Handler, Peers};
 use crate::bootstrap::Presence;
 
-/// How a node stands; `None` when it does not say.
-pub(crate) async fn ask(peers: &dyn Peers, node: i32, deadline: Duration) -> Option<Standing> {
+/// The rejection of a node that has an intact metadata log and has not opened it yet.
+const LOADING: &str = "this node is loading its partition logs";
+
+/// Makes restarted voters wait longer for this node, until a quorum takes over `peers`.
+pub fn announce_loading(peers: &dyn Peers) {
+    peers.serve(answer_hello(|| Reply::Refused(LOADING.into())));
+}
+
+/// Returns whether `node` has called [`announce_loading`].
+pub(crate) async fn is_loading(peers: &dyn Peers, node: i32, deadline: Duration) -> bool {
+    matches!(hello(peers, node, deadline).await, Some(Reply::Refused(why)) if why == LOADING)
+}
+
+async fn hello(peers: &dyn Peers, node: i32, deadline: Duration) -> Option<Reply> {
     let request = encode(&Message::Hello).ok()?;
-    let reply = peers.call(node, request, deadline).await.ok()?;
-    match decode(&reply) {
-        Ok(Reply::Standing(standing)) => Some(standing),
+    decode(&peers.call(node, request, deadline).await.ok()?).ok()
+}
+
+/// Requests a node's state. Returns `None` without a response.
+pub(crate) async fn ask(peers: &dyn Peers, node: i32, deadline: Duration) -> Option<Standing> {
+    match hello(peers, node, deadline).await? {
+        Reply::Standing(standing) => Some(standing),
         _ => None,
     }
 }
@@ -25,11 +41,9 @@ pub(crate) async fn ask_presence(
     node: i32,
     deadline: Duration,
 ) -> Option<Presence> {
-    let request = encode(&Message::Hello).ok()?;
-    let reply = peers.call(node, request, deadline).await.ok()?;
-    let standing = match decode(&reply) {
-        Ok(Reply::Seeking(presence)) => return Some(presence),
-        Ok(Reply::Standing(standing)) => standing,
+    let standing = match hello(peers, node, deadline).await? {
+        Reply::Seeking(presence) => return Some(presence),
+        Reply::Standing(standing) => standing,
         _ => return None,
     };
     if standing.founded {
@@ -45,7 +59,7 @@ pub(crate) async fn ask_presence(
     })
 }
 
-/// What a node says to a question for the leader; `None` when it says nothing.
+/// Sends a request that only the leader can handle. Returns `None` without a response.
 pub(crate) async fn inquire(
     peers: &dyn Peers,
     node: i32,

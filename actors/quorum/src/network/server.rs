@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use odeon_kernel::SharedClock;
-use odeon_kernel::locks;
+use odeon_kernel::{locks, watch};
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::TransferLeaderRequest;
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 
 use super::wire::{
     Ballot, Chunk, Inquiry, Message, Reply, Request, Standing, append_request, decode, encode,
@@ -33,6 +33,7 @@ pub(crate) struct Server {
     members: Members,
     heard: Arc<Heard>,
     guard: Arc<RollbackGuard>,
+    failed: watch::Sender<Option<String>>,
     clock: SharedClock,
     /// The snapshot that is arriving: one at a time.
     incoming: Mutex<Option<Incoming>>,
@@ -61,6 +62,7 @@ impl Server {
             members,
             heard: parts.heard.clone(),
             guard: parts.guard.clone(),
+            failed: parts.failed.clone(),
             clock: parts.clock.clone(),
             incoming: Mutex::new(None),
         }
@@ -115,6 +117,7 @@ impl Server {
                 commit,
             } => {
                 let rpc = append_request(vote, prev, entries, commit)?;
+                self.check_history(&rpc)?;
                 let response = self.raft.append_entries(rpc).await;
                 let reply = Reply::Appended(response.map_err(text)?.into());
                 self.heard
@@ -138,6 +141,30 @@ impl Server {
                 })
             }
         }
+    }
+
+    /// Fails the replica if the leader has replaced an entry that was applied here. The engine would not notice.
+    fn check_history(&self, rpc: &AppendEntriesRequest<Types>) -> Result<(), String> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let is_current = rpc.vote.leader_id.term >= metrics.current_term;
+        let Some(applied) = metrics.last_applied.filter(|_| is_current) else {
+            return Ok(());
+        };
+        let mut ids = rpc
+            .prev_log_id
+            .into_iter()
+            .chain(rpc.entries.iter().map(|entry| entry.log_id));
+        let Some(replaced) = ids.find(|id| id.index <= applied.index && *id > applied) else {
+            return Ok(());
+        };
+        let why = format!(
+            "the metadata quorum has lost committed entries, at least {} to {}, as after restoring a voter from an \
+             older copy. To accept the loss, move this node's __cluster_metadata-0 away and restart it",
+            replaced.index, applied.index
+        );
+        self.failed.send_replace(Some(why.clone()));
+        Err(why)
     }
 
     async fn vote(&self, ballot: Ballot) -> Result<Reply, String> {

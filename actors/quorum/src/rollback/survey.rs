@@ -10,6 +10,8 @@ use crate::types::{LogId, ReplicaId};
 
 /// The terms that are skipped before an election without an absent voter, which may have led in the next ones.
 const SKIPPED_TERMS: u64 = 1_000;
+/// How many times longer the timeout is for a voter that is loading its partition logs.
+const LOADING_FACTOR: u32 = 6;
 
 /// The state of another node's replica.
 #[derive(Debug)]
@@ -45,6 +47,8 @@ pub(super) struct Survey {
     timeout: Duration,
     term: u64,
     peers: BTreeMap<i32, Peer>,
+    /// The nodes that are loading their partition logs in this round.
+    pub(super) loading: Vec<i32>,
 }
 
 impl Survey {
@@ -62,12 +66,18 @@ impl Survey {
             timeout,
             term,
             peers,
+            loading: Vec::new(),
         }
     }
 
     /// Returns the nodes to query.
     pub(super) fn nodes(&self) -> Vec<i32> {
         self.peers.keys().copied().collect()
+    }
+
+    /// Returns the newest reported entry, including those of voters that have timed out since.
+    pub(super) fn newest(&self) -> Option<LogId> {
+        self.peers.values().filter_map(|peer| peer.last).max()
     }
 
     /// Records a round of queries that took `elapsed`. `has_leader` is whether a leader is contacting the replica.
@@ -78,10 +88,17 @@ impl Survey {
         elapsed: Duration,
     ) -> Option<Promised> {
         if has_leader || reports.len() + usize::from(self.is_voter) >= self.majority {
-            for peer in self.peers.values_mut() {
-                peer.unresponsive_for += elapsed;
+            for (node, peer) in &mut self.peers {
+                let factor = if self.loading.contains(node) {
+                    LOADING_FACTOR
+                } else {
+                    1
+                };
+                peer.unresponsive_for += elapsed / factor;
             }
         }
+        // A leader that has no majority without this replica may have been replaced with its forgotten vote.
+        let needs_election = !has_leader || (1..self.majority).contains(&reports.len());
         for (node, report) in reports {
             let peer = self.peers.entry(node).or_default();
             peer.unresponsive_for = Duration::ZERO;
@@ -106,7 +123,7 @@ impl Survey {
                 return None;
             }
         }
-        if self.is_voter && !has_leader && !absent.is_empty() {
+        if self.is_voter && needs_election && !absent.is_empty() {
             term = term.saturating_add(SKIPPED_TERMS);
         }
         Some(Promised { term, last, absent })

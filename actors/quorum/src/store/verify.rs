@@ -34,7 +34,8 @@ pub fn verify(disk: &SharedDisk, dir: &Path) -> io::Result<Option<Vec<i32>>> {
     })?;
     if let Some(synced) = synced.filter(|synced| Some(*synced) > index.last()) {
         let what = format!(
-            "{} records that entry {} had been synced to disk, but the valid entries end before it",
+            "{} records that entry {} had been synced to disk, but the valid entries end before it; \
+             deleting that file accepts the loss",
             end_mark::FILE_NAME,
             synced.index
         );

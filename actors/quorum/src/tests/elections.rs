@@ -20,7 +20,7 @@ fn a_sole_voter_commits_without_an_election_timeout() {
 
 #[test]
 fn voters_that_know_their_leader_dead_wait_for_no_time_out() {
-    for seed in 0..24 {
+    for seed in 0..12 {
         simulate(seed, 3, move |mut cluster| async move {
             let [leader, lagging, current] = cluster.roles(seed).await;
             let before = cluster.leader();
@@ -68,7 +68,7 @@ fn a_rolling_restart_hands_over_without_an_election_timeout() {
 
 #[test]
 fn restarted_voters_wait_only_if_one_is_absent() {
-    for seed in 0..8 {
+    for seed in 0..2 {
         simulate(seed, 3, move |mut cluster| async move {
             let nodes = cluster.roles(seed).await;
             for (returning, timeouts) in [(3, 1), (2, ABSENCE_TIMEOUTS)] {

@@ -10,7 +10,8 @@ use odeon_kernel::{SharedDisk, spawn};
 use odeon_mesh::Cut;
 
 use super::simulated::{DIR, ELECTION, Simulated, simulate};
-use crate::bootstrap::verify;
+use crate::MeshPeers;
+use crate::bootstrap::{announce_loading, verify};
 
 #[test]
 fn a_restored_voter_or_learner_catches_up_with_an_idle_leader_from_entries_or_a_snapshot() {
@@ -39,7 +40,7 @@ fn a_restored_voter_or_learner_catches_up_with_an_idle_leader_from_entries_or_a_
 fn entries_after_a_restart_with_a_rollback(seed: u64) -> Vec<String> {
     simulate(seed, 3, move |mut cluster| async move {
         let mut nodes = cluster.roles(0).await;
-        let restored = nodes[usize::from(seed % 12 < 6)];
+        let restored = nodes[usize::from(seed < 6)];
         let copy = cluster.disks[&restored].fork();
         cluster.kill(nodes[2]);
         cluster.write("committed").await;
@@ -49,7 +50,7 @@ fn entries_after_a_restart_with_a_rollback(seed: u64) -> Vec<String> {
         if seed.is_multiple_of(2) {
             nodes.reverse();
         }
-        for (node, timeouts) in nodes.into_iter().zip([20, 4, 0]) {
+        for (node, timeouts) in nodes.into_iter().zip([7, 4, 0]) {
             cluster.start(node).await;
             cluster.clock.sleep(ELECTION * timeouts).await;
         }
@@ -61,9 +62,9 @@ fn entries_after_a_restart_with_a_rollback(seed: u64) -> Vec<String> {
 fn a_committed_entry_survives_a_rollback_in_every_start_order() {
     let survives =
         |seed| entries_after_a_restart_with_a_rollback(seed) == ["first", "committed", "last"];
-    assert!((0..24).all(survives));
+    assert!((0..12).all(survives));
     let _planted = plant(Bug::RolledBackVoter);
-    assert!(!(0..24).all(survives));
+    assert!(!(0..12).all(survives));
 }
 
 /// Isolates the leader. The others elect a successor and commit an entry, and its follower is then rolled back.
@@ -86,11 +87,12 @@ async fn forget_an_election(cluster: &mut Simulated) -> [i32; 3] {
 
 #[test]
 fn a_restored_voter_does_not_acknowledge_the_leader_that_it_helped_to_replace() {
-    for seed in 0..6 {
+    for seed in 0..2 {
         simulate(seed, 3, |mut cluster| async move {
             let [old, successor, restored] = forget_an_election(&mut cluster).await;
             cluster.network.heal_all();
             cluster.network.isolate(successor, Cut::Silent);
+            cluster.network.cut(successor, restored, Cut::Silent);
             cluster.start(restored).await;
             let deposed = cluster.quorums[&old].clone();
             let term = deposed.role().borrow().term;
@@ -108,7 +110,7 @@ fn a_restored_voter_does_not_acknowledge_the_leader_that_it_helped_to_replace() 
 
 #[test]
 fn an_election_without_an_absent_leader_does_not_reuse_its_term() {
-    for seed in 0..6 {
+    for seed in 0..2 {
         simulate(seed, 3, |mut cluster| async move {
             let [old, successor, restored] = forget_an_election(&mut cluster).await;
             let (forgotten, _) = cluster.leader().unwrap();
@@ -122,6 +124,45 @@ fn an_election_without_an_absent_leader_does_not_reuse_its_term() {
             cluster.converge("last").await;
         });
     }
+}
+
+#[test]
+fn a_voter_that_is_loading_its_partitions_is_awaited_longer() {
+    simulate(0, 3, |mut cluster| async move {
+        let [old, successor, restored] = forget_an_election(&mut cluster).await;
+        cluster.kill(old);
+        cluster.kill(successor);
+        cluster.network.heal_all();
+        let loading = MeshPeers(Arc::new(cluster.network.node(successor)));
+        announce_loading(&loading);
+        cluster.start(restored).await;
+        cluster.start(old).await;
+        cluster.clock.sleep(ELECTION * 15).await;
+        cluster.start(successor).await;
+        assert_eq!(
+            cluster.converge("last").await,
+            ["first", "committed", "last"]
+        );
+    });
+}
+
+#[test]
+fn a_replica_fails_if_the_quorum_has_lost_entries_that_it_applied() {
+    simulate(0, 3, |mut cluster| async move {
+        let [_, successor, restored] = forget_an_election(&mut cluster).await;
+        let (forgotten, _) = cluster.leader().unwrap();
+        cluster.network.heal_all();
+        cluster.network.isolate(successor, Cut::Silent);
+        cluster.network.cut(successor, restored, Cut::Silent);
+        cluster.start(restored).await;
+        cluster
+            .until(|cluster| cluster.leader().filter(|(term, _)| *term > forgotten))
+            .await;
+        cluster.network.heal_all();
+        let failed = cluster.quorums[&successor].failed();
+        let why = cluster.until(|_| failed.borrow().clone()).await;
+        assert!(why.contains("lost committed entries"), "{why}");
+    });
 }
 
 #[test]

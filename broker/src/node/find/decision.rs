@@ -1,6 +1,6 @@
 //! What one round of the search means. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use odeon_model::NodeId;
 use odeon_quorum::bootstrap::Presence;
@@ -180,6 +180,16 @@ fn existing_cluster(round: &Round<'_>) -> Option<Decision> {
              them with empty directories and import the topics with `odeon topic adopt`"
         )));
     }
+    // Rejoining gives up this node's vote, and only a majority of the others can grant a new one.
+    if let State::LostMetadata(found) = &round.stored.state
+        && voters.iter().any(is_own)
+        && !has_majority(round, voters)
+    {
+        return Some(wait(format!(
+            "{found}; waiting for a majority of the voters to have a metadata log. If the others cannot form one, \
+             restore this node's metadata log from a backup"
+        )));
+    }
     // An address at which a node has been seen is better than the one in another node's log.
     let address = |(id, recorded): &(NodeId, String)| {
         let seen = round.servers.iter().find(|server| server.node == Some(*id));
@@ -189,4 +199,19 @@ fn existing_cluster(round: &Round<'_>) -> Option<Decision> {
         cluster_id: cluster_id.clone(),
         voters: voters.iter().map(address).collect(),
     })
+}
+
+/// Whether the other voters can form a majority. A voter that this node has no address for is assumed to work.
+fn has_majority(round: &Round<'_>, voters: &[(NodeId, String)]) -> bool {
+    let responded = |node| node == round.own || round.presences.contains_key(&node);
+    let all_responded = round
+        .servers
+        .iter()
+        .all(|server| server.node.is_some_and(responded));
+    let ids: BTreeSet<NodeId> = voters.iter().map(|(id, _)| *id).collect();
+    let working = ids.iter().filter(|id| match round.presences.get(id) {
+        Some(presence) => matches!(presence, Presence::Member { .. }),
+        None => **id != round.own && all_responded,
+    });
+    working.count() * 2 > ids.len()
 }

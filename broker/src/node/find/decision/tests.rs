@@ -62,6 +62,9 @@ fn a_cluster_is_bootstrapped_only_if_every_node_is_new_and_proposes_the_same_vot
             let count =
                 |presence: Presence| responses.iter().filter(|(_, one)| *one == presence).count();
             let matched = match &state {
+                State::LostMetadata(_) if count(member(&all)) == 1 => {
+                    matches!(decided, Decision::Wait { .. })
+                }
                 _ if count(member(&all)) > 0 => {
                     decided
                         == Decision::Join {
