@@ -46,7 +46,7 @@ pub struct Release {
 }
 
 impl Release {
-    const FIRST: Self = Self {
+    pub const FIRST: Self = Self {
         commit: "df8bc90",
         has_services: false,
     };
@@ -109,9 +109,9 @@ pub fn released_binary() -> PathBuf {
     binary.expect("run by `cargo xtask upgrade`").into()
 }
 
-/// Starts three nodes of the released binary.
-pub fn start_released_cluster() -> ClusterProcess {
-    let mut cluster = Release::of_binary().prepare();
+/// Starts three nodes of the released binary, with the settings of `release`.
+pub fn start_released_cluster(release: Release) -> ClusterProcess {
+    let mut cluster = release.prepare();
     for id in 1..=3 {
         cluster.node(id).set_binary(&released_binary());
     }
@@ -204,9 +204,9 @@ async fn continue_writing(client: &Client) {
 #[test]
 #[ignore = "overwrites the fixture: cargo xtask upgrade --write-fixture"]
 fn write_fixture() {
-    let mut cluster = start_released_cluster();
-    let runtime = Runtime::new().unwrap();
     let release = Release::of_binary();
+    let mut cluster = start_released_cluster(release);
+    let runtime = Runtime::new().unwrap();
     let contents = runtime.block_on(release.populate(&cluster));
     // One directory is shut down cleanly; the other two need recovery.
     assert!(cluster.node(1).stop("TERM").0.success());

@@ -14,9 +14,9 @@ const RECORDS_PER_STEP: u64 = 2_000;
 #[test]
 #[ignore = "needs the released binary: cargo xtask upgrade"]
 fn a_rolling_upgrade_loses_no_record_and_keeps_all_state() {
-    let mut cluster = start_released_cluster();
-    let runtime = Runtime::new().unwrap();
     let release = Release::of_binary();
+    let mut cluster = start_released_cluster(release);
+    let runtime = Runtime::new().unwrap();
     let expected = runtime.block_on(release.populate(&cluster));
     let shape = Shape {
         partitions: 6,
@@ -47,7 +47,8 @@ fn a_rolling_upgrade_loses_no_record_and_keeps_all_state() {
 #[test]
 #[ignore = "needs the released binary: cargo xtask upgrade"]
 fn a_released_broker_restarts_against_upgraded_controllers() {
-    let mut cluster = start_released_cluster();
+    // These settings need no cluster secret, which the added brokers lack.
+    let mut cluster = start_released_cluster(Release::FIRST);
     let mut broker = NodeProcess::prepare_broker(4, cluster.nodes());
     broker.set_binary(&released_binary());
     broker.start_again();
