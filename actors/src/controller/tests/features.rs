@@ -175,7 +175,10 @@ fn a_level_of_the_first_release_is_lowered_safely_until_it_is_in_use() {
         assert_eq!(set(&mut cluster, 0, UpdateType::SafeDowngrade), None);
         assert_eq!(set(&mut cluster, 1, UpdateType::Upgrade), None);
 
-        cluster.create_on(crate::node::OFFSETS_TOPIC, &[1, 2]);
+        let mut offsets = NewTopic::automatic(crate::node::OFFSETS_TOPIC, None);
+        offsets.assignments = vec![(0, vec![1, 2])];
+        offsets.configs = vec![("cleanup.policy".to_owned(), Some("compact".to_owned()))];
+        assert_eq!(cluster.create(offsets).error, ErrorCode::None);
         let fence = BrokerHeartbeat {
             want_fence: true,
             ..cluster.beat(2)
