@@ -96,13 +96,15 @@ const ALL: [IgnoredSync; 3] = [IgnoredSync::Files, IgnoredSync::Dirs, IgnoredSyn
 fn missing_syncs_are_found_in_the_log() {
     for bug in ALL {
         let of = |path: &str| path.contains("/orders-") || path.contains("/short-");
-        find("log", bug, of, &["record"]);
+        find("log", bug, of, &["record", "but nothing at"]);
     }
 }
 
 #[test]
 fn missing_syncs_are_found_in_the_checkpoints() {
-    let checkpoints = |path: &str| path.contains("-offset-checkpoint");
+    // With intact summaries, recovery restores a lost start offset from the leader epochs.
+    let checkpoints =
+        |path: &str| path.contains("-offset-checkpoint") || path.contains("-summaries");
     find(
         "checkpoint",
         IgnoredSync::Files,
