@@ -243,3 +243,17 @@ fn a_replica_without_its_directory_waits_for_an_intact_one() {
         assert_eq!(test.losses(2, false), "");
     });
 }
+
+#[test]
+fn a_corrupt_leader_epoch_in_the_last_batch_does_not_win_the_comparison() {
+    scenario("2", |test| async move {
+        test.restore(&test.snapshot);
+        let (disk, segment) = (test.cluster.disk(2), Path::new(SEGMENT));
+        // The ten batches have the same size, and each has its leader epoch at byte 12.
+        let last = disk.read(segment).unwrap().len() as u64 / 10 * 9;
+        disk.corrupt(segment, last + 12, 1).unwrap();
+        test.start(&[2, 3, 4]).await;
+        assert_eq!(test.leader_after(1).await, 3);
+        test.assert_replicated(20).await;
+    });
+}

@@ -71,6 +71,11 @@ impl Decisions {
         let home = current.directory(id)?;
         report.lost_tail |=
             !report.is_verified && home != directory::LOST && !broker.is_online(home);
+        // No checksum covers a batch's leader epoch. One that no leader has had must not win the comparison.
+        if report.last_epoch() >= Some(current.leader_epoch) {
+            report.epochs.remove(0);
+            report.is_corrupt = true;
+        }
         let reports = self.log_reports.entry(id).or_default();
         if std::mem::replace(&mut reports.broker_epoch, broker.epoch) != broker.epoch {
             reports.logs.clear();
