@@ -164,7 +164,7 @@ fn a_journal_file_that_is_reused_too_early_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn an_election_without_a_comparison_of_logs_is_found() {
-    find(Bug::UncomparedLogs, Storage, 1, COMMITTED_RECORD_LOST);
+    find(Bug::UncomparedLogs, Storage, 15, COMMITTED_RECORD_LOST);
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn a_recovery_that_overlooks_lost_files_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_rolled_back_voter_that_votes_is_found() {
-    find(Bug::RolledBackVoter, Storage, 1, METADATA_LOST);
+    find(Bug::RolledBackVoter, Storage, 14, METADATA_LOST);
 }
 
 #[test]

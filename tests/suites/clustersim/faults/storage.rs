@@ -88,6 +88,10 @@ async fn lose_data(world: &World, victim: NodeId) {
             .await;
         return;
     }
+    if world.setup.has_short_retention && !restarts_all && stale.len() == 1 {
+        // The other replicas receive tombstones, which expire before the victim returns.
+        world.clock.sleep(Duration::from_secs(5)).await;
+    }
     start_in_any_order(world).await;
     if rng.below(4) == 0 {
         world.pause(1_000).await;
