@@ -1,6 +1,6 @@
 //! Takes partitions away from a broker that reports a hanging disk.
 //!
-//! Invariant: no partition loses its leader through this, so it never causes an unclean election.
+//! Invariant: a partition loses its leader through this only if another eligible replica is live.
 
 use odeon_model::NodeId;
 
@@ -8,7 +8,7 @@ use super::partitions::{PartitionChange, SAME_LEADER};
 use super::{Decisions, Draft};
 
 impl Decisions {
-    /// Removes a broker from every ISR in which another member can lead. Returns whether it still leads a partition.
+    /// Removes a broker from the ISRs of partitions that another replica can lead. Returns whether it still leads any.
     pub(super) fn leave_shared_isrs(&self, draft: &mut Draft, id: NodeId) -> bool {
         let (image, mut still_leads) = (draft.image.clone(), false);
         for topic in image.topics() {
@@ -29,6 +29,7 @@ impl Decisions {
                 if !change
                     .target_isr
                     .iter()
+                    .chain(&current.elr)
                     .any(|other| (change.may_lead)(*other))
                 {
                     still_leads |= current.leader == id;

@@ -1,17 +1,16 @@
-//! How far each replica is, who is in sync, and what ISR the leader wants.
+//! Tracks the position of each replica, and decides which ISR the leader requests.
 //!
 //! Pure. Kafka: `Partition`, `Replica`.
 //!
 //! ```text
-//! joins the ISR    its position has reached the high watermark and the start of this epoch, it has deleted
-//!                  what the leader has deleted, and it would not leave again at once
-//! leaves the ISR   it was not at the log end for replica.lag.time.max.ms; or it does not hold any more what
-//!                  readers have seen: its log was found to be damaged; or it leads and has no room
+//! joins the ISR    it has reached the high watermark, the start of this epoch and the leader's log start,
+//!                  and it does not lag
+//! leaves the ISR   it is behind the leader and has not caught up for replica.lag.time.max.ms; or it has lost
+//!                  committed records; or it is the leader and its disk is full
 //! ```
 //!
-//! A replica's position is what it has on disk in durable mode, else what it has written. An
-//! alteration that was asked for and not answered counts for the larger of both ISRs: the high
-//! watermark waits for everyone who may be in it.
+//! A replica's position is what it has synced in `fsync` mode, and otherwise what it has written. While an ISR change
+//! is pending, the high watermark waits for the members of both the old and the new ISR.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +19,7 @@ use odeon_kernel::sim::{Bug, is_planted};
 use odeon_model::config::Durability;
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, Offset};
 
-/// What a follower says of itself.
+/// A follower's reported offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Report {
     /// The epoch of its registration.
@@ -43,33 +42,32 @@ struct Follower {
     last_report: (Offset, Duration),
 }
 
-/// What the ISR is looked at with.
+/// The inputs of an ISR check.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Look {
     /// How positions count.
     pub(super) durability: Durability,
     /// The leader's log end.
     pub(super) log_end: Offset,
-    /// What readers may have seen is below.
+    /// The leader's position. ISR members that have reached it stay, so they can replace a leader whose disk hangs.
+    pub(super) own_position: Offset,
     pub(super) high_watermark: Offset,
     /// `replica.lag.time.max.ms`.
     pub(super) lag_max: Duration,
     /// Monotonic time.
     pub(super) now: Duration,
-    /// What the leader's own log is fit for.
     pub(super) fitness: Fitness,
     /// `min.insync.replicas`, as far as there are replicas at all.
     pub(super) min_insync: usize,
 }
 
-/// What a log is fit for.
+/// The state of the leader's own log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fitness {
-    /// Everything.
     Sound,
-    /// There is no room for more.
+    /// Its disk is full.
     Full,
-    /// It does not hold any more what it held.
+    /// It is corrupt.
     Damaged,
 }
 
@@ -78,7 +76,7 @@ pub(super) enum Fitness {
 pub(super) struct WantedIsr {
     /// Its members, each with the epoch of its registration, -1 if that is not known.
     pub(super) isr: Vec<(NodeId, BrokerEpoch)>,
-    /// Who leaves because what it had is damaged.
+    /// Replicas that leave the ISR and must not stay eligible.
     pub(super) lost: Vec<NodeId>,
 }
 
@@ -89,18 +87,18 @@ pub(super) struct Replicas {
     all: Vec<NodeId>,
     isr: Vec<NodeId>,
     partition_epoch: i32,
-    /// Everybody in an ISR that was asked for, until it is known what became of it.
+    /// The members of requested ISRs whose outcome is not known yet.
     asked: Vec<NodeId>,
-    /// An alteration is on its way.
+    /// An ISR change is in flight.
     is_asking: bool,
-    /// An alteration ended without an answer: it may still happen.
+    /// An ISR change got no response, and may still be applied.
     is_unknown: bool,
     followers: BTreeMap<NodeId, Follower>,
     /// Where this leader's epoch begins.
     epoch_start: Offset,
     /// The leader's log start offset.
     log_start: Offset,
-    /// From when a follower that was never heard counts as silent.
+    /// The time from which the lag of a follower without a report counts.
     since: Duration,
 }
 
@@ -145,7 +143,7 @@ impl Replicas {
         configured.min(self.all.len())
     }
 
-    /// Takes over what the metadata says, unless something newer is known.
+    /// Applies the metadata, unless a newer partition epoch is known.
     pub(super) fn set(&mut self, all: Vec<NodeId>, isr: Vec<NodeId>, partition_epoch: i32) {
         if partition_epoch < self.partition_epoch {
             return;
@@ -157,7 +155,7 @@ impl Replicas {
         (self.all, self.isr, self.partition_epoch) = (all, isr, partition_epoch);
     }
 
-    /// Notes where a follower is. False for one that is no replica.
+    /// Records a follower's position. Returns false if it is not a replica.
     pub(super) fn report(
         &mut self,
         id: NodeId,
@@ -188,7 +186,7 @@ impl Replicas {
         true
     }
 
-    /// The leader's log end moves from `before`: until now, those who were there had everything.
+    /// The leader's log grows from `before`, so the followers at that offset were caught up until now.
     pub(super) fn grows(&mut self, before: Offset, durability: Durability, now: Duration) {
         for follower in self.followers.values_mut() {
             if position(&follower.report, durability) >= before {
@@ -197,8 +195,8 @@ impl Replicas {
         }
     }
 
-    /// Where the slowest replica is that is, or may be, in sync; `own` is the leader's position.
-    /// `None` while one of them was not heard in this epoch.
+    /// The lowest position in the current and the requested ISRs; `own` is the leader's. `None` until all of them have
+    /// reported in this epoch.
     pub(super) fn replicated_to(&self, own: Offset, durability: Durability) -> Option<Offset> {
         let others = self
             .isr
@@ -237,8 +235,7 @@ impl Replicas {
         starts.fold(own, Offset::min)
     }
 
-    /// The ISR to ask for, if it is another than there is. `may_join` says whether a broker is alive
-    /// under an epoch.
+    /// The ISR to request, if it differs. `may_join` says whether a broker is active in a broker epoch.
     pub(super) fn wanted_isr(
         &mut self,
         look: &Look,
@@ -262,9 +259,10 @@ impl Replicas {
                 return is_member && now.saturating_sub(self.since) <= lag_max;
             };
             let position = position(&follower.report, durability);
-            let keeps_up =
-                position >= log_end || now.saturating_sub(follower.caught_up_at) <= lag_max;
-            // Who would leave at once does not join either: that would go on at the pace of its reports.
+            let keeps_up = position >= log_end
+                || is_member && position >= look.own_position
+                || now.saturating_sub(follower.caught_up_at) <= lag_max;
+            // A lagging follower does not join, or the ISR would change with each of its reports.
             let joins = || {
                 position >= high_watermark
                     && position >= self.epoch_start
@@ -284,7 +282,7 @@ impl Replicas {
             .collect();
         let is_same =
             wanted.len() == self.isr.len() && wanted.iter().all(|id| self.isr.contains(id));
-        // To ask for what there is settles what became of earlier alterations.
+        // Requesting the current ISR again resolves earlier requests with an unknown outcome.
         if is_same && !self.is_unknown {
             return None;
         }
@@ -302,9 +300,8 @@ impl Replicas {
         Some(WantedIsr { isr, lost })
     }
 
-    /// Members of the ISR that do not hold what readers have seen, by their own word: what they had is
-    /// damaged. The leader is one of them only if others can lead; one without room, too, if the others
-    /// can go on without it.
+    /// The ISR members that report less than the high watermark. A corrupt leader is included if another member can
+    /// lead, and one with a full disk if the others still meet `min.insync.replicas`.
     fn lost(&self, look: &Look) -> Vec<NodeId> {
         let lacks = |id: &NodeId| {
             let follower = self.followers.get(id);
@@ -330,9 +327,8 @@ impl Replicas {
         (self.is_asking, self.is_unknown) = (false, false);
     }
 
-    /// The controller did not answer with an ISR. One code says that nothing happened; with any other it
-    /// may have, now or by an earlier request that was never answered, and others may lead by it (Kafka:
-    /// `handleAlterPartitionError`): then both ISRs count until the metadata tells.
+    /// An ISR change failed. Only `INELIGIBLE_REPLICA` proves that it was not applied; after any other error, both ISRs
+    /// count until the metadata shows the outcome. Kafka: `handleAlterPartitionError`.
     pub(super) fn failed(&mut self, code: ErrorCode) {
         self.is_asking = false;
         match code {
@@ -343,13 +339,13 @@ impl Replicas {
         }
     }
 
-    /// A predecessor in this epoch may have asked for anything.
+    /// Counts all replicas, because an earlier incarnation may have requested any ISR.
     pub(super) fn doubt(&mut self) {
         self.asked = self.all.clone();
         self.is_unknown = true;
     }
 
-    /// Whether a member of the ISR is behind: time will tell.
+    /// Whether an ISR member is behind, so that its lag has to be checked again.
     pub(super) fn is_unsettled(&self, durability: Durability, log_end: Offset) -> bool {
         let lags = |id: &NodeId| {
             *id != self.own

@@ -170,6 +170,7 @@ impl<R> LeaderState<R> {
         let look = Look {
             durability: self.rules.durability,
             log_end: self.log_end,
+            own_position: self.position(),
             high_watermark: self.high_watermark,
             lag_max,
             now,

@@ -358,6 +358,20 @@ fn a_follower_that_would_leave_at_once_does_not_join() {
 }
 
 #[test]
+fn a_leader_whose_sync_hangs_keeps_the_followers_that_have_all_it_has_synced() {
+    let mut state = three(Durability::Fsync, &[1, 2, 3]);
+    state.report(2, at(0, 0), NOW);
+    state.report(3, at(0, 0), NOW);
+    state.written(10, NOW);
+    assert_eq!(wanted(&mut state, NOW + LAG * 2, |_, _| true), None);
+    state.synced(10);
+    assert_eq!(
+        wanted(&mut state, NOW + LAG * 2, |_, _| true),
+        Some(vec![(1, -1)])
+    );
+}
+
+#[test]
 fn the_watermark_stands_still_below_min_insync_replicas() {
     let mut state = three(Durability::PageCache, &[1, 2, 3]);
     state.set_replicas(vec![1, 2, 3], vec![1], 1);
