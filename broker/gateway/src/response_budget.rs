@@ -5,7 +5,7 @@
 //! pool until it is closed.
 //!
 //! Invariants:
-//! - While a response is written, all of it but [`UNCHARGED_BYTES`] is charged. A small response never waits.
+//! - While a response is written, all of it but `UNCHARGED_BYTES` is charged. A small response never waits.
 //! - A connection that waits for memory holds none, so waiting connections cannot block each other.
 //! - A response that is larger than its pool is admitted alone.
 //! - A slow connection is closed only if it holds memory that is scarce.
