@@ -38,7 +38,7 @@ const SETTINGS: [(&str, &str); 8] = [
 ];
 
 /// A released commit.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Release {
     commit: &'static str,
     /// Whether it has users, ACLs and Connect.

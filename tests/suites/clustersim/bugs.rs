@@ -193,5 +193,5 @@ fn a_leader_with_a_hanging_disk_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn removing_a_tombstone_that_a_replica_lacks_is_found() {
-    find(Bug::EarlyTombstoneRemoval, Storage, 1, DELETED_KEY_RETURNS);
+    find(Bug::EarlyTombstoneRemoval, Storage, 7, DELETED_KEY_RETURNS);
 }

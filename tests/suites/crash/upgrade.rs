@@ -62,9 +62,11 @@ fn a_released_broker_restarts_against_upgraded_controllers() {
     assert!(broker.stop("TERM").0.success());
     let logged = broker.log().len();
     broker.start_again();
-    // Without a response from the controllers, the broker would fall back on the voters in its own metadata log.
-    let log = broker.log_since(logged);
-    assert!(log.contains("found the voters"), "{log}");
+    // The first release asks the controllers, and would hide a failure by falling back on its own metadata log.
+    if Release::of_binary() == Release::FIRST {
+        let log = broker.log_since(logged);
+        assert!(log.contains("found the voters"), "{log}");
+    }
 
     // A new broker has no metadata log to fall back on.
     let mut added = NodeProcess::prepare_broker(5, cluster.nodes());
