@@ -33,6 +33,24 @@ impl Odeon {
 
     /// `settings` are of the form `KEY=VALUE`. Connectors may open files in every [`Scratch`] directory.
     pub(crate) async fn start_with(count: usize, settings: &[&str]) -> Self {
+        Self::start_binary(&Self::binary(), count, settings).await
+    }
+
+    /// One node of the last release, which `ODEON_RELEASED_BINARY` names.
+    pub(crate) async fn start_released() -> Self {
+        let binary = std::env::var("ODEON_RELEASED_BINARY");
+        Self::start_binary(&binary.expect("ODEON_RELEASED_BINARY is not set"), 1, &[]).await
+    }
+
+    /// Kills each node if it runs, and starts the current binary on its data.
+    pub(crate) async fn upgrade(&mut self) {
+        for node in 0..self.nodes.len() {
+            self.nodes[node].program = Self::binary();
+            self.restart(node).await;
+        }
+    }
+
+    async fn start_binary(binary: &str, count: usize, settings: &[&str]) -> Self {
         let directory = Scratch::new();
         let address = |_| format!("127.0.0.1:{}", free_port());
         let bootstrap = (0..count).map(address).collect::<Vec<_>>().join(",");
@@ -42,10 +60,7 @@ impl Odeon {
         );
         let (mut nodes, mut urls) = (Vec::new(), Vec::new());
         for index in 0..count {
-            let (mut node, rest) = (
-                Process::new(&Self::binary(), directory.path()),
-                address(index),
-            );
+            let (mut node, rest) = (Process::new(binary, directory.path()), address(index));
             match count {
                 1 => node.add_args(["--listen", &bootstrap]),
                 _ => node.add_args(["--cluster", &bootstrap, "--node", &(index + 1).to_string()]),

@@ -80,7 +80,7 @@ pub(crate) struct Process {
     pub(super) stop_signal: Signal,
     /// The signal that ends the process at the end of a test.
     pub(super) drop_signal: Signal,
-    program: String,
+    pub(super) program: String,
     directory: PathBuf,
     is_unprivileged: bool,
     child: Option<Child>,
