@@ -3,12 +3,15 @@
 mod context;
 mod error;
 mod report;
+mod signal;
 mod sink;
 mod source;
 
 pub use context::TaskContext;
 pub use error::{ConnectError, Result};
 pub(crate) use report::Report;
+pub(crate) use signal::CHANNEL;
+pub use signal::Signal;
 pub(crate) use sink::Rejections;
 pub use sink::{Offsets, Sink, SinkMessage, SinkRecord};
 pub(crate) use source::SourceItem;

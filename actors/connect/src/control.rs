@@ -21,7 +21,7 @@ mod tests;
 pub(crate) use liveness::Liveness;
 pub(crate) use log::{ControlLog, Read};
 pub(crate) use record::{
-    Assignment, ConnectorRecord, Counters, Entry, Location, Target, TaskId, TaskState, TaskStatus,
-    WorkerRecord,
+    Assignment, ConnectorRecord, Counters, Entry, FORMAT, Location, SignalRecord, SignalState,
+    Target, TaskId, TaskState, TaskStatus, WorkerRecord,
 };
 pub(crate) use state::{State, Versioned};

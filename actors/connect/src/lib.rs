@@ -31,7 +31,7 @@ mod worker;
 
 pub use access::Access;
 pub use api::{
-    ConnectError, Offsets, Position, Reply, Result, Sink, SinkMessage, SinkRecord, Source,
+    ConnectError, Offsets, Position, Reply, Result, Signal, Sink, SinkMessage, SinkRecord, Source,
     SourceBatch, SourceMessage, TaskContext,
 };
 pub use authorization::{Authorization, User};

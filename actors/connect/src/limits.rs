@@ -19,3 +19,5 @@ pub(crate) const MAX_TRACKED_TOPICS: usize = 10_000;
 pub(crate) const MAX_ERROR_BYTES: usize = 4_000;
 /// How long a task may take to stop before it is abandoned and fenced.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The most signals of one connector that wait for its task.
+pub(crate) const MAX_QUEUED_SIGNALS: usize = 20;

@@ -55,6 +55,7 @@ pub(crate) struct Connector {
     max_tasks: u32,
     is_host_bound: bool,
     is_exactly_once: bool,
+    pub(crate) accepts_signals: bool,
     pub(crate) keys: fn() -> Vec<ConfigKey>,
     /// The doc comment of the configuration struct.
     documentation: fn() -> String,
@@ -79,6 +80,7 @@ impl Connector {
             max_tasks: if is_source { 1 } else { u32::MAX },
             is_host_bound: false,
             is_exactly_once: is_source,
+            accepts_signals: false,
             keys: config::definition::<C>,
             documentation: documentation::<C>,
             validate: |properties, _| config::parse::<C>(properties).map(drop),
@@ -109,6 +111,7 @@ impl Plugin {
             max_tasks: S::MAX_TASKS.max(1),
             is_host_bound: S::HOST_BOUND,
             is_exactly_once: S::EXACTLY_ONCE,
+            accepts_signals: S::SIGNALS,
             validate: |properties, access| {
                 S::validate(&config::parse(properties)?, access).map_err(|error| vec![error])
             },

@@ -28,6 +28,7 @@ mod offsets;
 mod permissions;
 mod plugins;
 mod queries;
+mod signals;
 mod stored_offsets;
 mod validation;
 
@@ -335,6 +336,7 @@ async fn connector_route(
         ("PUT", ["stop"]) => changes::set_target(worker, name, Target::Stopped, 204).await,
         ("GET", ["topics"]) => queries::topics(worker, name),
         ("PUT", ["topics", "reset"]) => changes::reset_topics(worker, name).await,
+        ("POST", ["signals"]) => Box::pin(signals::send(worker, name, request)).await,
         ("GET", ["offsets"]) => Box::pin(offsets::get(worker, name, request)).await,
         ("PATCH", ["offsets"]) => Box::pin(offsets::alter(worker, name, request)).await,
         ("DELETE", ["offsets"]) => Box::pin(offsets::reset(worker, name, request)).await,
@@ -343,7 +345,7 @@ async fn connector_route(
             []
             | [
                 "config" | "status" | "tasks" | "restart" | "pause" | "resume" | "stop" | "topics"
-                | "offsets",
+                | "offsets" | "signals",
             ],
         ) => Err(Response::error(405, "HTTP 405 Method Not Allowed")),
         _ => Err(not_found()),

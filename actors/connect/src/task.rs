@@ -6,6 +6,7 @@
 //! | `health` | the task's state, and whether a failure restarts it |
 //! | `run` | what both directions need: configuration, client, deadlines |
 //! | `source`, `sink` | the Kafka side: transactions, the consumer group, commits |
+//! | `signals` | requests to a running source |
 //! | `thread`, `source_thread`, `sink_thread` | the plugin side, on a thread of its own |
 //! | `pipeline`, `bad_records` | converters and transforms; `errors.*` |
 
@@ -15,6 +16,7 @@ mod failure;
 mod health;
 mod pipeline;
 mod run;
+mod signals;
 mod sink;
 mod sink_thread;
 mod source;

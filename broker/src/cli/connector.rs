@@ -32,6 +32,8 @@ pub(super) enum ConnectorCommand {
     Stop(NameArgs),
     /// Restart a connector's tasks.
     Restart(RestartArgs),
+    /// Read tables of a change data capture connector again, while it keeps streaming (an incremental snapshot).
+    Snapshot(SnapshotArgs),
     /// Delete a connector. Its offsets stay, and a new connector of the same name resumes from them.
     Delete(NameArgs),
     /// Show a connector's committed offsets.
@@ -82,6 +84,18 @@ pub(super) struct RestartArgs {
     /// Restart only the tasks that have failed.
     #[arg(long)]
     only_failed: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct SnapshotArgs {
+    #[command(flatten)]
+    connector: NameArgs,
+    /// The tables, as SCHEMA.TABLE or DATABASE.TABLE, or as regular expressions for such names.
+    #[arg(value_name = "TABLE", required_unless_present = "stop")]
+    tables: Vec<String>,
+    /// Stop the incremental snapshot of these tables, or of all if none is given.
+    #[arg(long)]
+    stop: bool,
 }
 
 #[derive(Debug, Args)]
@@ -136,6 +150,7 @@ fn execute(command: ConnectorCommand) -> Result<(), Failure> {
                 .map_or_else(all, |task| format!("/tasks/{task}/restart"));
             change(&args.connector, "POST", &route, "restarting")
         }
+        ConnectorCommand::Snapshot(args) => snapshot(&args),
         ConnectorCommand::ResetOffsets(args) => reset_offsets(&args),
     }
 }
@@ -160,6 +175,34 @@ fn change(args: &NameArgs, method: &str, route: &str, verb: &str) -> Result<(), 
         args.json,
         &result,
         &format!("{verb} connector {}", args.name),
+    )
+}
+
+/// Sends Debezium's signal that starts or stops an incremental snapshot.
+fn snapshot(args: &SnapshotArgs) -> Result<(), Failure> {
+    let (api, name) = (Api::new(&args.connector.api)?, &args.connector.name);
+    let signal = json!({
+        "type": if args.stop { "stop-snapshot" } else { "execute-snapshot" },
+        "data": {"type": "incremental", "data-collections": args.tables},
+    });
+    if api.get(&format!("/odeon{}", path(name)))?["signals"].is_null() {
+        let failure =
+            Failure::new("this worker runs Odeon 0.1.0, which has no incremental snapshots");
+        return Err(failure.hint("Upgrade all workers first."));
+    }
+    let sent = api.send("POST", &format!("{}/signals", path(name)), Some(&signal))?;
+    let text = match (sent["state"] == "queued", args.stop) {
+        (true, _) => {
+            "is busy or not running, so the request is queued; `odeon connector describe` shows its outcome"
+        }
+        (false, true) => "stopped the snapshot",
+        (false, false) => "started the snapshot; `odeon connector describe` shows its progress",
+    };
+    let result = json!({"connector": name, "result": sent["state"], "id": sent["id"], "tables": args.tables});
+    output::result(
+        args.connector.json,
+        &result,
+        &format!("connector {name} {text}"),
     )
 }
 

@@ -7,7 +7,8 @@ use odeon_connect_data::Properties;
 use odeon_kernel::{Ambient, SharedClock, locks};
 use serde_json::Value as Json;
 
-use super::{Position, Report};
+use super::signal::Inbox;
+use super::{Position, Report, Signal};
 use crate::Access;
 
 /// The identity of a task, its committed positions, and what the worker allows it to access. Cheap to clone.
@@ -21,6 +22,8 @@ pub struct TaskContext {
     access: Arc<Access>,
     clock: SharedClock,
     report: Arc<Mutex<Report>>,
+    inbox: Arc<Mutex<Inbox>>,
+    has_legacy_defaults: bool,
     /// The monotonic time before which no call times out.
     extended_until: Arc<Mutex<Duration>>,
 }
@@ -37,6 +40,8 @@ impl TaskContext {
             access: Arc::default(),
             clock: Ambient::current().clock,
             report: Arc::default(),
+            inbox: Arc::default(),
+            has_legacy_defaults: false,
             extended_until: Arc::default(),
         }
     }
@@ -60,6 +65,41 @@ impl TaskContext {
     pub fn with_access(mut self, access: Arc<Access>) -> Self {
         self.access = access;
         self
+    }
+
+    /// Sets what [`has_legacy_defaults`](Self::has_legacy_defaults) returns.
+    #[must_use]
+    pub fn with_legacy_defaults(mut self, has_legacy_defaults: bool) -> Self {
+        self.has_legacy_defaults = has_legacy_defaults;
+        self
+    }
+
+    /// Whether the connector keeps the defaults of Odeon 0.1.0, because its group had a worker of that version when
+    /// it was created. Changing its configuration does not change this.
+    pub fn has_legacy_defaults(&self) -> bool {
+        self.has_legacy_defaults
+    }
+
+    /// Takes the signal that is waiting for this source, if there is one. It needs
+    /// [`Source::SIGNALS`](crate::Source::SIGNALS).
+    pub fn next_signal(&self) -> Option<Signal> {
+        locks::lock(&self.inbox).signals.pop_front()
+    }
+
+    /// Queues a signal for [`next_signal`](Self::next_signal), as the worker does. Use it in a unit test.
+    pub fn send_signal(&self, signal: Signal) {
+        locks::lock(&self.inbox).signals.push_back(signal);
+    }
+
+    /// Also delivers the records of `topic` that have `key` as signals, starting at the earliest. Call it in `open`.
+    /// The topic need not exist yet. The connector's users need Read on it.
+    pub fn read_signals_from(&self, topic: &str, key: &str) {
+        locks::lock(&self.inbox).topic = Some((topic.to_owned(), key.to_owned()));
+    }
+
+    /// The arguments of [`read_signals_from`](Self::read_signals_from).
+    pub(crate) fn signal_topic(&self) -> Option<(String, String)> {
+        locks::lock(&self.inbox).topic.clone()
     }
 
     /// Shares the task's report, and clears the progress of the last run.

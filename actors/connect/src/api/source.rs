@@ -6,7 +6,7 @@ use odeon_connect_data::{Config, ConfigError, Record};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::{Reply, Result, TaskContext};
+use super::{Reply, Result, Signal, TaskContext};
 use crate::Access;
 
 /// A connector that reads from another system.
@@ -28,6 +28,8 @@ pub trait Source: Sized + Send + 'static {
     /// Whether the source resumes exactly at its positions. If it may repeat records after a restart, set this to
     /// false, so that a configuration with `exactly.once.support=required` is rejected.
     const EXACTLY_ONCE: bool = true;
+    /// Whether the source's first task handles [`Signal`]s.
+    const SIGNALS: bool = false;
 
     /// The configuration: a struct that derives `Deserialize` and `JsonSchema`. The field `batch_size` has the key
     /// `batch.size`. Doc comments appear in validation responses and in `odeon connector plugins`.
@@ -126,6 +128,12 @@ impl SourceBatch {
     /// Sets where `partition` resumes once this batch is committed. A batch may have positions and no records.
     pub fn set_position(&mut self, partition: Json, offset: Json) {
         self.positions.push(Position { partition, offset });
+    }
+
+    /// Marks a signal as handled once this batch is committed. An error is the reason why the source rejects the
+    /// signal: the worker logs it and reports it to the sender, and the task continues.
+    pub fn acknowledge(&mut self, signal: &Signal, outcome: Result<(), String>) {
+        self.positions.push(signal.acknowledgement(outcome));
     }
 
     /// Reports how much input remains to be read, in the source's own unit, for `odeon connector describe`.

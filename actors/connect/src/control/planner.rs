@@ -235,6 +235,11 @@ impl<'a> Round<'a> {
                 entries.push(Entry::Status(task.clone(), None));
             }
         }
+        for (name, id) in state.signals.keys() {
+            if !state.connectors.contains_key(name) {
+                entries.push(Entry::Signal(name.clone(), id.clone(), None));
+            }
+        }
         for (name, topics) in &state.topics {
             if !state.connectors.contains_key(name) {
                 let deleted = |topic: &String| Entry::Topic(name.clone(), topic.clone(), false);

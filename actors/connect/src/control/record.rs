@@ -9,6 +9,7 @@
 //! | `assignment/NAME/N` | [`Assignment`] | the planner, or a restart request |
 //! | `status/NAME/N` | [`TaskStatus`] | the task's worker |
 //! | `topic/NAME/TOPIC` | empty | the worker of a task that used the topic |
+//! | `signal/NAME/ID` | [`SignalRecord`] | the worker that received the REST request, then the task's worker |
 //! | `barrier` | none | a source task that must see everything before it |
 //!
 //! Readers skip unknown keys and fields, so that workers of different versions can share a topic.
@@ -25,6 +26,9 @@ use crate::api::Report;
 
 use crate::User;
 use crate::plugin::PluginInfo;
+
+/// The format version of this worker. Odeon 0.1.0 stored none.
+pub(crate) const FORMAT: u32 = 7;
 
 /// A task of a connector.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,6 +67,9 @@ pub(crate) struct ConnectorRecord {
     /// them may. Empty if the worker that stored it has no authorizer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) users: Vec<User>,
+    /// The oldest format version among the group's workers when the connector was created. It selects the defaults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) created_format: Option<u32>,
 }
 
 impl fmt::Debug for ConnectorRecord {
@@ -109,6 +116,26 @@ pub(crate) struct WorkerRecord {
     pub(crate) name: String,
     pub(crate) location: Location,
     pub(crate) plugins: Vec<PluginInfo>,
+    /// The worker's [`FORMAT`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) format: Option<u32>,
+}
+
+/// A signal that was sent through the REST API.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SignalRecord {
+    pub(crate) value: String,
+    pub(crate) state: SignalState,
+    /// Why the source has rejected it.
+    pub(crate) error: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum SignalState {
+    Queued,
+    Accepted,
+    Rejected,
 }
 
 /// Which worker runs a task. The record's own offset is the task's epoch.
@@ -170,6 +197,8 @@ pub(crate) enum Entry {
     Assignment(TaskId, Option<Assignment>),
     Status(TaskId, Option<TaskStatus>),
     Topic(String, String, bool),
+    /// With the connector's name and the signal's id.
+    Signal(String, String, Option<SignalRecord>),
     /// Has no meaning, and is read as an unknown key.
     Barrier,
 }
@@ -188,6 +217,7 @@ impl Entry {
             Self::Heartbeat(id, exists) => (format!("heartbeat/{id}"), exists.then(Bytes::new)),
             Self::Assignment(id, value) => (format!("assignment/{}", task(id)), json(value)),
             Self::Status(id, value) => (format!("status/{}", task(id)), json(value)),
+            Self::Signal(name, id, value) => (format!("signal/{name}/{id}"), json(value)),
             Self::Barrier => ("barrier".to_owned(), None),
             Self::Topic(name, topic, exists) => {
                 (format!("topic/{name}/{topic}"), exists.then(Bytes::new))
@@ -205,7 +235,7 @@ impl Entry {
         let Some((kind, name)) = key.split_once('/') else {
             return Ok(None);
         };
-        // A connector's name may contain slashes; a task number and a topic name cannot.
+        // A connector's name may contain slashes; a task number, a signal id and a topic name cannot.
         let pair = || name.rsplit_once('/').ok_or("the key has too few parts");
         let task = || {
             let (connector, index) = pair()?;
@@ -220,6 +250,7 @@ impl Entry {
             "assignment" => Self::Assignment(task()?, json(value)?),
             "status" => Self::Status(task()?, json(value)?),
             "topic" => Self::Topic(pair()?.0.to_owned(), pair()?.1.to_owned(), value.is_some()),
+            "signal" => Self::Signal(pair()?.0.to_owned(), pair()?.1.to_owned(), json(value)?),
             _ => return Ok(None),
         }))
     }

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::{Assignment, ConnectorRecord, Entry, Target, TaskId, TaskStatus, WorkerRecord};
+use super::{
+    Assignment, ConnectorRecord, Entry, FORMAT, SignalRecord, Target, TaskId, TaskStatus,
+    WorkerRecord,
+};
 use crate::limits::MAX_TASKS;
 
 /// A value and the offset of its record.
@@ -34,6 +37,8 @@ pub(crate) struct State {
     pub(crate) assignments: BTreeMap<TaskId, Versioned<Assignment>>,
     pub(crate) statuses: BTreeMap<TaskId, TaskStatus>,
     pub(crate) topics: BTreeMap<String, BTreeSet<String>>,
+    /// By connector and id.
+    pub(crate) signals: BTreeMap<(String, String), Versioned<SignalRecord>>,
 }
 
 fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
@@ -47,6 +52,23 @@ impl State {
     /// The topics that a connector has used.
     pub(crate) fn topics_of(&self, connector: &str) -> BTreeSet<String> {
         self.topics.get(connector).cloned().unwrap_or_default()
+    }
+
+    /// A connector's signals with their ids, in the order in which they were queued or handled.
+    pub(crate) fn signals_of(&self, connector: &str) -> Vec<(&String, &Versioned<SignalRecord>)> {
+        let from = self.signals.range((connector.to_owned(), String::new())..);
+        let own =
+            from.map_while(|((name, id), signal)| (name == connector).then_some((id, signal)));
+        let mut signals: Vec<_> = own.collect();
+        signals.sort_unstable_by_key(|(_, signal)| signal.offset);
+        signals
+    }
+
+    /// The oldest format version among this worker and the other live ones; `None` if one runs Odeon 0.1.0.
+    pub(crate) fn group_format(&self, dead: &BTreeSet<String>) -> Option<u32> {
+        let live = self.workers.iter().filter(|(id, _)| !dead.contains(*id));
+        live.map(|(_, worker)| worker.format)
+            .fold(Some(FORMAT), Ord::min)
     }
 
     pub(crate) fn apply(&mut self, offset: i64, entry: Entry) {
@@ -68,6 +90,9 @@ impl State {
             Entry::Heartbeat(id, false) => drop(self.heartbeats.remove(&id)),
             Entry::Assignment(id, value) => set(&mut self.assignments, id, at(offset, value)),
             Entry::Status(id, status) => set(&mut self.statuses, id, status),
+            Entry::Signal(name, id, signal) => {
+                set(&mut self.signals, (name, id), at(offset, signal))
+            }
             Entry::Barrier => {}
             Entry::Topic(name, topic, true) => {
                 self.topics.entry(name).or_default().insert(topic);

@@ -29,6 +29,7 @@ fn plugin(class: &str) -> PluginInfo {
         max_tasks: 1,
         is_host_bound: false,
         is_exactly_once: true,
+        accepts_signals: false,
     }
 }
 
@@ -48,6 +49,7 @@ fn worker(id: &str, classes: &[&str], location: Location) -> Entry {
             name,
             location,
             plugins,
+            format: None,
         })),
     )
 }
@@ -61,6 +63,7 @@ fn connector(name: &str, class: &str, tasks: u32, location: Option<Location>) ->
         sink_group: None,
         offsets_topic: "offsets".to_owned(),
         users: Vec::new(),
+        created_format: None,
     };
     Entry::Config(name.to_owned(), Some(Arc::new(record)))
 }

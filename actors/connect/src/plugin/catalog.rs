@@ -42,6 +42,8 @@ pub(crate) struct PluginInfo {
     pub(crate) max_tasks: u32,
     pub(crate) is_host_bound: bool,
     pub(crate) is_exactly_once: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) accepts_signals: bool,
 }
 
 impl PluginInfo {
@@ -71,12 +73,14 @@ impl PluginInfo {
             max_tasks: 0,
             is_host_bound: false,
             is_exactly_once: false,
+            accepts_signals: false,
         };
         match &plugin.0 {
             Implementation::Connector(one) => Self {
                 max_tasks: one.max_tasks,
                 is_host_bound: one.is_host_bound,
                 is_exactly_once: one.is_exactly_once,
+                accepts_signals: one.accepts_signals,
                 ..plain(&aliases(one), &(one.documentation)(), (one.keys)())
             },
             Implementation::Converter(one) => plain(one.aliases(), one.documentation(), one.keys()),

@@ -233,6 +233,7 @@ fn record(
         tasks: parsed.common.tasks_max.unsigned_abs().min(plugin.max_tasks),
         plugins: classes.clone(),
         users,
+        created_format: worker.created_format(name),
         location: None,
         sink_group,
         offsets_topic: own_offsets_topic

@@ -10,7 +10,7 @@ use odeon_kernel::clock;
 use serde_json::json;
 
 use super::plugins::Known;
-use super::{Outcome, offsets, ok, queries};
+use super::{Outcome, offsets, ok, queries, signals};
 use crate::authorization::Rights;
 use crate::config::secrets::{HIDDEN, is_secret};
 use crate::config::validation::{find, review};
@@ -90,6 +90,7 @@ pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
         "lag": lag,
         "topics": state.topics_of(name),
         "tasks": tasks.collect::<Vec<_>>(),
+        "signals": signals::list(&state, name),
         "config": config,
         "warnings": warnings,
     }))

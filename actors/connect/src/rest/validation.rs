@@ -185,6 +185,8 @@ async fn run_plugins(
             return Vec::new();
         };
         let task = TaskContext::new(properties.get("name").map_or("", |name| name.trim()), 0, 1);
+        let is_legacy = shared.created_format(task.connector()).is_none();
+        let task = task.with_legacy_defaults(is_legacy);
         check(task.with_properties(properties).with_access(access)).await
     };
     let work = async move { drop(reply.send(catch_panic(validating).await)) };

@@ -27,6 +27,7 @@ pub(super) struct Run {
     pub(super) rights: Rights,
     /// The `ConnectorWorker`, which supervises the connector's actor.
     pub(super) supervisor: ActorCell,
+    pub(super) receives_signals: bool,
     properties: Properties,
     stopping: watch::Receiver<bool>,
 }
@@ -68,6 +69,7 @@ pub(super) async fn run(
         config: config.map_err(|errors| masked(Failure::invalid_config(&errors)))?,
         secrets: secrets.clone(),
         rights,
+        receives_signals: connector.accepts_signals && task.id.index == 0,
         properties: resolved.properties,
         task,
         supervisor,
@@ -193,6 +195,7 @@ impl Run {
         TaskContext::new(&id.connector, id.index, record.tasks)
             .with_properties(self.properties.clone())
             .with_access(self.rights.access(worker))
+            .with_legacy_defaults(record.created_format.is_none())
             .with_report(Arc::clone(&self.task.report))
     }
 }

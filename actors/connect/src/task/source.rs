@@ -14,6 +14,7 @@ use odeon_kernel::sim::{Bug, is_planted};
 use super::bad_records::{ErrorHandler, tolerates};
 use super::failure::Failure;
 use super::run::Run;
+use super::signals::Signals;
 use super::source_thread::{Encoded, SourceThread};
 use super::thread::PluginThread;
 use crate::config::connector::SourceConfig;
@@ -46,12 +47,22 @@ pub(super) async fn run(
     };
     let (mut source, mut producer) = opened?;
     run.task.update(super::health::Health::opened);
-    while let Some(batch) = run.unless_stopping(source.next_batch()).await {
-        if let Err(failure) = source.transaction(&mut producer, batch?).await {
-            // A transaction that stays open holds up the topic's readers until it times out.
-            drop(clock::timeout(run.clock(), ABORT_TIMEOUT, Box::pin(producer.close())).await);
-            return Err(failure);
+    let signals = Arc::clone(&source.signals);
+    let producing = async {
+        while let Some(batch) = run.unless_stopping(source.next_batch()).await {
+            source.transaction(&mut producer, batch?).await?;
         }
+        Ok(())
+    };
+    let ended = tokio::select! {
+        biased;
+        failure = signals.serve() => Err(failure),
+        ended = producing => ended,
+    };
+    if ended.is_err() {
+        // A transaction that stays open blocks the topic's readers until it times out.
+        drop(clock::timeout(run.clock(), ABORT_TIMEOUT, Box::pin(producer.close())).await);
+        return ended;
     }
     source.connector.close(source.committed.into_vec()).await
 }
@@ -98,7 +109,9 @@ async fn open<'a>(
         .await?;
     let ((), positions) = try_join(run.confirm_assignment(), read_positions()).await?;
 
-    let context = run.context().with_positions(too_early.unwrap_or(positions));
+    let context = run.context();
+    let signals = Arc::new(Signals::new(run, client.clone(), context.clone()));
+    let context = context.with_positions(signals.committed(too_early.unwrap_or(positions)));
     let connector = SourceThread::new(run, PluginThread::open(run, start, context).await?);
     let source = Source {
         run,
@@ -106,6 +119,7 @@ async fn open<'a>(
         client,
         connector,
         errors,
+        signals,
         poll: None,
         committed: Positions::default(),
         known_topics: BTreeSet::new(),
@@ -119,6 +133,7 @@ struct Source<'a> {
     client: Client,
     connector: SourceThread,
     errors: ErrorHandler,
+    signals: Arc<Signals<'a>>,
     /// The poll in progress. There is at most one, which bounds the bytes in flight.
     poll: Option<BoxFuture<'static, Result<Encoded, Failure>>>,
     /// Committed positions that the connector has not been told about.
@@ -226,7 +241,8 @@ impl Source<'_> {
         .await?;
         run.kafka("commit a transaction", transaction.commit())
             .await?;
-        self.committed.extend(positions.into_vec());
+        self.committed
+            .extend(self.signals.committed(positions.into_vec()));
         let (skipped, now_ms) = (
             std::mem::take(&mut self.errors.skipped),
             run.clock().now_ms(),

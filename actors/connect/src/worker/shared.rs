@@ -10,7 +10,7 @@ use odeon_kernel::{Blocking, SharedClock, watch};
 use tokio::sync::{Mutex, OnceCell};
 
 use super::Host;
-use crate::control::{ControlLog, Entry, Location, State, TaskId, WorkerRecord};
+use crate::control::{ControlLog, Entry, FORMAT, Location, State, TaskId, WorkerRecord};
 use crate::plugin::Catalog;
 use crate::positions::{End, PositionReader};
 use crate::providers::Resolved;
@@ -82,7 +82,20 @@ impl Shared {
                 node: self.host.node_id(),
             },
             plugins: self.catalog.infos().cloned().collect(),
+            format: Some(FORMAT),
         }
+    }
+
+    /// See [`State::group_format`].
+    pub(crate) fn group_format(&self) -> Option<u32> {
+        let dead = self.dead.borrow().clone();
+        self.state.borrow().group_format(&dead)
+    }
+
+    /// The format version that a connector was created with, or would be created with now.
+    pub(crate) fn created_format(&self, connector: &str) -> Option<u32> {
+        let stored = self.state.borrow().connectors.get(connector).cloned();
+        stored.map_or_else(|| self.group_format(), |stored| stored.created_format)
     }
 
     pub(super) fn client_config(&self, client_id: String) -> ClientConfig {

@@ -72,6 +72,10 @@ struct ConfigArgs {
 fn parse(file: &Path, text: &str) -> Result<Value, Failure> {
     let invalid = |reason: String| Failure::usage(format!("{}: {reason}", file.display()));
     if !text.trim_start().starts_with(['{', '[']) {
+        if skip_comments(text).starts_with(['{', '[']) {
+            let reason = "invalid JSON: the file starts with a comment, which JSON does not allow; remove it";
+            return Err(invalid(reason.to_owned()));
+        }
         let properties = parse_properties(text).map_err(|error| invalid(error.to_string()))?;
         return Ok(json!({"config": properties}));
     }
@@ -81,6 +85,21 @@ fn parse(file: &Path, text: &str) -> Result<Value, Failure> {
         body if body["config"].is_object() => Ok(body),
         config if config.is_object() => Ok(json!({"config": config})),
         _ => Err(invalid("expected one JSON object".to_owned())),
+    }
+}
+
+/// The text after the blank lines and comments at its start.
+fn skip_comments(mut text: &str) -> &str {
+    let comments = [("//", "\n"), ("#", "\n"), ("--", "\n"), ("/*", "*/")];
+    loop {
+        text = text.trim_start();
+        let rest = comments
+            .iter()
+            .find_map(|(start, end)| text.strip_prefix(*start)?.split_once(*end));
+        match rest {
+            Some((_, rest)) => text = rest,
+            None => return text,
+        }
     }
 }
 
@@ -233,5 +252,16 @@ mod tests {
             .unwrap_err()
             .to_string();
         assert_eq!(error, "f: invalid JSON: trailing comma at line 1 column 9");
+    }
+
+    #[test]
+    fn json_after_a_comment_is_not_read_as_properties() {
+        for comment in ["// a\n", "# a\r\n\r\n# b\r\n", "/* a\n b */ "] {
+            let error = parse(Path::new("f"), &format!("{comment}{{}}")).unwrap_err();
+            assert!(
+                error.to_string().contains("starts with a comment"),
+                "{error}"
+            );
+        }
     }
 }

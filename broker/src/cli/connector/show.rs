@@ -118,6 +118,11 @@ pub(super) fn connector(details: &Value) -> Result<(), Failure> {
         };
         output::line(&format!("\ntask {}, {label}: {}", task["id"], text(error)))?;
     }
+    for signal in items(&details["signals"]) {
+        let [id, state, value] = ["id", "state", "signal"].map(|name| text(&signal[name]));
+        let reason = signal["error"].as_str().map_or(value, printable);
+        output::line(&format!("signal {id}, {state}: {reason}"))?;
+    }
     output::line("")?;
     let config: Vec<_> = entries(&details["config"])
         .map(|(key, value)| vec![printable(key), text(value)])

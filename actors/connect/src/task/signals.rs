@@ -1,0 +1,217 @@
+//! Delivers signals to a source: those queued in the control topic, and the records of its signal topic.
+//!
+//! One signal is outstanding at a time, until its acknowledgement commits. So the last acknowledgement of each channel
+//! is enough to tell, after a restart, which signals have taken effect.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures_util::future::try_join;
+use odeon_client::{
+    Client, ClientError, ConsumedRecord, ConsumerConfig, ErrorCode, Isolation, OffsetReset,
+    OffsetSpec, Start, TopicPartition,
+};
+use odeon_kernel::watch;
+use odeon_model::TopicId;
+use serde_json::{Value as Json, json};
+use tokio::sync::Mutex;
+
+use super::failure::Failure;
+use super::run::Run;
+use crate::api::CHANNEL;
+use crate::control::{Entry, SignalState, State};
+use crate::positions::Positions;
+use crate::{Position, Signal, TaskContext};
+
+/// The longest wait for records before the signal topic is looked up again.
+const POLL_WAIT: Duration = Duration::from_secs(1);
+
+pub(super) struct Signals<'a> {
+    run: &'a Run,
+    client: Client,
+    context: TaskContext,
+    /// The last committed acknowledgement of each channel.
+    acknowledged: watch::Sender<Positions>,
+    /// Held while a signal is outstanding.
+    outstanding: Mutex<()>,
+}
+
+impl<'a> Signals<'a> {
+    pub(super) fn new(run: &'a Run, client: Client, context: TaskContext) -> Self {
+        Self {
+            run,
+            client,
+            context,
+            acknowledged: watch::Sender::new(Positions::default()),
+            outstanding: Mutex::default(),
+        }
+    }
+
+    /// Takes the acknowledgements out of committed positions, and returns the source's own positions.
+    pub(super) fn committed(&self, mut positions: Vec<Position>) -> Vec<Position> {
+        for position in positions.extract_if(.., |position| position.is_acknowledgement()) {
+            self.acknowledged.send_modify(|all| all.extend([position]));
+        }
+        positions
+    }
+
+    /// Delivers signals until a channel fails.
+    pub(super) async fn serve(&self) -> Failure {
+        if !self.run.receives_signals {
+            return std::future::pending().await;
+        }
+        let Err(failure) = Box::pin(try_join(self.serve_requests(), self.serve_topic())).await;
+        failure
+    }
+
+    /// Passes a signal to the source unless it is acknowledged already, and returns the committed outcome.
+    async fn deliver(&self, signal: Signal) -> Result<(), String> {
+        let _outstanding = self.outstanding.lock().await;
+        let (mut acknowledged, mut unsent) = (self.acknowledged.subscribe(), Some(signal.clone()));
+        let outcome = loop {
+            let find = |all: &Positions| all.iter().find_map(|one| signal.outcome_in(one));
+            let found = find(&acknowledged.borrow_and_update());
+            match (found, unsent.take()) {
+                (Some(outcome), _) => break outcome,
+                (None, Some(signal)) => self.context.send_signal(signal),
+                (None, None) => _ = acknowledged.changed().await,
+            }
+        };
+        match &outcome {
+            Ok(()) => tracing::info!(task = %self.run.task.id, "connector accepted a signal"),
+            Err(reason) => self.report_rejection(reason),
+        }
+        outcome
+    }
+
+    fn report_rejection(&self, reason: &str) {
+        self.context.count_event("rejected signals", 1);
+        let reason = self.run.secrets.mask(reason);
+        tracing::warn!(task = %self.run.task.id, reason, "connector rejected a signal, which has no effect");
+    }
+
+    async fn serve_requests(&self) -> Result<Infallible, Failure> {
+        let (worker, name) = (&self.run.task.worker, &self.run.task.id.connector);
+        let first_queued = |state: &State| {
+            let mut signals = state.signals_of(name).into_iter();
+            let (id, signal) = signals.find(|(_, signal)| signal.state == SignalState::Queued)?;
+            Some((id.clone(), signal.value.clone()))
+        };
+        let mut state = worker.state.subscribe();
+        loop {
+            let next = first_queued(&state.borrow_and_update());
+            let Some((id, mut record)) = next else {
+                state.changed().await.map_err(|_| ClientError::Closed)?;
+                continue;
+            };
+            let signal = Signal::at(
+                record.value.clone().into(),
+                json!({CHANNEL: "rest"}),
+                json!({"id": id}),
+            );
+            (record.state, record.error) = match self.deliver(signal).await {
+                Ok(()) => (SignalState::Accepted, None),
+                Err(reason) => (SignalState::Rejected, Some(self.run.secrets.mask(&reason))),
+            };
+            let handled = [Entry::Signal(name.clone(), id, Some(record))];
+            self.run
+                .kafka("record the outcome of a signal", worker.write(&handled))
+                .await?;
+        }
+    }
+
+    async fn serve_topic(&self) -> Result<Infallible, Failure> {
+        let Some((topic, key)) = self.context.signal_topic() else {
+            return std::future::pending().await;
+        };
+        if self.run.task.worker.config.is_own_topic(&topic) {
+            let message =
+                format!("{topic} cannot be a signal topic: Connect keeps its own state in it");
+            return Err(Failure::fatal(message));
+        }
+        self.client.disable_auto_create(&topic);
+        let mut consumer = self.client.consumer(ConsumerConfig {
+            isolation: Isolation::ReadCommitted,
+            reset: OffsetReset::Earliest,
+            ..ConsumerConfig::default()
+        });
+        let (mut assigned, mut records) = (None, Vec::<ConsumedRecord>::new());
+        loop {
+            self.run.rights.check_read(&topic)?;
+            // The lookup follows the poll, so that records of a recreated topic never get the old topic's id.
+            let (id, count) = self
+                .run
+                .kafka("look up the signal topic", self.describe(&topic))
+                .await?;
+            if assigned.replace((id, count)) != Some((id, count)) {
+                let partitions = (0..)
+                    .take(count)
+                    .map(|index| TopicPartition::new(&*topic, index));
+                consumer.assign(partitions.map(|one| (one.clone(), self.start(id, &one))));
+                records.clear();
+            }
+            for record in records {
+                match record.key.as_deref() == Some(key.as_bytes()) {
+                    true => self.deliver_record(id, record).await,
+                    false => _ = self.context.count_event("signals with another key", 1),
+                }
+            }
+            records = self
+                .run
+                .kafka("read the signal topic", consumer.poll(POLL_WAIT))
+                .await?;
+        }
+    }
+
+    /// A topic's id and its number of partitions, which is 0 if it does not exist.
+    async fn describe(&self, topic: &str) -> Result<(TopicId, usize), ClientError> {
+        match self.client.admin().describe_topics(&[topic]).await?.pop() {
+            Some((_, Ok(topic))) => Ok((topic.id, topic.partitions.len())),
+            Some((_, Err(error)))
+                if !error.is_retriable()
+                    && error.code() != Some(ErrorCode::UnknownTopicOrPartition) =>
+            {
+                Err(error)
+            }
+            _ => Ok((TopicId::ZERO, 0)),
+        }
+    }
+
+    /// Where to resume a partition of the signal topic.
+    fn start(&self, id: TopicId, partition: &TopicPartition) -> Start {
+        let (acknowledged, channel, id) = (
+            self.acknowledged.borrow(),
+            channel(partition),
+            id.to_string(),
+        );
+        let last = acknowledged
+            .iter()
+            .find(|one| one.partition == channel && one.offset["topic_id"] == id);
+        let next = last.and_then(|last| last.offset["next"].as_i64());
+        next.map_or(Start::Find(OffsetSpec::Earliest), Start::At)
+    }
+
+    async fn deliver_record(&self, id: TopicId, record: ConsumedRecord) {
+        let (partition, offset, limit) = (&record.partition, record.offset, Signal::MAX_BYTES);
+        match record.value {
+            Some(value) if value.len() > limit => {
+                self.report_rejection(&format!(
+                    "the record at offset {offset} of {partition} exceeds {limit} bytes"
+                ));
+            }
+            Some(value) => {
+                let offset = json!({"topic_id": id.to_string(), "next": offset + 1});
+                // A rejection is logged and counted; a topic has no sender to report it to.
+                drop(
+                    self.deliver(Signal::at(value, channel(partition), offset))
+                        .await,
+                );
+            }
+            None => {}
+        }
+    }
+}
+
+fn channel(partition: &TopicPartition) -> Json {
+    json!({CHANNEL: "topic", "topic": partition.topic, "partition": partition.partition})
+}
