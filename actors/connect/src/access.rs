@@ -1,9 +1,10 @@
-//! The directories and programs that connectors may use.
+//! The directories, programs and hosts that connectors may use.
 #![expect(
     clippy::disallowed_methods,
     reason = "connectors use the operator's files, on threads of their own"
 )]
 
+mod hosts;
 mod no_follow;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ pub struct Access {
     /// The worker's setting that lists `file_dirs`, if it is not [`FILE_DIRS`].
     setting: Option<String>,
     has_machine_credentials: bool,
+    http_hosts: Vec<hosts::HostPattern>,
 }
 
 impl Access {
@@ -53,6 +55,7 @@ impl Access {
             programs,
             setting: None,
             has_machine_credentials: false,
+            http_hosts: Vec::new(),
         }
     }
 
@@ -87,6 +90,7 @@ impl Access {
     }
 
     /// Allows only `subdirectory` of the first directory, no program, and none of the machine's credentials.
+    /// The HTTP hosts stay allowed, because a request has only the connector's own credentials.
     pub(crate) fn confined(&self, subdirectory: &Path) -> Self {
         let first = self.file_dirs.iter().take(1);
         Self {

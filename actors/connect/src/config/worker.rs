@@ -98,6 +98,9 @@ pub(crate) struct WorkerKeys {
     /// Whether a connector without credentials of its own may use those of the worker's environment or cloud instance.
     #[serde(default)]
     odeon_connect_machine_credentials: bool,
+    /// The hosts to which the HTTP sink may send, each as `HOST`, `*.DOMAIN` or `*`, with an optional `:PORT`.
+    #[serde(default)]
+    odeon_connect_http_hosts: Vec<String>,
     /// A file of `user:password` lines. If it is set, the REST API requires HTTP Basic authentication.
     odeon_connect_rest_credentials_file: Option<String>,
     /// The interval between a worker's heartbeats, in milliseconds. Use the same on all workers of a group.
@@ -210,7 +213,9 @@ impl WorkerConfig {
             file_dir: file_dirs.first().cloned(),
             access: Arc::new(
                 Access::new(file_dirs, data_dirs.to_vec(), programs)
-                    .with_machine_credentials(keys.odeon_connect_machine_credentials),
+                    .with_machine_credentials(keys.odeon_connect_machine_credentials)
+                    .with_http_hosts(&keys.odeon_connect_http_hosts)
+                    .map_err(one)?,
             ),
             providers,
             properties,
