@@ -5,6 +5,7 @@
 )]
 
 mod csv;
+mod datagen;
 mod file_source;
 mod file_stream_sink;
 mod file_stream_source;
@@ -15,6 +16,7 @@ mod singer;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use datagen::DatagenSource;
 pub(crate) use file_source::FileSource;
 pub(crate) use file_stream_sink::FileStreamSink;
 pub(crate) use file_stream_source::FileStreamSource;

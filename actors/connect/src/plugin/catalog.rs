@@ -7,7 +7,9 @@ use odeon_connect_data::{Converter, Factory, Predicate, Transform};
 use serde::{Deserialize, Serialize};
 
 use super::{Connector, Implementation, Plugin};
-use crate::connectors::{FileSource, FileStreamSink, FileStreamSource, SingerSource};
+use crate::connectors::{
+    DatagenSource, FileSource, FileStreamSink, FileStreamSource, SingerSource,
+};
 
 /// What a plugin is. The names are those of Kafka Connect's REST API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -126,6 +128,7 @@ impl Catalog {
                 Plugin::source::<FileStreamSource>(),
                 Plugin::sink::<FileStreamSink>(),
                 Plugin::source::<SingerSource>(),
+                Plugin::source::<DatagenSource>(),
             ]);
             plugins.extend(
                 odeon_connect_data::converters()
