@@ -3,17 +3,20 @@
 //! A source captures the tables, and three sinks read its topics. In the end, the SQL sink's copy and the search index
 //! must equal each table, and the S3 objects must hold each record of the topics exactly once.
 
+mod incremental;
 mod pipeline;
 mod workload;
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 
 use self::pipeline::{Pipeline, SOURCE};
 use self::workload::Workload;
-use crate::harness::{Odeon, Proxy, wait_for};
+use crate::harness::{Odeon, Proxy, Random, env_number, now_ms, wait_for};
 
+/// Low enough for debug builds on two cores. Each transaction changes three or four rows.
+const TRANSACTIONS_PER_SECOND: u64 = 10;
 /// The first kills interrupt the snapshot. Before each, a proxy lets one more part of the snapshot through.
 const SNAPSHOT_KILLS: u64 = 4;
 const SNAPSHOT_PARTS: u64 = 6;
@@ -23,17 +26,13 @@ const COMMIT_TIME: Duration = Duration::from_secs(5);
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn postgres_under_pgbench() {
-    run(Workload::pgbench(option("ODEON_ROWS", 10_000)).await).await;
+    run(Workload::pgbench(env_number("ODEON_ROWS", 10_000), TRANSACTIONS_PER_SECOND).await).await;
 }
 
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn mysql_under_sysbench() {
-    run(Workload::sysbench(option("ODEON_ROWS", 10_000)).await).await;
-}
-
-fn option(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |value| value.parse().unwrap())
+    run(Workload::sysbench(env_number("ODEON_ROWS", 10_000), TRANSACTIONS_PER_SECOND).await).await;
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -56,14 +55,11 @@ const VICTIMS: [Victim; 6] = [
 ];
 
 async fn run(mut workload: Workload) {
-    let (kills, mut random) = (option("ODEON_KILLS", 30), option("ODEON_SEED", 1));
-    let mut next_random = move || {
-        random = random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        random >> 33
-    };
-    let proxy = Proxy::to(workload.port()).await;
+    let (kills, random) = (
+        env_number("ODEON_KILLS", 30),
+        Random::new(env_number("ODEON_SEED", 1)),
+    );
+    let proxy = Proxy::to(workload.database.port()).await;
     let part_bytes = workload.snapshot_bytes / SNAPSHOT_PARTS;
     proxy.block_responses_after(part_bytes);
     let mut pipeline = Pipeline::start(&mut workload, proxy.port).await;
@@ -89,19 +85,19 @@ async fn run(mut workload: Workload) {
         })
         .await;
         // The delay varies what the kill interrupts.
-        tokio::time::sleep(Duration::from_millis(next_random() % 1500)).await;
+        tokio::time::sleep(Duration::from_millis(random.below(1500) as u64)).await;
 
         let turn = kill as usize % victims.len();
         if kill >= SNAPSHOT_KILLS {
-            victims.swap(turn, turn + next_random() as usize % (VICTIMS.len() - turn));
+            victims.swap(turn, turn + random.below(VICTIMS.len() - turn));
         }
         println!("kill {} of {kills}: {:?}", kill + 1, victims[turn]);
-        kill_times.push(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64);
+        kill_times.push(now_ms() as i64);
         let node = match victims[turn] {
             Victim::Database => None,
             Victim::WorkerOf(connector) => Some(node_of(&pipeline.odeon, connector).await),
             Victim::OtherBroker => {
-                Some((node_of(&pipeline.odeon, SOURCE).await + 1 + next_random() as usize % 2) % 3)
+                Some((node_of(&pipeline.odeon, SOURCE).await + 1 + random.below(2)) % 3)
             }
         };
         match node {

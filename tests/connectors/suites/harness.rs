@@ -4,6 +4,7 @@
 //! server ends it, and prints the end of its log if the test has failed. Helpers panic instead of returning errors.
 
 mod certificates;
+mod database;
 mod minio;
 mod mosquitto;
 mod mysql;
@@ -19,6 +20,7 @@ mod topics;
 mod wait;
 
 pub(crate) use certificates::Certificates;
+pub(crate) use database::{SourceDatabase, SqlSession};
 pub(crate) use minio::Minio;
 pub(crate) use mosquitto::Mosquitto;
 pub(crate) use mysql::{Flavor, MySql, debian_libraries};
@@ -31,7 +33,7 @@ pub(crate) use proxy::Proxy;
 pub(crate) use random::{Random, env_number, seeds};
 pub(crate) use scratch::Scratch;
 pub(crate) use topics::Event;
-pub(crate) use wait::{wait_for, wait_until, wait_within};
+pub(crate) use wait::{now_ms, wait_for, wait_until, wait_within};
 
 /// The user that every database has, with all privileges. A database of the same name exists too.
 pub(crate) const USER: &str = "test";

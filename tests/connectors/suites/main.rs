@@ -8,6 +8,7 @@ mod harness;
 
 mod bench;
 mod chaos;
+mod generated;
 mod mqtt;
 mod mysql;
 mod postgres;
@@ -16,3 +17,4 @@ mod s3;
 mod search;
 mod servers;
 mod sql;
+mod upgrade;

@@ -17,7 +17,7 @@ async fn start(lines: &[&str]) -> (Mosquitto, Odeon) {
 }
 
 /// A source from `sensors/#` to the topic `t`, with `changes`.
-fn config(port: u16, changes: Value) -> Value {
+pub(crate) fn config(port: u16, changes: Value) -> Value {
     let base = json!({
         "connector.class": "io.confluent.connect.mqtt.MqttSourceConnector",
         "mqtt.server.uri": format!("tcp://127.0.0.1:{port}"),
@@ -46,7 +46,7 @@ fn publish_with(broker: &Mosquitto, topic: &str, lines: &str, args: &[&str]) {
     run(command.args(args).stdin(input));
 }
 
-fn publish(broker: &Mosquitto, qos: &str, numbers: Range<u64>) {
+pub(crate) fn publish(broker: &Mosquitto, qos: &str, numbers: Range<u64>) {
     let lines: String = numbers.map(|number| format!("{number}\n")).collect();
     publish_with(broker, "sensors/a", &lines, &["-q", qos]);
 }
@@ -68,7 +68,7 @@ async fn wait_logged(broker: &Mosquitto, event: &str, count: usize) {
 }
 
 /// Creates or changes the connector `source`, and waits until it has committed its subscription.
-async fn subscribe(odeon: &Odeon, config: Value) {
+pub(crate) async fn subscribe(odeon: &Odeon, config: Value) {
     let filters = Value::from_iter(config["mqtt.topics"].as_str().unwrap().split(','));
     odeon.create("source", config).await;
     wait_for("the subscription", async || {
@@ -88,7 +88,7 @@ fn numbers(events: &[Event]) -> Vec<u64> {
 }
 
 /// Waits until each number below `end` is in the topic, once or more.
-async fn wait_all_below(odeon: &Odeon, end: u64) -> Vec<Event> {
+pub(crate) async fn wait_all_below(odeon: &Odeon, end: u64) -> Vec<Event> {
     odeon
         .consume_until("t", |events| {
             BTreeSet::from_iter(numbers(events)) == (0..end).collect()

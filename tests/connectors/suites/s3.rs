@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::harness::*;
 
-const BUCKET: &str = "lake";
+pub(crate) const BUCKET: &str = "lake";
 
 /// MinIO with an empty bucket, and a node.
 async fn start() -> (Minio, Odeon) {
@@ -24,7 +24,7 @@ async fn start() -> (Minio, Odeon) {
 }
 
 /// A sink of plain JSON from the topic `t`, with `changes`.
-fn config(url: &str, changes: Value) -> Value {
+pub(crate) fn config(url: &str, changes: Value) -> Value {
     let base = json!({
         "connector.class": "io.confluent.connect.s3.S3SinkConnector",
         "topics": "t",
@@ -45,7 +45,7 @@ fn config(url: &str, changes: Value) -> Value {
 }
 
 /// Records whose key and field `id` are the same number, in three groups.
-fn numbered(ids: impl IntoIterator<Item = u64>) -> impl Iterator<Item = (Value, Value)> {
+pub(crate) fn numbered(ids: impl IntoIterator<Item = u64>) -> impl Iterator<Item = (Value, Value)> {
     ids.into_iter()
         .map(|id| (json!(id), json!({"id": id, "group": id % 3})))
 }
@@ -75,7 +75,7 @@ fn ids_in(text: &str) -> Vec<u64> {
 }
 
 /// The field `id` of all stored values, sorted.
-async fn stored_ids(minio: &Minio) -> Vec<u64> {
+pub(crate) async fn stored_ids(minio: &Minio) -> Vec<u64> {
     let values = texts(minio)
         .await
         .into_iter()

@@ -208,7 +208,7 @@ fn sorted(lines: impl Iterator<Item = Value>) -> Vec<Value> {
 }
 
 /// Describes the first difference.
-fn compare<T: PartialEq + Debug>(expected: &[T], found: &[T]) -> Result<(), String> {
+pub(super) fn compare<T: PartialEq + Debug>(expected: &[T], found: &[T]) -> Result<(), String> {
     let differs = |position: &usize| expected.get(*position) != found.get(*position);
     (0..expected.len().max(found.len()))
         .find(differs)

@@ -3,12 +3,9 @@
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Flavor, MySql, PASSWORD, Postgres, Process, Rows, USER, debian_libraries, installed, merged,
-    run,
+    Flavor, MySql, PASSWORD, Postgres, Process, Rows, SourceDatabase, USER, debian_libraries,
+    installed, merged, run,
 };
-
-/// Low enough for debug builds on two cores. Each transaction changes three or four rows.
-const TRANSACTIONS_PER_SECOND: &str = "10";
 
 pub(super) struct Table {
     pub(super) name: &'static str,
@@ -16,22 +13,17 @@ pub(super) struct Table {
     pub(super) columns: &'static [&'static str],
 }
 
-pub(super) enum Database {
-    Postgres(Postgres),
-    MySql(MySql),
-}
-
 pub(super) struct Workload {
     /// Writes until it is killed.
     pub(super) writer: Process,
-    pub(super) database: Database,
+    pub(super) database: SourceDatabase,
     pub(super) tables: &'static [Table],
     /// A lower bound of what the server sends for a snapshot.
     pub(super) snapshot_bytes: u64,
 }
 
 impl Workload {
-    pub(super) async fn pgbench(rows: u64) -> Self {
+    pub(super) async fn pgbench(rows: u64, rate: u64) -> Self {
         let server = Postgres::start().await;
         run(server
             .client("pgbench")
@@ -42,16 +34,17 @@ impl Workload {
                 "{trim}; ALTER TABLE pgbench_history ADD hid serial PRIMARY KEY"
             ))
             .await;
-        // The built-in script, with its accounts limited to those that remain.
+        // The built-in script, limited to every second account that remains. Only a snapshot delivers the others.
         let script = server
             .client("pgbench")
             .arg("--show-script=tpcb-like")
             .output()
             .unwrap()
             .stderr;
-        let script = String::from_utf8(script)
-            .unwrap()
-            .replace("100000 * :scale", &rows.to_string());
+        let script = String::from_utf8(script).unwrap().replace(
+            "random(1, 100000 * :scale)",
+            &format!("2 * random(1, {})", rows / 2),
+        );
         let script = server.directory.write("pgbench.sql", script);
         let mut writer = Process::new(
             &installed("postgresql/bin/pgbench"),
@@ -65,7 +58,7 @@ impl Workload {
             "--file",
             &script,
         ]);
-        writer.add_args(["--rate", TRANSACTIONS_PER_SECOND]);
+        writer.add_args(["--rate", &rate.to_string()]);
         let tables = &[
             Table {
                 name: "pgbench_accounts",
@@ -82,13 +75,13 @@ impl Workload {
         ];
         Self {
             writer,
-            database: Database::Postgres(server),
+            database: SourceDatabase::Postgres(server),
             tables,
             snapshot_bytes: rows * 90,
         }
     }
 
-    pub(super) async fn sysbench(rows: u64) -> Self {
+    pub(super) async fn sysbench(rows: u64, rate: u64) -> Self {
         let server = MySql::start(Flavor::MySql).await;
         let scripts = installed("sysbench/usr/share/sysbench");
         let mut writer = Process::new(
@@ -117,36 +110,24 @@ impl Workload {
             "--mysql-user=root",
         ]);
         run(writer.command().arg("prepare"));
-        writer.add_args([
-            &format!("--rate={TRANSACTIONS_PER_SECOND}"),
-            "--threads=2",
-            "--time=0",
-            "run",
-        ]);
+        writer.add_args([&format!("--rate={rate}"), "--threads=2", "--time=0", "run"]);
         let tables = &[Table {
             name: "sbtest1",
             columns: &["id", "k", "c", "pad"],
         }];
         Self {
             writer,
-            database: Database::MySql(server),
+            database: SourceDatabase::MySql(server),
             tables,
             snapshot_bytes: rows * 180,
-        }
-    }
-
-    pub(super) fn port(&self) -> u16 {
-        match &self.database {
-            Database::Postgres(server) => server.port,
-            Database::MySql(server) => server.port,
         }
     }
 
     /// Kills the database and starts it again. The writer does not reconnect, so it is restarted too.
     pub(super) async fn restart_database(&mut self) {
         match &mut self.database {
-            Database::Postgres(server) => server.restart().await,
-            Database::MySql(server) => server.restart().await,
+            SourceDatabase::Postgres(server) => server.restart().await,
+            SourceDatabase::MySql(server) => server.restart().await,
         }
         self.writer.spawn();
     }
@@ -154,28 +135,12 @@ impl Workload {
     /// The compared columns of `table`, read from the table `name`.
     pub(super) async fn rows(&self, table: &Table, name: &str) -> Result<Rows, String> {
         let query = format!("SELECT {} FROM {name} ORDER BY 1", table.columns.join(", "));
-        match &self.database {
-            Database::Postgres(server) => server
-                .try_sql(&query)
-                .await
-                .map_err(|error| format!("{error:?}")),
-            Database::MySql(server) => server
-                .try_sql(&query)
-                .await
-                .map_err(|error| error.to_string()),
-        }
-    }
-
-    /// A table's name with its schema or database.
-    fn qualified(&self, table: &Table) -> String {
-        match self.database {
-            Database::Postgres(_) => format!("public.{}", table.name),
-            Database::MySql(_) => format!("{USER}.{}", table.name),
-        }
+        let rows = self.database.session(USER).await.try_sql(&query).await;
+        rows.map_err(|failure| failure.message)
     }
 
     pub(super) fn topic(&self, table: &Table) -> String {
-        format!("bench.{}", self.qualified(table))
+        format!("bench.{}", self.database.qualified(table.name))
     }
 
     /// The source's configuration, which connects to `port`.
@@ -183,28 +148,12 @@ impl Workload {
         let tables: Vec<_> = self
             .tables
             .iter()
-            .map(|table| self.qualified(table))
+            .map(|table| self.database.qualified(table.name))
             .collect();
-        let common = json!({
-            "database.hostname": "127.0.0.1",
-            "database.port": port.to_string(),
-            "database.user": USER,
-            "database.password": PASSWORD,
-            "topic.prefix": "bench",
-            "table.include.list": tables.join(","),
-        });
-        let own = match self.database {
-            Database::Postgres(_) => json!({
-                "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
-                "database.dbname": USER,
-                "plugin.name": "pgoutput",
-            }),
-            Database::MySql(_) => json!({
-                "connector.class": "io.debezium.connector.mysql.MySqlConnector",
-                "database.server.id": "1",
-            }),
-        };
-        merged(common, own)
+        merged(
+            self.database.source("bench", port),
+            json!({"table.include.list": tables.join(",")}),
+        )
     }
 
     /// The SQL sink's configuration, which copies each table to `copy_TABLE` on the same server. One database has
@@ -220,7 +169,7 @@ impl Workload {
             "transforms.route.replacement": "copy_$1",
         });
         let own = match &self.database {
-            Database::Postgres(server) => json!({
+            SourceDatabase::Postgres(server) => json!({
                 "connector.class": "io.confluent.connect.jdbc.JdbcSinkConnector",
                 "connection.url": server.jdbc_url(),
                 "connection.user": USER,
@@ -229,7 +178,7 @@ impl Workload {
                 "transforms": "unwrap,route",
                 "transforms.unwrap.type": "io.debezium.transforms.ExtractNewRecordState",
             }),
-            Database::MySql(server) => json!({
+            SourceDatabase::MySql(server) => json!({
                 "connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector",
                 "connection.url": server.jdbc_url(),
                 "connection.username": USER,

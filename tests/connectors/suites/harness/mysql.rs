@@ -99,21 +99,8 @@ impl MySql {
     }
 
     pub(crate) async fn try_sql(&self, statements: &str) -> Result<Rows, Error> {
-        let text = |value| match value {
-            Value::Bytes(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-            _ => "NULL".to_owned(),
-        };
-        let (mut session, mut rows) = (connect(self.port).await?, Rows::new());
-        let mut results = session.query_iter(statements).await?;
-        while !results.is_empty() {
-            let result: Vec<Row> = results.collect().await?;
-            rows.extend(
-                result
-                    .into_iter()
-                    .map(|row| row.unwrap().into_iter().map(text).collect()),
-            );
-        }
-        results.drop_result().await?;
+        let mut session = connect(self.port).await?;
+        let rows = query(&mut session, statements).await?;
         session.disconnect().await?;
         Ok(rows)
     }
@@ -141,6 +128,25 @@ impl MySql {
         command.args(["-P", &self.port.to_string(), "-u", "root", USER]);
         command
     }
+}
+
+pub(super) async fn query(session: &mut Conn, statements: &str) -> Result<Rows, Error> {
+    let text = |value| match value {
+        Value::Bytes(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        _ => "NULL".to_owned(),
+    };
+    let mut rows = Rows::new();
+    let mut results = session.query_iter(statements).await?;
+    while !results.is_empty() {
+        let result: Vec<Row> = results.collect().await?;
+        rows.extend(
+            result
+                .into_iter()
+                .map(|row| row.unwrap().into_iter().map(text).collect()),
+        );
+    }
+    results.drop_result().await?;
+    Ok(rows)
 }
 
 async fn connect(port: u16) -> Result<Conn, Error> {

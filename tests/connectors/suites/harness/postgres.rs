@@ -95,18 +95,7 @@ impl Postgres {
     }
 
     pub(crate) async fn try_sql(&self, statements: &str) -> Result<Rows, Error> {
-        let messages = connect(self.port, USER)
-            .await?
-            .simple_query(statements)
-            .await?;
-        let rows = messages.iter().filter_map(|message| match message {
-            SimpleQueryMessage::Row(row) => {
-                let text = |column| row.get(column).unwrap_or("NULL").to_owned();
-                Some((0..row.len()).map(text).collect())
-            }
-            _ => None,
-        });
-        Ok(rows.collect())
+        query(&connect(self.port, USER).await?, statements).await
     }
 
     /// The first column of the first row.
@@ -133,6 +122,18 @@ impl Postgres {
         command.envs(self.client_env());
         command
     }
+}
+
+pub(super) async fn query(client: &Client, statements: &str) -> Result<Rows, Error> {
+    let messages = client.simple_query(statements).await?;
+    let rows = messages.iter().filter_map(|message| match message {
+        SimpleQueryMessage::Row(row) => {
+            let text = |column| row.get(column).unwrap_or("NULL").to_owned();
+            Some((0..row.len()).map(text).collect())
+        }
+        _ => None,
+    });
+    Ok(rows.collect())
 }
 
 async fn connect(port: u16, database: &str) -> Result<Client, Error> {

@@ -87,6 +87,16 @@ impl Proxy {
             .send_modify(|faults| faults.limits[1] = Some(total));
     }
 
+    /// Forwards `bytes` more of the responses, and holds the rest.
+    pub(crate) fn allow_responses(&self, bytes: u64) {
+        self.block_responses_after(self.response_bytes() + bytes);
+    }
+
+    /// Whether the responses have reached their limit.
+    pub(crate) fn holds_responses(&self) -> bool {
+        self.faults.borrow().limits[1].is_some_and(|limit| self.response_bytes() >= limit)
+    }
+
     /// Holds requests once [`request_bytes`](Self::request_bytes) has reached `total`.
     pub(crate) fn block_requests_after(&self, total: u64) {
         self.faults

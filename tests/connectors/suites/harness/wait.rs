@@ -1,11 +1,16 @@
 //! Waiting for a condition, with a timeout.
 
 use std::fmt::Debug;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// Generous, because debug builds and servers may share few cores.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(180);
 const LONGEST_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The time in the unit of a record's timestamp.
+pub(crate) fn now_ms() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64
+}
 
 /// Calls `check` until it returns `Ok`. After the timeout, it panics with `what` and the last error.
 pub(crate) async fn wait_for<T, E: Debug>(

@@ -1,0 +1,212 @@
+//! Change data capture of random tables under random writes and DDL: replaying the events must give what `SELECT` gives.
+//!
+//! A seed determines the statements and the connector's settings, but not the timing. All seeds use one database
+//! server. A group of seeds shares a node and goes through the [`PHASES`] together, so that one kill serves them all.
+
+mod config;
+mod replay;
+mod script;
+mod table;
+mod topic;
+mod trial;
+mod types;
+
+use std::ops::Range;
+use std::panic::AssertUnwindSafe;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+
+use self::trial::Trial;
+use self::types::Dialect;
+use crate::harness::{Flavor, MySql, Odeon, Postgres, SourceDatabase, seeds, wait_for};
+
+const GROUP_SIZE: u64 = 10;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Populate,
+    Snapshot,
+    /// The node is killed before this phase, and started after it.
+    Killed,
+    ResumedSnapshot,
+    Lag,
+    CatchUp,
+    AddNamespace,
+    IncrementalSnapshot,
+    /// Checks that no later event has spoiled a copy.
+    Recheck,
+}
+
+/// The copies are compared before the incremental snapshot too, since that would repair an earlier fault.
+const PHASES: [Phase; 12] = [
+    Phase::Populate,
+    Phase::Snapshot,
+    Phase::Killed,
+    Phase::ResumedSnapshot,
+    Phase::Lag,
+    Phase::Killed,
+    Phase::CatchUp,
+    Phase::AddNamespace,
+    Phase::IncrementalSnapshot,
+    Phase::Killed,
+    Phase::CatchUp,
+    Phase::Recheck,
+];
+
+/// What the seeds that passed have exercised. A kill or a statement is in a snapshot if it is between two of its rows.
+#[derive(Debug, Default)]
+struct Coverage {
+    statements: usize,
+    events: usize,
+    kills_in_initial: usize,
+    ddl_in_initial: usize,
+    kills_in_incremental: usize,
+    ddl_in_incremental: usize,
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn postgres_events_replay_to_the_tables() {
+    check_postgres(seeds()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn mysql_events_replay_to_the_tables() {
+    check_mysql(seeds()).await;
+}
+
+pub(crate) async fn check_postgres(seeds: Range<u64>) {
+    let settings = [
+        "max_replication_slots=40",
+        "max_wal_senders=40",
+        "max_prepared_transactions=20",
+        "jit=off",
+    ];
+    let server = Postgres::start_with(&settings, None).await;
+    check(Dialect::Postgres, &SourceDatabase::Postgres(server), seeds).await;
+}
+
+pub(crate) async fn check_mysql(seeds: Range<u64>) {
+    // Without the second option, every DDL statement waits for the disk several times.
+    let options = [
+        "--innodb-buffer-pool-size=256M",
+        "--innodb-flush-method=nosync",
+        "--innodb-redo-log-capacity=128M",
+    ];
+    let server = MySql::start_with(Flavor::MySql, &options, None).await;
+    check(Dialect::MySql, &SourceDatabase::MySql(server), seeds).await;
+}
+
+async fn check(dialect: Dialect, database: &SourceDatabase, seeds: Range<u64>) {
+    database.sql(&dialect.fixture("sql")).await;
+    let (seeds, mut failed, mut coverage) =
+        (Vec::from_iter(seeds), Vec::new(), Coverage::default());
+    for group in seeds.chunk_by(|a, b| a / GROUP_SIZE == b / GROUP_SIZE) {
+        if dialect == Dialect::MySql {
+            let metadata = ["MINIMAL", "FULL"][(group[0] / GROUP_SIZE % 2) as usize];
+            database
+                .sql(&format!("SET GLOBAL binlog_row_metadata = {metadata}"))
+                .await;
+        }
+        failed.extend(run_group(dialect, database, group, &mut coverage).await);
+        println!(
+            "{dialect:?} up to seed {}: failed {failed:?}, {coverage:?}",
+            group[group.len() - 1]
+        );
+        clean_up(dialect, database, group).await;
+    }
+    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+    let in_snapshots = [
+        coverage.kills_in_initial,
+        coverage.ddl_in_initial,
+        coverage.kills_in_incremental,
+        coverage.ddl_in_incremental,
+    ];
+    assert!(
+        in_snapshots.iter().all(|count| *count >= seeds.len() / 3),
+        "the snapshots ended too early: {coverage:?}"
+    );
+}
+
+/// Returns the seeds that failed.
+async fn run_group(
+    dialect: Dialect,
+    database: &SourceDatabase,
+    seeds: &[u64],
+    coverage: &mut Coverage,
+) -> Vec<u64> {
+    let (mut odeon, mut trials, mut failed) = (Odeon::start().await, Vec::new(), Vec::new());
+    for seed in seeds {
+        trials.push(Trial::new(*seed, dialect, database, &odeon).await);
+    }
+    for phase in PHASES {
+        if phase == Phase::Killed {
+            odeon.nodes[0].kill();
+        }
+        let runs = trials
+            .iter_mut()
+            .map(|trial| AssertUnwindSafe(trial.run(phase, &odeon)).catch_unwind());
+        let results = join_all(runs).await;
+        if phase == Phase::Killed {
+            odeon.restart(0).await;
+        }
+        for (trial, result) in std::mem::take(&mut trials).into_iter().zip(results) {
+            let Err(panic) = result else {
+                trials.push(trial);
+                continue;
+            };
+            let cause = panic
+                .downcast_ref::<String>()
+                .map_or("a panic", String::as_str);
+            report(dialect, &trial, &odeon, &format!("{phase:?}: {cause}"));
+            failed.push(trial.seed);
+            odeon
+                .rest("DELETE", &format!("/connectors/{}", trial.name), None)
+                .await;
+        }
+    }
+    for trial in trials {
+        trial.add_coverage(coverage);
+    }
+    failed
+}
+
+fn report(dialect: Dialect, trial: &Trial, odeon: &Odeon, cause: &str) {
+    let (seed, database) = (trial.seed, dialect.name());
+    println!("=== {database} seed {seed}\n{}", trial.log.join("\n"));
+    for line in odeon.log().lines() {
+        if line
+            .split(|c: char| !c.is_alphanumeric())
+            .any(|word| word == trial.name)
+        {
+            println!("-- {line}");
+        }
+    }
+    println!("FAILED {database} seed {seed} in {cause}");
+    println!(
+        "Repeat it with: cargo xtask connectors generated {database}_events --seed {seed} --seeds 1"
+    );
+}
+
+/// Frees the replication slots and the disk space of a group.
+async fn clean_up(dialect: Dialect, database: &SourceDatabase, seeds: &[u64]) {
+    let mut session = database.session(&dialect.name()).await;
+    for seed in seeds {
+        let sql = match dialect {
+            Dialect::Postgres => format!("DROP DATABASE s{seed} (FORCE)"),
+            Dialect::MySql => format!("DROP DATABASE s{seed}; DROP DATABASE s{seed}_late"),
+        };
+        wait_for(&sql, async || {
+            session
+                .try_sql(&sql)
+                .await
+                .map_err(|failure| failure.message)
+        })
+        .await;
+    }
+    if dialect == Dialect::MySql {
+        session.sql("RESET BINARY LOGS AND GTIDS").await;
+    }
+}

@@ -1,0 +1,168 @@
+//! DDL on an existing table.
+
+use super::Script;
+use super::create::create_partition;
+use crate::generated::table::{
+    IDS_PER_PARTITION, Layout, Table, column_identity, list, table_identity,
+};
+use crate::generated::types::{self, Dialect, Role};
+
+impl Script {
+    /// Adds a random change. If the chosen one does not apply to the table, it adds a column.
+    pub(super) fn alter(&mut self, table: &mut Table) {
+        let index = self.random.below(table.columns.len());
+        let (role, is_mysql) = (
+            table.columns[index].kind.role,
+            self.dialect == Dialect::MySql,
+        );
+        match self.random.below(20) {
+            0 | 1 => self.rename(table),
+            2 | 3 => self.swap(table),
+            4 => {
+                self.ddl(format!("TRUNCATE TABLE {}", table.path()));
+                table.ids.clear();
+                table.removed_silently.clear();
+                self.fill(table);
+            }
+            5 | 6 if table.layout != Layout::Inherited => {
+                let drop = table.drop_key.take();
+                let add = format!("ADD {}", self.new_key(table));
+                self.alter_table(table, &list(drop.into_iter().chain([add])));
+            }
+            7..10 if table.layout == Layout::Ranges => self.empty_partition(table),
+            7..12 if role == Role::Value => {
+                let column = table.columns.remove(index);
+                self.alter_table(table, &format!("DROP COLUMN {}", column.name));
+            }
+            10..15 if matches!(role, Role::Value | Role::Unique | Role::Prefix) => {
+                self.rename_column(table, index)
+            }
+            15 | 16 => self.retype(table),
+            17 | 18 if is_mysql => self.change_charset(table),
+            17 => self.ddl(format!("VACUUM FULL {}", table.path())),
+            _ => self.add_column(table),
+        }
+    }
+
+    fn alter_table(&mut self, table: &Table, clauses: &str) {
+        self.ddl(format!("ALTER TABLE {} {clauses}", table.path()));
+    }
+
+    fn rename(&mut self, table: &mut Table) {
+        let old = table.path();
+        table.name = self.table_name(table_identity(&table.name).unwrap());
+        self.ddl(match self.dialect {
+            Dialect::Postgres => format!("ALTER TABLE {old} RENAME TO {}", table.name),
+            Dialect::MySql if self.random.one_in(2) => {
+                format!("ALTER TABLE {old} RENAME {}", table.path())
+            }
+            Dialect::MySql => format!("RENAME TABLE {old} TO {}", table.path()),
+        });
+    }
+
+    /// Copies the table and renames the copy into its place, as online migration tools do.
+    fn swap(&mut self, table: &mut Table) {
+        let (path, name, columns) = (table.path(), table.name.clone(), table.writable_names());
+        if self.dialect == Dialect::MySql && self.random.one_in(2) {
+            self.ddl(format!("CREATE TABLE {path}_new LIKE {path}"));
+        } else {
+            self.create(table, &format!("{path}_new"), true);
+        }
+        self.dml(format!(
+            "INSERT INTO {path}_new ({columns}) SELECT {columns} FROM {path}"
+        ));
+        self.ddl(match self.dialect {
+            Dialect::Postgres => {
+                format!("ALTER TABLE {path} RENAME TO {name}_old; ALTER TABLE {path}_new RENAME TO {name}")
+            }
+            Dialect::MySql => format!("RENAME TABLE {path} TO {path}_old, {path}_new TO {path}"),
+        });
+        self.ddl(format!("DROP TABLE {path}_old CASCADE"));
+    }
+
+    fn empty_partition(&mut self, table: &mut Table) {
+        let index = self.random.below(table.parts.len());
+        let (path, namespace, part) = (table.path(), &table.namespace, &table.parts[index]);
+        self.ddl(match self.dialect {
+            Dialect::MySql => format!("ALTER TABLE {path} TRUNCATE PARTITION {part}"),
+            Dialect::Postgres if self.random.one_in(2) => format!("TRUNCATE {namespace}.{part}"),
+            Dialect::Postgres => format!(
+                "DROP TABLE {namespace}.{part}; {}",
+                create_partition(table, &path, index)
+            ),
+        });
+        let is_removed = |id: &usize| id / IDS_PER_PARTITION == index;
+        table
+            .removed_silently
+            .extend(table.ids.iter().copied().filter(is_removed));
+        table.ids.retain(|id| !is_removed(id));
+    }
+
+    pub(super) fn add_column(&mut self, table: &mut Table) {
+        let column = self.new_column(table, Role::Value);
+        let mut clause = format!("ADD COLUMN {}", column.definition(table.charset));
+        let constant = column
+            .kind
+            .values
+            .iter()
+            .find(|value| !value.contains(['#', '{']));
+        if let Some(value) = constant.filter(|_| self.random.one_in(2)) {
+            clause += &format!(" DEFAULT {value}");
+        }
+        if self.dialect == Dialect::MySql {
+            clause += self.random.pick(&["", " FIRST", " AFTER id"]);
+        }
+        self.alter_table(table, &clause);
+        table.columns.push(column);
+    }
+
+    fn rename_column(&mut self, table: &mut Table, index: usize) {
+        let column = &mut table.columns[index];
+        let old = column.name.clone();
+        column.named_at = self.next_step();
+        column.name = format!("{}_{}", column_identity(&old), column.named_at);
+        let clause = match self.dialect == Dialect::MySql && self.random.one_in(2) {
+            true => format!(
+                "CHANGE {old} {} AFTER step",
+                column.definition(table.charset)
+            ),
+            false => format!("RENAME COLUMN {old} TO {}", column.name),
+        };
+        self.alter_table(table, &clause);
+    }
+
+    fn retype(&mut self, table: &mut Table) {
+        let has_two_types = |index: &usize| table.columns[*index].kind.definitions.len() > 1;
+        let index = self.random.pick(&Vec::from_iter(
+            (0..table.columns.len()).filter(has_two_types),
+        ));
+        let column = &mut table.columns[index];
+        column.is_retyped = true;
+        let mut clause = match self.dialect {
+            Dialect::Postgres => {
+                format!("ALTER {} TYPE {}", column.name, column.kind.definitions[1])
+            }
+            Dialect::MySql => format!("MODIFY {}", column.definition(table.charset)),
+        };
+        if self.dialect == Dialect::MySql
+            && table.layout == Layout::Plain
+            && table.key.contains(&Role::Id)
+        {
+            table.layout = Layout::Hashed;
+            clause += " PARTITION BY KEY (id) PARTITIONS 2";
+        }
+        self.alter_table(table, &clause);
+    }
+
+    fn change_charset(&mut self, table: &mut Table) {
+        if self.random.one_in(2) {
+            table.charset = types::charset(&self.random);
+            return self.alter_table(table, &format!("DEFAULT CHARSET {}", table.charset));
+        }
+        table.charset = "utf8mb4";
+        for column in &mut table.columns {
+            column.charset = table.charset;
+        }
+        self.alter_table(table, "CONVERT TO CHARACTER SET utf8mb4");
+    }
+}

@@ -1,0 +1,120 @@
+//! Three capture connectors are upgraded: between two transactions, inside one, and inside a snapshot.
+
+use std::ops::Range;
+
+use serde_json::json;
+
+use crate::harness::{Flavor, MySql, Odeon, Postgres, Proxy, SourceDatabase, merged};
+
+/// The rows of the snapshot and of the large transaction, which fill six batches.
+const ROWS: u64 = 200;
+const TWO_BATCHES: u64 = 2_500_000;
+/// Each is the name of a connector and of its table.
+const NAMES: [&str; 3] = ["in_transaction", "idle", "in_snapshot"];
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn postgres_delivers_each_change_once() {
+    check(SourceDatabase::Postgres(Postgres::start().await)).await;
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn mysql_delivers_each_change_once() {
+    check(SourceDatabase::MySql(MySql::start(Flavor::MySql).await)).await;
+}
+
+fn insert(table: &str, ids: Range<u64>) -> String {
+    let rows = Vec::from_iter(
+        ids.map(|id| format!("('é''{}', '2024-02-29', {id}, repeat('x', 32000))", id / 50)),
+    );
+    format!(
+        "INSERT INTO {table} (code, day, id, pad) VALUES {}",
+        rows.join(", ")
+    )
+}
+
+async fn check(database: SourceDatabase) {
+    let (mut odeon, mut proxies) = (Odeon::start_released().await, Vec::new());
+    let topic = |name: &str| format!("{name}.{}", database.qualified(name));
+    let snapshot_rows = |name: &str| if name == "in_snapshot" { ROWS } else { 1 };
+    for name in NAMES {
+        let columns = "code varchar(9), day date, id int, pad text, PRIMARY KEY (code, day, id)";
+        database
+            .sql(&format!(
+                "CREATE TABLE {name} ({columns}); {}",
+                insert(name, 0..snapshot_rows(name))
+            ))
+            .await;
+    }
+    for name in NAMES {
+        let proxy = Proxy::to(database.port()).await;
+        if name != "idle" {
+            proxy.allow_responses(TWO_BATCHES);
+        }
+        let config = json!({"table.include.list": database.qualified(name), "column.truncate.to.1.chars": r".*\.pad"});
+        odeon
+            .create(name, merged(database.source(name, proxy.port), config))
+            .await;
+        odeon.consume(&topic(name), 1).await;
+        proxies.push(proxy);
+    }
+    database.sql(&insert("in_transaction", 1..ROWS)).await;
+    database
+        .sql(&format!(
+            "ALTER TABLE idle ADD first_name int DEFAULT 7; {}",
+            insert("idle", 1..2)
+        ))
+        .await;
+    for name in NAMES {
+        odeon.consume(&topic(name), 2).await;
+        assert!(
+            odeon.consume_all(&topic(name)).await.len() < ROWS as usize,
+            "{name} was not interrupted"
+        );
+    }
+
+    odeon.nodes[0].kill();
+    for proxy in &proxies {
+        proxy.cut();
+        proxy.heal();
+    }
+    // Only the stored definition of the table has the name that the column has in these rows.
+    database.sql(&insert("idle", 2..ROWS)).await;
+    database
+        .sql("ALTER TABLE idle RENAME COLUMN first_name TO second_name")
+        .await;
+    for name in NAMES {
+        database
+            .sql(&format!("UPDATE {name} SET pad = 'y' WHERE id = 0"))
+            .await;
+    }
+    odeon.upgrade().await;
+    for name in NAMES {
+        odeon.consume(&topic(name), ROWS as usize + 1).await;
+    }
+    // The second start reads the positions that the current binary has made of the released ones.
+    odeon.restart(0).await;
+    for name in NAMES {
+        database.sql(&insert(name, ROWS..ROWS + 1)).await;
+        let rows =
+            (0..ROWS).map(|id| json!([if id < snapshot_rows(name) { "r" } else { "c" }, id]));
+        let expected = Vec::from_iter(rows.chain([json!(["u", 0]), json!(["c", ROWS])]));
+        let events = odeon.consume(&topic(name), expected.len()).await;
+        let changes = Vec::from_iter(events.iter().map(|event| &event.value["payload"]));
+        let found = Vec::from_iter(
+            changes
+                .iter()
+                .map(|change| json!([change["op"], change["after"]["id"]])),
+        );
+        assert_eq!(found, expected, "{name}");
+        assert_eq!(
+            events[0].raw.key, events[ROWS as usize].raw.key,
+            "{name}: the bytes of a key have changed"
+        );
+        if name == "idle" {
+            assert_eq!(changes[2]["after"]["first_name"], 7);
+            assert_eq!(changes[ROWS as usize]["after"]["second_name"], 7);
+        }
+    }
+}
