@@ -63,6 +63,29 @@ pub struct CommonConfig {
     pub(crate) snapshot_mode: SnapshotMode,
     /// The captured tables that a snapshot reads, in the form of `table.include.list`. Default: all.
     pub(crate) snapshot_include_collection_list: Option<String>,
+    /// The most rows that one query of an incremental snapshot reads. A chunk also ends at 4 MiB.
+    #[serde(default = "chunk_size")]
+    #[schemars(range(min = 1))]
+    pub(crate) incremental_snapshot_chunk_size: u32,
+    /// Accepted with any value: incremental snapshots always allow schema changes.
+    #[serde(rename = "incremental.snapshot.allow.schema.changes")]
+    pub(crate) _allow_schema_changes: Option<String>,
+    /// Accepted with any value: incremental snapshots write no watermarks.
+    #[serde(rename = "incremental.snapshot.watermarking.strategy")]
+    pub(crate) _watermarking_strategy: Option<String>,
+    /// Accepted with any value: incremental snapshots never write to the database.
+    #[serde(rename = "read.only")]
+    pub(crate) _read_only: Option<String>,
+    /// Where signals are read: `source` (the table of `signal.data.collection`) and `kafka` (`signal.kafka.topic`).
+    /// `odeon connector snapshot` works without either.
+    #[serde(default = "source_channel")]
+    pub(crate) signal_enabled_channels: Vec<String>,
+    /// The table whose inserted rows are signals, as `SCHEMA.TABLE`. Its first columns are an id, the type and the
+    /// data. It is captured whatever the lists say.
+    pub(crate) signal_data_collection: Option<String>,
+    /// The topic, in the worker's cluster, whose records with the key `topic.prefix` are signals. Default:
+    /// `topic.prefix` followed by `-signal`.
+    pub(crate) signal_kafka_topic: Option<String>,
     /// Whether a delete event is followed by a tombstone, so that compaction removes the key.
     #[serde(default = "enabled")]
     pub(crate) tombstones_on_delete: bool,
@@ -157,6 +180,14 @@ pub(crate) enum NameAdjustment {
     #[default]
     None,
     Avro,
+}
+
+fn chunk_size() -> u32 {
+    1024
+}
+
+fn source_channel() -> Vec<String> {
+    vec!["source".to_owned()]
 }
 
 fn dot() -> String {

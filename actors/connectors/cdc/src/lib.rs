@@ -9,17 +9,22 @@
 //! | describes each captured table once | [`Emitter::table`] |
 //! | turns row changes into records | [`Emitter::emit`], into [`Events`] |
 //! | marks and resumes a snapshot | [`SnapshotMarker`], [`SnapshotPosition`] |
+//! | reads tables again while it streams, on a signal or to repair a topic | [`Incremental`], [`Chunk`] |
 //! | counts values that a default setting changes | [`Losses`] |
 
+mod chunk;
 mod config;
 mod emitter;
 mod filter;
+mod incremental;
 pub mod logical;
 mod losses;
 mod modes;
 mod names;
 mod settings;
+mod signal;
 mod snapshot;
+pub mod stored;
 mod table;
 pub mod temporal;
 #[cfg(test)]
@@ -28,13 +33,15 @@ mod transactions;
 mod transforms;
 mod unsupported;
 
+pub use chunk::Chunk;
 pub use config::{CommonConfig, OtherKeys, SnapshotMode};
 pub use emitter::{Change, Emitter, Events, Origin};
 pub use filter::NameFilter;
+pub use incremental::{ChunkRequest, Incremental, Rows};
 pub use losses::{Loss, Losses};
 pub use modes::{BinaryMode, DecimalFormat, DecimalMode};
 pub use settings::{Flavor, Settings};
 pub use snapshot::{SnapshotMark, SnapshotMarker, SnapshotPosition};
-pub use table::{Column, Table};
+pub use table::{Column, Table, TableId};
 pub use transforms::{envelope_schema, plugins};
 pub use unsupported::reject_unsupported;

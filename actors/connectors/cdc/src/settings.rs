@@ -69,6 +69,15 @@ pub struct Settings {
     pub(crate) heartbeat_interval: Duration,
     pub(crate) heartbeat_topic: String,
     pub(crate) context_headers: bool,
+    pub(crate) chunk_size: usize,
+    signals: SignalChannels,
+}
+
+/// The enabled sources of signals.
+#[derive(Debug, Clone, Default)]
+struct SignalChannels {
+    table: Option<String>,
+    topic: Option<String>,
 }
 
 impl CommonConfig {
@@ -136,7 +145,43 @@ impl CommonConfig {
             },
             delimiter,
             context_headers: self.extended_headers_enabled,
+            chunk_size: self.incremental_snapshot_chunk_size as usize,
+            signals: self.signal_channels(prefix)?,
         })
+    }
+
+    fn signal_channels(&self, prefix: &str) -> Result<SignalChannels, ConfigError> {
+        let mut channels = SignalChannels::default();
+        for channel in &self.signal_enabled_channels {
+            match channel.trim() {
+                "source" => {
+                    let table = either(&self.signal_data_collection, &None);
+                    if let Some(table) = table.filter(|table| !table.contains('.')) {
+                        let reason = "expected SCHEMA.TABLE or DATABASE.TABLE";
+                        return Err(ConfigError::invalid(
+                            "signal.data.collection",
+                            table,
+                            reason,
+                        ));
+                    }
+                    channels.table = table.map(|table| table.trim().replace('"', ""));
+                }
+                "kafka" => {
+                    let default = format!("{prefix}-signal");
+                    let topic = either(&self.signal_kafka_topic, &None).unwrap_or(&default);
+                    channels.topic = Some(topic_part("signal.kafka.topic", topic)?);
+                }
+                "" => {}
+                other => {
+                    return Err(ConfigError::invalid(
+                        "signal.enabled.channels",
+                        other,
+                        "expected source or kafka",
+                    ));
+                }
+            }
+        }
+        Ok(channels)
     }
 }
 
@@ -154,6 +199,18 @@ impl Settings {
     /// Whether the table lists let a table through. The source checks its own lists of namespaces.
     pub fn captures(&self, namespace: &str, table: &str) -> bool {
         self.tables.accepts(&format!("{namespace}.{table}"))
+            || self.is_signal_table(namespace, table)
+    }
+
+    /// Whether the rows that are inserted into this table are signals.
+    pub fn is_signal_table(&self, namespace: &str, table: &str) -> bool {
+        let name = self.signals.table.as_ref();
+        name.is_some_and(|name| name.eq_ignore_ascii_case(&format!("{namespace}.{table}")))
+    }
+
+    /// `signal.kafka.topic`, if that channel is enabled.
+    pub fn signal_topic(&self) -> Option<&str> {
+        self.signals.topic.as_deref()
     }
 
     /// Whether a snapshot reads a table that is captured.

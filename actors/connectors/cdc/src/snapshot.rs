@@ -1,6 +1,9 @@
 //! The state of a snapshot: each row's `source.snapshot`, and where to resume after a restart.
 
+use odeon_connect::Result;
 use serde_json::Value as Json;
+
+use crate::stored;
 
 /// The value of `source.snapshot`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,7 +20,7 @@ pub enum SnapshotMark {
     Last,
     /// A change from the log.
     False,
-    /// A row of an incremental snapshot. It is in the schema, and never written.
+    /// A row of an incremental snapshot.
     Incremental,
 }
 
@@ -105,28 +108,33 @@ pub struct SnapshotPosition {
 impl SnapshotPosition {
     /// Reads an offset. `None` means that no snapshot is in progress. An unfinished snapshot of Debezium's gives the
     /// default, because Debezium does not store how far it came.
-    pub fn read(offset: &Json) -> Option<Self> {
-        let is_true = |key: &str| offset[key] == true || offset[key] == "true";
-        let snapshot = &offset["snapshot"];
-        let is_initial = snapshot
-            .as_str()
-            .is_some_and(|kind| kind.eq_ignore_ascii_case("initial"));
-        if !(is_initial || is_true("snapshot"))
-            || is_true("snapshot_completed")
-            || is_true("last_snapshot_record")
+    ///
+    /// # Errors
+    /// A field cannot be read.
+    pub fn parse(offset: &Json) -> Result<Option<Self>> {
+        // Debezium has written booleans, their text, and the kind of the snapshot.
+        let is_true = |key: &str| match offset[key].to_string().to_lowercase().trim_matches('"') {
+            "true" | "initial" => Ok(true),
+            "null" | "false" | "incremental" | "blocking" => Ok(false),
+            _ => Err(stored::unreadable(key, "expected true or false")),
+        };
+        if !is_true("snapshot")?
+            || is_true("snapshot_completed")?
+            || is_true("last_snapshot_record")?
         {
-            return None;
+            return Ok(None);
         }
-        let key = offset["snapshot_key"].as_str().unwrap_or_default();
-        Some(Self {
-            table: offset["snapshot_table"]
-                .as_str()
-                .unwrap_or_default()
-                .to_owned(),
-            key: serde_json::from_str(key).unwrap_or_default(),
-            is_table_complete: is_true("snapshot_table_complete"),
-            rows: offset["snapshot_rows"].as_u64().unwrap_or(0),
-        })
+        Ok(Some(Self {
+            table: stored::field(offset, "snapshot_table")?.unwrap_or_default(),
+            key: stored::json_text(offset, "snapshot_key")?.unwrap_or_default(),
+            is_table_complete: is_true("snapshot_table_complete")?,
+            rows: stored::field(offset, "snapshot_rows")?.unwrap_or(0),
+        }))
+    }
+
+    /// As [`Self::parse`], but an unreadable snapshot starts again.
+    pub fn read(offset: &Json) -> Option<Self> {
+        Self::parse(offset).unwrap_or_else(|_| Some(Self::default()))
     }
 
     /// Adds the position to an offset, which must be a JSON object.

@@ -4,8 +4,34 @@ use std::sync::Arc;
 
 use odeon_connect::data::{Field, Struct, Text, Type};
 use odeon_connect::{ConnectError, Data, Result, Schema, Value};
+use serde::{Deserialize, Serialize};
 
 use crate::{Settings, logical};
+
+/// The name of a table. It is displayed as `NAMESPACE.TABLE`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct TableId {
+    /// The schema in PostgreSQL, and the database in MySQL.
+    pub namespace: String,
+    /// The name within the namespace.
+    pub table: String,
+}
+
+impl TableId {
+    /// Names a table.
+    pub fn new(namespace: &str, table: &str) -> Self {
+        Self {
+            namespace: namespace.to_owned(),
+            table: table.to_owned(),
+        }
+    }
+}
+
+impl std::fmt::Display for TableId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}.{}", self.namespace, self.table)
+    }
+}
 
 /// A column, as a source describes it.
 #[derive(Debug, Clone, PartialEq)]
@@ -68,6 +94,9 @@ pub struct Table {
     masks: Vec<(usize, Mask)>,
     /// The indexes in the value of the optional fields that have a default.
     defaulted: Vec<usize>,
+    primary_key: Vec<usize>,
+    /// Whether this is the table of `signal.data.collection`.
+    pub(crate) has_signals: bool,
 }
 
 impl Table {
@@ -137,6 +166,8 @@ impl Table {
             included,
             masks,
             defaulted,
+            primary_key: primary_key.to_vec(),
+            has_signals: settings.is_signal_table(namespace, table),
         })
     }
 
@@ -155,9 +186,25 @@ impl Table {
         self.key.as_ref().map_or(&[], |(_, columns)| columns)
     }
 
-    /// Whether events have this column, in the key or the value. A source may pass null for any other column.
+    /// Whether events or signals need this column. A source may pass null for any other column.
     pub fn uses(&self, column: usize) -> bool {
-        self.included.get(column) == Some(&true) || self.key_columns().contains(&column)
+        self.has_signals
+            || self.included.get(column) == Some(&true)
+            || self.key_columns().contains(&column)
+    }
+
+    /// What tells a row from the others: its primary key if events have all of that, or else all its values.
+    pub(crate) fn identity(&self, row: &[Value]) -> Vec<String> {
+        let key = &self.primary_key;
+        let has_key = !key.is_empty() && key.iter().all(|column| self.uses(*column));
+        let columns = (0..row.len()).filter(|column| {
+            if has_key {
+                key.contains(column)
+            } else {
+                self.uses(*column)
+            }
+        });
+        columns.map(|column| row[column].to_string()).collect()
     }
 
     /// Splits a row into the record's key and the value of `before` or `after`.

@@ -11,7 +11,7 @@ struct Config {
     common: CommonConfig,
 }
 
-fn settings(pairs: &[(&str, &str)]) -> Result<Settings, ConfigError> {
+pub(crate) fn settings(pairs: &[(&str, &str)]) -> Result<Settings, ConfigError> {
     let base = [
         ("database.hostname", "db"),
         ("database.user", "u"),
@@ -181,11 +181,24 @@ fn a_snapshot_position_survives_storage_and_debeziums_are_understood() {
     };
     let mut offset = json!({"lsn": 1});
     position.write(&mut offset);
-    assert_eq!(SnapshotPosition::read(&offset).as_ref(), Some(&position));
+    assert_eq!(
+        SnapshotPosition::parse(&offset).unwrap().as_ref(),
+        Some(&position)
+    );
     assert_eq!(position.remaining("s.a"), None);
     assert_eq!(position.remaining("s.m"), Some(&position.key[..]));
     assert_eq!(position.remaining("s.z"), Some(&[][..]));
-    let read = |offset| SnapshotPosition::read(&offset);
+    for key in [
+        "snapshot",
+        "snapshot_key",
+        "snapshot_rows",
+        "snapshot_table_complete",
+    ] {
+        let mut corrupt = offset.clone();
+        corrupt[key] = "[".into();
+        assert!(SnapshotPosition::parse(&corrupt).unwrap_err().is_fatal());
+    }
+    let read = |offset| SnapshotPosition::parse(&offset).unwrap();
     assert_eq!(
         read(json!({"snapshot": true})),
         Some(SnapshotPosition::default())

@@ -88,7 +88,7 @@ impl Position {
         Ok(Self {
             commit: number("lsn_commit").map_or(lsn, Lsn),
             change: number("txId").filter(|_| is_change).map(change),
-            snapshot: SnapshotPosition::read(offset),
+            snapshot: SnapshotPosition::parse(offset)?,
             owner: offset["owner"].as_str().map(str::to_owned),
         })
     }
