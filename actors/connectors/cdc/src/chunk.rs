@@ -15,7 +15,8 @@ const ROW_OVERHEAD_BYTES: usize = 256;
 /// Consecutive rows of a table, from one query.
 #[derive(Debug)]
 pub struct Chunk {
-    pub(crate) table: Arc<Table>,
+    /// The table as the query sees it.
+    pub table: Arc<Table>,
     /// `None` for a row that a change has superseded.
     pub(crate) rows: Vec<Option<Vec<Value>>>,
     by_key: HashMap<Vec<String>, Vec<usize>>,

@@ -35,6 +35,15 @@ pub enum Change {
     Truncate,
 }
 
+/// What a sink must know of an update whose large values the log lacks.
+#[derive(Debug, Default)]
+pub struct Unavailable {
+    /// The columns whose type cannot hold a placeholder. Each gets the header `__odeon.unavailable`.
+    pub columns: Vec<String>,
+    /// Whether a snapshot will deliver the row if the sink lacks it. It adds the header `__odeon.reread`.
+    pub is_reread: bool,
+}
+
 /// The fields of `source` that every connector has.
 #[derive(Debug, Clone)]
 pub struct Origin {
@@ -227,6 +236,32 @@ impl Emitter {
         source: Struct,
         events: &mut Events,
     ) -> Result<()> {
+        self.emit_partial(table, change, &Unavailable::default(), source, events)
+    }
+
+    /// As [`Self::emit`], with the headers of `unavailable`.
+    ///
+    /// # Errors
+    /// A row has the wrong number of values.
+    pub fn emit_partial(
+        &mut self,
+        table: &Table,
+        change: Change,
+        unavailable: &Unavailable,
+        source: Struct,
+        events: &mut Events,
+    ) -> Result<()> {
+        let names = self.settings.field_names;
+        let marked = |record: Record| {
+            let record = if unavailable.is_reread {
+                record.header("__odeon.reread", "true")
+            } else {
+                record
+            };
+            unavailable.columns.iter().fold(record, |record, column| {
+                record.header("__odeon.unavailable", names.field(column))
+            })
+        };
         let (op, key, before, after) = match change {
             Change::Read(row) => table
                 .split(row)
@@ -247,7 +282,14 @@ impl Emitter {
                         let rows = [Some(before), None];
                         self.push(table, record, "d", rows, source.clone(), events)?;
                         let record = self.record(table, key).header("__debezium.oldkey", old_key);
-                        return self.push(table, record, "c", [None, Some(after)], source, events);
+                        return self.push(
+                            table,
+                            marked(record),
+                            "c",
+                            [None, Some(after)],
+                            source,
+                            events,
+                        );
                     }
                     Some((_, before))
                         if self.settings.skips_unchanged && same_fields(&before, &after) =>
@@ -259,6 +301,7 @@ impl Emitter {
             }
         };
         let record = self.record(table, key);
+        let record = if op == "u" { marked(record) } else { record };
         self.push(table, record, op, [before, after], source, events)
     }
 
@@ -300,8 +343,8 @@ impl Emitter {
         let tombstone = (op == "d" && self.settings.tombstones).then(|| record.clone());
         let now_ms = self.task.clock().now_ms();
         let transaction = match &mut self.transactions {
-            Some(transactions) => transactions.count(table.name(), events)?,
-            None => Value::Null,
+            Some(transactions) if op != "r" => transactions.count(table.name(), events)?,
+            _ => Value::Null,
         };
         let values = vec![
             before.into(),

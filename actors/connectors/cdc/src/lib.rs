@@ -35,7 +35,7 @@ mod unsupported;
 
 pub use chunk::Chunk;
 pub use config::{CommonConfig, OtherKeys, SnapshotMode};
-pub use emitter::{Change, Emitter, Events, Origin};
+pub use emitter::{Change, Emitter, Events, Origin, Unavailable};
 pub use filter::NameFilter;
 pub use incremental::{ChunkRequest, Incremental, Rows};
 pub use losses::{Loss, Losses};

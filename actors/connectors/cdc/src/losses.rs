@@ -22,6 +22,8 @@ pub enum Loss {
     UnchangedDropped,
     /// The log lacks a column of a deleted row's key.
     KeyIncomplete,
+    /// A partition was truncated, detached or dropped, and no event removes its rows.
+    PartitionRemoved,
 }
 
 impl Loss {
@@ -62,6 +64,11 @@ impl Loss {
                 "unchanged_values_dropped",
                 "a large value that an update did not change is written as null, because its type has no placeholder",
                 "run ALTER TABLE ... REPLICA IDENTITY FULL",
+            ),
+            Self::PartitionRemoved => (
+                "partitions_removed",
+                "a partition was truncated, detached or dropped, and no event removes its rows",
+                "delete its rows first",
             ),
             Self::KeyIncomplete => (
                 "incomplete_keys",

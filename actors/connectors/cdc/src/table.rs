@@ -95,6 +95,7 @@ pub struct Table {
     /// The indexes in the value of the optional fields that have a default.
     defaulted: Vec<usize>,
     primary_key: Vec<usize>,
+    has_custom_key: bool,
     /// Whether this is the table of `signal.data.collection`.
     pub(crate) has_signals: bool,
 }
@@ -125,7 +126,8 @@ impl Table {
                 }
             }
         }
-        if key_columns.is_empty() {
+        let has_custom_key = !key_columns.is_empty();
+        if !has_custom_key {
             key_columns.extend(primary_key.iter().filter(|index| **index < columns.len()));
         }
         let key_fields = key_columns.iter().map(|index| &columns[*index]);
@@ -166,6 +168,7 @@ impl Table {
             included,
             masks,
             defaulted,
+            has_custom_key,
             primary_key: primary_key.to_vec(),
             has_signals: settings.is_signal_table(namespace, table),
         })
@@ -184,6 +187,11 @@ impl Table {
     /// The indexes of the columns in the record's key.
     pub fn key_columns(&self) -> &[usize] {
         self.key.as_ref().map_or(&[], |(_, columns)| columns)
+    }
+
+    /// Whether `message.key.columns` chose the key.
+    pub fn has_custom_key(&self) -> bool {
+        self.has_custom_key
     }
 
     /// Whether events or signals need this column. A source may pass null for any other column.

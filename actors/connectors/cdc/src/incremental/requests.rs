@@ -76,7 +76,30 @@ impl Incremental {
         Ok(())
     }
 
-    fn repairs(&self, table: &TableId) -> bool {
+    /// Starts the snapshots of a renamed table again under its new name. `None` removes them.
+    pub fn rename(&mut self, from: &TableId, to: Option<TableId>) {
+        if self.queue.jobs.iter().all(|job| job.table != *from) {
+            return;
+        }
+        match to {
+            Some(to) => {
+                for job in self.queue.jobs.iter_mut().filter(|job| job.table == *from) {
+                    (job.table, job.after, job.rows) = (to.clone(), Vec::new(), 0);
+                }
+            }
+            None => self.queue.jobs.retain(|job| job.table != *from),
+        }
+        self.held = None;
+        self.changed();
+    }
+
+    /// Whether a snapshot of the table is queued or running.
+    pub fn is_queued(&self, table: &TableId) -> bool {
+        self.queue.jobs.iter().any(|job| job.table == *table)
+    }
+
+    /// Whether the settings let [`Self::repair`] read this table.
+    pub fn repairs(&self, table: &TableId) -> bool {
         self.settings.snapshot_mode != SnapshotMode::NoData
             && self.settings.snapshots(&table.namespace, &table.table)
     }
