@@ -3,21 +3,36 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odeon_connect::Result;
-use serde::Deserialize;
+use odeon_connect_cdc::TableId;
+use serde::{Deserialize, Serialize};
 
 use crate::config::Options;
 use crate::connection::quote;
 use crate::position::Lsn;
 use crate::session::Session;
 
+/// The index that gives table `c` its key: the primary key, or else the replica identity or the first unique index.
+pub(crate) const KEY_INDEX: &str = "SELECT i.xmin AS created, i.indkey, i.indnkeyatts, i.indclass, i.indcollation
+    FROM pg_index i JOIN pg_class ic ON ic.oid = i.indexrelid
+    WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL
+    ORDER BY i.indisprimary DESC, i.indisreplident DESC, ic.relname LIMIT 1";
+/// [`TableInfo::version`] of table `c`.
+pub(crate) const VERSION: &str = "hashtextextended(concat(c.relfilenode, ARRAY(
+    SELECT (attname, atttypid, atttypmod, attnotnull) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0
+    ORDER BY attnum)), 0)";
+
 /// The schema and the name of a table.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct TableName {
     pub(crate) schema: String,
     pub(crate) name: String,
 }
 
 impl TableName {
+    pub(crate) fn id(&self) -> TableId {
+        TableId::new(&self.schema, &self.name)
+    }
+
     pub(crate) fn quoted(&self) -> String {
         format!("{}.{}", quote(&self.schema), quote(&self.name))
     }
@@ -62,18 +77,33 @@ pub(crate) async fn server(session: &mut Session) -> Result<Server> {
 }
 
 /// An ordinary table, a partitioned table or a partition.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 pub(crate) struct TableInfo {
     pub(crate) oid: u32,
     #[serde(flatten)]
     pub(crate) name: TableName,
-    /// The partitioned tables above a partition, the nearest first.
+    /// The tables above a partition or an `INHERITS` child, the nearest first, and their OIDs.
     pub(crate) ancestors: Vec<TableName>,
+    pub(crate) ancestor_oids: Vec<u32>,
+    pub(crate) is_partition: bool,
+    /// Whether `CREATE TABLE ... PARTITION OF` created the table, so that it never had rows outside its parent.
+    pub(crate) is_created_as_partition: bool,
+    /// The transactions that gave the table its parent and its key.
+    pub(crate) attach_xid: Option<u32>,
+    pub(crate) key_xid: Option<u32>,
+    /// The names of the columns that are not generated, and those of the key.
+    pub(crate) columns: Vec<String>,
+    pub(crate) key: Vec<String>,
+    /// A hash that changes with the columns, and when the table is rewritten.
+    pub(crate) version: i64,
+    pub(crate) is_rewritten: bool,
     /// Whether the table is partitioned, and so has no rows of its own.
     pub(crate) is_partitioned: bool,
     pub(crate) is_logged: bool,
-    /// Whether updates and deletes can be published.
+    /// Whether the table has a replica identity.
     pub(crate) has_identity: bool,
+    /// `v` if that has a virtual generated column, or else `s` if it has a stored one.
+    pub(crate) generated_identity: Option<char>,
     pub(crate) is_readable: bool,
     pub(crate) is_owned: bool,
     /// The planner's estimate, which is negative if it has none.
@@ -85,6 +115,19 @@ impl TableInfo {
     pub(crate) fn lineage(&self) -> impl Iterator<Item = &TableName> + Clone {
         std::iter::once(&self.name).chain(&self.ancestors)
     }
+
+    /// The OID of a name of the lineage.
+    pub(crate) fn oid_of(&self, name: &TableName) -> u32 {
+        let mut ancestors = std::iter::zip(&self.ancestors, &self.ancestor_oids);
+        ancestors
+            .find(|(ancestor, _)| *ancestor == name)
+            .map_or(self.oid, |(_, oid)| *oid)
+    }
+
+    /// `root`, if the table descends from it by `INHERITS`.
+    pub(crate) fn inherited_root(&self, root: u32) -> Option<u32> {
+        (!self.is_partition && self.ancestor_oids.contains(&root)).then_some(root)
+    }
 }
 
 /// The name under which a table's rows are captured: its own, or else that of its nearest captured ancestor.
@@ -95,31 +138,51 @@ pub(crate) fn captured_as<'a>(
     lineage.find(|table| options.captures(&table.schema, &table.name))
 }
 
-/// The tables outside the system's schemas: all, or the one with this OID.
+/// The tables outside the system's schemas: all in the order of their OIDs, or the one with this OID.
 pub(crate) async fn tables(session: &mut Session, only: Option<u32>) -> Result<Vec<TableInfo>> {
     let only = only.map_or_else(String::new, |oid| format!("AND c.oid = {oid}"));
     let sql = format!(
         "SELECT c.oid::int8, n.nspname AS schema, c.relname AS name,
-            ARRAY(SELECT json_build_object('schema', an.nspname, 'name', ac.relname)
-                FROM pg_partition_ancestors(c.oid) WITH ORDINALITY a (relid, depth)
-                JOIN pg_class ac ON ac.oid = a.relid JOIN pg_namespace an ON an.oid = ac.relnamespace
-                WHERE c.relispartition AND a.depth > 1 ORDER BY a.depth) AS ancestors,
+            coalesce(up.names, '[]') AS ancestors, coalesce(up.oids, '[]') AS ancestor_oids,
+            c.relispartition AS is_partition, k.created::text::int8 AS key_xid, {VERSION} AS version,
+            (SELECT max(xmin::text::int8) FROM pg_inherits WHERE inhrelid = c.oid) AS attach_xid,
+            -- ATTACH PARTITION updates the catalog row of every column but the system's.
+            c.relispartition AND EXISTS (SELECT FROM pg_attribute a JOIN pg_attribute s USING (attrelid)
+                WHERE attrelid = c.oid AND a.attnum > 0 AND s.attnum = -1 AND a.xmin = s.xmin AND a.cmin = s.cmin)
+                AS is_created_as_partition,
+            c.relfilenode NOT IN (0, c.oid) AS is_rewritten,
+            ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped
+                AND attgenerated = '' ORDER BY attnum) AS columns,
+            ARRAY(SELECT attname FROM generate_series(0, k.indnkeyatts - 1) place, pg_attribute
+                WHERE attrelid = c.oid AND attnum = k.indkey[place] ORDER BY place) AS key,
+            (SELECT max(attgenerated::text) FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> ''
+                AND NOT attisdropped AND (c.relreplident = 'f' OR attnum = ANY (r.columns))) AS generated_identity,
             c.relkind = 'p' AS is_partitioned, c.relpersistence = 'p' AS is_logged,
-            c.relreplident = 'f' OR EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indimmediate
-                AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident))
-                AS has_identity,
-            has_schema_privilege(n.oid, 'usage') AND coalesce(has_any_column_privilege(c.oid, 'select'), true)
+            c.relreplident = 'f' OR r.columns IS NOT NULL AS has_identity,
+            coalesce(has_schema_privilege(n.oid, 'usage') AND has_any_column_privilege(c.oid, 'select'), true)
                 AS is_readable,
             pg_has_role(c.relowner, 'usage') AS is_owned, c.reltuples::float8 AS rows
         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+        LEFT JOIN LATERAL ({KEY_INDEX}) k ON true
+        LEFT JOIN LATERAL (SELECT (indkey::int2[])[0:indnkeyatts - 1] AS columns FROM pg_index
+            WHERE indrelid = c.oid AND indimmediate AND indisvalid
+                AND (c.relreplident = 'd' AND indisprimary OR c.relreplident = 'i' AND indisreplident)) r ON true
+        LEFT JOIN LATERAL (WITH RECURSIVE above (oid, depth) AS (SELECT c.oid, 0 UNION
+                SELECT unnest(ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = oid)), depth + 1 FROM above)
+            SELECT json_agg(oid::int8 ORDER BY depth, oid) AS oids,
+                json_agg((SELECT json_build_object('schema', nspname, 'name', relname) FROM pg_class p
+                    JOIN pg_namespace pn ON pn.oid = relnamespace WHERE p.oid = above.oid) ORDER BY depth, oid) AS names
+            FROM above WHERE depth > 0) up ON true
         WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't'
-            AND n.nspname NOT IN ('pg_catalog', 'information_schema') {only}"
+            AND n.nspname NOT IN ('pg_catalog', 'information_schema') {only} ORDER BY c.oid"
     );
     session.select(&sql).await
 }
 
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 pub(crate) struct ColumnInfo {
+    /// The position from 1, counting dropped columns.
+    pub(crate) number: usize,
     pub(crate) name: String,
     pub(crate) type_oid: u32,
     pub(crate) modifier: i32,
@@ -127,21 +190,51 @@ pub(crate) struct ColumnInfo {
     pub(crate) is_generated: bool,
     /// The SQL expression.
     pub(crate) default: Option<String>,
-    /// The place in the primary key, or else in the replica identity or the first unique index.
+    /// The position in the key.
     pub(crate) key_place: Option<i32>,
+    /// Whether events lack the column, because only a child table has it.
+    #[serde(skip)]
+    pub(crate) is_hidden: bool,
+}
+
+/// The indexes of the key's columns, in the key's order.
+pub(crate) fn key_cells(columns: &[ColumnInfo]) -> Vec<usize> {
+    let mut cells: Vec<_> = (0..columns.len())
+        .filter(|cell| columns[*cell].key_place.is_some())
+        .collect();
+    cells.sort_by_key(|cell| columns[*cell].key_place);
+    cells
+}
+
+/// The columns of a table. A child whose events get the name of `parent` shows only the parent's columns, and has the
+/// parent's key unless it has its own.
+pub(crate) async fn columns_as(
+    session: &mut Session,
+    table: u32,
+    parent: Option<u32>,
+) -> Result<Vec<ColumnInfo>> {
+    let mut own = columns(session, table).await?;
+    if let Some(parent) = parent {
+        let (inherited, has_key) = (columns(session, parent).await?, !key_cells(&own).is_empty());
+        for column in &mut own {
+            match inherited.iter().find(|other| other.name == column.name) {
+                Some(other) if !has_key => column.key_place = other.key_place,
+                Some(_) => {}
+                None => column.is_hidden = column.key_place.is_none(),
+            }
+        }
+    }
+    Ok(own)
 }
 
 /// The columns of a table, in order. There are none if the table has been dropped.
-pub(crate) async fn columns(session: &mut Session, table: u32) -> Result<Vec<ColumnInfo>> {
+async fn columns(session: &mut Session, table: u32) -> Result<Vec<ColumnInfo>> {
     let sql = format!(
-        "SELECT a.attname AS name, a.atttypid::int8 AS type_oid, a.atttypmod AS modifier,
+        "SELECT a.attnum AS number, a.attname AS name, a.atttypid::int8 AS type_oid, a.atttypmod AS modifier,
             a.attnotnull OR t.typnotnull AS is_required, a.attgenerated <> '' AS is_generated,
             CASE WHEN a.attgenerated = '' THEN pg_get_expr(d.adbin, d.adrelid) END AS default,
-            (SELECT array_position((i.indkey::int2[])[0:i.indnkeyatts - 1], a.attnum)
-                FROM pg_index i JOIN pg_class ic ON ic.oid = i.indexrelid
-                WHERE i.indrelid = a.attrelid AND i.indisunique AND i.indisvalid
-                    AND i.indpred IS NULL AND i.indexprs IS NULL
-                ORDER BY i.indisprimary DESC, i.indisreplident DESC, ic.relname LIMIT 1) AS key_place
+            (SELECT array_position((k.indkey::int2[])[0:k.indnkeyatts - 1], a.attnum)
+                FROM pg_class c, LATERAL ({KEY_INDEX}) k WHERE c.oid = {table}) AS key_place
         FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
         LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
         WHERE a.attrelid = {table} AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum"

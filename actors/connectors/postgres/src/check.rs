@@ -6,7 +6,8 @@ use odeon_connect_cdc::SnapshotMode;
 use crate::catalog::{self, Server, list};
 use crate::config::Options;
 use crate::connection::{has_code, quote};
-use crate::publication::{self, Publication};
+use crate::layout::Layout;
+use crate::publication;
 use crate::session::{Mode, Session};
 use crate::slot::Slot;
 
@@ -61,8 +62,7 @@ async fn collect(
         return Ok(());
     }
     let user = quote(&options.connection.user);
-    let tables = catalog::tables(&mut session, None).await?;
-    let publication = Publication::read(&mut session, &options.publication).await?;
+    let layout = Layout::read(&mut session, options).await?;
     if options.streams() {
         match connect(Mode::Replication).await {
             Ok(replication) => replication.close().await,
@@ -83,14 +83,21 @@ async fn collect(
             }),
         };
         errors.extend(problem.map(|message| ConfigError::new("slot.name", message)));
-        errors.extend(publication::plan(options, &server, publication.as_ref(), &tables).err());
+        errors.extend(
+            publication::plan(
+                options,
+                &server,
+                layout.publication.as_ref(),
+                &layout.tables,
+            )
+            .err(),
+        );
     }
     if options.common.snapshot_mode != SnapshotMode::NoData {
-        let publication = publication.unwrap_or_default();
-        let read = crate::snapshot::select(options, &publication, &tables);
+        let read = layout.snapshot_tables(options);
         let unreadable: Vec<_> = read
             .iter()
-            .filter(|(table, _)| !table.is_readable)
+            .filter(|(table, _)| layout.readable(table).is_none())
             .map(|(table, _)| &table.name)
             .collect();
         if let Some(first) = unreadable.first() {

@@ -290,7 +290,7 @@ impl Options {
     /// Whether the lists select this table. PostGIS's table of coordinate systems is never captured.
     pub(crate) fn captures(&self, schema: &str, table: &str) -> bool {
         table != "spatial_ref_sys"
-            && self.schemas.accepts(schema)
+            && (self.schemas.accepts(schema) || self.common.is_signal_table(schema, table))
             && self.common.captures(schema, table)
     }
 

@@ -196,6 +196,18 @@ pub(crate) fn has_code(error: &ConnectError, code: &str) -> bool {
     error.to_string().contains(&format!("(SQLSTATE {code})"))
 }
 
+/// The SQLSTATE of an error that came from [`server_error`].
+pub(crate) fn code(error: &ConnectError) -> Option<String> {
+    Some(
+        error
+            .to_string()
+            .rsplit_once("(SQLSTATE ")?
+            .1
+            .get(..5)?
+            .to_owned(),
+    )
+}
+
 pub(crate) fn io_error(error: &std::io::Error) -> ConnectError {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(_) | rustls::Error::AlertReceived(_)) => {

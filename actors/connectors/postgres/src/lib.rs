@@ -3,7 +3,9 @@
 //! | Part | Modules |
 //! |---|---|
 //! | The connector, and the background task that reads for it | `source`, `reader`, `snapshot`, `stream` |
-//! | The server's state | `catalog`, `publication`, `slot`, `check` |
+//! | Following DDL | `monitor`, `review`, `inventory`, `relations`, `keys` |
+//! | Reading tables | `scan`, `chunks`, `visibility` |
+//! | The server's state | `catalog`, `layout`, `publication`, `slot`, `check` |
 //! | The wire protocol, because `tokio-postgres` has no replication mode | `session` |
 //! | Pure decoding | `pgoutput`, `position`, `types`, `values`, `defaults`, `table` |
 //! | Connections for other connectors | [`connection`] |
@@ -13,14 +15,22 @@
 
 mod catalog;
 mod check;
+mod chunks;
 mod config;
 pub mod connection;
 mod defaults;
 mod fuzz;
+mod inventory;
+mod keys;
+mod layout;
+mod monitor;
 mod pgoutput;
 mod position;
 mod publication;
 mod reader;
+mod relations;
+mod review;
+mod scan;
 mod session;
 mod slot;
 mod snapshot;
@@ -31,6 +41,7 @@ mod table;
 mod tests;
 mod types;
 mod values;
+mod visibility;
 
 #[doc(hidden)]
 pub use fuzz::decode_anything;

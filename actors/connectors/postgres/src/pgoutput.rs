@@ -40,6 +40,8 @@ pub(crate) enum Frame {
 pub(crate) enum Logical {
     Begin {
         xid: u32,
+        /// The position of the commit record.
+        commit: Lsn,
         commit_time_us: i64,
     },
     /// `end` is the position after the commit record.
@@ -59,7 +61,13 @@ pub(crate) enum Logical {
         rest: Bytes,
     },
     Truncate(Vec<u32>),
-    /// A type's name, which the catalog has too, or a message of an application.
+    /// The name of a type, or of a domain's base type. The schema of a built-in type is empty.
+    Type {
+        oid: u32,
+        schema: String,
+        name: String,
+    },
+    /// A message of an application.
     Ignored,
 }
 
@@ -115,11 +123,12 @@ pub(crate) fn logical(data: Bytes) -> Result<Logical> {
     decode(data, |input| {
         Some(match input.try_get_u8().ok()? {
             b'B' => {
-                input.try_get_u64().ok()?;
+                let commit = Lsn(input.try_get_u64().ok()?);
                 let commit_time_us = input.try_get_i64().ok()?.saturating_add(EPOCH_US);
                 let xid = input.try_get_u32().ok()?;
                 Logical::Begin {
                     xid,
+                    commit,
                     commit_time_us,
                 }
             }
@@ -147,7 +156,12 @@ pub(crate) fn logical(data: Bytes) -> Result<Logical> {
                         .collect::<Option<_>>()?,
                 )
             }
-            b'Y' | b'M' => Logical::Ignored,
+            b'Y' => Logical::Type {
+                oid: input.try_get_u32().ok()?,
+                schema: string(input)?,
+                name: string(input)?,
+            },
+            b'M' => Logical::Ignored,
             _ => return None,
         })
     })

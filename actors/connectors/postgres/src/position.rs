@@ -3,7 +3,7 @@
 use std::fmt;
 
 use odeon_connect::{ConnectError, Result, json};
-use odeon_connect_cdc::SnapshotPosition;
+use odeon_connect_cdc::{SnapshotPosition, stored};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
@@ -61,6 +61,8 @@ pub(crate) struct Position {
     pub(crate) snapshot: Option<SnapshotPosition>,
     /// A random name that the connector's tasks share. It identifies their sessions on the server.
     pub(crate) owner: Option<String>,
+    /// Whether the stored inventory belongs to this position. It does not if Debezium or release 0.1.0 wrote that.
+    pub(crate) has_inventory: bool,
 }
 
 impl Position {
@@ -71,12 +73,23 @@ impl Position {
                 .as_u64()
                 .or(offset[key].as_i64().map(|n| n as u64))
         };
+        let mut numbers = [
+            "lsn",
+            "lsn_commit",
+            "lsn_proc",
+            "lsn_events_processed",
+            "txId",
+        ]
+        .into_iter();
+        if let Some(key) = numbers.find(|key| !offset[key].is_null() && number(key).is_none()) {
+            return Err(stored::unreadable(key, "expected a number"));
+        }
         let Some(lsn) = number("lsn").or(number("lsn_commit")).map(Lsn) else {
             return Err(ConnectError::fatal(
                 "the stored position has no number under \"lsn\"; stop the connector and alter or reset its offsets",
             ));
         };
-        let is_change = match offset["messageType"].as_str() {
+        let is_change = match stored::field::<String>(offset, "messageType")?.as_deref() {
             Some(kind) => matches!(kind, "INSERT" | "UPDATE" | "DELETE" | "TRUNCATE"),
             None => number("lsn_proc").is_some(),
         };
@@ -89,7 +102,8 @@ impl Position {
             commit: number("lsn_commit").map_or(lsn, Lsn),
             change: number("txId").filter(|_| is_change).map(change),
             snapshot: SnapshotPosition::parse(offset)?,
-            owner: offset["owner"].as_str().map(str::to_owned),
+            owner: stored::field(offset, "owner")?,
+            has_inventory: stored::field(offset, "tables_stored")?.unwrap_or(false),
         })
     }
 
@@ -107,6 +121,9 @@ impl Position {
         }
         if let Some(owner) = &self.owner {
             offset["owner"] = owner.as_str().into();
+        }
+        if self.has_inventory {
+            offset["tables_stored"] = true.into();
         }
         offset
     }

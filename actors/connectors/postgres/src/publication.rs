@@ -13,11 +13,18 @@ use crate::session::Session;
 
 const MODE_KEY: &str = "publication.autocreate.mode";
 
-#[derive(Debug, Default)]
+/// From this version on, a replica identity may have only those generated columns that are published.
+const GENERATED_VERSION: u32 = 180_000;
+
+#[derive(Debug, Default, Deserialize)]
 pub(crate) struct Publication {
-    has_all_tables: bool,
+    pub(crate) has_all_tables: bool,
+    /// Whether updates or deletes are published, and whether stored generated columns are.
+    has_updates: bool,
+    has_generated: bool,
     /// The tables under whose names changes are sent: partitions, or with `publish_via_partition_root` their roots.
-    tables: BTreeMap<TableName, Published>,
+    #[serde(skip)]
+    pub(crate) tables: BTreeMap<TableName, Published>,
 }
 
 /// What is published of one table. Both limits exist since PostgreSQL 15.
@@ -32,8 +39,12 @@ pub(crate) struct Published {
 impl Publication {
     pub(crate) async fn read(session: &mut Session, name: &str) -> Result<Option<Self>> {
         let name = escape_literal(name);
-        let sql = format!("SELECT puballtables FROM pg_publication WHERE pubname = {name}");
-        let Some(row) = session.query(&sql).await?.pop() else {
+        let sql = format!(
+            "SELECT puballtables AS has_all_tables, pubupdate OR pubdelete AS has_updates,
+                coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false) AS has_generated
+            FROM pg_publication p WHERE pubname = {name}"
+        );
+        let Some(publication) = session.select::<Self>(&sql).await?.pop() else {
             return Ok(None);
         };
         let sql = format!(
@@ -43,17 +54,36 @@ impl Publication {
         );
         let tables: Vec<Published> = session.select(&sql).await?;
         Ok(Some(Self {
-            has_all_tables: row == ["t"],
             tables: tables
                 .into_iter()
                 .map(|table| (table.name.clone(), table))
                 .collect(),
+            ..publication
         }))
     }
 
     /// The entry through which a table's changes are sent.
     pub(crate) fn entry(&self, table: &TableInfo) -> Option<&Published> {
-        table.lineage().find_map(|name| self.tables.get(name))
+        // A parent by `INHERITS` does not publish its children.
+        let depth = if table.is_partition { usize::MAX } else { 1 };
+        table
+            .lineage()
+            .take(depth)
+            .find_map(|name| self.tables.get(name))
+    }
+
+    /// The published tables on which the server rejects updates and deletes.
+    pub(crate) fn harmed<'a>(
+        &self,
+        server: &Server,
+        tables: &'a [TableInfo],
+    ) -> Vec<&'a TableName> {
+        let published = tables
+            .iter()
+            .filter(|table| !table.is_partitioned && self.entry(table).is_some());
+        let harmed = published
+            .filter(|table| self.has_updates && !can_update(server, table, self.has_generated));
+        harmed.map(|table| &table.name).collect()
     }
 
     /// The name under which the stream captures a table's rows, so that a snapshot can use the same.
@@ -82,6 +112,30 @@ impl Publication {
     }
 }
 
+/// Whether the application can still update a table once it is published, with or without stored generated columns.
+fn can_update(server: &Server, table: &TableInfo, has_generated: bool) -> bool {
+    let generated = table
+        .generated_identity
+        .filter(|_| server.version >= GENERATED_VERSION);
+    table.has_identity && generated.is_none_or(|kind| kind == 's' && has_generated)
+}
+
+/// The `WITH` clause of a new publication. Generated columns are published only if a table needs that.
+fn parameters(options: &Options, server: &Server, added: &[&TableInfo]) -> String {
+    let needs_generated = added.iter().any(|table| !can_update(server, table, false));
+    let mut parameters = Vec::new();
+    parameters.extend(
+        options
+            .via_partition_root
+            .then_some("publish_via_partition_root = true"),
+    );
+    parameters.extend(needs_generated.then_some("publish_generated_columns = stored"));
+    match parameters.is_empty() {
+        true => String::new(),
+        false => format!(" WITH ({})", parameters.join(", ")),
+    }
+}
+
 fn is_captured(options: &Options, table: &TableInfo) -> bool {
     captured_as(options, table.lineage()).is_some()
 }
@@ -97,7 +151,19 @@ pub(crate) fn plan(
     tables: &[TableInfo],
 ) -> Result<Option<String>, ConfigError> {
     let name = quote(&options.publication);
-    let logged = || tables.iter().filter(|table| table.is_logged);
+    let has_generated = existing.is_none_or(|existing| existing.has_generated);
+    // A child by `INHERITS` does not inherit a key. Unless the lists name it, it is left out with a warning.
+    let is_left_out = |table: &TableInfo| {
+        options.autocreate == Autocreate::Filtered
+            && !table.is_partition
+            && !options.captures(&table.name.schema, &table.name.name)
+            && !(table.is_owned && can_update(server, table, has_generated))
+    };
+    let logged = || {
+        tables
+            .iter()
+            .filter(|table| table.is_logged && !is_left_out(table))
+    };
     // The tables with rows that the statement starts to publish.
     let added: Vec<_> = match (options.autocreate, existing) {
         (Autocreate::AllTables, None) => logged().filter(|table| !table.is_partitioned).collect(),
@@ -115,32 +181,28 @@ pub(crate) fn plan(
     };
     // A partitioned table stands for its partitions, including later ones.
     let is_top = |table: &&TableInfo| {
-        options.captures(&table.name.schema, &table.name.name)
-            && captured_as(options, table.ancestors.iter()).is_none()
+        is_captured(options, table)
+            && !(table.is_partition && captured_as(options, table.ancestors.iter()).is_some())
     };
     let has_added = |top: &&TableInfo| {
         existing.is_none()
-            || added
-                .iter()
-                .any(|table| table.lineage().any(|name| *name == top.name))
+            || added.iter().any(|table| {
+                table.oid == top.oid || table.is_partition && table.ancestor_oids.contains(&top.oid)
+            })
     };
     let tops: Vec<_> = logged().filter(is_top).filter(has_added).collect();
     let quoted: Vec<_> = tops
         .iter()
         .map(|table| format!("ONLY {}", table.name.quoted()))
         .collect();
-    let via_root = if options.via_partition_root {
-        " WITH (publish_via_partition_root = true)"
-    } else {
-        ""
-    };
+    let with = parameters(options, server, &added);
     let statement = match (options.autocreate, existing) {
         (_, Some(_)) if tops.is_empty() => return Ok(None),
         (_, Some(_)) => format!("ALTER PUBLICATION {name} ADD TABLE {}", quoted.join(", ")),
         (Autocreate::AllTables, None) => {
-            format!("CREATE PUBLICATION {name} FOR ALL TABLES{via_root}")
+            format!("CREATE PUBLICATION {name} FOR ALL TABLES{with}")
         }
-        (Autocreate::NoTables, None) => format!("CREATE PUBLICATION {name}{via_root}"),
+        (Autocreate::NoTables, None) => format!("CREATE PUBLICATION {name}{with}"),
         (Autocreate::Filtered, None) if tops.is_empty() => {
             let message = format!(
                 "no table matches the include and exclude lists, so publication {name} would be empty"
@@ -148,7 +210,7 @@ pub(crate) fn plan(
             return Err(ConfigError::new("table.include.list", message));
         }
         (Autocreate::Filtered, None) => format!(
-            "CREATE PUBLICATION {name} FOR TABLE {}{via_root}",
+            "CREATE PUBLICATION {name} FOR TABLE {}{with}",
             quoted.join(", ")
         ),
         (Autocreate::Disabled, None) => {
@@ -161,6 +223,7 @@ pub(crate) fn plan(
         }
     };
     check_identities(options, &added)?;
+    check_generated(options, server, &added, has_generated)?;
     check_privileges(options, server, existing.is_some(), &tops)?;
     Ok(Some(statement))
 }
@@ -181,6 +244,30 @@ fn check_identities(options: &Options, added: &[&TableInfo]) -> Result<(), Confi
         quote(&options.publication),
         list(keyless.iter().copied()),
         first.quoted()
+    );
+    Err(ConfigError::new(MODE_KEY, message))
+}
+
+fn check_generated(
+    options: &Options,
+    server: &Server,
+    added: &[&TableInfo],
+    has_generated: bool,
+) -> Result<(), ConfigError> {
+    let harmed = list(
+        added
+            .iter()
+            .filter(|table| !can_update(server, table, has_generated))
+            .map(|table| &table.name),
+    );
+    if harmed.is_empty() {
+        return Ok(());
+    }
+    let name = quote(&options.publication);
+    let message = format!(
+        "publication {name} was not changed or created, because every UPDATE and DELETE would then fail on these \
+         tables, whose replica identity has a generated column: {harmed}. Give each a replica identity without one, \
+         or for stored columns run ALTER PUBLICATION {name} SET (publish_generated_columns = stored)"
     );
     Err(ConfigError::new(MODE_KEY, message))
 }

@@ -1,25 +1,34 @@
 //! The course of a task: check the server, decide where to start, take a snapshot, and stream.
 
+mod start;
+
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
+use std::time::Duration;
 
 use odeon_connect::data::{Field, Struct, Text};
 use odeon_connect::{ConnectError, Record, Result, Schema, SourceBatch, TaskContext, Value};
-use odeon_connect_cdc::{Emitter, Events, Origin, SnapshotMark, SnapshotMode, SnapshotPosition};
+use odeon_connect_cdc::{
+    Change, Emitter, Events, Incremental, Origin, Rows, SnapshotMark, SnapshotMode,
+    SnapshotPosition,
+};
 use tokio::sync::mpsc;
 
-use crate::catalog::{self, ColumnInfo, Server, TableName};
+use crate::catalog::{self, ColumnInfo, Server, TableName, TypeInfo};
 use crate::config::Options;
-use crate::connection::{context, has_code, quote};
+use crate::inventory::Inventory;
+use crate::layout::Layout;
+use crate::monitor::Monitor;
 use crate::position::{Lsn, Position};
-use crate::publication::{self, Publication};
-use crate::session::{MAX_MESSAGE_BYTES, Mode, Session};
-use crate::slot::{self, Slot};
+use crate::session::{CATALOG_TIMEOUT, MAX_MESSAGE_BYTES, Mode, Session};
 use crate::table::CapturedTable;
 use crate::types::Types;
-use crate::{check, snapshot, stream};
+use crate::{check, slot, snapshot, stream};
 
-const BEGIN: &str = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ";
+/// How often a task that does not stream checks for signals.
+const SIGNAL_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const BEGIN: &str = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ";
 
 /// Where a task starts.
 #[derive(Debug)]
@@ -43,6 +52,12 @@ pub(crate) struct Reader {
     /// The positions that the worker commits, and the last that was taken from there.
     pub(crate) commits: mpsc::UnboundedReceiver<Lsn>,
     pub(crate) committed: Lsn,
+    pub(crate) incremental: Incremental,
+    pub(crate) inventory: Inventory,
+    /// The built-in base types of domains, as the stream names them. A dropped domain is no longer in the catalog.
+    pub(crate) base_types: BTreeMap<u32, String>,
+    /// The connection for queries while the task streams.
+    session: Option<Session>,
     owner: String,
     database: Text,
 }
@@ -75,6 +90,8 @@ impl Reader {
         commits: mpsc::UnboundedReceiver<Lsn>,
     ) -> Result<(Self, Session, Start)> {
         let stored = task.position(&options.common.partition());
+        let incremental = Incremental::new(&options.common, task, stored)?;
+        let inventory = Inventory::load(task.positions(), &options.common.topic_prefix)?;
         let stored = stored.map(Position::read).transpose()?;
         let owner = stored.as_ref().and_then(|position| position.owner.clone());
         let owner = owner.unwrap_or_else(|| format!("{:016x}", RandomState::new().hash_one(0)));
@@ -104,6 +121,10 @@ impl Reader {
             batches,
             commits,
             committed: Lsn::default(),
+            incremental,
+            inventory,
+            base_types: BTreeMap::new(),
+            session: None,
             owner,
         };
         let start = match (&stored, reader.options.streams()) {
@@ -113,79 +134,6 @@ impl Reader {
         };
         reader.position = stored.unwrap_or_default();
         Ok((reader, session, start))
-    }
-
-    /// Checks the slot against the stored position, and sets up the publication.
-    async fn prepare(&self, session: &mut Session, stored: Option<&Position>) -> Result<Start> {
-        let (options, connector) = (&*self.options, self.task.connector());
-        let mode = options.common.snapshot_mode;
-        let existing = Slot::read(session, &options.slot).await?;
-        if let Some(mismatch) = existing.and_then(|slot| slot.mismatch(options)) {
-            return Err(ConnectError::fatal(mismatch));
-        }
-        let mut slot = slot::take_over(session, &self.task, &options.slot, &self.owner).await?;
-        let publication = Publication::read(session, &options.publication).await?;
-        let mut resumes = stored
-            .is_some_and(|position| mode != SnapshotMode::Always || position.snapshot.is_some());
-        if let Some(position) = stored.filter(|_| resumes) {
-            let dropped = || format!("publication {} does not exist", quote(&options.publication));
-            let gap = slot::gap(options, slot.as_ref(), position, self.server.lsn);
-            if let Some(cause) = gap.or_else(|| publication.is_none().then(dropped)) {
-                if !matches!(mode, SnapshotMode::WhenNeeded | SnapshotMode::Always) {
-                    return Err(slot::gap_error(position, &cause));
-                }
-                tracing::warn!(
-                    connector,
-                    cause,
-                    "changes may be lost; taking a new snapshot, which shows no deletes"
-                );
-                resumes = false;
-            }
-        }
-
-        let tables = catalog::tables(session, None).await?;
-        let plan = publication::plan(options, &self.server, publication.as_ref(), &tables);
-        if let Some(statement) = plan.map_err(|error| ConnectError::fatal(error.message))? {
-            tracing::info!(connector, ?statement, "setting up the publication");
-            let result = session.query(&statement).await;
-            let result =
-                result.map_err(|error| context("failed to set up the publication", &error));
-            // Another connector may have created the same publication at the same time.
-            result.map_err(|error| {
-                match ["42710", "23505"].iter().any(|code| has_code(&error, code)) {
-                    true => ConnectError::retriable(error),
-                    false => error,
-                }
-            })?;
-        }
-        let current = Publication::read(session, &options.publication).await?;
-        let missing = current.unwrap_or_default().missing(options, &tables);
-        if !missing.is_empty() {
-            self.task.count_event("starts_with_unpublished_tables", 1);
-            tracing::warn!(
-                connector,
-                publication = ?options.publication,
-                tables = ?catalog::list(missing),
-                "the changes of some captured tables are not streamed; add them with ALTER PUBLICATION ... ADD TABLE"
-            );
-        }
-        if resumes {
-            return Ok(Start::Stored);
-        }
-        // A slot cannot be read from a time before its publication existed.
-        let is_unusable = |slot: &mut Slot| {
-            slot.invalidation.is_some() || (publication.is_none() && mode == SnapshotMode::NoData)
-        };
-        if slot.take_if(is_unusable).is_some() {
-            tracing::warn!(
-                connector,
-                slot = options.slot,
-                "replacing a replication slot that cannot be read"
-            );
-            slot::remove(session, &options.slot).await?;
-        }
-        let slot = slot.and_then(|slot| slot.confirmed);
-        Ok(Start::New { slot })
     }
 
     /// Returns only with an error.
@@ -207,6 +155,17 @@ impl Reader {
                 };
             }
         }
+        if !self.position.has_inventory {
+            let (layout, snapshot) = (
+                Layout::read(&mut session, &options).await?,
+                self.position.snapshot.as_ref(),
+            );
+            self.inventory.reset(&layout, |table| {
+                snapshot
+                    .is_some_and(|snapshot| snapshot.remaining(&table.name.to_string()).is_some())
+            });
+            self.position.has_inventory = true;
+        }
         self.position.owner = Some(self.owner.clone());
         self.flush().await?;
         // A successor recognises this task's session by the stored owner, so that is committed first.
@@ -224,40 +183,43 @@ impl Reader {
         self.task.set_progress(
             "the snapshot is complete, and snapshot.mode=initial_only streams no changes",
         );
-        std::future::pending().await
-    }
-
-    /// Returns where streaming starts. With `takes_snapshot`, the session is left in a transaction that sees exactly
-    /// the changes before that.
-    async fn begin(
-        &self,
-        session: &mut Session,
-        slot: Option<Lsn>,
-        takes_snapshot: bool,
-    ) -> Result<Lsn> {
-        if takes_snapshot {
-            session.query(BEGIN).await?;
-        }
-        self.task.set_progress(
-            "creating the replication slot, which waits for running transactions to end",
-        );
-        let lsn = match slot {
-            _ if !self.options.streams() => self.server.lsn,
-            None => slot::create(session, &self.options, takes_snapshot).await?,
-            Some(confirmed) if !takes_snapshot => confirmed,
-            Some(_) => {
-                let name = format!("odeon_snapshot_{:016x}", RandomState::new().hash_one(0));
-                slot::snapshot_beside(session, &name).await?
+        let mut monitor = Monitor::default();
+        loop {
+            monitor.step(&mut self, CATALOG_TIMEOUT).await?;
+            // Without a stream, a chunk has nothing to wait for.
+            monitor.advance(&mut self, Lsn(u64::MAX)).await?;
+            if self.incremental.take_changed() || !self.events.batch.is_empty() {
+                self.flush().await?;
+            } else if let Some(idle) = self.session.take() {
+                idle.close().await;
+            } else {
+                self.task.clock().sleep(SIGNAL_INTERVAL).await;
             }
-        };
-        self.task.set_progress("");
-        Ok(lsn)
+        }
     }
 
     /// Opens another session under the task's name.
     pub(crate) async fn connect(&self, mode: Mode) -> Result<Session> {
         let application = slot::application_name(&self.owner, self.task.connector());
         Session::connect(&self.options.connection, &self.task, mode, &application).await
+    }
+
+    /// Takes the connection for queries, or opens one. The caller returns it unless a query failed.
+    pub(crate) async fn take_session(&mut self) -> Result<Session> {
+        match self.session.take() {
+            Some(session) => Ok(session),
+            None => Box::pin(self.connect(Mode::Sql)).await,
+        }
+    }
+
+    pub(crate) fn keep_session(&mut self, mut session: Session) {
+        session.timeout = CATALOG_TIMEOUT;
+        self.session = Some(session);
+    }
+
+    /// The monotonic time.
+    pub(crate) fn now(&self) -> Duration {
+        self.task.clock().monotonic()
     }
 
     /// The last position that the worker has committed in this run.
@@ -271,7 +233,11 @@ impl Reader {
     /// Takes the batch, with the position after it.
     pub(crate) fn take_batch(&mut self) -> SourceBatch {
         let mut batch = std::mem::take(&mut self.events).batch;
-        batch.set_position(self.options.common.partition(), self.position.offset());
+        let mut offset = self.position.offset();
+        self.incremental.write(&mut offset);
+        self.inventory
+            .store(&self.options.common.topic_prefix, &mut batch);
+        batch.set_position(self.options.common.partition(), offset);
         batch
     }
 
@@ -300,7 +266,7 @@ impl Reader {
         name: &TableName,
         columns: &[ColumnInfo],
     ) -> Result<CapturedTable> {
-        let types = Types {
+        let mut types = Types {
             options: &self.options,
             by_oid: catalog::types(
                 session,
@@ -309,7 +275,46 @@ impl Reader {
             .await?,
             money_digits: self.server.money_digits,
         };
+        for (&oid, name) in self
+            .base_types
+            .iter()
+            .filter(|(_, name)| !name.starts_with('_'))
+        {
+            let base = || TypeInfo {
+                oid,
+                name: name.clone(),
+                is_scalar: true,
+                ..TypeInfo::default()
+            };
+            types.by_oid.entry(oid).or_insert_with(base);
+        }
         CapturedTable::new(&self.emitter, &types, name, columns)
+    }
+
+    /// The place of a row that a snapshot reads now.
+    pub(crate) fn snapshot_place(&self) -> Place {
+        let lsn = self.position.commit;
+        Place {
+            time_us: self.task.clock().now_ms() * 1_000,
+            xid: self.server.next_xid,
+            lsn,
+            sequence: sequence(None, lsn),
+            origin: None,
+        }
+    }
+
+    /// Adds rows of an incremental snapshot to the batch.
+    pub(crate) fn write_rows(&mut self, rows: Option<Rows>) -> Result<()> {
+        let Some(Rows { id, table, rows }) = rows else {
+            return Ok(());
+        };
+        let names = [id.namespace.into(), id.table.into()];
+        let source = self.source(names, SnapshotMark::Incremental, self.snapshot_place())?;
+        let mut reads = rows.into_iter().map(Change::Read);
+        reads.try_for_each(|read| {
+            self.emitter
+                .emit(&table, read, source.clone(), &mut self.events)
+        })
     }
 
     /// The value of `source`.

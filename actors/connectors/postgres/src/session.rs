@@ -16,13 +16,14 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 pub(crate) use self::frames::{Frames, MAX_MESSAGE_BYTES, Message, Notice};
 use crate::connection::{self, Settings};
 use crate::pgoutput::{self, Cell};
+use crate::position::Lsn;
 
 /// How long the server may be silent during a query of the catalog.
 pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_secs(60);
 
-trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
+trait Socket: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket for S {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Socket for S {}
 
 /// What a session can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,7 +126,8 @@ impl Session {
         }
     }
 
-    /// Runs statements and returns their rows, with an empty string for a null. After an error, drop the session.
+    /// Runs statements and returns their rows, with an empty string for a null. After an error, drop the session
+    /// or call [`Self::next_row`] until it returns `None`.
     pub(crate) async fn query(&mut self, sql: &str) -> Result<Vec<Vec<String>>> {
         self.start(sql).await?;
         let mut rows = Vec::new();
@@ -164,6 +166,21 @@ impl Session {
         self.start(command).await?;
         while self.next().await?.tag != b'W' {}
         Ok(())
+    }
+
+    /// Sends a standby status update. The slot releases the log before `confirmed`.
+    pub(crate) async fn send_status(
+        &mut self,
+        received: Lsn,
+        confirmed: Lsn,
+        wants_reply: bool,
+    ) -> Result<()> {
+        let now_ms = self.task.clock().now_ms();
+        let status = move |out: &mut _| {
+            pgoutput::status_update(out, received, confirmed, now_ms, wants_reply);
+            Ok(())
+        };
+        self.send(status).await
     }
 
     /// Logs out, so that the server does not log a lost connection.

@@ -27,6 +27,8 @@ pub(crate) struct PostgresSource {
 impl Source for PostgresSource {
     const NAME: &str = "io.debezium.connector.postgresql.PostgresConnector";
 
+    const SIGNALS: bool = true;
+
     type Config = Config;
 
     fn validate(config: &Config, access: &Access) -> Result<(), ConfigError> {
@@ -48,6 +50,9 @@ impl Source for PostgresSource {
                 ?plugin,
                 "plugin.name has no effect: pgoutput is used"
             );
+        }
+        if let Some(topic) = options.common.signal_topic() {
+            task.read_signals_from(topic, &options.common.topic_prefix);
         }
         // One batch waits here while the next is read, which bounds the memory.
         let (sender, batches) = mpsc::channel(1);
@@ -82,7 +87,10 @@ impl Source for PostgresSource {
     }
 
     async fn committed(&mut self, positions: &[odeon_connect::Position]) -> Result<()> {
-        if let Some(position) = positions.last() {
+        if let Some(position) = positions
+            .iter()
+            .rfind(|position| position.partition.get("server").is_some())
+        {
             // If the reader has stopped, the next poll reports why.
             _ = self
                 .committed

@@ -2,41 +2,39 @@
 //!
 //! A batch may end inside a transaction, so a transaction of any size takes the same memory.
 
-use std::collections::HashMap;
+mod changes;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_connect::{ConnectError, Result};
-use odeon_connect_cdc::{Change, Events, SnapshotMark};
 
-use crate::catalog::{self, TableName};
+use crate::catalog;
 use crate::connection::{context, quote};
-use crate::pgoutput::{self, Frame, Logical, Relation};
+use crate::monitor::Monitor;
+use crate::pgoutput::{self, Frame};
 use crate::position::{ChangeId, Lsn};
-use crate::reader::{Place, Reader, sequence};
+use crate::reader::{Place, Reader};
+use crate::relations::Relations;
 use crate::session::{CATALOG_TIMEOUT, Message, Mode, Notice, Session, silent};
 use crate::slot::{self, Slot};
-use crate::table::{CapturedTable, relation_columns};
 
 /// How often a position is committed while no captured table changes.
 const POSITION_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the lag is measured while the connector is behind, and how long that may take.
 const LAG_INTERVAL: Duration = Duration::from_secs(5);
 const LAG_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the second connection, for the catalog, stays open without use.
-const CATALOG_IDLE: Duration = Duration::from_secs(10);
 /// The shortest silence that counts as a lost connection.
 const MIN_SILENCE: Duration = Duration::from_secs(5);
 
 struct Stream {
     reader: Reader,
     session: Session,
-    /// With the time of its last use.
-    catalog: Option<(Session, Duration)>,
-    /// By OID; `None` for a table that is not captured.
-    tables: HashMap<u32, Option<CapturedTable>>,
-    /// The open transaction.
+    relations: Relations,
+    monitor: Monitor,
+    /// The open transaction, and the position of its commit record.
     transaction: Option<Place>,
+    commit_lsn: Lsn,
     last_change: Option<ChangeId>,
     /// The changes up to this one were written before the task started.
     written: Option<ChangeId>,
@@ -71,8 +69,9 @@ pub(crate) async fn run(reader: Reader) -> Result<()> {
         written: reader.position.change,
         reader,
         session,
-        catalog: None,
-        tables: HashMap::new(),
+        relations: Relations::default(),
+        monitor: Monitor::default(),
+        commit_lsn: Lsn::default(),
         transaction: None,
         last_change: None,
         last_commit: None,
@@ -87,7 +86,7 @@ pub(crate) async fn run(reader: Reader) -> Result<()> {
 
 impl Stream {
     fn now(&self) -> Duration {
-        self.reader.task.clock().monotonic()
+        self.reader.now()
     }
 
     async fn start(&mut self) -> Result<()> {
@@ -104,10 +103,11 @@ impl Stream {
         let started = self.session.start_copy_both(&command).await;
         // The server silently starts later if the slot is ahead. A snapshot does not hold the slot, so it is checked
         // again, now that nothing else can change it.
-        let mut catalog = self.catalog().await?;
+        let mut catalog = self.reader.take_session().await?;
         let slot = Slot::read(&mut catalog, &options.slot).await?;
         let end = catalog::server(&mut catalog).await?.lsn;
-        self.catalog = Some((catalog, self.now()));
+        self.monitor.start(&mut catalog).await?;
+        self.reader.keep_session(catalog);
         if let Some(cause) = slot::gap(&options, slot.as_ref(), &position, end) {
             // The next start decides whether this is fatal.
             return Err(ConnectError::retriable(cause));
@@ -140,15 +140,25 @@ impl Stream {
             .min(heartbeat_interval);
         let mut heard = self.now();
         loop {
+            // Queries never delay a batch, and a worker that is behind slows the chunks.
+            if self.reader.events.batch.is_empty() && !self.reader.events.is_full() {
+                let paused = self.now();
+                self.run_monitor(status_interval).await?;
+                heard += self.now() - paused;
+            }
             while !self.reader.events.is_full()
                 && let Some(message) = self.session.buffered()?
             {
                 self.handle(message).await?;
             }
+            self.advance_monitor().await?;
             self.maintain(status_interval).await?;
             let is_full = self.reader.events.is_full();
+            if self.reader.incremental.take_changed() || self.reader.inventory.has_changes() {
+                (self.has_moved, self.due.position) = (true, Duration::ZERO);
+            }
             let is_due = self.has_moved && self.now() >= self.due.position;
-            let has_batch = is_full || is_due || self.reader.events.has_records();
+            let has_batch = is_full || is_due || !self.reader.events.batch.is_empty();
             tokio::select! {
                 biased;
                 filled = self.session.fill(), if !is_full => {
@@ -175,7 +185,30 @@ impl Stream {
         }
     }
 
-    /// The periodic steps: status messages, heartbeats, the lag, and closing the idle connection.
+    /// Runs the monitor's queries, and meanwhile keeps the server from timing the stream out.
+    async fn run_monitor(&mut self, status_interval: Duration) -> Result<()> {
+        let (task, received) = (self.reader.task.clone(), self.reader.position.commit);
+        let mut step = std::pin::pin!(self.monitor.step(&mut self.reader, self.session.timeout));
+        loop {
+            if let Some(result) = task.within(status_interval, &mut step).await {
+                return result;
+            }
+            self.session
+                .send_status(received, self.confirmed, false)
+                .await?;
+        }
+    }
+
+    async fn advance_monitor(&mut self) -> Result<()> {
+        let reached = self.reader.position.commit;
+        for oid in self.monitor.advance(&mut self.reader, reached).await? {
+            self.relations
+                .invalidate(oid, self.reader.inventory.contains(oid));
+        }
+        Ok(())
+    }
+
+    /// The periodic steps: status messages, heartbeats and the lag.
     async fn maintain(&mut self, status_interval: Duration) -> Result<()> {
         let now = self.now();
         let committed = self.reader.last_committed();
@@ -193,10 +226,10 @@ impl Stream {
             && reader.emitter.heartbeat(&mut reader.events)?
             && let Some(sql) = reader.options.heartbeat_query.clone()
         {
-            let mut catalog = self.catalog().await?;
+            let mut catalog = self.reader.take_session().await?;
             let result = catalog.query(&sql).await;
             result.map_err(|error| context("heartbeat.action.query failed", &error))?;
-            self.catalog = Some((catalog, now));
+            self.reader.keep_session(catalog);
         }
         if self.reader.events.is_full() && now >= self.due.lag {
             // The lag is not worth stopping for.
@@ -204,36 +237,22 @@ impl Stream {
             drop(task.within(LAG_TIMEOUT, Box::pin(self.measure_lag())).await);
             self.due.lag = self.now() + LAG_INTERVAL;
         }
-        if let Some((catalog, _)) = self.catalog.take_if(|(_, used)| now > *used + CATALOG_IDLE) {
-            catalog.close().await;
-        }
         Ok(())
     }
 
     async fn measure_lag(&mut self) -> Result<()> {
-        let mut catalog = self.catalog().await?;
+        let mut catalog = self.reader.take_session().await?;
         let end = catalog::server(&mut catalog).await?.lsn;
         self.lag = end.0.saturating_sub(self.reader.position.furthest().0);
-        self.catalog = Some((catalog, self.now()));
+        self.reader.keep_session(catalog);
         Ok(())
     }
 
     async fn send_status(&mut self, wants_reply: bool) -> Result<()> {
         let (received, confirmed) = (self.reader.position.commit, self.confirmed);
-        let now_ms = self.reader.task.clock().now_ms();
-        let status = move |out: &mut _| {
-            pgoutput::status_update(out, received, confirmed, now_ms, wants_reply);
-            Ok(())
-        };
-        self.session.send(status).await
-    }
-
-    /// Takes the connection for the catalog, or opens one. The caller puts it back unless a query failed.
-    async fn catalog(&mut self) -> Result<Session> {
-        match self.catalog.take() {
-            Some((session, _)) => Ok(session),
-            None => self.reader.connect(Mode::Sql).await,
-        }
+        self.session
+            .send_status(received, confirmed, wants_reply)
+            .await
     }
 
     async fn handle(&mut self, message: Message) -> Result<()> {
@@ -263,51 +282,7 @@ impl Stream {
                 };
             }
         };
-        match pgoutput::logical(data)? {
-            Logical::Begin {
-                xid,
-                commit_time_us,
-            } => {
-                self.transaction = Some(Place {
-                    time_us: commit_time_us,
-                    xid: xid.into(),
-                    ..Place::default()
-                });
-            }
-            Logical::Origin { lsn, name } => self.place()?.origin = Some((name.into(), lsn)),
-            Logical::Commit { end } => self.commit(end)?,
-            Logical::Relation(relation) => Box::pin(self.relation(relation)).await?,
-            Logical::Row {
-                relation,
-                kind,
-                rest,
-            } => {
-                let id = self.next_change(lsn)?;
-                let is_wanted = self.is_wanted(id);
-                if let Some(table) = known(&mut self.tables, relation)?.filter(|_| is_wanted) {
-                    if let Some(bytes) = message.oversized {
-                        let topic = table.events.topic().to_owned();
-                        if !self.is_written(id) {
-                            Box::pin(self.reader.reject_oversized(&topic, bytes)).await?;
-                        }
-                    } else {
-                        let change = table
-                            .change(&self.reader.emitter, pgoutput::row_change(kind, rest)?)?;
-                        self.emit(relation, change, id)?;
-                    }
-                }
-                self.advance(id);
-            }
-            Logical::Truncate(relations) => {
-                let id = self.next_change(lsn)?;
-                for relation in relations {
-                    self.emit(relation, Change::Truncate, id)?;
-                }
-                self.advance(id);
-            }
-            Logical::Ignored => {}
-        }
-        Ok(())
+        self.logical(lsn, data, message.oversized).await
     }
 
     /// Since PostgreSQL 18, the server skips the changes that were made while the publication did not exist.
@@ -322,119 +297,4 @@ impl Stream {
         tracing::warn!(connector = self.reader.task.connector(), text = ?notice.message, "PostgreSQL sent a warning");
         Ok(())
     }
-
-    fn place(&mut self) -> Result<&mut Place> {
-        let outside = || ConnectError::retriable("PostgreSQL sent a change outside a transaction");
-        self.transaction.as_mut().ok_or_else(outside)
-    }
-
-    fn next_change(&mut self, lsn: Lsn) -> Result<ChangeId> {
-        let id = ChangeId::after(self.last_change, self.place()?.xid as u32, lsn);
-        self.last_change = Some(id);
-        Ok(id)
-    }
-
-    fn is_written(&self, id: ChangeId) -> bool {
-        self.written.is_some_and(|written| written.covers(id))
-    }
-
-    /// A change that was written before is decoded again only if the transaction's events are counted.
-    fn is_wanted(&self, id: ChangeId) -> bool {
-        !self.is_written(id) || self.reader.options.transaction_topic.is_some()
-    }
-
-    fn advance(&mut self, id: ChangeId) {
-        if !self.is_written(id) {
-            (self.reader.position.change, self.has_moved) = (Some(id), true);
-        }
-    }
-
-    fn emit(&mut self, relation: u32, change: Change, id: ChangeId) -> Result<()> {
-        let place = Place {
-            lsn: id.lsn,
-            sequence: sequence(self.last_commit, id.lsn),
-            ..self.place()?.clone()
-        };
-        let (is_written, reader) = (self.is_written(id), &mut self.reader);
-        let Some(table) = known(&mut self.tables, relation)? else {
-            return Ok(());
-        };
-        if reader.options.transaction_topic.is_some() {
-            reader
-                .emitter
-                .in_transaction(format!("{}:{}", id.xid, id.lsn.0), place.time_us);
-        }
-        let source = reader.source(
-            [table.schema.clone(), table.name.clone()],
-            SnapshotMark::False,
-            place,
-        )?;
-        let events = if is_written {
-            &mut Events::default()
-        } else {
-            &mut reader.events
-        };
-        reader.emitter.emit(&table.events, change, source, events)
-    }
-
-    fn commit(&mut self, end: Lsn) -> Result<()> {
-        let xid = self.place()?.xid;
-        let reader = &mut self.reader;
-        if reader.options.transaction_topic.is_some() {
-            reader
-                .emitter
-                .end_transaction(&format!("{xid}:{}", end.0), &mut reader.events)?;
-        }
-        (reader.position.commit, reader.position.change) = (end.max(reader.position.commit), None);
-        (self.transaction, self.last_commit, self.has_moved) = (None, Some(end), true);
-        Ok(())
-    }
-
-    /// The server describes a table before its first change, and again after it has been altered.
-    async fn relation(&mut self, relation: Relation) -> Result<()> {
-        let mut catalog = self.catalog().await?;
-        let own = TableName {
-            schema: relation.schema.clone(),
-            name: relation.name.clone(),
-        };
-        let xid = self.place()?.xid as u32;
-        let is_visible = catalog::await_visible(&mut catalog, &self.reader.task, xid).await?;
-        let info = catalog::tables(&mut catalog, Some(relation.oid)).await?;
-        if info.is_empty() && !is_visible {
-            return Err(ConnectError::retriable(format!(
-                "transaction {xid}, which creates a table, is not visible yet; \
-                 it may be waiting for a synchronous standby"
-            )));
-        }
-        let lineage = std::iter::once(&own).chain(info.iter().flat_map(|info| &info.ancestors));
-        let name = catalog::captured_as(&self.reader.options, lineage).cloned();
-        let mut table = None;
-        if let Some(name) = name {
-            let columns = relation_columns(
-                &relation,
-                &catalog::columns(&mut catalog, relation.oid).await?,
-            );
-            table = Some(
-                self.reader
-                    .describe(&mut catalog, &name, &columns)
-                    .await?
-                    .with_identity(&relation),
-            );
-        }
-        self.tables.insert(relation.oid, table);
-        self.catalog = Some((catalog, self.now()));
-        Ok(())
-    }
-}
-
-fn known(
-    tables: &mut HashMap<u32, Option<CapturedTable>>,
-    oid: u32,
-) -> Result<Option<&mut CapturedTable>> {
-    let unknown = || {
-        ConnectError::retriable(format!(
-            "PostgreSQL sent a change of table {oid} without describing it"
-        ))
-    };
-    tables.get_mut(&oid).map(Option::as_mut).ok_or_else(unknown)
 }

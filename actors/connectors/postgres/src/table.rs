@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use odeon_connect::data::Text;
 use odeon_connect::{ConnectError, Result, Value};
-use odeon_connect_cdc::{Change, Column, Emitter, Loss, Losses, Table};
+use odeon_connect_cdc::{Change, Column, Emitter, Loss, Losses, Table, Unavailable};
+use postgres_protocol::escape::escape_literal;
 
 use crate::catalog::{ColumnInfo, TableName};
+use crate::connection::quote;
 use crate::defaults::default_value;
 use crate::pgoutput::{Cell, Relation, RowChange};
 use crate::types::{Codec, Types};
@@ -36,35 +38,14 @@ pub(crate) struct CapturedTable {
     width: usize,
     /// The cells of the record's key that an old row lacks.
     key_outside_identity: Vec<usize>,
+    /// Whether an old row has the whole primary key.
+    has_key_in_identity: bool,
+    /// Set if the last change lacked a large value.
+    pub(crate) unavailable: Option<Unavailable>,
+    /// An SQL condition for the last update's row, if its key changed and it lacked a value. No consumer has that
+    /// value under the new key.
+    pub(crate) moved_row: Option<String>,
     losses: Losses,
-}
-
-/// The columns of a relation message, with what the catalog knows about them.
-///
-/// The message describes the table at the time of the change, and the catalog describes it now. Names, types and
-/// the primary key therefore come from the message; only `NOT NULL` and defaults come from the catalog.
-pub(crate) fn relation_columns(relation: &Relation, catalog: &[ColumnInfo]) -> Vec<ColumnInfo> {
-    let has_primary_key =
-        relation.identity == b'd' && relation.columns.iter().any(|column| column.is_identity);
-    let columns = relation.columns.iter().map(|column| {
-        let known = catalog.iter().find(|known| known.name == column.name);
-        let same = known.filter(|known| known.type_oid == column.type_oid);
-        let key_place = known.and_then(|known| known.key_place);
-        ColumnInfo {
-            name: column.name.clone(),
-            type_oid: column.type_oid,
-            modifier: column.modifier,
-            is_required: known.is_some_and(|known| known.is_required)
-                || (has_primary_key && column.is_identity),
-            is_generated: false,
-            default: same.and_then(|known| known.default.clone()),
-            key_place: match has_primary_key {
-                true => column.is_identity.then(|| key_place.unwrap_or(i32::MAX)),
-                false => key_place,
-            },
-        }
-    });
-    columns.collect()
 }
 
 impl CapturedTable {
@@ -76,7 +57,7 @@ impl CapturedTable {
         cells: &[ColumnInfo],
     ) -> Result<Self> {
         let (mut fields, mut columns, mut key) = (Vec::new(), Vec::new(), Vec::new());
-        for (cell, info) in cells.iter().enumerate() {
+        for (cell, info) in cells.iter().enumerate().filter(|(_, info)| !info.is_hidden) {
             // A key needs all its columns, or different rows would share it.
             let in_key = info
                 .key_place
@@ -118,6 +99,9 @@ impl CapturedTable {
             primary_key,
             width: cells.len(),
             key_outside_identity: Vec::new(),
+            has_key_in_identity: false,
+            unavailable: None,
+            moved_row: None,
             losses: emitter.losses().clone(),
         })
     }
@@ -132,7 +116,50 @@ impl CapturedTable {
         self.key_outside_identity = key
             .filter(|cell| !relation.columns[*cell].is_identity)
             .collect();
+        let mut key = self.primary_key.iter();
+        self.has_key_in_identity =
+            key.all(|field| relation.columns[self.fields[*field].cell].is_identity);
         self
+    }
+
+    /// Whether every change identifies its row by the primary key.
+    pub(crate) fn has_key_in_log(&self) -> bool {
+        let key = &self.primary_key;
+        self.has_key_in_identity
+            && !key.is_empty()
+            && key.iter().all(|field| self.events.uses(*field))
+    }
+
+    /// Sets `unavailable` and `moved_row` for an update.
+    fn note_unchanged(&mut self, old: Option<&[Cell]>, new: &[Cell]) {
+        for (index, field) in self.fields.iter().enumerate() {
+            if new.get(field.cell) == Some(&Cell::Unchanged) && self.events.uses(index) {
+                self.unavailable.get_or_insert_default().columns.extend(
+                    field
+                        .placeholder
+                        .is_none()
+                        .then(|| self.columns[index].name.clone()),
+                );
+            }
+        }
+        let key = self
+            .events
+            .key_columns()
+            .iter()
+            .map(|field| (self.fields[*field].cell, &self.columns[*field].name));
+        if self.unavailable.is_some()
+            && old.is_some_and(|old| key.clone().any(|(cell, _)| old.get(cell) != new.get(cell)))
+        {
+            let terms = key.map(|(cell, name)| match new.get(cell).and_then(Cell::text) {
+                Some(text) => format!(
+                    "{} = {}",
+                    quote(name),
+                    escape_literal(&String::from_utf8_lossy(text))
+                ),
+                None => "true".to_owned(),
+            });
+            self.moved_row = Some(terms.collect::<Vec<_>>().join(" AND "));
+        }
     }
 
     /// Whether events have the value of this cell.
@@ -142,6 +169,7 @@ impl CapturedTable {
     }
 
     pub(crate) fn change(&mut self, emitter: &Emitter, change: RowChange) -> Result<Change> {
+        self.unavailable = None;
         Ok(match change {
             RowChange::Insert(new) => {
                 self.allow_nulls(emitter, &new)?;
@@ -169,6 +197,7 @@ impl CapturedTable {
                     }
                 }
                 self.allow_nulls(emitter, &new)?;
+                self.note_unchanged(old.as_deref(), &new);
                 Change::Update {
                     before: old.map(|old| self.row(old)).transpose()?,
                     after: self.row(new)?,

@@ -15,7 +15,7 @@ use super::{Mode, Session, Socket};
 use crate::connection::{Settings, io_error};
 
 /// These override the settings of the server, the database and the role.
-const PARAMETERS: [(&str, &str); 11] = [
+const PARAMETERS: [(&str, &str); 12] = [
     // The forms of text that `values` parses.
     ("client_encoding", "UTF8"),
     ("DateStyle", "ISO, MDY"),
@@ -29,6 +29,8 @@ const PARAMETERS: [(&str, &str); 11] = [
     ("idle_in_transaction_session_timeout", "0"),
     // A policy that would hide rows from a snapshot causes an error instead.
     ("row_security", "off"),
+    // Compiling a query of the catalog takes longer than running it.
+    ("jit", "off"),
     // A skipped publication is reported as a warning.
     ("client_min_messages", "warning"),
 ];

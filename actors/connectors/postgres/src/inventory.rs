@@ -1,0 +1,271 @@
+//! What the connector remembers of each table, because PostgreSQL's log has no DDL. This module does no I/O.
+//!
+//! The inventory describes the tables at the stream's position, and is committed with it. A table that has a captured
+//! name now, but had another name or was not published before, has rows that its topic lacks. Tables that are not
+//! captured are listed too, so that they differ from new tables, whose rows are all in the log.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use odeon_connect::{Position, Result, SourceBatch, json};
+use odeon_connect_cdc::stored;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use crate::catalog::{TableInfo, TableName};
+use crate::layout::Layout;
+
+/// The tables of this many consecutive OIDs share a source partition.
+const PAGE_OIDS: u32 = 256;
+
+/// Whether a table's topic has its rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum State {
+    /// It has them, or an incremental snapshot is queued.
+    Complete,
+    /// A snapshot must read them.
+    Missing,
+    /// The stream met the table before a review of the catalog did.
+    New,
+    /// A resumed snapshot read them after DDL that the stream has not reached. An older change would make them stale.
+    Ahead,
+    /// The server does not send the table's changes.
+    Unpublished,
+}
+
+/// A captured table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    /// The name that its events get, and the OID of the table that has this name.
+    #[serde(flatten)]
+    pub(crate) name: TableName,
+    pub(crate) root: u32,
+    pub(crate) state: State,
+    pub(crate) is_partitioned: bool,
+    pub(crate) columns: Vec<String>,
+    pub(crate) key: Vec<String>,
+    /// [`TableInfo::version`] at the start of the initial snapshot, until the snapshot has read the table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) version: Option<i64>,
+}
+
+impl Entry {
+    pub(crate) fn new(table: &TableInfo, root: &TableInfo, state: State) -> Self {
+        Self {
+            name: root.name.clone(),
+            root: root.oid,
+            state,
+            is_partitioned: table.is_partitioned,
+            columns: table.columns.clone(),
+            key: table.key.clone(),
+            version: None,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Inventory {
+    /// By OID; `None` for a table that is not captured.
+    tables: BTreeMap<u32, Option<Entry>>,
+    /// The pages that the next batch must store.
+    changed: BTreeSet<u32>,
+    /// Whether a state waits for [`Self::review`].
+    pub(crate) needs_review: bool,
+}
+
+impl Inventory {
+    pub(crate) fn load(positions: &[Position], prefix: &str) -> Result<Self> {
+        let mut inventory = Self::default();
+        for page in positions
+            .iter()
+            .filter(|position| position.partition["tables_of"] == prefix)
+        {
+            let tables = stored::json_text(&page.offset, "tables")?;
+            inventory
+                .tables
+                .append(&mut tables.ok_or_else(|| stored::unreadable("tables", "it is missing"))?);
+        }
+        Ok(inventory)
+    }
+
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// Adds the changed pages to a batch.
+    pub(crate) fn store(&mut self, prefix: &str, batch: &mut SourceBatch) {
+        for page in std::mem::take(&mut self.changed) {
+            let first = page * PAGE_OIDS;
+            let tables: BTreeMap<_, _> =
+                self.tables.range(first..=first + (PAGE_OIDS - 1)).collect();
+            let offset = match tables.is_empty() {
+                true => Json::Null,
+                false => json!({"tables": json!(tables).to_string()}),
+            };
+            batch.set_position(json!({"tables_of": prefix, "tables_page": page}), offset);
+        }
+    }
+
+    pub(crate) fn contains(&self, oid: u32) -> bool {
+        self.tables.contains_key(&oid)
+    }
+
+    pub(crate) fn get(&self, oid: u32) -> Option<&Entry> {
+        self.tables.get(&oid)?.as_ref()
+    }
+
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (u32, &Entry)> {
+        self.tables
+            .iter()
+            .filter_map(|(oid, entry)| Some((*oid, entry.as_ref()?)))
+    }
+
+    /// Returns whether the entry has changed.
+    pub(crate) fn set(&mut self, oid: u32, entry: Option<Entry>) -> bool {
+        let is_change = self.tables.get(&oid) != Some(&entry);
+        if is_change {
+            self.changed.insert(oid / PAGE_OIDS);
+            self.tables.insert(oid, entry);
+        }
+        is_change
+    }
+
+    /// The listed tables that the layout no longer has.
+    pub(crate) fn dropped(&self, layout: &Layout) -> Vec<u32> {
+        self.tables
+            .keys()
+            .copied()
+            .filter(|oid| layout.table(*oid).is_none())
+            .collect()
+    }
+
+    pub(crate) fn remove(&mut self, oids: &[u32]) {
+        for oid in oids {
+            self.tables.remove(oid);
+            self.changed.insert(oid / PAGE_OIDS);
+        }
+    }
+
+    /// Starts again from a layout. `is_unread` selects the tables that the initial snapshot has yet to read.
+    pub(crate) fn reset(&mut self, layout: &Layout, is_unread: impl Fn(&TableInfo) -> bool) {
+        self.remove(&self.dropped(layout));
+        for table in &layout.tables {
+            let entry =
+                layout
+                    .root(table)
+                    .map(|root| match !table.is_partitioned && is_unread(table) {
+                        true => Entry {
+                            version: Some(table.version),
+                            ..Entry::new(table, root, State::Missing)
+                        },
+                        false => Entry::new(table, root, settled(layout, table)),
+                    });
+            self.set(table.oid, entry);
+        }
+    }
+
+    /// The entry that a table gets when the initial snapshot has read it, or `None` if it has done so already.
+    pub(crate) fn after_snapshot(
+        &self,
+        layout: &Layout,
+        table: &TableInfo,
+        root: &TableInfo,
+    ) -> Option<Entry> {
+        let mut entry = Entry::new(table, root, settled(layout, table));
+        let known = self.get(table.oid);
+        let same = known.filter(|known| known.name == root.name);
+        if same.is_some_and(|same| same.state != State::Missing) {
+            return None;
+        }
+        if entry.state == State::Complete
+            && same.is_none_or(|same| same.version != Some(table.version))
+        {
+            entry.state = State::Ahead;
+        }
+        // The stream starts with the columns and the key of the snapshot's start.
+        if let Some(known) = known {
+            (entry.columns, entry.key) = (known.columns.clone(), known.key.clone());
+        }
+        Some(entry)
+    }
+
+    /// Records a table as the stream describes it. The entry's state is decided here.
+    pub(crate) fn observe(&mut self, oid: u32, mut entry: Option<Entry>) {
+        if let Some(entry) = &mut entry {
+            self.mark_missing(|other| other.state == State::Ahead && other.name == entry.name);
+            entry.state = self.state_as(oid, &entry.name);
+        }
+        self.needs_review |= self.set(oid, entry);
+    }
+
+    /// Has the next review read these tables again.
+    pub(crate) fn mark_missing(&mut self, is_affected: impl Fn(&Entry) -> bool) {
+        for (oid, entry) in &mut self.tables {
+            if let Some(entry) = entry.as_mut().filter(|entry| is_affected(entry)) {
+                (entry.state, self.needs_review) = (State::Missing, true);
+                self.changed.insert(oid / PAGE_OIDS);
+            }
+        }
+    }
+
+    /// The state of a published table whose events get this name from now on.
+    fn state_as(&self, oid: u32, name: &TableName) -> State {
+        match self.tables.get(&oid) {
+            None => State::New,
+            Some(Some(known)) if known.name == *name && known.state != State::Unpublished => {
+                known.state
+            }
+            Some(_) => State::Missing,
+        }
+    }
+
+    /// The entries for a layout that the stream has reached. Those that need a snapshot are [`State::Missing`].
+    pub(crate) fn review(&self, layout: &Layout) -> Vec<(u32, Option<Entry>)> {
+        let has_all_tables = layout
+            .publication
+            .as_ref()
+            .is_some_and(|publication| publication.has_all_tables);
+        let state = |table: &TableInfo, root: &TableInfo| {
+            let has_known_parent = || {
+                table
+                    .ancestor_oids
+                    .iter()
+                    .any(|oid| self.state_as(*oid, &root.name) == State::Complete)
+            };
+            match (settled(layout, table), self.state_as(table.oid, &root.name)) {
+                (State::Unpublished, _) => State::Unpublished,
+                (_, State::Complete | State::Ahead) => State::Complete,
+                // The log has all rows of a table that was published from its creation on. `SET LOGGED` rewrites.
+                (_, State::New)
+                    if !table.is_rewritten
+                        && (has_all_tables
+                            || table.is_created_as_partition && has_known_parent()) =>
+                {
+                    State::Complete
+                }
+                _ => State::Missing,
+            }
+        };
+        let entry = |table| {
+            layout
+                .root(table)
+                .map(|root| Entry::new(table, root, state(table, root)))
+        };
+        layout
+            .tables
+            .iter()
+            .map(|table| (table.oid, entry(table)))
+            .collect()
+    }
+}
+
+/// The state of a table that needs no snapshot.
+fn settled(layout: &Layout, table: &TableInfo) -> State {
+    match table.is_partitioned || layout.is_published(table) {
+        true => State::Complete,
+        false => State::Unpublished,
+    }
+}

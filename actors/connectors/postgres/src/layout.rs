@@ -1,0 +1,104 @@
+//! The database's tables and the publication at one moment, and which table's topic gets whose rows.
+
+use std::collections::BTreeMap;
+
+use odeon_connect::Result;
+use odeon_connect_cdc::TableId;
+
+use crate::catalog::{self, TableInfo};
+use crate::config::Options;
+use crate::publication::Publication;
+use crate::session::Session;
+
+#[derive(Debug, Default)]
+pub(crate) struct Layout {
+    /// In the order of their OIDs.
+    pub(crate) tables: Vec<TableInfo>,
+    pub(crate) publication: Option<Publication>,
+    /// For each captured table, the OID of its root: the table itself, or the ancestor whose name its events get.
+    roots: BTreeMap<u32, u32>,
+}
+
+impl Layout {
+    pub(crate) async fn read(session: &mut Session, options: &Options) -> Result<Self> {
+        let publication = match options.streams() {
+            true => Publication::read(session, &options.publication).await?,
+            false => None,
+        };
+        Ok(Self::new(
+            options,
+            catalog::tables(session, None).await?,
+            publication,
+        ))
+    }
+
+    pub(crate) fn new(
+        options: &Options,
+        tables: Vec<TableInfo>,
+        publication: Option<Publication>,
+    ) -> Self {
+        let none = Publication::default();
+        let root = |table: &TableInfo| {
+            let name = publication
+                .as_ref()
+                .unwrap_or(&none)
+                .captured_as(options, table)?;
+            Some((table.oid, table.oid_of(name)))
+        };
+        Self {
+            roots: tables.iter().filter_map(root).collect(),
+            tables,
+            publication,
+        }
+    }
+
+    pub(crate) fn table(&self, oid: u32) -> Option<&TableInfo> {
+        self.tables.get(
+            self.tables
+                .binary_search_by_key(&oid, |table| table.oid)
+                .ok()?,
+        )
+    }
+
+    /// The table whose name the events of `table` get, if it is captured.
+    pub(crate) fn root(&self, table: &TableInfo) -> Option<&TableInfo> {
+        self.table(*self.roots.get(&table.oid)?)
+    }
+
+    /// The captured tables that have rows of their own, each with its root.
+    pub(crate) fn captured(&self) -> impl Iterator<Item = (&TableInfo, &TableInfo)> {
+        let with_rows = self.tables.iter().filter(|table| !table.is_partitioned);
+        with_rows.filter_map(|table| Some((table, self.root(table)?)))
+    }
+
+    /// The part of [`Self::captured`] that the initial snapshot reads, by name.
+    pub(crate) fn snapshot_tables(&self, options: &Options) -> Vec<(&TableInfo, &TableInfo)> {
+        let mut tables: Vec<_> = self.captured().collect();
+        tables.retain(|(_, root)| options.common.snapshots(&root.name.schema, &root.name.name));
+        tables.sort_by_cached_key(|(table, _)| table.name.to_string());
+        tables
+    }
+
+    /// The names that have a topic.
+    pub(crate) fn names(&self) -> Vec<TableId> {
+        let mut names: Vec<_> = self.captured().map(|(_, root)| root.name.id()).collect();
+        names.sort();
+        names.dedup();
+        names
+    }
+
+    /// Whether the server sends the table's changes.
+    pub(crate) fn is_published(&self, table: &TableInfo) -> bool {
+        self.publication
+            .as_ref()
+            .is_some_and(|publication| publication.entry(table).is_some())
+    }
+
+    /// The table itself if the user may read it, or else the nearest ancestor through which the user may.
+    pub(crate) fn readable(&self, table: &TableInfo) -> Option<&TableInfo> {
+        let lineage = std::iter::once(&table.oid).chain(&table.ancestor_oids);
+        lineage
+            .filter_map(|oid| self.table(*oid))
+            .find(|table| table.is_readable)
+    }
+}

@@ -1,0 +1,197 @@
+//! The queries that accompany the stream: watching the catalog, taking signals, and reading chunks.
+//!
+//! The stream pauses while they run. A query sees the present, so its result takes effect only when the stream has
+//! reached the high watermark of the query's [`View`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_connect::{ConnectError, Result};
+use odeon_connect_cdc::ChunkRequest;
+
+use crate::chunks::Chunks;
+use crate::connection::code;
+use crate::layout::Layout;
+use crate::position::Lsn;
+use crate::reader::Reader;
+use crate::review::{self, Review};
+use crate::session::Session;
+use crate::visibility::{self, View};
+
+/// How often the catalog is checked, and how soon a chunk is retried.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The interval is at least this many times the duration of the last check, up to a limit.
+const IDLE_FACTOR: u32 = 20;
+const MAX_INTERVAL: Duration = Duration::from_secs(30);
+/// The pauses of the stream while a chunk waits for streamed transactions to become visible, in milliseconds.
+const VISIBILITY_BACKOFF_MS: [u64; 4] = [2, 8, 30, 160];
+
+#[derive(Default)]
+pub(crate) struct Monitor {
+    /// The transactions that a chunk must see, and that no query has seen yet.
+    pub(crate) unconfirmed: Vec<u32>,
+    /// The view of the last chunk.
+    pub(crate) chunk_view: View,
+    /// The latest layout and its fingerprint, and the fingerprint of the last one that was reviewed.
+    layout: Arc<Layout>,
+    fingerprint: String,
+    reviewed: String,
+    review: Option<Review>,
+    chunks: Chunks,
+    signal: Option<odeon_connect::Signal>,
+    next_check: Duration,
+    next_chunk: Duration,
+}
+
+impl Monitor {
+    /// An earlier task may have streamed a commit that still waits for a synchronous standby.
+    pub(crate) async fn start(&mut self, session: &mut Session) -> Result<()> {
+        self.unconfirmed = visibility::writers(
+            session,
+            "current_setting('synchronous_standby_names') <> ''",
+        )
+        .await?;
+        Ok(())
+    }
+
+    /// The chunk that [`Self::step`] would read now.
+    pub(crate) fn due_chunk(&self, reader: &Reader) -> Option<ChunkRequest> {
+        reader
+            .incremental
+            .next_chunk()
+            .filter(|_| reader.now() >= self.next_chunk)
+    }
+
+    /// Runs the queries that are due. The server must respond to those of the catalog within `timeout`.
+    pub(crate) async fn step(&mut self, reader: &mut Reader, timeout: Duration) -> Result<()> {
+        let is_new_signal = self.signal.is_none() && {
+            self.signal = reader.task.next_signal();
+            self.signal.is_some()
+        };
+        let is_check_due =
+            reader.now() >= self.next_check && (reader.options.streams() || self.signal.is_some());
+        if !is_new_signal && !is_check_due && self.due_chunk(reader).is_none() {
+            return Ok(());
+        }
+        let mut session = reader.take_session().await?;
+        session.timeout = timeout;
+        match Box::pin(self.query(reader, &mut session)).await {
+            Ok(()) => {
+                session.query("ROLLBACK").await?;
+                reader.keep_session(session);
+            }
+            // DDL holds a lock, or has just dropped a table. A chunk's own errors have been reported.
+            Err(error) if matches!(code(&error).as_deref(), Some("55P03" | "XX000" | "42P01")) => {
+                reader.incremental.postpone(&error.to_string());
+                (self.next_check, self.next_chunk) =
+                    (reader.now() + INTERVAL, reader.now() + INTERVAL);
+                session.close().await;
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Applies the review and writes the chunk, if the stream has reached their high watermarks. Returns the tables
+    /// that the stream must describe again.
+    pub(crate) async fn advance(&mut self, reader: &mut Reader, reached: Lsn) -> Result<Vec<u32>> {
+        if reached >= self.chunk_view.end && !reader.events.is_full() {
+            let rows = reader.incremental.release();
+            reader.write_rows(rows)?;
+        }
+        match self.review.take_if(|review| reached >= review.view.end) {
+            Some(review) => Box::pin(review.apply(reader, &mut self.unconfirmed)).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Leaves the session in a transaction.
+    async fn query(&mut self, reader: &mut Reader, session: &mut Session) -> Result<()> {
+        let mut view = self.begin(reader, session).await?;
+        let started = reader.now();
+        if view.fingerprint != self.fingerprint {
+            let layout = Layout::read(session, &reader.options).await?;
+            review::warn(reader, &self.layout, &layout);
+            (self.layout, self.fingerprint, self.chunks) =
+                (layout.into(), view.fingerprint.clone(), Chunks::default());
+        }
+        self.next_check =
+            reader.now() + ((reader.now() - started) * IDLE_FACTOR).clamp(INTERVAL, MAX_INTERVAL);
+        let is_review_due = self.reviewed != self.fingerprint || reader.inventory.needs_review;
+        if is_review_due && self.review.is_none() && self.layout.publication.is_some() {
+            (self.reviewed, reader.inventory.needs_review) = (self.fingerprint.clone(), false);
+            let dropped = reader.inventory.dropped(&self.layout);
+            self.review = Some(Review {
+                layout: Arc::clone(&self.layout),
+                view: view.clone(),
+                dropped,
+            });
+        }
+        if let Some(signal) = self.signal.take() {
+            let outcome = reader
+                .incremental
+                .apply(signal.value(), &self.layout.names());
+            reader.events.batch.acknowledge(&signal, outcome);
+            return Ok(());
+        }
+        let Some(request) = self.due_chunk(reader) else {
+            return Ok(());
+        };
+        if let Some(xid) = self.unconfirmed.first() {
+            reader.incremental.postpone(&format!(
+                "transaction {xid} is still running, or waits for a synchronous standby"
+            ));
+            self.next_chunk = reader.now() + INTERVAL;
+            return Ok(());
+        }
+        view.tighten(&self.chunk_view);
+        self.chunk_view = view;
+        if let Err(error) = self
+            .chunks
+            .read(reader, session, &self.layout, &request)
+            .await
+        {
+            chunk_failed(reader, &request, error)?;
+            while session.next_row().await?.is_some() {}
+            self.next_chunk = reader.now() + INTERVAL;
+        }
+        Ok(())
+    }
+
+    /// Begins a transaction. For a chunk, it tries a few times to see every transaction that has been streamed.
+    async fn begin(&mut self, reader: &Reader, session: &mut Session) -> Result<View> {
+        let mut backoff = VISIBILITY_BACKOFF_MS.into_iter();
+        loop {
+            let view = View::begin(session, reader.now()).await?;
+            self.unconfirmed
+                .retain(|xid| !view.is_standby && !view.sees(*xid));
+            self.chunk_view.tighten(&view);
+            if let Some(review) = &mut self.review {
+                review.view.tighten(&view);
+            }
+            let must_wait = !self.unconfirmed.is_empty() && self.due_chunk(reader).is_some();
+            let Some(pause) = backoff.next().filter(|_| must_wait) else {
+                return Ok(view);
+            };
+            session.query("ROLLBACK").await?;
+            reader
+                .task
+                .clock()
+                .sleep(Duration::from_millis(pause))
+                .await;
+        }
+    }
+}
+
+/// A query that the server rejects does not stop the stream.
+fn chunk_failed(reader: &mut Reader, request: &ChunkRequest, error: ConnectError) -> Result<()> {
+    match code(&error) {
+        None => return Err(error),
+        // A missing privilege can be granted, but a condition stays invalid.
+        Some(code) if error.is_fatal() && code != "42501" && request.condition.is_some() => {
+            reader.incremental.abandon(&error.to_string());
+        }
+        Some(_) => reader.incremental.postpone(&error.to_string()),
+    }
+    Ok(())
+}
