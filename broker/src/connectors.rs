@@ -20,6 +20,8 @@ pub(crate) fn with_bundled(own: Vec<Plugin>) -> Vec<Plugin> {
         odeon_connect_s3::plugins(),
         #[cfg(feature = "mqtt")]
         odeon_connect_mqtt::plugins(),
+        #[cfg(feature = "http")]
+        odeon_connect_http::plugins(),
     ];
     groups.into_iter().flatten().collect()
 }

@@ -8,6 +8,7 @@ mod apis;
 mod commands;
 #[cfg(all(
     test,
+    feature = "http",
     feature = "mqtt",
     feature = "s3",
     feature = "search",

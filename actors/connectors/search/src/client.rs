@@ -6,9 +6,10 @@ use std::time::Duration;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use odeon_connect::{Access, ConfigError, ConnectError, Password, Result};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use odeon_connect_http::transport;
+pub(crate) use odeon_connect_http::transport::segment;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use reqwest::{Method, RequestBuilder, StatusCode, redirect};
+use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::Value as Json;
 
 use crate::config::{SearchConfig, given};
@@ -17,12 +18,6 @@ use crate::response::{BULK_FIELDS, ServerError};
 /// The largest response, apart from what a bulk response needs for its items.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 const MAX_BYTES_PER_ITEM: usize = 1024;
-
-/// Encodes a name as one segment of a path.
-pub(crate) fn segment(name: &str) -> PercentEncode<'_> {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
-    utf8_percent_encode(name, RESERVED)
-}
 
 pub(crate) struct Response {
     pub(crate) status: StatusCode,
@@ -61,9 +56,7 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(config: &SearchConfig, access: &Access) -> Result<Self, ConfigError> {
-        let builder = reqwest::Client::builder()
-            .no_proxy()
-            .redirect(redirect::Policy::none())
+        let builder = transport::client(config.tls(access)?)?
             .connect_timeout(Duration::from_millis(config.connection_timeout_ms))
             .timeout(Duration::from_millis(
                 config
@@ -71,11 +64,6 @@ impl Client {
                     .saturating_add(config.read_timeout_ms),
             ))
             .pool_idle_timeout(Duration::from_millis(config.max_connection_idle_time_ms));
-        let builder = match config.tls(access)? {
-            Some(tls) => builder.tls_backend_preconfigured(tls.client_config()?),
-            // The default would load the system's trust store, and fail if there is none.
-            None => builder.tls_certs_only([]),
-        };
         let unusable =
             |error| ConfigError::new("connection.url", ConnectError::from(error).to_string());
         let user = given(config.connection_username.as_ref()).map(str::to_owned);
@@ -154,24 +142,14 @@ impl Client {
         if let Some((user, password)) = &self.login {
             request = request.basic_auth(user, Some(password.expose()));
         }
-        let failed = |error: reqwest::Error| {
-            let error = ConnectError::from(error.without_url());
-            ConnectError::retriable(format!("the request to {} failed: {error}", self.url()))
-        };
-        let mut response = request.send().await.map_err(failed)?;
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(failed)? {
-            if body.len() + chunk.len() > limit {
-                let url = self.url();
-                return Err(ConnectError::retriable(format!(
-                    "the response of {url} is larger than the limit of {limit} bytes"
-                )));
-            }
-            body.extend_from_slice(&chunk);
+        let url = self.url();
+        let transport::Response { status, body, .. } =
+            transport::exchange(request, url, limit).await?;
+        if body.len() > limit {
+            return Err(ConnectError::retriable(format!(
+                "the response of {url} is larger than the limit of {limit} bytes"
+            )));
         }
-        Ok(Response {
-            status: response.status(),
-            body,
-        })
+        Ok(Response { status, body })
     }
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use odeon_connect::data::config::enabled;
-use odeon_connect::tls::{TlsOptions, Verification};
+use odeon_connect::tls::TlsOptions;
 use odeon_connect::{Access, ConfigError, Password};
+use odeon_connect_http::transport::{TlsKeys, is_neutral_tls_setting};
 use reqwest::Url;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,7 @@ const UNSUPPORTED: [(&str, &str); 3] = [
         "Kerberos is not supported; use connection.username or a client certificate",
     ),
     (
-        "proxy.",
+        "proxy.host",
         "an HTTP proxy is not supported; set connection.url to the server or a reverse proxy",
     ),
     (
@@ -102,7 +103,8 @@ pub(crate) struct SearchConfig {
     /// The data stream's namespace, in which `${topic}` stands for the topic.
     #[serde(default = "topic_placeholder")]
     pub(crate) data_stream_namespace: String,
-    /// The fields of which the first that a record has becomes `@timestamp`. The default is the record's timestamp.
+    /// The fields of which the first that a record has becomes `@timestamp`; a record with none keeps its own.
+    /// The default is the record's timestamp.
     #[serde(default)]
     pub(crate) data_stream_timestamp_field: Vec<String>,
 
@@ -313,47 +315,20 @@ impl SearchConfig {
 
     /// `None` if no URL uses TLS.
     pub(crate) fn tls(&self, access: &Access) -> Result<Option<TlsOptions>, ConfigError> {
-        const ALGORITHM: &str = "elastic.https.ssl.endpoint.identification.algorithm";
-        const TRUST_STORE: &str = "elastic.https.ssl.truststore.location";
-        const KEY_STORE: &str = "elastic.https.ssl.keystore.location";
-        let trust_store = given(self.elastic_https_ssl_truststore_location.as_ref());
-        let key_store = given(self.elastic_https_ssl_keystore_location.as_ref());
-        let urls = self.urls()?;
-        if let Some(key) = trust_store
-            .map(|_| TRUST_STORE)
-            .or(key_store.map(|_| KEY_STORE))
-            && urls.iter().any(|url| url.starts_with("http:"))
-        {
-            return Err(ConfigError::new(
-                key,
-                "a store is set, so every connection.url must start with https:",
-            ));
-        }
-        if urls.iter().all(|url| url.starts_with("http:")) {
-            return Ok(None);
-        }
-        let algorithm = &self.elastic_https_ssl_endpoint_identification_algorithm;
-        let mut options = TlsOptions::new(match &*algorithm.to_ascii_lowercase() {
-            "https" => Verification::Full,
-            "" => Verification::Authority,
-            _ => {
-                return Err(ConfigError::invalid(
-                    ALGORITHM,
-                    algorithm,
-                    "expected https, or an empty string",
-                ));
-            }
-        });
-        if let Some(path) = trust_store {
-            let password = self.elastic_https_ssl_truststore_password.as_ref();
-            options = options.trust_store(access, TRUST_STORE, path, password)?;
-        }
-        if let Some(path) = key_store {
-            let password = self.elastic_https_ssl_keystore_password.as_ref();
-            let key_password = self.elastic_https_ssl_key_password.as_ref();
-            options = options.key_store(access, KEY_STORE, path, password, key_password)?;
-        }
-        Ok(Some(options))
+        let keys = TlsKeys {
+            prefix: "elastic.https.ssl.",
+            trust_store: (
+                given(self.elastic_https_ssl_truststore_location.as_ref()),
+                self.elastic_https_ssl_truststore_password.as_ref(),
+            ),
+            key_store: (
+                given(self.elastic_https_ssl_keystore_location.as_ref()),
+                self.elastic_https_ssl_keystore_password.as_ref(),
+            ),
+            key_password: self.elastic_https_ssl_key_password.as_ref(),
+            identification: &self.elastic_https_ssl_endpoint_identification_algorithm,
+        };
+        keys.options(&self.urls()?, access)
     }
 
     /// Rejects keys that are not supported, and those that contradict each other.
@@ -361,7 +336,7 @@ impl SearchConfig {
         for (key, _) in self
             .others
             .iter()
-            .filter(|(_, value)| !value.trim().is_empty())
+            .filter(|(key, value)| !value.trim().is_empty() && !is_neutral_tls_setting(key, value))
         {
             if let Some((_, reason)) = UNSUPPORTED
                 .iter()

@@ -10,9 +10,9 @@ const RESTRICTED: &str = "ractor_cluster";
 /// The loggers that are always listed. `kafka-configs.sh` changes only those that are listed.
 const LISTED: &str = "root odeon odeon::node odeon_actors odeon_actors::broker odeon_actors::cleaner \
     odeon_actors::controller odeon_actors::group odeon_actors::partition odeon_actors::storage \
-    odeon_actors::transaction odeon_client odeon_connect odeon_connect_cdc odeon_connect_mqtt odeon_connect_mysql \
-    odeon_connect_postgres odeon_connect_s3 odeon_connect_search odeon_connect_sql odeon_console odeon_gateway \
-    odeon_kernel odeon_log odeon_mesh odeon_quorum odeon_security openraft ractor ractor_cluster";
+    odeon_actors::transaction odeon_client odeon_connect odeon_connect_cdc odeon_connect_http odeon_connect_mqtt \
+    odeon_connect_mysql odeon_connect_postgres odeon_connect_s3 odeon_connect_search odeon_connect_sql odeon_console \
+    odeon_gateway odeon_kernel odeon_log odeon_mesh odeon_quorum odeon_security openraft ractor ractor_cluster";
 /// Kafka's names. Rust has no level above `ERROR`, so `FATAL` logs nothing.
 const LEVELS: [(&str, LevelFilter); 7] = [
     ("OFF", LevelFilter::OFF),
