@@ -1,5 +1,6 @@
-//! The Elasticsearch and OpenSearch sink, against OpenSearch.
+//! The Elasticsearch and OpenSearch sink, against either server.
 
+mod errors;
 mod gateway;
 
 use std::collections::BTreeMap;
@@ -234,7 +235,7 @@ async fn a_rejected_document_fails_the_task_or_is_dropped_or_becomes_a_dead_lett
     odeon.create("fails", into("fails", json!({}))).await;
     let trace = odeon.wait_fatal("fails").await;
     assert!(
-        trace.contains("400 mapper_parsing_exception: failed to parse field [n]"),
+        trace.contains("_parsing_exception: ") && trace.contains("failed to parse field [n]"),
         "{trace}"
     );
     assert!(!trace.contains("confidential"), "{trace}");
@@ -414,10 +415,20 @@ async fn a_data_stream_needs_a_template_and_gets_each_record_once() {
         errors.contains("logs-shop-clicks cannot be created; create an index template"),
         "{errors}"
     );
+    if server.elasticsearch == Some(7) {
+        // Its minimal distribution has no data streams.
+        return;
+    }
     let template = json!({"index_patterns": ["logs-shop-*"], "data_stream": {}});
     server
         .expect("PUT", "/_index_template/clicks", Some(template))
         .await;
+    if server.elasticsearch.is_some() {
+        // The minimal distribution lacks the API that creates a data stream, but even a rejected document does so.
+        server
+            .request("POST", "/logs-shop-clicks/_doc", Some(json!({})))
+            .await;
+    }
     odeon
         .produce(
             "Clicks",
@@ -432,9 +443,10 @@ async fn a_data_stream_needs_a_template_and_gets_each_record_once() {
             json!({"Clicks+0+0": expected})
         );
     }
-    server
-        .expect("GET", "/_data_stream/logs-shop-clicks", None)
+    let found = server
+        .expect("GET", "/_resolve/index/logs-shop-*", None)
         .await;
+    assert_eq!(found["data_streams"][0]["name"], "logs-shop-clicks");
     wait_count(&odeon, "replay", "version_conflicts", 1).await;
 }
 

@@ -6,7 +6,7 @@ use odeon_connect::{SinkRecord, Value};
 use serde::Serialize;
 
 use crate::config::{OnNull, SearchConfig, WriteMethod, given};
-use crate::document::{Document, Json, Shape};
+use crate::document::{Document, Json, Shape, TIMESTAMP};
 use crate::names::Names;
 
 const MAX_ID_BYTES: usize = 512;
@@ -158,9 +158,12 @@ impl Action {
             names => {
                 let found = names
                     .iter()
+                    .map(String::as_str)
+                    .chain([TIMESTAMP])
                     .filter_map(|name| value.get(name))
                     .find(|time| !time.is_null());
-                let missing = "the value has none of the fields in data.stream.timestamp.field";
+                let missing =
+                    "the value has neither @timestamp nor a field in data.stream.timestamp.field";
                 Some(found.ok_or_else(|| Fault::Invalid(missing.to_owned()))?)
             }
         };

@@ -49,9 +49,21 @@ pub(crate) async fn connect(
             )
         }
         (StatusCode::OK, _) => return Ok(client),
+        // A minimal distribution has no `GET /`, and a reverse proxy may hide it.
+        (StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED, _)
+            if has_cluster(&client).await =>
+        {
+            return Ok(client);
+        }
         _ => (URL, response.failure()),
     };
     Err(ConfigError::new(key, format!("{url}: {problem}")))
+}
+
+async fn has_cluster(client: &Client) -> bool {
+    let health = client.call(Method::GET, "/_cluster/health", None).await;
+    health
+        .is_ok_and(|it| it.status == StatusCode::FORBIDDEN || it.json()["cluster_name"].is_string())
 }
 
 /// Checks the connection, and the targets that can be known before the first record.

@@ -4,7 +4,7 @@ use odeon_connect::data::Type;
 use odeon_connect::{Schema, Value};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
-const TIMESTAMP: &str = "@timestamp";
+pub(crate) const TIMESTAMP: &str = "@timestamp";
 
 /// How a schema changes the JSON.
 #[derive(Clone, Copy, PartialEq)]

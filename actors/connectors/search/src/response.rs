@@ -1,7 +1,10 @@
 //! The server's errors, and what the result of each item of a bulk request means for its record.
+//!
+//! A document is malformed only for a listed error. Any other error is retried, so an unknown one loses no record.
 
 use std::collections::{BTreeMap, HashSet};
 
+use odeon_connect_http::transport::printable;
 use serde::Deserialize;
 
 use crate::action::{Action, Operation};
@@ -10,17 +13,34 @@ use crate::action::{Action, Operation};
 pub(crate) const BULK_FIELDS: &str = "items.*.status,items.*.error.type,items.*.error.reason,\
     items.*.error.caused_by.type,items.*.error.caused_by.reason";
 
-/// The longest text of the server that a message repeats.
-const MAX_QUOTED_CHARS: usize = 400;
+/// The types of errors for a document that cannot be parsed, or does not fit the mapping.
+const DOCUMENT_TYPES: [&str; 4] = [
+    "document_parsing_exception",
+    "mapper_parsing_exception",
+    "strict_dynamic_mapping_exception",
+    "x_content_parse_exception",
+];
 
-/// Errors with status 400 that are about the index or the cluster, by a part of their type or reason. Any other
-/// document would fail in the same way, so they must not send records to the dead letter queue.
-const NOT_THE_DOCUMENTS_FAULT: [&str; 5] = [
-    "index_closed_exception",
-    "maximum shards open",
-    "no write index is defined",
-    "op_type of create are allowed in data streams",
-    "pipeline with id [",
+/// How the reason starts if an `illegal_argument_exception` is the document's own.
+const DOCUMENT_REASONS: [&str; 6] = [
+    "can't merge a non object mapping",
+    "DocValuesField \"",
+    "Document contains at least one immense term",
+    "Limit of mapping depth",
+    "mapper [",
+    "object mapping [",
+];
+
+/// How the reason starts if parsing fails because the mapping is full, or has a faulty dynamic template.
+const INDEX_REASONS: [&str; 8] = [
+    "analyzer [",
+    "failed to find type parsed",
+    "Failed to parse mapping",
+    "Limit of nested fields",
+    "Limit of total fields",
+    "No handler for type",
+    "normalizer [",
+    "unknown parameter [",
 ];
 
 #[derive(Debug, Default, Deserialize)]
@@ -56,28 +76,42 @@ impl ServerError {
         let mut parts = vec![&*self.kind, reason];
         if let Some(cause) = &self.caused_by {
             parts.push(&cause.kind);
-            parts.extend(cause.reason.as_deref().filter(|_| shows_values));
+            parts.extend(
+                cause
+                    .reason
+                    .as_deref()
+                    .filter(|_| shows_values || cause.is_about_the_mapping()),
+            );
         }
         parts.retain(|part| !part.is_empty());
-        let parts = parts.into_iter().map(|part| {
-            let printable = part
-                .chars()
-                .map(|letter| if letter.is_control() { ' ' } else { letter });
-            printable.take(MAX_QUOTED_CHARS).collect::<String>()
-        });
-        parts.collect::<Vec<_>>().join(": ")
+        parts
+            .into_iter()
+            .map(printable)
+            .collect::<Vec<_>>()
+            .join(": ")
+    }
+
+    /// The rest of a reason may quote the document, which must not decide the result.
+    fn starts_with(&self, starts: &[&str]) -> bool {
+        let reason = self.reason.as_deref().unwrap_or_default();
+        // Elasticsearch 8 puts `[LINE:COLUMN]` first.
+        let reason = reason.trim_start_matches(|it: char| !it.is_alphabetic());
+        starts.iter().any(|start| reason.starts_with(start))
     }
 
     fn is_the_documents_fault(&self) -> bool {
-        // A parser's reason quotes the document, which must not decide the result.
-        let reason = self
-            .reason
-            .as_deref()
-            .filter(|_| !self.kind.contains("pars"))
-            .unwrap_or_default();
-        !NOT_THE_DOCUMENTS_FAULT
-            .iter()
-            .any(|text| self.kind == *text || reason.contains(text))
+        match &*self.kind {
+            "illegal_argument_exception" => self.starts_with(&DOCUMENT_REASONS),
+            kind => DOCUMENT_TYPES.contains(&kind) && !self.is_about_the_mapping(),
+        }
+    }
+
+    fn is_about_the_mapping(&self) -> bool {
+        self.starts_with(&INDEX_REASONS)
+            || self
+                .caused_by
+                .as_deref()
+                .is_some_and(Self::is_about_the_mapping)
     }
 }
 
@@ -148,7 +182,12 @@ fn classify(action: &Action, item: &Item, shows_values: bool) -> Outcome {
         )
     };
     match (item.status, action.operation) {
-        (200..=299, _) | (404, Operation::Delete) => Outcome::Done,
+        (200..=299, _) => Outcome::Done,
+        (404, Operation::Delete)
+            if matches!(&*item.error.kind, "" | "index_not_found_exception") =>
+        {
+            Outcome::Done
+        }
         (409, operation) if action.version.is_some() || operation == Operation::Create => {
             Outcome::Conflict
         }

@@ -1,4 +1,4 @@
-//! The parts that need no server. `cargo xtask connectors search` tests the rest against OpenSearch.
+//! The parts that need no server. `cargo xtask connectors search` tests the rest against real servers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -101,6 +101,14 @@ fn each_mode_has_its_action() {
             order()
         )[1]["@timestamp"],
         9
+    );
+    let own = json!({"@timestamp": "2026-01-02"});
+    assert_eq!(
+        lines(
+            &format!("{stream} data.stream.timestamp.field=at"),
+            order().value(own.clone())
+        )[1],
+        own
     );
     assert!(
         action("behavior.on.null.values=ignore", tombstone())
@@ -233,8 +241,8 @@ fn unsupported_and_contradictory_keys_are_rejected_by_name() {
         assert_eq!(error.key, key, "{error}");
         assert!(!error.message.contains("hunter2"), "{error}");
     }
-    let defaults =
-        "proxy.host= data.stream.type=NONE elastic.https.ssl.protocol=TLS type.name=_doc";
+    let defaults = "proxy.host= data.stream.type=NONE elastic.https.ssl.protocol=TLS type.name=_doc \
+        proxy.port=8080 elastic.https.ssl.enabled.protocols=TLSv1.2,TLSv1.3";
     SearchSink::validate(&parse(defaults), &Access::default()).unwrap();
 }
 
@@ -287,7 +295,7 @@ fn only_a_fault_of_the_document_makes_it_malformed() {
         None,
         400,
         "mapper_parsing_exception",
-        "id 'maximum shards open'",
+        "id 'Limit of total fields'",
     );
     assert!(matches!(quoting, Outcome::Malformed(_)));
     for (status, kind) in [
@@ -297,6 +305,10 @@ fn only_a_fault_of_the_document_makes_it_malformed() {
         (429, ""),
         (503, ""),
         (400, "index_closed_exception"),
+        (400, "routing_missing_exception"),
+        (400, "document_source_missing_exception"),
+        (400, "validation_exception"),
+        (400, "illegal_argument_exception"),
     ] {
         assert!(
             matches!(

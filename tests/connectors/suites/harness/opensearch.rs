@@ -1,4 +1,4 @@
-//! OpenSearch, as a single node. This build has no security plugin, and so neither TLS nor users.
+//! A single node without TLS or users: OpenSearch, or the major version of Elasticsearch in `ODEON_ELASTICSEARCH`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,6 +12,8 @@ pub(crate) struct OpenSearch {
     pub(crate) process: Process,
     pub(crate) port: u16,
     pub(crate) url: String,
+    /// The major version, if the server is Elasticsearch.
+    pub(crate) elasticsearch: Option<u8>,
     _directory: Scratch,
 }
 
@@ -27,9 +29,30 @@ impl OpenSearch {
 
     pub(crate) async fn start() -> Self {
         let (directory, port) = (Scratch::new(), free_port());
-        let home = installed("opensearch/libexec/opensearch");
+        let elasticsearch = std::env::var("ODEON_ELASTICSEARCH")
+            .ok()
+            .map(|major| major.parse().unwrap());
+        let (program, env, prefix, home) = match elasticsearch {
+            Some(major) => (
+                "elasticsearch",
+                "ES",
+                format!("elasticsearch-{major}"),
+                "server",
+            ),
+            None => (
+                "opensearch",
+                "OPENSEARCH",
+                "opensearch".to_owned(),
+                "libexec/opensearch",
+            ),
+        };
+        let home = installed(&format!("{prefix}/{home}"));
         fs::create_dir(directory.file("config")).unwrap();
-        for name in ["jvm.options", "log4j2.properties", "opensearch.yml"] {
+        for name in [
+            "jvm.options",
+            "log4j2.properties",
+            &format!("{program}.yml"),
+        ] {
             let text = fs::read_to_string(format!("{home}/config/{name}")).unwrap();
             // The JVM's own logs would go into the installation, which is read-only.
             let lines: Vec<_> = text
@@ -43,13 +66,16 @@ impl OpenSearch {
             );
         }
         directory.give_to_server();
-        let mut process = Process::server(&format!("{home}/bin/opensearch"), &directory);
-        process.set_env("OPENSEARCH_JAVA_HOME", &installed("opensearch/lib/jvm"));
-        process.set_env("OPENSEARCH_PATH_CONF", &directory.file("config"));
-        process.set_env("OPENSEARCH_TMPDIR", &directory.file(""));
+        let mut process = Process::server(&format!("{home}/bin/{program}"), &directory);
+        process.set_env(
+            &format!("{env}_JAVA_HOME"),
+            &installed(&format!("{prefix}/lib/jvm")),
+        );
+        process.set_env(&format!("{env}_PATH_CONF"), &directory.file("config"));
+        process.set_env(&format!("{env}_TMPDIR"), &directory.file(""));
         // A short-lived JVM uses much less CPU time without the optimizing compiler and with the simplest collector.
         let options = "-Xms512m -Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
-        process.set_env("OPENSEARCH_JAVA_OPTS", options);
+        process.set_env(&format!("{env}_JAVA_OPTS"), options);
         process.add_args([
             format!("-Ehttp.port={port}"),
             format!("-Ehttp.max_content_length={}b", Self::MAX_REQUEST_BYTES),
@@ -59,11 +85,19 @@ impl OpenSearch {
         ]);
         process.add_args(["-Ediscovery.type=single-node", "-Enetwork.host=127.0.0.1"]);
         process.add_args(["-Ecluster.routing.allocation.disk.threshold_enabled=false"]);
+        if elasticsearch.is_some() {
+            process.set_env("CLI_JAVA_OPTS", "-XX:TieredStopAtLevel=1");
+            process.add_args([
+                "-Expack.security.enabled=false",
+                "-Eindices.id_field_data.enabled=true",
+            ]);
+        }
         let url = format!("http://127.0.0.1:{port}");
         let mut server = Self {
             process,
             port,
             url,
+            elasticsearch,
             _directory: directory,
         };
         server.restart().await;

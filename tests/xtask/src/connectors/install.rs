@@ -1,4 +1,4 @@
-//! Installs servers into a directory, from conda-forge or from Debian's packages. Nothing is installed system-wide.
+//! Installs servers into a directory, from conda-forge, Maven Central or Debian. Nothing is installed system-wide.
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
@@ -17,6 +17,8 @@ pub(crate) enum Server {
     MariaDb,
     Minio,
     OpenSearch,
+    /// The minimal distribution of a major version: 7, 8 or 9.
+    Elasticsearch(u8),
     Mosquitto,
     Prometheus,
     Sysbench,
@@ -41,6 +43,9 @@ impl Server {
             ),
             Self::Minio => ("minio", conda_forge, "minio-server"),
             Self::OpenSearch => ("opensearch", opensearch, "opensearch=3"),
+            Self::Elasticsearch(..=7) => ("elasticsearch-7", elasticsearch, "7.17.28"),
+            Self::Elasticsearch(8) => ("elasticsearch-8", elasticsearch, "8.15.5"),
+            Self::Elasticsearch(9..) => ("elasticsearch-9", elasticsearch, "9.1.5"),
             Self::Mosquitto => ("mosquitto", conda_forge, "mosquitto=2"),
             Self::Prometheus => ("prometheus", debian, "prometheus"),
             Self::Pyarrow => ("pyarrow", pypi, "pyarrow==21.0.0"),
@@ -153,6 +158,19 @@ fn opensearch(prefix: &Path, packages: &str) -> Result<()> {
         fs::create_dir_all(prefix.join("libexec/opensearch").join(directory))?;
     }
     Ok(())
+}
+
+fn elasticsearch(prefix: &Path, version: &str) -> Result<()> {
+    const ARTIFACT: &str = "org.elasticsearch.distribution.integ-test-zip:elasticsearch";
+    require("mvn", "It fetches Elasticsearch")?;
+    conda_forge(prefix, "openjdk=21")?;
+    let mut maven = Command::new("mvn");
+    maven.args(["-q", "-B", "dependency:unpack"]);
+    maven.arg(format!("-Dartifact={ARTIFACT}:{version}:zip"));
+    maven.arg(format!("-DoutputDirectory={}", prefix.display()));
+    sh::run(maven.current_dir(prefix))?;
+    let unpacked = prefix.join(format!("elasticsearch-{version}"));
+    Ok(fs::rename(unpacked, prefix.join("server"))?)
 }
 
 /// Unpacks the packages, because installing them would start a service.
