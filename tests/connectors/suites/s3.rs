@@ -1,5 +1,6 @@
 //! The S3 sink against MinIO. Every configuration that reaches a server has MinIO's address and keys.
 
+mod access;
 mod exactly_once;
 mod limits;
 mod parquet;

@@ -35,6 +35,32 @@ pub(crate) struct S3Config {
     pub(crate) s3_ssl_truststore_location: String,
     /// The password of the trust store.
     pub(crate) s3_ssl_truststore_password: Option<Password>,
+    /// An HTTP proxy for all requests to the store and to STS, as `http[s]://HOST[:PORT]`.
+    #[serde(default)]
+    pub(crate) s3_proxy_url: String,
+    /// The user for Basic authentication at the proxy.
+    #[serde(default)]
+    pub(crate) s3_proxy_user: String,
+    /// The password of the proxy's user.
+    pub(crate) s3_proxy_password: Option<Password>,
+    /// `AwsAssumeRoleCredentialsProvider`, which requires a role, or the default provider of an AWS SDK.
+    #[serde(default)]
+    pub(crate) s3_credentials_provider_class: String,
+    /// A role to assume with the access key, or with the credentials of the worker's machine.
+    #[serde(default)]
+    pub(crate) s3_credentials_provider_sts_role_arn: String,
+    /// The name of the role's session.
+    #[serde(default = "session_name")]
+    pub(crate) s3_credentials_provider_sts_role_session_name: String,
+    /// The external id that the role's trust policy requires.
+    #[serde(default)]
+    pub(crate) s3_credentials_provider_sts_role_external_id: String,
+    /// The region of STS. The default is `s3.region`.
+    #[serde(default)]
+    pub(crate) s3_credentials_provider_sts_region: String,
+    /// The endpoint of STS. The default is Amazon's for the region, or `store.url` if that is not at Amazon.
+    #[serde(default)]
+    pub(crate) s3_credentials_provider_sts_endpoint: String,
 
     /// The format of values: `JsonFormat`, `ByteArrayFormat` or `ParquetFormat`, with or without the Java package.
     pub(crate) format_class: String,
@@ -73,6 +99,9 @@ pub(crate) struct S3Config {
     /// What a tombstone does: fail the task, nothing, or have its key written, which needs `store.kafka.keys`.
     #[serde(default)]
     pub(crate) behavior_on_null_values: OnNull,
+    /// Whether ignored tombstones go to the dead letter queue, if there is one.
+    #[serde(default)]
+    pub(crate) report_null_values_to_dlq: bool,
     /// The directory of tombstones, in place of the partitioner's.
     #[serde(default = "tombstone")]
     pub(crate) tombstone_encoded_partition: String,
@@ -156,6 +185,9 @@ pub(crate) struct S3Config {
     /// Whether objects get the tags `startOffset`, `endOffset` and `recordCount`.
     #[serde(default)]
     pub(crate) s3_object_tagging: bool,
+    /// Whether each upload has a SHA-256 checksum header. A bucket with Object Lock requires one.
+    #[serde(default)]
+    pub(crate) s3_send_digest: bool,
 
     #[serde(flatten)]
     others: Properties,
@@ -235,6 +267,7 @@ macro_rules! defaults {
 
 defaults! {
     enabled: bool = true;
+    session_name: String = "odeon-connect".into();
     unset: i64 = -1;
     region: String = "us-west-2".into();
     byte_extension: String = ".bin".into();

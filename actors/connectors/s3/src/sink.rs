@@ -28,6 +28,8 @@ pub(crate) struct S3Sink {
     tolerates_errors: bool,
     /// Whether a rejected record is about to fail the task. No object may skip it meanwhile.
     is_halted: bool,
+    /// Whether ignored tombstones become dead letters.
+    reports_tombstones: bool,
 }
 
 /// The open objects of all partitions.
@@ -83,11 +85,16 @@ impl Sink for S3Sink {
             max_bytes: usize::try_from(config.s3_spool_max_bytes).unwrap_or(usize::MAX),
         };
         let tolerance = task.properties().get("errors.tolerance");
+        let tolerates_errors = tolerance.is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
+        let dead_letters = task.properties().get("errors.deadletterqueue.topic.name");
         Ok(Self {
             encoder,
             open,
             on_null: config.behavior_on_null_values,
-            tolerates_errors: tolerance.is_some_and(|it| it.trim().eq_ignore_ascii_case("all")),
+            tolerates_errors,
+            reports_tombstones: config.report_null_values_to_dlq
+                && tolerates_errors
+                && dead_letters.is_some_and(|topic| !topic.trim().is_empty()),
             is_halted: false,
         })
     }
@@ -157,6 +164,9 @@ impl S3Sink {
             OnNull::Write => Ok(true),
             OnNull::Ignore => {
                 self.open.uploader.task.count_event("tombstones ignored", 1);
+                if self.reports_tombstones {
+                    record.reject("it is a tombstone, and report.null.values.to.dlq is true");
+                }
                 Ok(false)
             }
             OnNull::Fail => Err(ConnectError::fatal(format!(

@@ -2,11 +2,12 @@
 
 mod endpoint;
 mod errors;
+mod role;
 mod transport;
 
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, Checksum};
 use object_store::client::{HttpRequest, HttpRequestBody, HttpService};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
@@ -63,7 +64,7 @@ pub(crate) struct Store {
 impl Store {
     pub(crate) fn new(config: &S3Config, task: &TaskContext) -> Result<Self, ConfigError> {
         let url = endpoint::bucket_url(config)?;
-        let transport = Transport::new(endpoint::tls(config, task.access(), &url)?, task)?;
+        let transport = Transport::new(config, &url, task)?;
         let backoff = Duration::from_millis(config.s3_retry_backoff_ms.max(1).into());
         let retry = RetryConfig {
             backoff: BackoffConfig {
@@ -75,14 +76,17 @@ impl Store {
             retry_timeout: RETRY_TIMEOUT,
         };
         // In this style the library takes the endpoint as the bucket's URL.
-        let builder = AmazonS3Builder::new()
+        let mut builder = AmazonS3Builder::new()
             .with_virtual_hosted_style_request(true)
             .with_endpoint(&url)
             .with_bucket_name(&config.s3_bucket_name)
             .with_region(&config.s3_region)
-            .with_credentials(endpoint::credentials(config, task.access())?)
+            .with_credentials(role::credentials(config, task)?)
             .with_retry(retry)
             .with_http_connector(transport.clone());
+        if config.s3_send_digest {
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
         let client = |headers| {
             let options = ClientOptions::new().with_default_headers(headers);
             builder

@@ -9,7 +9,7 @@ const MIB: usize = 1 << 20;
 const FIRST_OBJECT: &str = "topics/t/partition=0/t+0+0000000000.bin";
 
 /// Produces 12 MiB, and returns it with a sink that writes it as one object.
-async fn large_object(odeon: &Odeon, url: &str) -> (Vec<u8>, Value) {
+pub(super) async fn large_object(odeon: &Odeon, url: &str) -> (Vec<u8>, Value) {
     let values: Vec<_> = (0..24).map(|fill| vec![fill; MIB / 2]).collect();
     odeon.create_topic("t", 1).await;
     let record = |value: &Vec<u8>| Record {

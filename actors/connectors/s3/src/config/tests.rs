@@ -39,6 +39,8 @@ fn keys_without_an_effect_are_accepted() {
         ),
         ("locale", "de-DE"),
         ("s3.proxy.url", ""),
+        ("s3.object.behavior.on.tagging.error", "ignore"),
+        ("report.null.values.to.dlq", "true"),
     ]);
     assert_eq!(S3Sink::validate(&config, &Access::default()), Ok(()));
 }
@@ -73,6 +75,21 @@ fn a_setting_that_cannot_be_honoured_is_rejected_by_name() {
         (
             &[("store.url", "http://me:hunter2@127.0.0.1:1")],
             "must have the form",
+        ),
+        (
+            &[("s3.proxy.url", "socks5://me:hunter2@127.0.0.1:1")],
+            "must have the form",
+        ),
+        (
+            &[(
+                "s3.credentials.provider.class",
+                "AwsAssumeRoleCredentialsProvider",
+            )],
+            "sts.role.arn",
+        ),
+        (
+            &[("s3.credentials.provider.class", "com.example.Keys")],
+            "aws.access.key.id",
         ),
         (&[("s3.bucket.name", "lake/raw")], "topics.dir"),
         (&[("s3.region", "a.b/")], "expected a region"),

@@ -4,10 +4,6 @@ use odeon_connect::{ConfigError, Properties};
 
 use super::simple_name;
 
-const STATIC_KEYS: &str =
-    "set aws.access.key.id and aws.secret.access.key, or use the worker's credentials";
-const NO_PROXY: &str = "the sink connects to the store directly";
-
 /// Each key, the values that change nothing, and what the sink does instead.
 const KEYS: &[(&str, &[&str], &str)] = &[
     (
@@ -36,37 +32,15 @@ const KEYS: &[(&str, &[&str], &str)] = &[
         &[],
         "use s3.ssea.name, or the bucket's default encryption",
     ),
-    ("s3.proxy.url", &[], NO_PROXY),
-    ("s3.proxy.user", &[], NO_PROXY),
-    ("s3.proxy.password", &[], NO_PROXY),
     (
-        "s3.credentials.provider.class",
-        &[
-            "com.amazonaws.auth.DefaultAWSCredentialsProviderChain",
-            "software.amazon.awssdk.auth.credentials.DefaultCredentialsProvider",
-        ],
-        STATIC_KEYS,
+        "s3.credentials.provider.aws.access.key.id",
+        &[],
+        "set aws.access.key.id and aws.secret.access.key",
     ),
-    ("s3.credentials.provider.sts.role.arn", &[], STATIC_KEYS),
     (
         "s3.object.tagging.key.value.pairs",
         &[],
         "objects have only the tags of s3.object.tagging",
-    ),
-    (
-        "s3.object.behavior.on.tagging.error",
-        &["fail"],
-        "an object is created with its tags or not at all",
-    ),
-    (
-        "s3.send.digest",
-        &["false"],
-        "the signature of every request covers a SHA-256 digest of its body",
-    ),
-    (
-        "report.null.values.to.dlq",
-        &["false"],
-        "ignored tombstones are counted, not sent to the dead letter queue",
     ),
     (
         "partitioner.max.open.files",

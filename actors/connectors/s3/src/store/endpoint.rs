@@ -6,7 +6,7 @@ use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider};
 use object_store::{HeaderMap, HeaderValue, StaticCredentialProvider};
 use odeon_connect::tls::{TlsOptions, Verification, rustls};
 use odeon_connect::{Access, ConfigError, Password};
-use reqwest::Url;
+use reqwest::{Proxy, Url};
 
 use crate::config::S3Config;
 
@@ -37,48 +37,21 @@ pub(crate) fn validate(config: &S3Config, access: &Access) -> Result<(), ConfigE
         access.check(TRUST_STORE, trust_store)?;
     }
     object_headers(config)?;
+    proxy(config)?;
+    super::role::Role::of(config)?;
     configured_keys(config, access).map(drop)
 }
 
 /// The URL of the bucket, without a slash at its end.
 pub(super) fn bucket_url(config: &S3Config) -> Result<String, ConfigError> {
-    let (bucket, region) = (&config.s3_bucket_name, &config.s3_region);
-    let is_name = |name: &str, others: &str| {
-        (1..=255).contains(&name.len())
-            && name.starts_with(|it: char| it.is_ascii_alphanumeric())
-            && name
-                .chars()
-                .all(|it| it.is_ascii_alphanumeric() || others.contains(it))
-    };
+    let bucket = &config.s3_bucket_name;
     if !is_name(bucket, ".-_") {
         let reason = "expected only a bucket's name, of letters, digits, dots and hyphens; a prefix goes in topics.dir";
         return Err(ConfigError::invalid("s3.bucket.name", bucket, reason));
     }
-    if !is_name(region, "-_") {
-        return Err(ConfigError::invalid(
-            "s3.region",
-            region,
-            "expected a region such as eu-central-1",
-        ));
-    }
-    let endpoint = match config.store_url.as_str() {
-        "" if region.starts_with("cn-") => format!("https://s3.{region}.amazonaws.com.cn"),
-        "" => format!("https://s3.{region}.amazonaws.com"),
-        url if url.contains("://") => url.to_owned(),
-        host => format!("https://{host}"),
-    };
-    // The value is not quoted, because it may contain a password.
-    let invalid = || {
-        ConfigError::new(
-            "store.url",
-            "store.url must have the form http[s]://HOST[:PORT][/PATH]",
-        )
-    };
-    let mut url = Url::parse(&endpoint).map_err(|_| invalid())?;
-    let has_extras = url.authority().contains('@') || url.query().or(url.fragment()).is_some();
-    if has_extras || !matches!(url.scheme(), "http" | "https") {
-        return Err(invalid());
-    }
+    let region = ("s3.region", &*config.s3_region);
+    let mut url = service_url("s3", region, ("store.url", &config.store_url))?;
+    let invalid = || invalid_url("store.url");
     match url
         .domain()
         .filter(|_| !config.s3_path_style_access_enabled)
@@ -95,13 +68,81 @@ pub(super) fn bucket_url(config: &S3Config) -> Result<String, ConfigError> {
     Ok(url.to_owned())
 }
 
+fn is_name(name: &str, others: &str) -> bool {
+    (1..=255).contains(&name.len())
+        && name.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && name
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || others.contains(it))
+}
+
+/// The configured endpoint, or Amazon's for the region. Each setting is given as its key and its value.
+pub(super) fn service_url(
+    service: &str,
+    (region_key, region): (&str, &str),
+    (key, endpoint): (&str, &str),
+) -> Result<Url, ConfigError> {
+    if !is_name(region, "-_") {
+        return Err(ConfigError::invalid(
+            region_key,
+            region,
+            "expected a region such as eu-central-1",
+        ));
+    }
+    let endpoint = match endpoint {
+        "" if region.starts_with("cn-") => format!("https://{service}.{region}.amazonaws.com.cn"),
+        "" => format!("https://{service}.{region}.amazonaws.com"),
+        url if url.contains("://") => url.to_owned(),
+        host => format!("https://{host}"),
+    };
+    let is_bare =
+        |url: &Url| !url.authority().contains('@') && url.query().or(url.fragment()).is_none();
+    http_url(&endpoint)
+        .filter(is_bare)
+        .ok_or_else(|| invalid_url(key))
+}
+
+fn http_url(text: &str) -> Option<Url> {
+    Url::parse(text)
+        .ok()
+        .filter(|url| matches!(url.scheme(), "http" | "https"))
+}
+
+/// The value is not quoted, because it may contain a password.
+fn invalid_url(key: &str) -> ConfigError {
+    ConfigError::new(
+        key,
+        format!("{key} must have the form http[s]://HOST[:PORT][/PATH]"),
+    )
+}
+
+/// `s3.proxy.user` takes precedence over a login in the proxy's URL.
+pub(super) fn proxy(config: &S3Config) -> Result<Option<Proxy>, ConfigError> {
+    if config.s3_proxy_url.is_empty() {
+        return Ok(None);
+    }
+    let proxy = http_url(&config.s3_proxy_url).and_then(|url| Proxy::all(url).ok());
+    let proxy = proxy.ok_or_else(|| invalid_url("s3.proxy.url"))?;
+    Ok(Some(match &*config.s3_proxy_user {
+        "" => proxy,
+        user => proxy.basic_auth(
+            user,
+            config
+                .s3_proxy_password
+                .as_ref()
+                .map_or("", Password::expose),
+        ),
+    }))
+}
+
 pub(super) fn tls(
     config: &S3Config,
     access: &Access,
     url: &str,
 ) -> Result<rustls::ClientConfig, ConfigError> {
     // Requests never leave this URL, so plain HTTP needs no trust store, which a container may lack.
-    let is_plain = url.starts_with("http:");
+    let is_plain = url.starts_with("http:")
+        && http_url(&config.s3_proxy_url).is_none_or(|proxy| proxy.scheme() == "http");
     let options = TlsOptions::new(if is_plain {
         Verification::None
     } else {

@@ -20,7 +20,10 @@ impl Explainer {
     pub(super) fn new(config: &S3Config, url: &str) -> Self {
         Self {
             bucket: config.s3_bucket_name.clone(),
-            url: url.to_owned(),
+            url: match config.s3_proxy_url.is_empty() {
+                true => url.to_owned(),
+                false => format!("{url} through s3.proxy.url"),
+            },
         }
     }
 
@@ -32,6 +35,9 @@ impl Explainer {
         error: &object_store::Error,
     ) -> ConfigError {
         let causes = || std::iter::successors(Some(error as &dyn Error), |cause| (*cause).source());
+        if let Some(error) = causes().find_map(<dyn Error>::downcast_ref::<ConfigError>) {
+            return error.clone();
+        }
         if causes().any(<dyn Error>::is::<HttpError>) {
             return self.unreachable(&causes().last().map(ToString::to_string).unwrap_or_default());
         }
@@ -67,6 +73,14 @@ impl Explainer {
             code if code.starts_with("KMS") || element("Message").contains("KMS") => (
                 "s3.ssea.name",
                 "the store cannot encrypt the object; check s3.ssea.name, the KMS key and its policy".into(),
+            ),
+            "InvalidRequest" if text.contains("checksum") || text.contains("Content-MD5") => (
+                "s3.send.digest",
+                "the bucket requires a checksum; set s3.send.digest=true".into(),
+            ),
+            "" if text.contains("status code: 407") => (
+                "s3.proxy.user",
+                "the proxy requires a login; check s3.proxy.user and s3.proxy.password".into(),
             ),
             "RequestTimeTooSkewed" => (
                 "",
@@ -125,7 +139,7 @@ impl Explainer {
 }
 
 /// Shortens text from the server, and removes its control characters.
-fn printable(text: &str) -> String {
+pub(super) fn printable(text: &str) -> String {
     text.chars()
         .filter(|it| !it.is_control())
         .take(300)

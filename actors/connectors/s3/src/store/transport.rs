@@ -8,8 +8,10 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use odeon_connect::tls::rustls;
 use odeon_connect::{ConfigError, TaskContext};
+
+use super::endpoint;
+use crate::config::S3Config;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A request may take this long, and one more second for each [`MIN_BYTES_PER_SECOND`] of its body.
@@ -28,19 +30,26 @@ pub(super) struct Transport {
 }
 
 impl Transport {
-    pub(super) fn new(tls: rustls::ClientConfig, task: &TaskContext) -> Result<Self, ConfigError> {
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
+    /// A client for requests to the host of `url`.
+    pub(super) fn new(
+        config: &S3Config,
+        url: &str,
+        task: &TaskContext,
+    ) -> Result<Self, ConfigError> {
+        let mut builder = reqwest::Client::builder()
+            .tls_backend_preconfigured(endpoint::tls(config, task.access(), url)?)
             .http1_only()
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(CONNECT_TIMEOUT)
             // S3 closes idle connections after about 20 seconds.
             .pool_idle_timeout(Duration::from_secs(15))
-            .user_agent(concat!("odeon-connect-s3/", env!("CARGO_PKG_VERSION")))
-            .build();
+            .user_agent(concat!("odeon-connect-s3/", env!("CARGO_PKG_VERSION")));
+        if let Some(proxy) = endpoint::proxy(config)? {
+            builder = builder.proxy(proxy);
+        }
         Ok(Self {
-            client: client.map_err(super::endpoint::unusable)?,
+            client: builder.build().map_err(endpoint::unusable)?,
             task: task.clone(),
         })
     }
