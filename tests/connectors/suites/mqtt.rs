@@ -1,5 +1,6 @@
 //! The MQTT source against Mosquitto.
 
+mod throughput;
 mod validation;
 
 use std::collections::BTreeSet;

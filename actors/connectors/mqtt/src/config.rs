@@ -6,7 +6,7 @@ mod tests;
 use std::fmt;
 
 use odeon_connect::tls::{TlsOptions, Verification};
-use odeon_connect::{Access, ConfigError, Password, Properties};
+use odeon_connect::{Access, ConfigError, Password};
 use rumqttc::{ConnectAuth, QoS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -77,9 +77,21 @@ pub(crate) struct MqttConfig {
     #[serde(default = "batch_size")]
     #[schemars(range(min = 1))]
     pub(crate) max_batch_size: u32,
+    /// The version of MQTT. By default a session keeps its version, and a new one uses 5 if the broker accepts it.
+    pub(crate) mqtt_protocol_version: Option<Version>,
+    /// With MQTT 5, the most unacknowledged messages that the broker may send. The broker may have a lower limit.
+    #[serde(default = "receive_maximum")]
+    #[schemars(range(min = 1))]
+    pub(crate) mqtt_receive_maximum: u16,
+}
 
-    #[serde(flatten)]
-    others: Properties,
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) enum Version {
+    #[default]
+    #[serde(rename = "3.1.1")]
+    V3,
+    #[serde(rename = "5")]
+    V5,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -108,6 +120,10 @@ fn keep_alive() -> u16 {
 
 fn message_bytes() -> u32 {
     1_000_000
+}
+
+fn receive_maximum() -> u16 {
+    20_000
 }
 
 fn batch_size() -> u32 {
@@ -216,27 +232,6 @@ impl MqttConfig {
                 *key,
                 format!("{key} may have at most {MAX_STRING_BYTES} bytes and no NUL"),
             ));
-        }
-        for (key, instead) in [
-            (
-                "max.retry.time.ms",
-                "errors.retry.timeout limits how long a task retries",
-            ),
-            (
-                "records.buffer.queue.size",
-                "messages wait on the broker, not in a queue of the task",
-            ),
-        ] {
-            if self
-                .others
-                .get(key)
-                .is_some_and(|value| !value.trim().is_empty())
-            {
-                return Err(ConfigError::new(
-                    key,
-                    format!("{key} is not supported: {instead}"),
-                ));
-            }
         }
         Ok(())
     }

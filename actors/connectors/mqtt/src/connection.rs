@@ -1,4 +1,4 @@
-//! One MQTT 3.1.1 connection: the login, the packets and the keep-alive.
+//! One MQTT connection: the login, the packets and the keep-alive.
 //!
 //! It uses the packet codec of `rumqttc` without its event loop, which closes the connection at an oversized message.
 //! The socket is read only when the task polls, so a slow Kafka leaves messages with the broker.
@@ -7,16 +7,18 @@ use std::io;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::FutureExt;
 use odeon_connect::tls::rustls::pki_types::ServerName;
 use odeon_connect::{ConfigError, ConnectError, Result, TaskContext};
 use rumqttc::tokio_rustls::TlsConnector;
-use rumqttc::{Connect, ConnectReturnCode, Packet};
+use rumqttc::{Connect, Packet};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::config::{MqttConfig, SERVER_URI, Server, TRUST_STORE};
+use crate::config::{MqttConfig, SERVER_URI, Server, TRUST_STORE, Version};
 use crate::frames::{Decoder, Frame};
+use crate::v5;
 
 const READ_BYTES: usize = 64 << 10;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -31,6 +33,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 pub(crate) struct Login {
     pub(crate) client_id: String,
     pub(crate) is_clean: bool,
+    /// `None` tries 5, and then 3.1.1.
+    pub(crate) version: Option<Version>,
     /// For each address.
     pub(crate) timeout: Duration,
 }
@@ -40,6 +44,8 @@ pub(crate) struct Connection {
     pub(crate) server: Server,
     /// Whether the broker had the session.
     pub(crate) has_resumed: bool,
+    pub(crate) version: Version,
+    receive_maximum: u16,
     decoder: Decoder,
     task: TaskContext,
     keep_alive: Duration,
@@ -87,6 +93,48 @@ impl Connection {
         server: &Server,
         task: &TaskContext,
     ) -> Result<Self, ConfigError> {
+        let mut version = login.version.unwrap_or(Version::V5);
+        let code = loop {
+            let mut connection = Self::connect(config, version, server, task).await?;
+            match connection.handshake(config, login).await {
+                Ok(0) => return Ok(connection),
+                // Brokers without MQTT 5 close the connection, or respond with a code of 3.1.1.
+                Ok(1..=5 | 0x84) | Err(_) if login.version.is_none() && version == Version::V5 => {
+                    version = Version::V3
+                }
+                response => break response.map_err(|error| unreachable(server, error))?,
+            }
+        };
+        let (key, reason) = match code {
+            1 | 0x84 => (
+                "mqtt.protocol.version",
+                "it does not accept this version of MQTT; set mqtt.protocol.version",
+            ),
+            2 | 0x85 => (
+                "mqtt.client.id",
+                "it does not accept the client id; set mqtt.client.id",
+            ),
+            3 | 0x88 | 0x89 => (SERVER_URI, "it is unavailable"),
+            4 | 5 | 0x86 | 0x87 => (
+                "mqtt.username",
+                "the login is not authorized; check mqtt.username and mqtt.password",
+            ),
+            _ => (SERVER_URI, "see the broker's log"),
+        };
+        Err(ConfigError::new(
+            key,
+            format!(
+                "the MQTT broker at {server} rejected the connection with code {code:#04x}: {reason}"
+            ),
+        ))
+    }
+
+    async fn connect(
+        config: &MqttConfig,
+        version: Version,
+        server: &Server,
+        task: &TaskContext,
+    ) -> Result<Self, ConfigError> {
         let tcp = TcpStream::connect((&*server.host, server.port)).await;
         let tcp = tcp.and_then(|tcp| tcp.set_nodelay(true).map(|()| tcp));
         let mut stream: Box<dyn Stream> =
@@ -102,57 +150,44 @@ impl Connection {
                     .map_err(|error| unreachable(server, error))?,
             );
         }
-        let mut connection = Self {
+        Ok(Self {
             stream,
             server: server.clone(),
             has_resumed: false,
-            decoder: Decoder::new(config.mqtt_max_message_bytes as usize),
+            version,
+            receive_maximum: config.mqtt_receive_maximum,
+            decoder: Decoder::new(version, config.mqtt_max_message_bytes as usize),
             task: task.clone(),
             keep_alive: Duration::from_secs(config.mqtt_keepalive_interval_seconds.into()),
             last_ping: task.clock().monotonic(),
             unanswered_since: None,
-        };
+        })
+    }
+
+    /// Sends the login, and returns the code of the response.
+    async fn handshake(&mut self, config: &MqttConfig, login: &Login) -> io::Result<u8> {
         let mut connect = Connect::new(&*login.client_id);
         (connect.keep_alive, connect.clean_session) =
             (config.mqtt_keepalive_interval_seconds, login.is_clean);
         connect.auth = config.login();
-        let response = async {
-            connection.write([Packet::Connect(connect)]).await?;
-            loop {
-                match connection.decoder.next() {
-                    Ok(None) => connection.read().await?,
-                    Ok(Some(Frame::Packet(Packet::ConnAck(response)))) => return Ok(response),
-                    _ => return Err(io::Error::other("the response is not MQTT")),
+        self.write([Packet::Connect(connect)]).await?;
+        loop {
+            match self.decoder.next() {
+                Ok(None) => self.read().await?,
+                Ok(Some(Frame::ConnAck {
+                    has_resumed,
+                    code,
+                    keep_alive,
+                })) => {
+                    self.has_resumed = has_resumed;
+                    if let Some(seconds @ 1..) = keep_alive {
+                        self.keep_alive = Duration::from_secs(seconds.into());
+                    }
+                    return Ok(code);
                 }
+                _ => return Err(io::Error::other("the response is not MQTT")),
             }
-        };
-        let response = response
-            .await
-            .map_err(|error: io::Error| unreachable(server, error))?;
-        let (key, reason) = match response.code {
-            ConnectReturnCode::Success => {
-                return Ok(Self {
-                    has_resumed: response.session_present,
-                    ..connection
-                });
-            }
-            ConnectReturnCode::RefusedProtocolVersion => {
-                (SERVER_URI, "it does not accept MQTT 3.1.1")
-            }
-            ConnectReturnCode::ServiceUnavailable => (SERVER_URI, "it is unavailable"),
-            ConnectReturnCode::BadClientId => (
-                "mqtt.client.id",
-                "it does not accept the client id; set mqtt.client.id",
-            ),
-            ConnectReturnCode::BadUserNamePassword | ConnectReturnCode::NotAuthorized => (
-                "mqtt.username",
-                "the login is not authorized; check mqtt.username and mqtt.password",
-            ),
-        };
-        Err(ConfigError::new(
-            key,
-            format!("the MQTT broker at {server} rejected the connection: {reason}"),
-        ))
+        }
     }
 
     pub(crate) async fn send(&mut self, packets: impl IntoIterator<Item = Packet>) -> Result<()> {
@@ -163,14 +198,20 @@ impl Connection {
     pub(crate) async fn receive(&mut self, wait: Duration) -> Result<Option<Frame>> {
         let mut deadline = None;
         loop {
-            if let Some(frame) = self.decoder.next().map_err(|error| self.lost(error))? {
-                return Ok(Some(frame));
+            match self.decoder.next().map_err(|error| self.lost(error))? {
+                Some(Frame::Disconnect(code)) => {
+                    return Err(self.lost(format!("it sent the reason code {code:#04x}")));
+                }
+                Some(frame) => return Ok(Some(frame)),
+                None => {}
             }
             let now = self.task.clock().monotonic();
-            let Some(left) = deadline.get_or_insert(now + wait).checked_sub(now) else {
-                return Ok(None);
+            let read = match deadline.get_or_insert(now + wait).saturating_sub(now) {
+                // The runtime's cooperative budget ends a series of such reads.
+                Duration::ZERO => self.read().now_or_never(),
+                left => timeout(left, self.read()).await.ok(),
             };
-            let Ok(read) = timeout(left, self.read()).await else {
+            let Some(read) = read else {
                 return match self
                     .unanswered_since
                     .is_some_and(|since| now >= since + self.keep_alive)
@@ -220,9 +261,11 @@ impl Connection {
     async fn write(&mut self, packets: impl IntoIterator<Item = Packet>) -> io::Result<()> {
         let mut bytes = BytesMut::new();
         for packet in packets {
-            packet
-                .write(&mut bytes, usize::MAX)
-                .map_err(io::Error::other)?;
+            let written = match self.version {
+                Version::V3 => packet.write(&mut bytes, usize::MAX).map(drop),
+                Version::V5 => v5::write(&packet, self.receive_maximum, &mut bytes),
+            };
+            written.map_err(io::Error::other)?;
         }
         let writing = async {
             self.stream.write_all(&bytes).await?;

@@ -4,9 +4,11 @@
 
 mod config;
 mod connection;
+mod flow;
 mod frames;
 mod session;
 mod source;
+mod v5;
 
 use odeon_connect::Plugin;
 
@@ -18,5 +20,7 @@ pub fn plugins() -> Vec<Plugin> {
 /// Decodes bytes from an MQTT broker, for the fuzzer.
 #[doc(hidden)]
 pub fn fuzz_frames(bytes: &[u8]) {
-    drop(frames::decode_all(bytes, 7, 16));
+    for version in [config::Version::V3, config::Version::V5] {
+        drop(frames::decode_all(bytes, version, 7, 16));
+    }
 }

@@ -1,4 +1,4 @@
-//! What the task owes the broker on one connection, and what it stores about its session. It does no I/O.
+//! The pending acknowledgements of one connection, and what the task stores about its session. It does no I/O.
 //!
 //! Packet identifiers are reused, and a broker may have restarted, so an acknowledgement is valid only on the
 //! connection that delivered the message. A lost connection therefore ends the task, and this state with it. The
@@ -6,10 +6,12 @@
 
 use std::collections::VecDeque;
 
-use odeon_connect::{Position, json};
+use odeon_connect::{ConnectError, Position, Result, json};
 use rumqttc::{Packet, PubAck, PubRec, Publish, QoS};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+
+use crate::config::Version;
 
 /// The source partition of a session.
 pub(crate) fn partition(client_id: &str) -> Json {
@@ -18,7 +20,6 @@ pub(crate) fn partition(client_id: &str) -> Json {
 
 /// The offset of a session.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub(crate) struct Stored {
     /// The number of messages that were received.
     pub(crate) messages: u64,
@@ -26,6 +27,19 @@ pub(crate) struct Stored {
     pub(crate) subscriptions: Vec<String>,
     /// Whether the broker should keep messages while the task is not connected.
     pub(crate) durable: bool,
+    /// Some brokers do not resume a session with another version. Offsets of Odeon 0.1.0 lack it, and mean 3.1.1.
+    #[serde(default)]
+    pub(crate) version: Version,
+}
+
+impl Stored {
+    pub(crate) fn read(offset: &Json) -> Result<Self> {
+        Self::deserialize(offset).map_err(|error| {
+            ConnectError::fatal(format!(
+                "the stored offset of the MQTT session is unreadable: {error}. Correct or reset the connector's offsets"
+            ))
+        })
+    }
 }
 
 /// The messages that are not acknowledged yet.
@@ -59,14 +73,26 @@ impl Unacknowledged {
         self.0.drain(..count).map(|(_, packet)| packet)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    pub(crate) fn count(&self) -> usize {
+        self.0.len()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn offsets_with_and_without_a_version_are_read_and_any_other_is_an_error() {
+        let mut offset = json!({"messages": 7, "subscriptions": ["a"], "durable": true});
+        assert_eq!(Stored::read(&offset).unwrap().version, Version::V3);
+        offset["version"] = json!("5");
+        assert_eq!(json!(Stored::read(&offset).unwrap()), offset);
+        offset["durable"] = json!("yes");
+        for unreadable in [offset, json!({}), json!({"messages": 7})] {
+            assert!(Stored::read(&unreadable).unwrap_err().is_fatal());
+        }
+    }
 
     #[test]
     fn only_committed_messages_are_acknowledged_in_order_and_once() {

@@ -1,5 +1,6 @@
 //! The source: it subscribes, turns messages into records, and acknowledges them after their commit.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,13 +14,20 @@ use rumqttc::{
     Unsubscribe,
 };
 
-use crate::config::{MqttConfig, OnLostSession, SERVER_URI};
+use crate::config::{MqttConfig, OnLostSession, SERVER_URI, Version};
 use crate::connection::{Connection, Login};
+use crate::flow::Flow;
 use crate::frames::Frame;
 use crate::session::{self, Stored, Unacknowledged};
 
 /// How long a poll waits for the first message.
 const POLL_WAIT: Duration = Duration::from_millis(250);
+/// A wait of this length shows that the broker has no backlog.
+const IDLE_WAIT: Duration = Duration::from_millis(100);
+/// Each poll starts with this delay, so that a steady stream is not read one message at a time.
+const LINGER: Duration = Duration::from_micros(100);
+/// The least time between two warnings of one kind.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// How long the broker may take to respond to a subscription that is not preceded by messages.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long validation may take to log in, over all addresses.
@@ -29,10 +37,16 @@ pub(crate) struct MqttSource {
     config: MqttConfig,
     task: TaskContext,
     topic: Arc<str>,
-    client_id: String,
+    login: Login,
     connection: Connection,
     unacknowledged: Unacknowledged,
     stored: Stored,
+    flow: Flow,
+    is_subscribed: bool,
+    /// Whether the task has stopped reading, to reconnect once every message is acknowledged.
+    is_reconnecting: bool,
+    /// When each kind of warning may be logged again.
+    next_warnings: BTreeMap<&'static str, Duration>,
     /// Why the connection ended. It is reported after the messages that arrived before.
     failure: Option<ConnectError>,
 }
@@ -52,6 +66,7 @@ impl Source for MqttSource {
         let login = Login {
             client_id: format!("{}-check", config.client_id(task.connector())),
             is_clean: true,
+            version: config.mqtt_protocol_version,
             timeout: CHECK_TIMEOUT / config.mqtt_server_uri.len().max(1) as u32,
         };
         let checked = async {
@@ -67,94 +82,76 @@ impl Source for MqttSource {
     }
 
     async fn open(config: MqttConfig, task: &TaskContext) -> Result<Self> {
+        let client_id = config.client_id(task.connector());
+        let stored = task
+            .position(&session::partition(&client_id))
+            .map(Stored::read)
+            .transpose()?
+            .unwrap_or_default();
         let login = Login {
-            client_id: config.client_id(task.connector()),
+            client_id,
             is_clean: config.mqtt_clean_session_enabled,
+            version: config
+                .mqtt_protocol_version
+                .or(stored.durable.then_some(stored.version)),
             timeout: Duration::from_secs(config.mqtt_connect_timeout_seconds.into()),
         };
-        let position = task.position(&session::partition(&login.client_id));
-        let stored = position.and_then(|offset| serde_json::from_value(offset.clone()).ok());
         let mut source = Self {
             connection: Connection::open(&config, &login, task).await?,
             topic: config.kafka_topic.as_str().into(),
             config,
             task: task.clone(),
-            client_id: login.client_id,
+            login,
             unacknowledged: Unacknowledged::default(),
-            stored: stored.unwrap_or_default(),
+            stored,
+            flow: Flow::default(),
+            is_subscribed: false,
+            is_reconnecting: false,
+            next_warnings: BTreeMap::new(),
             failure: None,
         };
-        if source.stored.durable && !login.is_clean && !source.connection.has_resumed {
-            source.report_lost_session().await?;
-        }
-        source.subscribe().await?;
+        source.resume_session().await?;
         Ok(source)
     }
 
     async fn poll(&mut self) -> Result<SourceBatch> {
         self.failure.take().map_or(Ok(()), Err)?;
         self.connection.keep_alive().await?;
+        let is_acknowledged = self.unacknowledged.count() == 0;
+        if self.is_reconnecting {
+            if !is_acknowledged {
+                return Ok(SourceBatch::new());
+            }
+            self.connection.close().await;
+            self.connection = Connection::open(&self.config, &self.login, &self.task).await?;
+            self.flow = Flow::default();
+            self.resume_session().await?;
+        }
+        self.task.clock().sleep(LINGER).await;
         // The broker may be waiting for acknowledgements, which cannot be sent during a poll.
-        let mut wait = if self.unacknowledged.is_empty() {
-            POLL_WAIT
-        } else {
-            Duration::ZERO
-        };
-        let (mut batch, mut bytes, mut has_changed) = (SourceBatch::new(), 0, false);
-        let mut completions = Vec::new();
-        for _ in 0..self.config.max_batch_size {
-            let frame = match self.connection.receive(std::mem::take(&mut wait)).await {
-                Ok(Some(frame)) => frame,
-                Ok(None) => break,
-                Err(error) if has_changed => {
-                    self.failure = Some(error);
-                    break;
-                }
-                Err(error) => return Err(error),
-            };
-            match frame {
-                Frame::Packet(Packet::Publish(message)) => {
-                    let record = self.received(&message);
-                    bytes += record.size_bytes();
-                    batch.push(record);
-                }
-                Frame::Oversized(message, size) => {
-                    let reason = format!(
-                        "the MQTT message has {size} bytes, more than mqtt.max.message.bytes ({})",
-                        self.config.mqtt_max_message_bytes
-                    );
-                    let record = self.received(&message);
-                    bytes += record.size_bytes();
-                    batch.reject(record, reason);
-                }
-                Frame::Packet(Packet::SubAck(response)) => self.subscribed(&response)?,
-                // It follows a PUBREC, so the message is committed, perhaps by an earlier task.
-                Frame::Packet(Packet::PubRel(release)) => {
-                    completions.push(Packet::PubComp(PubComp::new(release.pkid)));
-                    continue;
-                }
-                Frame::Packet(Packet::PingResp | Packet::UnsubAck(_)) => continue,
-                Frame::Packet(other) => {
-                    return Err(self
-                        .connection
-                        .lost(format!("unexpected {:?} packet", other.packet_type())));
-                }
-            }
-            has_changed = true;
-            if bytes >= SourceBatch::TARGET_BYTES {
-                break;
-            }
-        }
-        if !completions.is_empty() {
-            self.connection.send(completions).await?;
-        }
-        if has_changed {
-            batch.set_position(session::partition(&self.client_id), json!(self.stored));
-        }
+        let batch = self
+            .read(if is_acknowledged {
+                POLL_WAIT
+            } else {
+                Duration::ZERO
+            })
+            .await?;
+        let is_idle = is_acknowledged && batch.is_empty();
+        self.is_reconnecting = self.connection.version == Version::V5
+            && !self.login.is_clean
+            && self
+                .flow
+                .should_reconnect(is_idle, self.task.clock().monotonic());
         Ok(batch)
     }
 
     async fn committed(&mut self, positions: &[Position]) -> Result<()> {
+        let count = self.unacknowledged.count();
+        self.flow.committed(count);
+        if self.flow.take_limit() || count >= self.config.mqtt_receive_maximum.into() {
+            let event = "the MQTT source is at its throughput limit, and the broker drops what exceeds its queue";
+            self.warn("times at the throughput limit", 1, event);
+        }
         let acknowledgements: Vec<_> = self.unacknowledged.committed(positions).collect();
         self.connection.send(acknowledgements).await
     }
@@ -166,8 +163,104 @@ impl Source for MqttSource {
 }
 
 impl MqttSource {
+    /// Waits up to `wait` for a packet, and then reads those that have arrived.
+    async fn read(&mut self, wait: Duration) -> Result<SourceBatch> {
+        let (mut batch, mut bytes, mut has_changed) = (SourceBatch::new(), 0, false);
+        let (mut completions, start) = (Vec::new(), self.task.clock().monotonic());
+        let mut next = self.connection.receive(wait).await?;
+        let now = self.task.clock().monotonic();
+        if now >= start + IDLE_WAIT {
+            self.flow.waited();
+        }
+        for count in 1.. {
+            let Some(frame) = next else { break };
+            match frame {
+                Frame::Packet(Packet::Publish(message)) => {
+                    let record = self.received(&message, now);
+                    bytes += record.size_bytes();
+                    batch.push(record);
+                }
+                Frame::Oversized(message, size) => {
+                    let limit = self.config.mqtt_max_message_bytes;
+                    let reason = format!(
+                        "the MQTT message has {size} bytes, more than mqtt.max.message.bytes ({limit})"
+                    );
+                    let record = self.received(&message, now);
+                    bytes += record.size_bytes();
+                    batch.reject(record, reason);
+                }
+                Frame::Packet(Packet::SubAck(response)) => {
+                    self.subscribed(&response)?;
+                    has_changed = true;
+                }
+                // It follows a PUBREC, so this task or an earlier one has committed the message.
+                Frame::Packet(Packet::PubRel(it)) => {
+                    completions.push(Packet::PubComp(PubComp::new(it.pkid)))
+                }
+                Frame::Packet(Packet::PingResp | Packet::UnsubAck(_)) => {}
+                _ => return Err(self.connection.lost("it sent an unexpected packet")),
+            }
+            if bytes >= SourceBatch::TARGET_BYTES {
+                self.flow.filled_batch();
+            }
+            if bytes >= SourceBatch::TARGET_BYTES || count == self.config.max_batch_size {
+                break;
+            }
+            (next, self.failure) = match self.connection.receive(Duration::ZERO).await {
+                Ok(next) => (next, None),
+                Err(error) => (None, Some(error)),
+            };
+        }
+        if !completions.is_empty() {
+            self.connection.send(completions).await?;
+        }
+        if has_changed || !batch.is_empty() {
+            batch.set_position(
+                session::partition(&self.login.client_id),
+                json!(self.stored),
+            );
+        }
+        Ok(batch)
+    }
+
+    /// Counts a sign of overload, and logs it at intervals.
+    fn warn(&mut self, counter: &'static str, amount: u64, event: &str) {
+        let (total, now) = (
+            self.task.count_event(counter, amount),
+            self.task.clock().monotonic(),
+        );
+        let next = self.next_warnings.entry(counter).or_default();
+        if now >= *next {
+            *next = now + WARNING_INTERVAL;
+            let advice = match self.connection.version {
+                Version::V3 => "set mqtt.protocol.version=5",
+                Version::V5 => "raise mqtt.receive.maximum",
+            };
+            tracing::warn!(
+                connector = self.task.connector(),
+                most_in_flight = self.flow.peak,
+                total,
+                "{event}; {advice}, raise the broker's in-flight limit, or divide the topics among connectors"
+            );
+        }
+    }
+
+    /// Checks the session of a new connection, and subscribes unless this task has subscribed in it.
+    async fn resume_session(&mut self) -> Result<()> {
+        self.stored.version = self.connection.version;
+        self.login.version = Some(self.connection.version);
+        if self.stored.durable && !self.login.is_clean && !self.connection.has_resumed {
+            self.report_lost_session().await?;
+        }
+        self.is_subscribed &= self.connection.has_resumed;
+        match self.is_subscribed {
+            true => Ok(()),
+            false => self.subscribe().await,
+        }
+    }
+
     /// Subscribes also in a resumed session, because the task that created it may have crashed before subscribing.
-    /// The response arrives in a poll, perhaps after the session's messages.
+    /// The response arrives in a poll, possibly after the session's messages.
     async fn subscribe(&mut self) -> Result<()> {
         let is_stale = |filter: &&String| !self.config.mqtt_topics.contains(filter);
         let topics: Vec<_> = self
@@ -187,6 +280,7 @@ impl MqttSource {
 
     fn subscribed(&mut self, response: &SubAck) -> Result<()> {
         check_granted(&self.config, response).map_err(ConnectError::fatal)?;
+        self.is_subscribed = true;
         let is_persistent = !self.config.mqtt_clean_session_enabled;
         self.stored.durable = is_persistent && self.config.qos() != QoS::AtMostOnce;
         self.stored.subscriptions = if is_persistent {
@@ -198,7 +292,7 @@ impl MqttSource {
     }
 
     async fn report_lost_session(&mut self) -> Result<()> {
-        let (server, client_id) = (&self.connection.server, &self.client_id);
+        let (server, client_id) = (&self.connection.server, &self.login.client_id);
         self.task.count_event("sessions lost", 1);
         if self.config.mqtt_behavior_on_lost_session == OnLostSession::Warn {
             tracing::warn!(%server, client_id, "the MQTT broker lost the source's session; messages may be missing");
@@ -215,7 +309,13 @@ impl MqttSource {
         Err(ConnectError::fatal(message))
     }
 
-    fn received(&mut self, message: &Publish) -> Record {
+    fn received(&mut self, message: &Publish, now: Duration) -> Record {
+        if message.qos != QoS::AtMostOnce
+            && let skipped @ 1.. = self.flow.received(message.pkid, now)
+        {
+            let event = "the MQTT broker skipped packet ids, so it has probably dropped or delayed messages";
+            self.warn("packet ids skipped by the broker", skipped, event);
+        }
         self.stored.messages += 1;
         self.unacknowledged.received(self.stored.messages, message);
         // The codec has checked that the topic is UTF-8.

@@ -5,6 +5,7 @@ fn validate(keys: &[(&str, &str)]) -> Result<(), ConfigError> {
         (SERVER_URI, "tcp://127.0.0.1:1"),
         ("mqtt.topics", "a/+/b,#"),
         ("confluent.license", ""),
+        ("max.retry.time.ms", "30000"),
     ];
     let properties = required
         .iter()
@@ -15,7 +16,7 @@ fn validate(keys: &[(&str, &str)]) -> Result<(), ConfigError> {
 }
 
 #[test]
-fn an_address_has_a_scheme_a_host_and_perhaps_a_port() {
+fn an_address_has_a_scheme_a_host_and_an_optional_port() {
     let parse = |uri| Server::parse(uri).map(|server| (server.to_string(), server.uses_tls));
     assert_eq!(parse("tcp://broker"), Ok(("broker:1883".into(), false)));
     assert_eq!(parse("SSL://[::1]/"), Ok(("[::1]:8883".into(), true)));
@@ -45,7 +46,6 @@ fn a_setting_that_cannot_be_honoured_is_rejected_by_name() {
         ("kafka.topic", "a/b", "one topic name"),
         ("mqtt.password", "hunter2", "mqtt.username is required"),
         (TRUST_STORE, "ca.pem", "ssl://"),
-        ("max.retry.time.ms", "1000", "errors.retry.timeout"),
     ] {
         let error = validate(&[(key, value)]).unwrap_err().to_string();
         assert!(

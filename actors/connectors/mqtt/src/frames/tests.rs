@@ -5,6 +5,9 @@ use rumqttc::QoS;
 use super::*;
 
 const LIMIT: usize = 200;
+/// A CONNACK, a message and a SUBACK with properties, and a DISCONNECT.
+const VERSION_5: &[u8] = b"\x20\x0d\x01\0\x0a\x26\0\x01k\0\x01v\x13\0\x09\
+    \x32\x0a\0\x01t\0\x07\x02\x01\x01hi\x90\x08\0\x01\x03\x1f\0\0\x01\x87\xe0\x01\x8e";
 
 /// The bytes of messages with these sizes, each followed by a ping response, and the frames that they stand for.
 fn stream(messages: &[(bool, usize)]) -> (BytesMut, Vec<Frame>) {
@@ -50,20 +53,21 @@ proptest! {
         piece in prop_oneof![1..10_usize, 1..5_000_usize],
     ) {
         let (bytes, frames) = stream(&messages);
-        prop_assert_eq!(decode_all(&bytes, piece, LIMIT).unwrap(), frames);
+        prop_assert_eq!(decode_all(&bytes, Version::V3, piece, LIMIT).unwrap(), frames);
     }
 
     #[test]
     fn corrupt_input_gives_an_error_or_payloads_within_the_limit(
         messages in messages(),
-        changes in prop::collection::vec((0..24_usize, any::<u8>()), 1..4),
+        changes in prop::collection::vec((0..48_usize, any::<u8>()), 1..4),
+        version in prop::sample::select(&[Version::V3, Version::V5][..]),
     ) {
-        let (mut bytes, _) = stream(&messages);
+        let mut bytes = if version == Version::V3 { stream(&messages).0 } else { VERSION_5.into() };
         for (index, byte) in changes {
             let index = index % bytes.len();
             bytes[index] = byte;
         }
-        for frame in decode_all(&bytes, 64, LIMIT).unwrap_or_default() {
+        for frame in decode_all(&bytes, version, 64, LIMIT).unwrap_or_default() {
             prop_assert!(!matches!(frame, Frame::Packet(Packet::Publish(it)) if it.payload.len() > LIMIT));
         }
     }
@@ -71,7 +75,7 @@ proptest! {
 
 #[test]
 fn an_oversized_payload_is_not_buffered() {
-    let mut decoder = Decoder::new(LIMIT);
+    let mut decoder = Decoder::new(Version::V3, LIMIT);
     decoder
         .input
         .extend_from_slice(&[0x30, 0xff, 0xff, 0xff, 0x7f, 0, 1, b'a']);
@@ -81,4 +85,31 @@ fn an_oversized_payload_is_not_buffered() {
     ));
     decoder.input.extend_from_slice(&[0x30; 1000]);
     assert!(matches!(decoder.next(), Ok(None)) && decoder.input.is_empty());
+}
+
+#[test]
+fn the_properties_of_mqtt_5_are_skipped_however_the_bytes_arrive() {
+    use rumqttc::SubscribeReasonCode::{Failure, Success};
+    let expected = [
+        Frame::ConnAck {
+            has_resumed: true,
+            code: 0,
+            keep_alive: Some(9),
+        },
+        Frame::Packet(Packet::Publish(Publish {
+            pkid: 7,
+            ..Publish::new("t", QoS::AtLeastOnce, "hi")
+        })),
+        Frame::Packet(Packet::SubAck(rumqttc::SubAck::new(
+            1,
+            vec![Success(QoS::AtLeastOnce), Failure],
+        ))),
+        Frame::Disconnect(0x8e),
+    ];
+    for piece in 1..VERSION_5.len() {
+        assert_eq!(
+            decode_all(VERSION_5, Version::V5, piece, 2).unwrap(),
+            expected
+        );
+    }
 }
