@@ -1,4 +1,4 @@
-//! Change data capture of random tables under random writes and DDL: replaying the events must give what `SELECT` gives.
+//! Change data capture of random tables under random writes and DDL: the events must replay to what `SELECT` gives.
 //!
 //! A seed determines the statements and the connector's settings, but not the timing. All seeds use one database
 //! server. A group of seeds shares a node and goes through the [`PHASES`] together, so that one kill serves them all.
@@ -89,11 +89,15 @@ pub(crate) async fn check_postgres(seeds: Range<u64>) {
 }
 
 pub(crate) async fn check_mysql(seeds: Range<u64>) {
-    // Without the second option, every DDL statement waits for the disk several times.
+    // These options only save time.
     let options = [
         "--innodb-buffer-pool-size=256M",
         "--innodb-flush-method=nosync",
         "--innodb-redo-log-capacity=128M",
+        "--innodb-log-writer-threads=OFF",
+        "--innodb-stats-persistent=OFF",
+        "--innodb-sync-spin-loops=0",
+        "--performance-schema=OFF",
     ];
     let server = MySql::start_with(Flavor::MySql, &options, None).await;
     check(Dialect::MySql, &SourceDatabase::MySql(server), seeds).await;

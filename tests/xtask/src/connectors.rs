@@ -11,12 +11,12 @@ use std::process::Command;
 use clap::{Args, ValueEnum};
 
 use self::install::Server;
-use crate::compat;
 use crate::sh::{self, Result};
+use crate::{compat, released};
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// The suite to run [default: all but `chaos` and `bench`]
+    /// The suite to run [default: all but `upgrade`, `chaos` and `bench`]
     suite: Option<Suite>,
     /// Run only the tests whose names, without the suite's, contain this text
     filter: Option<String>,
@@ -32,14 +32,23 @@ pub(crate) struct Arguments {
     /// Whether the records of `bench` carry their JSON schemas
     #[arg(long)]
     schemas: bool,
-    /// Chooses what `chaos` kills, and when
+    /// The transactions a second under which `chaos` takes incremental snapshots
+    #[arg(long, default_value_t = 500)]
+    rate: u32,
+    /// Run `search` against this major version of Elasticsearch instead of OpenSearch
+    #[arg(long, value_parser = clap::value_parser!(u8).range(7..=9))]
+    elasticsearch: Option<u8>,
+    /// The number of seeds that `generated` runs
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
+    seeds: u64,
+    /// The first seed of `generated`. It also chooses what `chaos` kills, and when
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Suite {
-    /// One small pipeline from PostgreSQL through a topic to PostgreSQL
+    /// What CI runs: a few seeds of `generated`, and small pipelines for SQL, MQTT, S3 and HTTP
     Quick,
     /// Change data capture from PostgreSQL
     Postgres,
@@ -53,6 +62,10 @@ enum Suite {
     S3,
     /// The MQTT source
     Mqtt,
+    /// Random tables, writes and DDL for change data capture, and random records for the SQL sink
+    Generated,
+    /// Connectors that the last release has stored; builds it unless ODEON_RELEASED_BINARY is set
+    Upgrade,
     /// The test harness itself
     Servers,
     /// Whole pipelines under pgbench and sysbench, while workers, brokers and the database are killed
@@ -65,21 +78,28 @@ impl Suite {
     fn servers(self) -> &'static [Server] {
         use Server::{MariaDb, Minio, Mosquitto, MySql, OpenSearch, Postgres, Sysbench};
         match self {
-            Self::Quick | Self::Postgres => &[Postgres],
+            Self::Quick => &[Postgres, MySql, Minio, Mosquitto],
+            Self::Postgres => &[Postgres],
             Self::Mysql => &[MySql, MariaDb],
-            Self::Sql => &[Postgres, MySql, MariaDb],
+            Self::Sql | Self::Generated => &[Postgres, MySql, MariaDb],
             Self::Search => &[OpenSearch],
             Self::S3 => &[Minio, Server::Pyarrow],
             Self::Mqtt => &[Mosquitto],
-            Self::Servers => &[Postgres, MySql, MariaDb, Minio, Mosquitto],
+            Self::Servers | Self::Upgrade => &[Postgres, MySql, MariaDb, Minio, Mosquitto],
             Self::Bench => &[Postgres, MySql, Server::Debezium],
             Self::Chaos => &[Postgres, MySql, Sysbench, OpenSearch, Minio],
         }
     }
 
-    /// What the names of the suite's tests start with.
-    fn prefix(self) -> String {
-        format!("{self:?}::").to_lowercase()
+    /// Whether the suite has the test `name`, and the name contains `filter`. The runner's own filter would match
+    /// `mysql::` for `sql::`. Generated tests and upgrade tests may be in any module.
+    fn selects(self, name: &str, filter: &str) -> bool {
+        let rest = match self {
+            _ if name.contains("upgrade") => (self == Self::Upgrade).then_some(name),
+            Self::Generated => name.contains("generated").then_some(name),
+            _ => name.strip_prefix(&format!("{self:?}::").to_lowercase()),
+        };
+        rest.is_some_and(|rest| rest.contains(filter))
     }
 }
 
@@ -88,25 +108,22 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let suites: Vec<_> = match arguments.suite {
         Some(suite) => vec![suite],
         None => all
-            .filter(|suite| !matches!(suite, Suite::Chaos | Suite::Bench))
+            .filter(|suite| !matches!(suite, Suite::Upgrade | Suite::Chaos | Suite::Bench))
             .collect(),
     };
     let servers = install::directory()?;
     for server in suites.iter().flat_map(|suite| suite.servers()) {
-        server.install(&servers)?;
+        match (server, arguments.elasticsearch) {
+            (Server::OpenSearch, Some(major)) => Server::Elasticsearch(major).install(&servers)?,
+            _ => server.install(&servers)?,
+        };
     }
     let (tests, odeon) = build(suites.contains(&Suite::S3))?;
 
-    // The test runner's own filter matches anywhere in a name, so `sql::` would select `mysql::` too.
     let listed = sh::output(Command::new(&tests).args(["--list", "--ignored", "--format=terse"]))?;
     let listed = String::from_utf8(listed)?;
     let filter = arguments.filter.as_deref().unwrap_or_default();
-    let is_selected = |name: &&str| {
-        let mut rest = suites
-            .iter()
-            .filter_map(|suite| name.strip_prefix(&suite.prefix()));
-        rest.any(|rest| rest.contains(filter))
-    };
+    let is_selected = |name: &&str| suites.iter().any(|suite| suite.selects(name, filter));
     let names = listed
         .lines()
         .filter_map(|line| line.strip_suffix(": test"));
@@ -117,7 +134,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
     let mut command = Command::new(tests);
     command.args(["--ignored", "--exact"]).args(names);
-    if matches!(arguments.suite, Some(Suite::Chaos | Suite::Bench)) {
+    if matches!(
+        arguments.suite,
+        Some(Suite::Generated | Suite::Chaos | Suite::Bench)
+    ) {
         command.args(["--nocapture", "--test-threads=1"]);
     }
     command.current_dir(sh::root().join("tests/connectors"));
@@ -129,6 +149,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     command.env("ODEON_BENCH_ROWS", arguments.bench_rows.to_string());
     command.env("ODEON_SCHEMAS", arguments.schemas.to_string());
     command.env("ODEON_SEED", arguments.seed.to_string());
+    command.env("ODEON_SEEDS", arguments.seeds.to_string());
+    command.env("ODEON_RATE", arguments.rate.to_string());
+    if let Some(major) = arguments.elasticsearch {
+        command.env("ODEON_ELASTICSEARCH", major.to_string());
+    }
+    if suites.contains(&Suite::Upgrade) {
+        command.env("ODEON_RELEASED_BINARY", released::last_binary()?);
+    }
     match command.status()?.success() {
         true => Ok(()),
         false => Err("tests failed".into()),

@@ -57,6 +57,14 @@ pub(crate) fn binaries() -> Result<Vec<PathBuf>> {
     }
 }
 
+/// Returns the binary that `ODEON_RELEASED_BINARY` names, or builds that of the last release.
+pub(crate) fn last_binary() -> Result<PathBuf> {
+    match std::env::var_os("ODEON_RELEASED_BINARY") {
+        Some(given) => Ok(std::path::absolute(given)?),
+        None => build(COMMITS[COMMITS.len() - 1]),
+    }
+}
+
 fn build(commit: &str) -> Result<PathBuf> {
     let source = source(commit)?;
     let target = source.with_file_name("target");

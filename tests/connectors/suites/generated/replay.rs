@@ -45,6 +45,8 @@ pub(super) struct Replica {
     /// The schemas that each column had.
     types: BTreeMap<String, BTreeSet<String>>,
     streamed: BTreeSet<String>,
+    /// The step and the id of each row version that was streamed.
+    versions: BTreeSet<(usize, usize)>,
     /// A summary of each event, with its row's id if that is known.
     history: Vec<(Option<usize>, String)>,
 }
@@ -123,6 +125,9 @@ impl Replica {
             Some(row.number("id")),
             format!("{summary}: {}", list(after.keys())),
         ));
+        if operation != "r" {
+            self.versions.insert((row.number("step"), row.number("id")));
+        }
         self.rows.push(row);
         is_gain
     }
@@ -180,6 +185,17 @@ impl Replica {
         match rows.keys().find(|id| !table.removed_silently.contains(id)) {
             Some(id) => Err(fail(*id, "is only in the copy")),
             None => Ok(()),
+        }
+    }
+
+    /// Checks that each write after the step `since` has its event, also if a later one has replaced the row.
+    pub(super) fn assert_streamed(&self, table: &Table, since: usize) {
+        for version @ (step, id) in table.versions.iter().filter(|(step, _)| *step > since) {
+            assert!(
+                self.versions.contains(version),
+                "{}: row {id} has no event for step {step}",
+                table.path()
+            );
         }
     }
 

@@ -26,7 +26,7 @@ pub(super) struct Script {
     /// The default character set of both namespaces.
     charset: &'static str,
     /// Counts writes and names.
-    step: usize,
+    pub(super) step: usize,
 }
 
 impl Script {

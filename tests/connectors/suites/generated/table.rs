@@ -81,6 +81,8 @@ pub(super) struct Table {
     /// Each earlier key, with the step that replaced it.
     pub(super) former_keys: Vec<(&'static [Role], usize)>,
     pub(super) ids: BTreeSet<usize>,
+    /// The step and the id of each row version that was committed.
+    pub(super) versions: Vec<(usize, usize)>,
     /// The rows that were removed with their partition, for which the log has no event.
     pub(super) removed_silently: BTreeSet<usize>,
     /// The step at which a snapshot of the table was last requested.

@@ -1,5 +1,6 @@
 //! One seed: its script, its connector, and the proxy that makes the connector wait.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -37,7 +38,8 @@ pub(super) struct Trial {
     config: Value,
     topic: Topic,
     marks: u64,
-    captures_late_namespace: bool,
+    /// For each captured namespace, a step after which the connector was streaming it.
+    streamed_since: BTreeMap<String, usize>,
     phase_start: Instant,
     ddl_times: Vec<u64>,
     kill_times: Vec<u64>,
@@ -79,7 +81,7 @@ impl Trial {
             session,
             proxy,
             marks: 0,
-            captures_late_namespace: false,
+            streamed_since: BTreeMap::new(),
             phase_start: Instant::now(),
             ddl_times: Vec::new(),
             kill_times: Vec::new(),
@@ -256,15 +258,19 @@ impl Trial {
     /// Waits until every copy equals its table. The connector may still be reading a table again.
     async fn compare(&mut self, odeon: &Odeon) {
         self.catch_up(odeon).await;
+        self.streamed_since
+            .entry(self.name.clone())
+            .or_insert(self.script.step);
         for table in self.script.tables.clone() {
-            if table.namespace != self.name && !self.captures_late_namespace {
+            let Some(&since) = self.streamed_since.get(&table.namespace) else {
                 continue;
-            }
+            };
             let selected = self.session.sql(&query(&table)).await;
             let identity = table_identity(&table.name).unwrap();
             loop {
                 let replica = self.topic.replicas.entry(identity.to_owned()).or_default();
                 let Err(difference) = replica.compare(&table, &selected) else {
+                    replica.assert_streamed(&table, since);
                     break;
                 };
                 let (events, start) = (self.topic.events, Instant::now());
@@ -297,8 +303,9 @@ impl Trial {
             .create(&name, merged(self.config.clone(), changes))
             .await;
         odeon.resume_connector(&name).await;
-        self.captures_late_namespace = true;
         self.catch_up(odeon).await;
+        self.streamed_since
+            .insert(format!("{name}_late"), self.script.step);
         self.script.repeat_setup();
         self.execute(4).await;
     }
@@ -329,25 +336,36 @@ impl Trial {
                     ..odeon_client::Record::to(&*format!("{name}-signals"))
                 };
                 odeon.produce_records([record]).await;
-                // The tables must keep their names until the connector has read the signal.
-                let is_read = |offset: &Value| {
-                    offset["partition"]
-                        .to_string()
-                        .contains(&format!("{name}-signals"))
-                };
-                while !odeon.offsets(&name).await.iter().any(is_read) {
-                    if self.proxy.holds_responses() {
-                        self.proxy.allow_responses(BATCH_BYTES / 4);
-                    }
-                    self.poll(odeon).await;
-                }
+                self.wait_accepted(odeon).await;
             }
             _ => {
                 self.note(&format!("by REST: {signal}"));
-                odeon
-                    .expect("POST", &format!("/connectors/{name}/signals"), Some(signal))
-                    .await;
+                let path = format!("/connectors/{name}/signals");
+                tokio::join!(
+                    odeon.expect("POST", &path, Some(signal)),
+                    self.wait_accepted(odeon)
+                );
             }
+        }
+    }
+
+    /// A signal that is not in the log has no order with DDL, so the tables keep their names until it is accepted.
+    async fn wait_accepted(&mut self, odeon: &Odeon) {
+        loop {
+            let offsets = odeon.offsets(&self.name).await;
+            if let Some(found) = offsets
+                .iter()
+                .find(|offset| offset["partition"]["odeon.signals"].is_string())
+            {
+                return assert!(
+                    found["offset"]["error"].is_null(),
+                    "the signal was rejected: {found}"
+                );
+            }
+            if self.proxy.holds_responses() {
+                self.proxy.allow_responses(BATCH_BYTES / 8);
+            }
+            self.poll(odeon).await;
         }
     }
 

@@ -52,7 +52,7 @@ async fn check(database: SourceDatabase) {
         if name != "idle" {
             proxy.allow_responses(TWO_BATCHES);
         }
-        let config = json!({"table.include.list": database.qualified(name), "column.truncate.to.1.chars": r".*\.pad"});
+        let config = json!({"table.include.list": database.qualified(name)});
         odeon
             .create(name, merged(database.source(name, proxy.port), config))
             .await;

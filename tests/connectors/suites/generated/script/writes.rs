@@ -34,6 +34,7 @@ impl Script {
                 format!("UPDATE {path} SET {changes} WHERE id = {old}")
             }
             _ => {
+                table.versions.extend(chosen.map(|id| (self.step, id)));
                 let changes = self.assignments(table, "id", |role| {
                     role == Role::Value && self.random.one_in(2)
                 });
@@ -97,6 +98,7 @@ impl Script {
             let id = self.random.below(IDS);
             if table.ids.insert(id) {
                 table.removed_silently.remove(&id);
+                table.versions.push((self.step, id));
                 return id;
             }
         }
