@@ -77,6 +77,36 @@ public class TransformCases {
             "table.field.additional.missing=ignore", "table.field.event.schema.version=part",
             "route.topic.regex=O(.*)", "route.topic.replacement=o$1.events", "table.field.event.key=id");
         run(router, "table.fields.additional.placement=absent:header");
+
+        SchemaBuilder builder = SchemaBuilder.struct().optional()
+            .field("k", org.apache.kafka.connect.data.Timestamp.builder().optional().build());
+        for (String name : List.of("Timestamp", "MicroTimestamp", "NanoTimestamp", "ZonedTimestamp", "ZonedTime")) {
+            SchemaBuilder type = name.startsWith("Zoned") ? SchemaBuilder.string() : SchemaBuilder.int64();
+            builder.field(name, type.optional().name("io.debezium.time." + name).build());
+        }
+        Schema times = builder.build();
+        // In Berlin, the first time is skipped and the second is repeated.
+        Struct old = new Struct(times).put("Timestamp", 1711852200000L).put("MicroTimestamp", 1729996200000001L)
+            .put("NanoTimestamp", -1L).put("k", new java.util.Date(5)).put("ZonedTimestamp", "1800-01-01T00:00:00Z");
+        Struct now = new Struct(times).put("Timestamp", 253402300799999L)
+            .put("ZonedTimestamp", "2024-06-01T23:00:00.120000Z");
+        String zones = "TimezoneConverter", berlin = "converted.timezone=Europe/Berlin";
+        inputs(event(times, "u", old, now), tombstone);
+        run(zones, berlin);
+        run(zones, berlin, "include.list=source:orders:after.Timestamp,orders:k,orders:source.ts_ms");
+        run(zones, berlin, "include.list=topic:other,orders");
+        run(zones, berlin, "exclude.list=orders:Timestamp");
+        run(zones, berlin, "exclude.list=source:orders:k,topic:" + TOPIC);
+        inputs(event(times, "c", null, now.put("ZonedTime", "01:00:00.5Z")), heartbeat);
+        run(zones, "converted.timezone=-03:30");
+        run(zones, "converted.timezone=UTC");
+    }
+
+    static Object copy(Object value) {
+        if (!(value instanceof Struct old)) return value;
+        Struct copy = new Struct(old.schema());
+        for (var field : old.schema().fields()) copy.put(field, copy(old.getWithoutDefault(field.name())));
+        return copy;
     }
 
     static Struct source() {
@@ -132,8 +162,8 @@ public class TransformCases {
         var outputs = line.putArray("outputs");
         for (SourceRecord input : inputs) {
             try {
-                // A transform adds headers to its input.
-                outputs.add(describe(transform.apply(record(input.valueSchema(), input.value()))));
+                // A transform may change its input.
+                outputs.add(describe(transform.apply(record(input.valueSchema(), copy(input.value())))));
             } catch (RuntimeException error) {
                 outputs.add("error");
             }

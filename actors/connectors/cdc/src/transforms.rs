@@ -6,6 +6,7 @@ mod logical_table;
 mod new_record_state;
 #[cfg(test)]
 mod tests;
+mod timezone;
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ pub fn plugins() -> Vec<Plugin> {
 }
 
 fn factories() -> Vec<Factory<dyn Transform>> {
-    let mut all = vec![event_router::factory()];
+    let mut all = vec![event_router::factory(), timezone::factory()];
     all.extend(new_record_state::factories());
     all.extend(logical_table::factories());
     all

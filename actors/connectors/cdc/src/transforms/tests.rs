@@ -116,8 +116,11 @@ fn an_invalid_or_unimplemented_setting_is_rejected_by_name() {
         ("EventRouter", "route.topic.replacement", "${absent}"),
         ("EventRouter", "field.name.adjustment.mode", "avro"),
         ("ByLogicalTableRouter", "topic.regex", "(?!a)"),
+        ("TimezoneConverter", "converted.timezone", "GMT+8"),
+        ("TimezoneConverter", "include.list", "source:a:b:c"),
     ] {
-        let mut config = json!({"topic.regex": "a", "topic.replacement": "b"});
+        let mut config =
+            json!({"topic.regex": "a", "topic.replacement": "b", "converted.timezone": "UTC"});
         config[key] = value.into();
         assert_eq!(create(class, config).err().unwrap()[0].key, key);
     }
