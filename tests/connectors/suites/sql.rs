@@ -20,8 +20,11 @@ macro_rules! on_each_database {
 
 mod connection;
 mod failures;
+mod generated;
 mod sink;
 mod source;
+mod tables;
+mod zones;
 
 use mysql_async::prelude::Queryable;
 use serde_json::{Value, json};
@@ -68,7 +71,7 @@ impl Setup {
         Self::start_with(kind, None).await
     }
 
-    /// The server's time zone is not UTC, which must change nothing.
+    /// The server's time zone is +05:00.
     async fn start_with(kind: Kind, tls: Option<&Certificates>) -> Self {
         let mysql =
             async |flavor| MySql::start_with(flavor, &["--default-time-zone=+05:00"], tls).await;

@@ -3,11 +3,30 @@
 mod mysql;
 mod postgres;
 
+use std::time::Duration;
+
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
 use odeon_connect::{ConfigError, ConnectError, TaskContext};
 
 use crate::dialect::{Dialect, Param};
-use crate::table::{Table, TableName};
+use crate::table::{Batching, Table, TableName};
+use crate::time;
 use crate::url::Endpoint;
+
+/// The least time that a statement gets. Many statements together may take longer than one call.
+pub(crate) const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The text of a statement, and its parameters.
+pub(crate) type Statement<'a> = (String, Vec<&'a Param>);
+
+/// The server's current time.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Now {
+    pub(crate) utc: DateTime,
+    /// What `NOW()` returns, unless the session is always in UTC.
+    pub(crate) session: Option<DateTime>,
+}
 
 /// Why a statement failed, by what the caller should do about it.
 #[derive(Debug)]
@@ -84,6 +103,8 @@ pub(crate) enum ResultType {
     Time,
     LocalTimestamp,
     Instant,
+    /// MySQL's `TIMESTAMP`, whose text is in the session's time zone.
+    SessionTimestamp,
 }
 
 /// The rows of a query, which arrive as they are read.
@@ -135,7 +156,7 @@ macro_rules! either {
 }
 
 impl Database {
-    /// Connects, and sets the session to UTC, to strict conversions and to a wait of at most 10 s for a lock.
+    /// Connects, and sets the session to strict conversions and to a wait of at most 10 s for a lock.
     pub(crate) async fn connect(
         endpoint: &Endpoint,
         task: &TaskContext,
@@ -154,6 +175,91 @@ impl Database {
             Self::Postgres(_) => Dialect::Postgres,
             Self::MySql(_) => Dialect::MySql,
         }
+    }
+
+    /// The `time_zone` of a MySQL session.
+    pub(crate) fn session_zone(&self) -> Option<&str> {
+        match self {
+            Self::Postgres(_) => None,
+            Self::MySql(session) => Some(&session.zone),
+        }
+    }
+
+    pub(crate) async fn now(&mut self) -> Result<Now, ConnectError> {
+        let sql = match self {
+            Self::MySql(session) if !session.is_legacy => {
+                "SELECT concat(UTC_TIMESTAMP(6)), concat(NOW(6))"
+            }
+            _ => "SELECT concat(CURRENT_TIMESTAMP(6))",
+        };
+        let texts = self.query(sql, &[]).await?.concat();
+        let times: Option<Vec<_>> = texts.iter().map(|text| time::parse(text)).collect();
+        match times.as_deref() {
+            Some([utc, session @ ..]) => Ok(Now {
+                utc: *utc,
+                session: session.first().copied(),
+            }),
+            _ => Err(ConnectError::fatal(format!(
+                "the server's time {texts:?} is not valid"
+            ))),
+        }
+    }
+
+    /// Warns about URL parameters without effect, and about a session that is not in `zone`, the value of `key`.
+    pub(crate) async fn warn_about_settings(
+        &mut self,
+        endpoint: &Endpoint,
+        (key, zone): (&str, &TimeZone),
+        task: &TaskContext,
+    ) -> Result<(), ConnectError> {
+        let (connector, parameters) = (task.connector(), &endpoint.ignored);
+        if !parameters.is_empty() {
+            tracing::warn!(
+                connector,
+                ?parameters,
+                "these parameters of connection.url have no effect"
+            );
+        }
+        let now = self.now().await?;
+        if now.session.is_some() && now.session != time::to_local(now.utc, zone) {
+            task.count_event("time_zone_mismatches", 1);
+            tracing::warn!(
+                connector,
+                session_zone = self.session_zone(),
+                "the MySQL session is not in the time zone of {key}, so TIMESTAMP values are shifted by the \
+                 difference; set {key} to the server's time zone"
+            );
+        }
+        Ok(())
+    }
+
+    /// The type for a new key column of text, in which only identical strings are equal.
+    pub(crate) async fn text_key_type(&mut self) -> SqlResult<String> {
+        match self {
+            Self::Postgres(_) => Ok("text".into()),
+            Self::MySql(session) => session.text_key_type().await,
+        }
+    }
+
+    /// Reads from the catalog how the table's triggers and constraints limit batching.
+    pub(crate) async fn batching(&mut self, table: &Table) -> SqlResult<Batching> {
+        either!(self, session => session.batching(table).await)
+    }
+
+    /// Runs statements in order, and returns the first error. Several statements must be in a transaction.
+    pub(crate) async fn execute_all(
+        &mut self,
+        statements: &[Statement<'_>],
+        task: &TaskContext,
+    ) -> SqlResult<()> {
+        if let Self::Postgres(session) = self {
+            return session.pipeline(statements, task).await;
+        }
+        for (sql, params) in statements {
+            task.extend_call(STATEMENT_TIMEOUT);
+            self.execute(sql, params).await?;
+        }
+        Ok(())
     }
 
     /// The size of the largest statement that the server accepts.

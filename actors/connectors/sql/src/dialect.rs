@@ -40,6 +40,8 @@ pub(crate) enum Param {
     Int(i64),
     Text(Text),
     Bytes(Bytes),
+    /// A timestamp in UTC, which the statement converts to the time zone of its MySQL session.
+    Utc(Text),
 }
 
 impl Param {
@@ -50,7 +52,7 @@ impl Param {
     /// Its size on the wire, approximately.
     pub(crate) fn size_bytes(&self) -> usize {
         8 + match self {
-            Self::Text(text) => text.len(),
+            Self::Text(text) | Self::Utc(text) => text.len(),
             Self::Bytes(bytes) => bytes.len(),
             Self::Null | Self::Int(_) => 0,
         }
@@ -116,6 +118,9 @@ impl Dialect {
         Ok(match (self, value) {
             (_, Param::Null) => "NULL".into(),
             (_, Param::Int(number)) => format!("'{number}'"),
+            (_, Param::Utc(_)) => {
+                return Err("a default cannot depend on the session's time zone".into());
+            }
             (_, Param::Text(text)) if text.chars().all(is_plain) => format!("'{text}'"),
             (Self::Postgres, Param::Text(text)) if text.contains('\0') => {
                 return Err("PostgreSQL cannot store a NUL character in text".into());

@@ -1,8 +1,10 @@
 //! The SQL sink.
 //!
 //! A record becomes a [`row::Row`], then a [`change::Change`] for the columns of its table. [`plan`] groups changes
-//! into statements, and [`writer`] runs them. Only `writer`, `tables`, `offsets` and `check` do I/O.
+//! into statements, and [`apply`] runs them in the transactions of [`writer`]. Only those two, `tables`, `offsets` and
+//! `check` do I/O.
 
+mod apply;
 mod change;
 mod check;
 mod config;
@@ -16,6 +18,7 @@ mod statements;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod unavailable;
 mod writer;
 
 use std::marker::PhantomData;
@@ -38,7 +41,12 @@ pub(crate) struct SqlSink<C> {
 /// The settings, after a check of the keys that the configuration struct does not have.
 fn settings(config: &impl SinkConfig, task: &TaskContext) -> Result<Settings, ConfigError> {
     let settings = config.settings()?;
-    reject_unsupported(task.properties(), settings.vendor.unsupported)?;
+    // Debezium's default naming strategies have had several packages and names.
+    let mut properties = task.properties().clone();
+    properties.retain(|_, class| {
+        !(class.starts_with("io.debezium.") && class.contains("naming.Default"))
+    });
+    reject_unsupported(&properties, settings.vendor.unsupported)?;
     Ok(settings)
 }
 

@@ -8,6 +8,7 @@ mod cursor;
 mod decode;
 mod input;
 mod reader;
+mod resume;
 #[cfg(test)]
 mod tests;
 

@@ -63,10 +63,14 @@ pub(crate) enum Class {
     Bits,
     Date,
     Time,
+    /// PostgreSQL's `timetz`.
+    ZonedTime,
     /// A date and time without a zone.
     LocalTimestamp,
-    /// `timestamptz`, or MySQL's `TIMESTAMP`. Every session reads and writes it in UTC.
+    /// `timestamptz`, or MySQL's `TIMESTAMP` in a connector of Odeon 0.1.0. Its text is in UTC.
     Instant,
+    /// MySQL's `TIMESTAMP`, whose text is in the session's time zone.
+    SessionTimestamp,
     Interval,
     Json,
     /// PostgreSQL's `point`.
@@ -93,7 +97,8 @@ impl Class {
             }
             "bit" | "varbit" => Self::Bits,
             "date" => Self::Date,
-            "time" | "timetz" => Self::Time,
+            "time" => Self::Time,
+            "timetz" => Self::ZonedTime,
             "timestamp" | "datetime" => Self::LocalTimestamp,
             "timestamptz" => Self::Instant,
             "interval" => Self::Interval,
@@ -123,8 +128,23 @@ pub(crate) struct Column {
     pub(crate) is_generated: bool,
     /// It is a serial, identity or `AUTO_INCREMENT` column.
     pub(crate) is_auto_increment: bool,
-    /// Values are equal only if their text is, unlike under a case-insensitive collation.
-    pub(crate) compares_exactly: bool,
+    /// Equal values differ at most in ASCII case, spaces, hyphens and braces, as the spellings of a UUID do.
+    pub(crate) has_simple_equality: bool,
+    /// It has the type that Odeon 0.1.0 gave a text key in MySQL, in which `"a"` equals `"a "`.
+    pub(crate) is_padded_key: bool,
+}
+
+/// How far the changes of a table can be combined without changing their result. Each level includes those before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Batching {
+    /// Each change needs its own statement.
+    SingleRows,
+    /// Consecutive inserts or upserts can share a statement.
+    Writes,
+    /// Consecutive deletes can share a statement.
+    Deletes,
+    /// Rows affect each other only through one unique index.
+    Independent,
 }
 
 #[derive(Debug)]
@@ -134,51 +154,89 @@ pub(crate) struct Table {
     pub(crate) columns: Vec<Column>,
     /// The columns of each unique index. One that an upsert cannot use, such as a partial one, has none.
     pub(crate) unique_keys: Vec<Vec<String>>,
-    pub(crate) has_triggers: bool,
-    indexes: HashMap<String, usize>,
+    /// Whether a unique index covers only the first characters of a column.
+    pub(crate) has_prefix_key: bool,
+    pub(crate) is_view: bool,
+    /// Whether a rollback undoes changes, which it does not in `MyISAM`.
+    pub(crate) is_transactional: bool,
+    by_name: HashMap<String, usize>,
+    by_lower_case: HashMap<String, Vec<usize>>,
 }
 
 impl Table {
     pub(crate) fn new(dialect: Dialect, name: TableName, columns: Vec<Column>) -> Self {
-        let mut indexes = HashMap::new();
+        let (mut by_name, mut by_lower_case) = (HashMap::new(), HashMap::<_, Vec<_>>::new());
         for (index, column) in columns.iter().enumerate() {
-            indexes.insert(column.name.clone(), index);
-            if dialect == Dialect::MySql {
-                indexes.insert(column.name.to_lowercase(), index);
-            }
+            by_name.insert(column.name.clone(), index);
+            by_lower_case
+                .entry(column.name.to_lowercase())
+                .or_default()
+                .push(index);
         }
         Self {
             dialect,
             name,
             columns,
             unique_keys: Vec::new(),
-            has_triggers: false,
-            indexes,
+            has_prefix_key: false,
+            is_view: false,
+            is_transactional: true,
+            by_name,
+            by_lower_case,
         }
     }
 
-    /// The index of a column. MySQL ignores the case of column names.
+    /// The index of the column with this name, or else the indexes of those whose names differ from it only in case.
+    pub(crate) fn candidates(&self, name: &str) -> &[usize] {
+        match self.by_name.get(name) {
+            Some(index) => std::slice::from_ref(index),
+            None => self
+                .by_lower_case
+                .get(&name.to_lowercase())
+                .map_or(&[], Vec::as_slice),
+        }
+    }
+
+    /// The index of the only column that a name can refer to.
     pub(crate) fn find(&self, name: &str) -> Option<usize> {
-        let folded = || match self.dialect {
-            Dialect::MySql => self.indexes.get(&name.to_lowercase()),
-            Dialect::Postgres => None,
-        };
-        self.indexes.get(name).or_else(folded).copied()
+        match self.candidates(name) {
+            [index] => Some(*index),
+            _ => None,
+        }
+    }
+
+    /// The number of columns whose name differs from that of an earlier column only in case.
+    pub(crate) fn case_duplicates(&self) -> usize {
+        self.columns.len() - self.by_lower_case.len()
+    }
+
+    fn unique_keys_with(&self, key: &[usize]) -> impl Iterator<Item = &Vec<String>> {
+        self.unique_keys.iter().filter(move |names| {
+            !key.is_empty()
+                && key
+                    .iter()
+                    .all(|index| names.contains(&self.columns[*index].name))
+        })
     }
 
     /// Whether a unique index has exactly these columns.
     pub(crate) fn is_unique(&self, key: &[usize]) -> bool {
-        let has = |name: &String| self.find(name).is_some_and(|index| key.contains(&index));
-        let mut keys = self.unique_keys.iter();
-        !key.is_empty() && keys.any(|names| names.len() == key.len() && names.iter().all(has))
+        self.unique_keys_with(key)
+            .any(|names| names.len() == key.len())
     }
 
-    /// Whether the changes of different keys cannot affect each other, and nothing observes a row's earlier versions.
+    /// Whether rows can be upserted by this key. A view has no indexes, and those of a partitioned table must also
+    /// have the partitioning columns.
+    pub(crate) fn allows_upsert(&self, key: &[usize]) -> bool {
+        self.is_view || self.unique_keys_with(key).next().is_some()
+    }
+
+    /// Whether the order of the changes of different keys is irrelevant, given [`Batching::Independent`].
     pub(crate) fn allows_reordering(&self, key: &[usize]) -> bool {
-        let is_exact = |index: &usize| self.columns[*index].compares_exactly;
-        !self.has_triggers
-            && self.unique_keys.len() == 1
-            && key.iter().all(is_exact)
-            && self.is_unique(key)
+        let allows = |(index, column): (usize, &Column)| match key.contains(&index) {
+            true => column.has_simple_equality,
+            false => !column.is_auto_increment,
+        };
+        self.is_unique(key) && self.columns.iter().enumerate().all(allows)
     }
 }

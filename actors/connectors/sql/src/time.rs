@@ -1,6 +1,7 @@
 //! Dates and times without a zone. They reach 9999-12-31, a common "never", which `jiff::Timestamp` does not.
 
 use jiff::civil::DateTime;
+use jiff::fmt::temporal::Pieces;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
 use odeon_connect::ConfigError;
@@ -55,13 +56,58 @@ pub(crate) fn to_utc(local: DateTime, zone: &TimeZone) -> Option<DateTime> {
     local.checked_sub(offset).ok()
 }
 
+/// The name of a zone in the form that both [`zone`] and MySQL read.
+pub(crate) fn zone_name(zone: &TimeZone) -> String {
+    let minutes = zone.to_offset(Timestamp::UNIX_EPOCH).seconds() / 60;
+    let (sign, minutes) = (if minutes < 0 { '-' } else { '+' }, minutes.abs());
+    // A server knows names only if its time zone tables are loaded.
+    let name = zone
+        .iana_name()
+        .filter(|_| zone.following(Timestamp::UNIX_EPOCH).next().is_some());
+    name.map_or_else(
+        || format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60),
+        String::from,
+    )
+}
+
+/// The start of the hour that occurs twice when the clocks go back, if `local` is in that hour.
+pub(crate) fn repeated_hour(local: DateTime, zone: &TimeZone) -> Option<DateTime> {
+    let AmbiguousOffset::Fold { before, after } = zone.to_ambiguous_timestamp(local).offset()
+    else {
+        return None;
+    };
+    let change = zone.following(before.to_timestamp(local).ok()?).next()?;
+    Some(after.to_datetime(change.timestamp()))
+}
+
 /// Parses ISO 8601 or a database's text. A time with an offset is converted to UTC.
 pub(crate) fn parse(text: &str) -> Option<DateTime> {
-    if let Some(utc) = text.strip_suffix('Z').or_else(|| text.strip_suffix("+00")) {
-        return utc.parse().ok();
+    let pieces = Pieces::parse(text).ok()?;
+    let offset = match pieces.to_numeric_offset() {
+        Some(offset) => offset.seconds(),
+        None if pieces.time_zone_annotation().is_some() => return None,
+        None => 0,
+    };
+    let local = pieces.date().to_datetime(pieces.time().unwrap_or_default());
+    local
+        .checked_sub(SignedDuration::from_secs(offset.into()))
+        .ok()
+}
+
+/// Splits text into a time and the offset or zone that follows it. Returns `None` if there is no such suffix.
+pub(crate) fn split_zone(text: &str) -> Option<(&str, &str)> {
+    let is_clock = |pair: &[u8]| pair[0].is_ascii_digit() && b":Tt".contains(&pair[1]);
+    let clock = text.as_bytes().windows(2).position(is_clock)? + 2;
+    let mut zone =
+        text[clock..].trim_start_matches(|c: char| c.is_ascii_digit() || ":., ".contains(c));
+    for word in ["AM", "PM", "BC", "AD"] {
+        let (first, rest) = zone.split_once(' ').unwrap_or((zone, ""));
+        if first.eq_ignore_ascii_case(word) {
+            zone = rest;
+        }
     }
-    let instant = text.parse().map(|instant| Offset::UTC.to_datetime(instant));
-    instant.or_else(|_| text.parse()).ok()
+    let time = text[..text.len() - zone.len()].trim();
+    Some((time, zone.trim())).filter(|(_, zone)| !zone.is_empty())
 }
 
 /// The text that both databases read, with or without the time of day. Only PostgreSQL has years before 1.
@@ -90,6 +136,15 @@ mod tests {
         assert_eq!(format(parse("0000-01-02").unwrap(), false), "0001-01-02 BC");
         assert_eq!(from_epoch(i64::MAX, 1), None);
         assert_eq!(from_epoch(i64::MIN, 1), None);
+    }
+
+    #[test]
+    fn only_the_hour_before_the_clocks_go_back_is_repeated() {
+        let berlin = zone("k", "Europe/Berlin").unwrap();
+        let start = |text| repeated_hour(parse(text).unwrap(), &berlin);
+        assert_eq!(start("2024-10-27 02:59:59"), parse("2024-10-27 02:00"));
+        assert_eq!(start("2024-10-27 03:00:00"), None);
+        assert_eq!(start("2024-03-31 02:30:00"), None);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! JDBC URLs. No error quotes a URL or the value of a parameter, which may be a password.
 
+mod parameters;
 #[cfg(test)]
 mod tests;
 
@@ -9,40 +10,12 @@ use odeon_connect::tls::TlsOptions;
 use odeon_connect::{Access, ConfigError, Password};
 use percent_encoding::percent_decode_str;
 
-use crate::dialect::Dialect;
+use crate::dialect::{Dialect, Param};
+use crate::time;
 
 pub(crate) const URL_KEY: &str = "connection.url";
 
 const MAX_URL_BYTES: usize = 16 << 10;
-
-/// Parameters that ask for what always holds here, each with the values that do. No value means any.
-const ALWAYS_POSTGRES: &[(&str, &[&str])] = &[
-    ("stringtype", &["unspecified"]),
-    ("rewritebatchedinserts", &[]),
-    ("tcpkeepalive", &["true"]),
-    ("defaultrowfetchsize", &[]),
-];
-const ALWAYS_MYSQL: &[(&str, &[&str])] = &[
-    ("allowpublickeyretrieval", &["true"]),
-    ("autoreconnect", &[]),
-    ("cacheprepstmts", &[]),
-    ("characterencoding", &["utf8", "utf-8", "utf8mb4"]),
-    ("clientcertificatekeystoretype", &["jks", "pkcs12"]),
-    ("connectiontimezone", &["utc", "gmt"]),
-    ("nullcatalogmeanscurrent", &["true"]),
-    ("nulldatabasemeanscurrent", &["true"]),
-    ("permitmysqlscheme", &[]),
-    ("rewritebatchedstatements", &[]),
-    ("servertimezone", &["utc", "gmt"]),
-    ("trustcertificatekeystoretype", &["jks", "pkcs12"]),
-    ("usecursorfetch", &[]),
-    ("useserverprepstmts", &["true"]),
-    ("useunicode", &["true"]),
-    (
-        "zerodatetimebehavior",
-        &["converttonull", "convert_to_null"],
-    ),
-];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TlsMode {
@@ -76,23 +49,32 @@ pub(crate) struct Endpoint {
     pub(crate) password: Option<Password>,
     pub(crate) connect_timeout: Duration,
     pub(crate) tls_mode: TlsMode,
-    /// Settings of a PostgreSQL session.
-    pub(crate) session: Vec<(&'static str, String)>,
+    /// Session variables and their values.
+    pub(crate) session: Vec<(String, Param)>,
+    /// Whether the URL states which time zone a MySQL session has.
+    pub(crate) selects_session_zone: bool,
+    /// Whether PostgreSQL must be a standby or a primary, if either is required.
+    pub(crate) needs_standby: Option<bool>,
+    /// The names of the parameters that have no effect.
+    pub(crate) ignored: Vec<String>,
     stores: Stores,
 }
 
-/// The parameters that decide the TLS mode together.
+/// The parameters that take effect together: those of TLS, and those of MySQL's time zone.
 #[derive(Default)]
-struct TlsFlags {
+struct Flags {
     mode: Option<TlsMode>,
     enabled: Option<bool>,
     required: Option<bool>,
     verified: Option<bool>,
     /// Whether the URL is for MySQL's driver, which verifies less than PostgreSQL's and MariaDB's.
     is_mysql: bool,
+    /// The name and value of `connectionTimeZone` or its alias.
+    zone: Option<(String, String)>,
+    forces_zone: Option<bool>,
 }
 
-impl TlsFlags {
+impl Flags {
     fn mode(&self, has_trust_store: bool) -> TlsMode {
         let verifying = match self.is_mysql {
             true => TlsMode::VerifyAuthority,
@@ -190,27 +172,53 @@ impl Endpoint {
             connect_timeout: Duration::from_secs(10),
             tls_mode: TlsMode::Preferred,
             session: Vec::new(),
+            selects_session_zone: false,
+            needs_standby: None,
+            ignored: Vec::new(),
             stores: Stores::default(),
         };
-        let mut flags = TlsFlags {
+        let mut flags = Flags {
             is_mysql: scheme.eq_ignore_ascii_case("jdbc:mysql"),
-            ..TlsFlags::default()
+            ..Flags::default()
         };
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-            let set = endpoint.set(&name.to_ascii_lowercase(), decode(value)?, &mut flags);
+            let set = endpoint.set(name, decode(value)?, &mut flags);
             let name = &name[..name.floor_char_boundary(60)];
             set.map_err(|problem| format!("the parameter {name:?} {problem}"))?;
         }
         endpoint.tls_mode = flags.mode(endpoint.stores.trust_store.is_some());
+        endpoint.select_session_zone(flags)?;
         if endpoint.stores.certificate.is_some() && endpoint.stores.key.is_none() {
             return Err("the parameter sslcert needs sslkey".into());
         }
         Ok(endpoint)
     }
 
-    /// Applies a parameter, whose name is in lower case.
-    fn set(&mut self, name: &str, value: String, flags: &mut TlsFlags) -> Result<(), String> {
+    /// Connector/J changes the session's zone only if it is forced to. Otherwise `connectionTimeZone` is a default
+    /// for conversions, which the connectors override with `db.timezone`.
+    fn select_session_zone(&mut self, flags: Flags) -> Result<(), String> {
+        self.selects_session_zone =
+            flags.forces_zone.is_some() || self.session.iter().any(|(name, _)| name == "time_zone");
+        if flags.forces_zone != Some(true) {
+            self.ignored.extend(flags.zone.map(|(name, _)| name));
+            return Ok(());
+        }
+        let (name, value) = flags.zone.unwrap_or_default();
+        let zone = match &*value {
+            "SERVER" => return Ok(()),
+            "" | "LOCAL" => "UTC",
+            zone => zone,
+        };
+        let invalid =
+            |_| format!("the parameter {name:?} must be a zone such as Asia/Seoul or %2B09:00");
+        let zone = time::zone_name(&time::zone(URL_KEY, zone).map_err(invalid)?);
+        self.session.push(("time_zone".into(), Param::text(zone)));
+        Ok(())
+    }
+
+    /// Applies a parameter.
+    fn set(&mut self, name: &str, value: String, flags: &mut Flags) -> Result<(), String> {
         use Dialect::{MySql, Postgres};
         let lower = value.to_ascii_lowercase();
         let boolean = || match &*lower {
@@ -225,7 +233,7 @@ impl Endpoint {
         };
         let secret = || Some(Password::new(value.clone()));
         let stores = &mut self.stores;
-        match (self.dialect, name) {
+        match (self.dialect, &*name.to_ascii_lowercase()) {
             (_, "user") => self.user = value,
             (_, "password") => self.password = secret(),
             (_, "sslmode") => flags.mode = Some(tls_mode(&lower)?),
@@ -261,10 +269,46 @@ impl Endpoint {
             | (MySql, "clientcertificatekeystorepassword" | "keystorepassword") => {
                 stores.key_password = secret();
             }
-            (Postgres, "currentschema") => self.session.push(("search_path", value)),
-            (Postgres, "applicationname") => self.session.push(("application_name", value)),
-            (Postgres, _) => return check_always(ALWAYS_POSTGRES, name, &lower),
-            (MySql, _) => return check_always(ALWAYS_MYSQL, name, &lower),
+            (MySql, "connectiontimezone" | "servertimezone") => {
+                flags.zone = Some((name.into(), value))
+            }
+            (MySql, "forceconnectiontimezonetosession") => flags.forces_zone = boolean()?,
+            _ => return self.set_other(name, &value),
+        }
+        Ok(())
+    }
+
+    /// Applies a parameter that describes the session or the server, or has no effect.
+    fn set_other(&mut self, name: &str, value: &str) -> Result<(), String> {
+        use Dialect::{MySql, Postgres};
+        let lower = value.to_ascii_lowercase();
+        let variable = |name: &str| (name.to_owned(), Param::text(value));
+        match (self.dialect, &*name.to_ascii_lowercase()) {
+            (Postgres, "currentschema") => self.session.push(variable("search_path")),
+            (Postgres, "applicationname") => self.session.push(variable("application_name")),
+            (Postgres, "options") | (MySql, "sessionvariables") => {
+                self.session
+                    .extend(parameters::variables(self.dialect, value)?);
+            }
+            (Postgres, "targetservertype") => {
+                self.needs_standby = match &*lower {
+                    "primary" | "master" => Some(false),
+                    "secondary" | "slave" => Some(true),
+                    "any" | "preferprimary" | "prefersecondary" | "preferslave" => None,
+                    _ => return Err("must be any, primary, secondary or preferSecondary".into()),
+                };
+            }
+            (MySql, "enabledtlsprotocols" | "tlsversions" | "enabledsslprotocolsuites") => {
+                if !lower.split(',').any(|version| version.trim() == "tlsv1.2") {
+                    return Err("must include TLSv1.2: connections use TLS 1.2 or 1.3".into());
+                } else if !lower.contains("tlsv1.3") {
+                    self.ignored.push(name.into());
+                }
+            }
+            (dialect, other) => {
+                let is_ignored = parameters::is_ignored(dialect, other, &lower)?;
+                self.ignored.extend(is_ignored.then(|| name.into()));
+            }
         }
         Ok(())
     }
@@ -302,18 +346,6 @@ fn tls_mode(name: &str) -> Result<TlsMode, &'static str> {
         "verify-full" | "verify-identity" => TlsMode::VerifyFull,
         _ => return Err("must be disable, prefer, require, verify-ca or verify-full"),
     })
-}
-
-fn check_always(always: &[(&str, &[&str])], name: &str, value: &str) -> Result<(), String> {
-    match always.iter().find(|(known, _)| *known == name) {
-        Some((_, values)) if values.is_empty() || values.contains(&value) => Ok(()),
-        Some((_, values)) if name.ends_with("timezone") => Err(format!(
-            "is supported only as {}; give the zone of DATETIME columns in db.timezone",
-            values[0]
-        )),
-        Some((_, values)) => Err(format!("is supported only as {}", values.join(" or "))),
-        None => Err("is not supported; remove it".into()),
-    }
 }
 
 /// The entry point of the fuzz target.

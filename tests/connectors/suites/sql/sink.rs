@@ -195,8 +195,10 @@ async fn debeziums_time_types_reach_their_columns(kind: Kind) {
         ("SET timezone = 'UTC'", "", "+00"),
         ("SET time_zone = '+00:00'", "000", ""),
     );
+    // MySQL reads a time without a zone in the session's zone.
+    let hour = setup.pick("2024-02-29 00", "2024-02-28 20");
     let expected = format!(
-        "9999-12-31 23:59:59.999{digits}|1969-12-31 23:59:59.999999|2024-02-29 00:02:03.456789{suffix}|\
+        "9999-12-31 23:59:59.999{digits}|1969-12-31 23:59:59.999999|{hour}:02:03.456789{suffix}|\
          2024-02-29 23:02:03.456789{suffix}|2024-03-01 00:02:03.456789|2024-02-29|2024-03-01|01:02:03.456789"
     );
     setup

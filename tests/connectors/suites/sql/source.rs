@@ -89,8 +89,9 @@ async fn a_restart_among_equal_timestamps_loses_no_row(kind: Kind) {
         assert!(setup.odeon.wait_fatal(name).await.contains("opens"));
     }
     let position = setup.odeon.offsets("both").await[0]["offset"].take();
-    let among_equals =
-        json!({"timestamp": 1_704_047_400_000i64, "timestamp_nanos": 10_000, "incrementing": 19});
+    let among_equals = json!({
+        "timestamp": 1_704_047_400_000i64, "timestamp_nanos": 10_000, "incrementing": 19, "timestamp_zone": "+05:30",
+    });
     assert_eq!(position, among_equals);
 
     setup.sql("UPDATE t SET opens = NULL").await;
@@ -160,7 +161,9 @@ async fn rows_have_confluents_schema_and_position(kind: Kind) {
     let first = setup.odeon.consume("db-t", 1).await.remove(0);
     let payload = json!({
         "id": 3, "small": -1, "price": "z8c=", "ratio": 0.1, "name": "é😀", "raw": "YWI=", "born": -1,
-        "opens": 3_723_000, "naive": 1_709_168_523_456i64, "zoned": 1_709_164_800_000i64,
+        "opens": 3_723_000, "naive": 1_709_168_523_456i64,
+        // As with Connector/J, the text of a TIMESTAMP is read in db.timezone.
+        "zoned": setup.pick(1_709_164_800_000i64, 1_709_182_800_000),
     });
     assert_eq!(
         (&first.key, &first.value["payload"]),

@@ -1,4 +1,7 @@
-//! A session of MySQL or MariaDB.
+//! A session of MySQL or MariaDB, and the queries of its catalog.
+//!
+//! As with Connector/J, the session keeps the server's time zone unless the URL sets another. Connectors that
+//! Odeon 0.1.0 created keep their session in UTC.
 
 use mysql_async::consts::{ColumnFlags, ColumnType};
 use mysql_async::prelude::Queryable;
@@ -8,15 +11,31 @@ use odeon_connect_mysql::connection::{self, Settings, SslMode};
 
 use super::{Privilege, ResultColumn, ResultType, SqlError, SqlResult, unique_keys};
 use crate::dialect::{Dialect, Param};
-use crate::table::{Class, Column, Table, TableName};
+use crate::table::{Batching, Class, Column, Table, TableName};
 use crate::url::{Endpoint, TlsMode};
 
 /// The number of the character set `binary`.
 const BINARY: u16 = 63;
 
+const SETUP: &str =
+    "SET NAMES utf8mb4, autocommit = 1, innodb_lock_wait_timeout = 10, lock_wait_timeout = 10";
+
 /// Without a strict mode the server would truncate a value that does not fit, with only a warning.
-const SETUP: &str = "SET NAMES utf8mb4, time_zone = '+00:00', autocommit = 1, innodb_lock_wait_timeout = 10, \
-    lock_wait_timeout = 10, sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES')";
+const STRICT: &str = "SET sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES')";
+
+/// Counts the triggers, the foreign keys that refer to the table, the unique indexes, and the grants that make the
+/// first two visible. The parameters are the database and the table in turn.
+const BATCHING: &str = "SELECT
+    (SELECT count(*) FROM information_schema.triggers
+        WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table = ?),
+    (SELECT count(*) FROM information_schema.referential_constraints
+        WHERE constraint_schema = COALESCE(?, DATABASE()) AND referenced_table_name = ?),
+    (SELECT count(DISTINCT index_name) FROM information_schema.statistics
+        WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? AND non_unique = 0),
+    (SELECT count(*) FROM (SELECT grantee, privilege_type FROM information_schema.user_privileges
+        UNION ALL SELECT grantee, privilege_type FROM information_schema.schema_privileges
+        WHERE COALESCE(?, DATABASE()) LIKE table_schema) grants
+        WHERE privilege_type = 'TRIGGER' AND REPLACE(grantee, '''', '') = CURRENT_USER())";
 
 const THIS_TABLE: &str = "table_schema = COALESCE(?, DATABASE()) AND table_name = ?";
 
@@ -34,6 +53,12 @@ pub(super) fn error(error: mysql_async::Error) -> SqlError {
     let message = format!("{} (error {})", cause.message, cause.code);
     match cause.code {
         1213 => SqlError::Contention(message),
+        // The overflow by which an upsert rejects a conflict with another key.
+        1690 if cause.message.contains("~(0)") || cause.message.contains("~0") => SqlError::Data(
+            "the row conflicts with a row that has another key: in a second unique index, in an index on a prefix, \
+             or because utf8mb4_bin ignores trailing spaces; drop that index, or give the key a NO PAD collation"
+                .into(),
+        ),
         // A missing database, table or column, one that exists already, or a value for a generated column.
         1049 | 1146 | 1054 | 1050 | 1060 | 3105 | 1906 => SqlError::Schema(message),
         // Truncation, a missing value, invalid text, a check of a view or a table, too deep JSON.
@@ -53,7 +78,7 @@ fn values(params: &[&Param]) -> Params {
     let value = |param: &&Param| match param {
         Param::Null => Value::NULL,
         Param::Int(number) => Value::Int(*number),
-        Param::Text(text) => Value::Bytes(text.as_bytes().to_vec()),
+        Param::Text(text) | Param::Utc(text) => Value::Bytes(text.as_bytes().to_vec()),
         Param::Bytes(bytes) => Value::Bytes(bytes.to_vec()),
     };
     params.iter().map(value).collect::<Vec<_>>().into()
@@ -62,6 +87,10 @@ fn values(params: &[&Param]) -> Params {
 pub(crate) struct Session {
     connection: Conn,
     pub(super) max_packet_bytes: usize,
+    /// The session's `time_zone`, such as `SYSTEM` or `+03:00`.
+    pub(super) zone: String,
+    /// Whether the session and its `TIMESTAMP` values are in UTC, as in Odeon 0.1.0.
+    pub(super) is_legacy: bool,
 }
 
 impl Session {
@@ -84,11 +113,66 @@ impl Session {
             (endpoint.database.clone(), endpoint.connect_timeout);
         let mut connection = connection::connect(&settings, task).await?;
         connection.query_drop(SETUP).await.map_err(error)?;
-        let limit = connection.query_first("SELECT @@max_allowed_packet").await;
+        let is_legacy = task.has_legacy_defaults() && !endpoint.selects_session_zone;
+        if is_legacy {
+            connection
+                .query_drop("SET time_zone = '+00:00'")
+                .await
+                .map_err(error)?;
+        }
+        for (name, value) in &endpoint.session {
+            let value = match value {
+                Param::Int(number) => number.to_string(),
+                text => Dialect::MySql.literal(text).map_err(ConnectError::fatal)?,
+            };
+            let sql = format!("SET SESSION {} = {value}", connection::quote(name));
+            connection.query_drop(sql).await.map_err(error)?;
+        }
+        connection.query_drop(STRICT).await.map_err(error)?;
+        let row = connection
+            .query_first("SELECT @@max_allowed_packet, @@time_zone")
+            .await;
+        let missing =
+            || ConnectError::retriable("the server did not return the session's settings");
+        let (max_packet_bytes, zone) = row.map_err(error)?.ok_or_else(missing)?;
         Ok(Self {
-            max_packet_bytes: limit.map_err(error)?.unwrap_or(usize::MAX),
             connection,
+            max_packet_bytes,
+            zone,
+            is_legacy,
         })
+    }
+
+    /// Other collations ignore case or trailing spaces. MySQL before 8.0.17 has neither of these two.
+    pub(super) async fn text_key_type(&mut self) -> SqlResult<String> {
+        let sql = "SELECT collation_name FROM information_schema.collations
+                   WHERE collation_name IN ('utf8mb4_0900_bin', 'utf8mb4_nopad_bin') ORDER BY 1";
+        Ok(match self.query(sql, &[]).await?.concat().last() {
+            Some(collation) => format!("VARCHAR(255) CHARSET utf8mb4 COLLATE {collation}"),
+            None => "VARBINARY(1020)".into(),
+        })
+    }
+
+    /// An insert applies its rows in order, with their triggers and foreign keys. A delete follows an index.
+    pub(super) async fn batching(&mut self, table: &Table) -> SqlResult<Batching> {
+        let schema = table
+            .name
+            .schema
+            .as_deref()
+            .map_or(Param::Null, Param::text);
+        let name = Param::text(&*table.name.table);
+        let counts = self
+            .query(BATCHING, &[&schema, &name].repeat(4)[..7])
+            .await?
+            .concat();
+        Ok(
+            match counts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+                [.., "0"] => Batching::Writes,
+                ["0", "0", "1", _] => Batching::Independent,
+                ["0", "0", ..] if !table.is_view => Batching::Deletes,
+                _ => Batching::Writes,
+            },
+        )
     }
 
     pub(super) async fn run(&mut self, sql: &str) -> SqlResult<()> {
@@ -122,7 +206,11 @@ impl Session {
     ) -> SqlResult<(Vec<ResultColumn>, super::Rows<'_>)> {
         let rows = self.connection.query_iter(sql.to_owned()).await;
         let rows = rows.map_err(error)?;
-        let columns = rows.columns_ref().iter().map(result_column).collect();
+        let columns = rows
+            .columns_ref()
+            .iter()
+            .map(|column| result_column(column, self.is_legacy))
+            .collect();
         Ok((columns, super::Rows::MySql(rows)))
     }
 
@@ -130,12 +218,14 @@ impl Session {
         let schema = name.schema.as_deref().map_or(Param::Null, Param::text);
         let params = [&schema, &Param::text(&*name.table)];
         let sql = format!(
-            "SELECT column_name, data_type, is_nullable, extra, generation_expression FROM information_schema.columns
-             WHERE {THIS_TABLE} ORDER BY ordinal_position"
+            "SELECT column_name, data_type, is_nullable, extra, generation_expression, column_type, collation_name
+             FROM information_schema.columns WHERE {THIS_TABLE} ORDER BY ordinal_position"
         );
+        let is_legacy = self.is_legacy;
         let column = |row: Vec<String>| {
             let class = match &*row[1] {
-                "timestamp" => Class::Instant,
+                "timestamp" if is_legacy => Class::Instant,
+                "timestamp" => Class::SessionTimestamp,
                 "geometry" | "point" | "linestring" | "polygon" | "multipoint"
                 | "multilinestring" | "multipolygon" | "geomcollection" | "geometrycollection" => {
                     Class::Geometry
@@ -147,7 +237,8 @@ impl Session {
                 is_nullable: row[2] == "YES",
                 is_auto_increment: row[3].contains("auto_increment"),
                 is_generated: !row[4].is_empty(),
-                compares_exactly: class == Class::Integer,
+                has_simple_equality: class == Class::Integer && row[1] != "year",
+                is_padded_key: row[5] == "varchar(255)" && row[6] == "utf8mb4_bin",
                 class,
             }
         };
@@ -158,13 +249,19 @@ impl Session {
         let columns = rows.into_iter().map(column).collect();
         let mut table = Table::new(Dialect::MySql, name.clone(), columns);
         let sql = format!(
-            "SELECT index_name, column_name FROM information_schema.statistics
+            "SELECT index_name, column_name, sub_part FROM information_schema.statistics
              WHERE {THIS_TABLE} AND non_unique = 0 ORDER BY 1"
         );
-        table.unique_keys = unique_keys(self.query(&sql, &params).await?);
-        let sql = "SELECT trigger_name FROM information_schema.triggers
-                   WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table = ?";
-        table.has_triggers = !self.query(sql, &params).await?.is_empty();
+        let rows = self.query(&sql, &params).await?;
+        table.has_prefix_key = rows.iter().any(|row| !row[2].is_empty());
+        table.unique_keys = unique_keys(rows);
+        let sql = format!(
+            "SELECT table_type, transactions FROM information_schema.tables
+             LEFT JOIN information_schema.engines USING (engine) WHERE {THIS_TABLE}"
+        );
+        for row in self.query(&sql, &params).await? {
+            (table.is_view, table.is_transactional) = (row[0] == "VIEW", row[1] != "NO");
+        }
         Ok(Some(table))
     }
 
@@ -201,7 +298,7 @@ impl Session {
     }
 }
 
-fn result_column(column: &mysql_async::Column) -> ResultColumn {
+fn result_column(column: &mysql_async::Column, is_legacy: bool) -> ResultColumn {
     use ColumnType as T;
     let is_unsigned = column.flags().contains(ColumnFlags::UNSIGNED_FLAG);
     let integer = |bits: u8| ResultType::Integer(bits << u8::from(is_unsigned));
@@ -224,7 +321,8 @@ fn result_column(column: &mysql_async::Column) -> ResultColumn {
         T::MYSQL_TYPE_YEAR => ResultType::Year,
         T::MYSQL_TYPE_TIME => ResultType::Time,
         T::MYSQL_TYPE_DATETIME => ResultType::LocalTimestamp,
-        T::MYSQL_TYPE_TIMESTAMP => ResultType::Instant,
+        T::MYSQL_TYPE_TIMESTAMP if is_legacy => ResultType::Instant,
+        T::MYSQL_TYPE_TIMESTAMP => ResultType::SessionTimestamp,
         T::MYSQL_TYPE_JSON => ResultType::Text,
         _ if column.character_set() == BINARY => ResultType::Bytes,
         _ => ResultType::Text,

@@ -1,26 +1,28 @@
-//! A session of PostgreSQL.
+//! A session of PostgreSQL, and the queries of its catalog. The session is always in UTC.
 
 use std::collections::HashMap;
 use std::fmt::Write;
 use std::pin::Pin;
 
 use bytes::BytesMut;
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use odeon_connect::{ConnectError, TaskContext};
 use odeon_connect_postgres::connection::{self, Settings, SslMode};
 use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow, SimpleQueryStream, Statement};
 
-use super::{Privilege, ResultColumn, ResultType, SqlError, SqlResult, unique_keys};
+use super::{
+    Privilege, ResultColumn, ResultType, STATEMENT_TIMEOUT, SqlError, SqlResult, unique_keys,
+};
 use crate::dialect::{Dialect, Param};
-use crate::table::{Class, Column, Table, TableName};
+use crate::table::{Batching, Class, Column, Table, TableName};
 use crate::url::{Endpoint, TlsMode};
 
 /// The most prepared statements that a session keeps.
 const MAX_STATEMENTS: usize = 128;
 
 const SETUP: &str = "SET timezone = 'UTC'; SET datestyle = 'ISO'; SET bytea_output = 'hex'; \
-    SET extra_float_digits = 3; SET lock_timeout = '10s'";
+    SET extra_float_digits = 3; SET lock_timeout = '10s'; SET jit = off";
 
 /// A domain has the class of its base type, and an array that of its items.
 const COLUMNS: &str = "\
@@ -28,7 +30,7 @@ const COLUMNS: &str = "\
         a.attnotnull::text, (a.attgenerated <> '')::text,
         (a.attidentity <> '' OR pg_get_expr(d.adbin, d.adrelid) LIKE 'nextval(%')::text,
         coalesce(c.collisdeterministic, true)::text,
-        EXISTS (SELECT FROM pg_trigger WHERE tgrelid = a.attrelid AND NOT tgisinternal)::text
+        (SELECT relkind = 'v' FROM pg_class WHERE oid = a.attrelid)::text
     FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
     JOIN pg_type base ON base.oid = CASE t.typtype WHEN 'd' THEN t.typbasetype ELSE t.oid END
     LEFT JOIN pg_type item ON item.oid = base.typelem AND base.typcategory = 'A'
@@ -41,6 +43,22 @@ const UNIQUE_KEYS: &str = "\
     FROM pg_index i CROSS JOIN generate_series(0, i.indnkeyatts - 1) n
     LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[n]
     WHERE i.indrelid = to_regclass($1) AND (i.indisunique OR i.indisexclusion) ORDER BY 1";
+
+/// Foreign keys and `AFTER` triggers run at the end of a statement, where they would see its later rows. The columns
+/// are the obstacles to each level of [`Batching`], in the table or in any of its partitions and children.
+const BATCHING: &str = "\
+    WITH RECURSIVE tree(id) AS (
+        SELECT to_regclass($1)::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id),
+    refs AS (SELECT conrelid FROM pg_constraint WHERE confrelid IN (TABLE tree)),
+    keys AS (SELECT * FROM pg_index WHERE indrelid IN (TABLE tree) AND (indisunique OR indisexclusion)),
+    second_keys AS (SELECT FROM keys GROUP BY indrelid HAVING count(*) > 1)
+    SELECT (EXISTS (SELECT FROM pg_class WHERE oid IN (TABLE tree) AND (relhasrules OR relrowsecurity OR relkind = 'f'))
+            OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid IN (TABLE tree) AND NOT tgisinternal)
+            OR EXISTS (SELECT FROM keys WHERE NOT indimmediate)
+            OR EXISTS (SELECT FROM refs WHERE conrelid IN (TABLE tree) OR EXISTS (TABLE second_keys)))::text,
+        EXISTS (TABLE refs)::text,
+        (EXISTS (TABLE second_keys) OR EXISTS (
+            SELECT FROM keys JOIN pg_collation c ON c.oid = ANY (indcollation) WHERE NOT collisdeterministic))::text";
 
 pub(super) const LIST: &str = "\
     SELECT n.nspname::text, c.relname::text, CASE c.relkind WHEN 'r' THEN 'TABLE' WHEN 'v' THEN 'VIEW'
@@ -61,7 +79,7 @@ impl ToSql for Param {
         match self {
             Self::Null => return Ok(IsNull::Yes),
             Self::Int(number) => write!(out, "{number}")?,
-            Self::Text(text) => out.extend_from_slice(text.as_bytes()),
+            Self::Text(text) | Self::Utc(text) => out.extend_from_slice(text.as_bytes()),
             Self::Bytes(bytes) => out.extend_from_slice(bytes),
         }
         Ok(IsNull::No)
@@ -131,8 +149,16 @@ impl Session {
         session.run(SETUP).await?;
         let set = "SELECT set_config($1, $2, false)";
         for (name, value) in &endpoint.session {
-            let params = [&Param::text(*name), &Param::text(&**value)];
+            let params = [&Param::text(&**name), value];
             session.query(set, &params).await?;
+        }
+        if let Some(needs_standby) = endpoint.needs_standby {
+            let rows = session.query("SHOW transaction_read_only", &[]).await?;
+            if (rows.concat() == ["on"]) != needs_standby {
+                let message =
+                    "the server does not have the role that the URL's targetServerType requires";
+                return Err(ConnectError::retriable(message));
+            }
         }
         Ok(session)
     }
@@ -156,6 +182,50 @@ impl Session {
         let statement = self.prepare(sql).await?;
         let changed = self.client.execute_raw(&statement, params).await;
         changed.map_err(error)
+    }
+
+    /// Sends all statements before it waits for the first result.
+    pub(super) async fn pipeline(
+        &mut self,
+        statements: &[super::Statement<'_>],
+        task: &TaskContext,
+    ) -> SqlResult<()> {
+        let mut prepared = Vec::new();
+        for (sql, params) in statements {
+            task.extend_call(STATEMENT_TIMEOUT);
+            prepared.push((self.prepare(sql).await?, params));
+        }
+        let mut pending = Vec::new();
+        for (statement, params) in &prepared {
+            // The first poll sends the request, which fixes the order.
+            let mut response = self.client.execute_raw(statement, *params).boxed();
+            pending.push(match response.as_mut().now_or_never() {
+                Some(result) => std::future::ready(result).boxed(),
+                None => response,
+            });
+        }
+        for response in pending {
+            task.extend_call(STATEMENT_TIMEOUT);
+            response.await.map_err(error)?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn batching(&mut self, table: &Table) -> SqlResult<Batching> {
+        let quoted = Param::text(table.name.quoted(Dialect::Postgres));
+        let obstacles = self.query(BATCHING, &[&quoted]).await?.concat();
+        Ok(
+            match obstacles
+                .iter()
+                .take_while(|found| *found == "false")
+                .count()
+            {
+                0 => Batching::SingleRows,
+                1 => Batching::Writes,
+                2 => Batching::Deletes,
+                _ => Batching::Independent,
+            },
+        )
     }
 
     pub(super) async fn query(
@@ -193,7 +263,7 @@ impl Session {
         };
         let column = |row: &Vec<String>| {
             let (is, item) = (|index: usize| row[index] == "true", Class::of(&row[1]));
-            let is_exact =
+            let is_simple =
                 item == Class::Integer || matches!(&*row[1], "text" | "varchar" | "uuid");
             Column {
                 name: row[0].clone(),
@@ -205,12 +275,13 @@ impl Session {
                 is_nullable: !is(3),
                 is_generated: is(4),
                 is_auto_increment: is(5),
-                compares_exactly: is_exact && is(6),
+                has_simple_equality: is_simple && is(6) && !is(2),
+                is_padded_key: false,
             }
         };
         let columns = rows.iter().map(column).collect();
         let mut table = Table::new(Dialect::Postgres, name.clone(), columns);
-        table.has_triggers = first[7] == "true";
+        table.is_view = first[7] == "true";
         table.unique_keys = unique_keys(self.query(UNIQUE_KEYS, &[&quoted]).await?);
         Ok(Some(table))
     }

@@ -1,5 +1,6 @@
 //! A row, bound to the columns of its table, and the DDL for a table or columns that are missing.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::config::Settings;
@@ -35,10 +36,15 @@ impl Change {
         let mut is_used = vec![false; table.columns.len()];
         for (position, field) in row.fields.iter().enumerate() {
             let (name, table_name) = (&field.name, &table.name);
-            let index = match table.find(name) {
-                Some(index) => index,
-                None if !field.has_type() => continue,
-                None => {
+            let index = match table.candidates(name) {
+                [index] => *index,
+                [_, ..] => {
+                    return Err(format!(
+                        "several columns of {table_name} differ from the field {name:?} only in case; rename the field"
+                    ));
+                }
+                [] if !field.has_type() => continue,
+                [] => {
                     table.dialect.check_name(name)?;
                     let setting = settings.vendor.evolution;
                     return Err(format!(
@@ -47,32 +53,50 @@ impl Change {
                 }
             };
             let column = &table.columns[index];
-            if std::mem::replace(&mut is_used[index], true) {
-                return Err(format!("two fields belong to the column {:?}", column.name));
-            } else if field.is_unavailable || (column.is_generated && position >= row.key_length) {
+            if field.is_unavailable || (column.is_generated && position >= row.key_length) {
                 continue;
             }
             let param = encoder.encode(&column.class, field.schema, &field.value);
             let unfit = |what| {
                 format!("the field {name:?} does not fit its column in {table_name}: it is {what}")
             };
-            params.push(param.map_err(unfit)?);
+            let param = param.map_err(unfit)?;
+            if std::mem::replace(&mut is_used[index], true) {
+                // The value may repeat a field of the key in another case.
+                let mut key = columns.iter().zip(&params).take(row.key_length);
+                if position >= row.key_length && key.any(|known| known == (&index, &param)) {
+                    continue;
+                }
+                return Err(format!(
+                    "two fields that differ only in case belong to the column {:?}; rename or exclude one",
+                    column.name
+                ));
+            }
+            params.push(param);
             columns.push(index);
         }
         let key = &columns[..row.key_length];
-        // MySQL would insert a duplicate.
-        if matches!(row.operation, Operation::Upsert | Operation::Patch) && !table.is_unique(key) {
+        if matches!(row.operation, Operation::Upsert | Operation::Patch)
+            && !table.allows_upsert(key)
+        {
             return Err(missing_key(table, key));
         } else if columns.is_empty() && row.operation != Operation::Truncate {
             return Err("the record has no field to write".into());
         }
         Ok(Self {
             table: Arc::clone(table),
-            operation: row.operation,
+            operation: match row.operation {
+                Operation::Upsert if !table.is_unique(key) => Operation::Patch,
+                other => other,
+            },
             columns,
             key_length: row.key_length,
             params,
         })
+    }
+
+    pub(super) fn key_columns(&self) -> &[usize] {
+        &self.columns[..self.key_length]
     }
 
     pub(super) fn key(&self) -> &[Param] {
@@ -99,21 +123,22 @@ pub(super) fn missing_table(name: &TableName, settings: &Settings) -> String {
 }
 
 impl RowField<'_> {
-    /// A null without a schema gives no type for a column, and needs none.
+    /// A null or a placeholder without a schema gives no type for a column, and needs none.
     fn has_type(&self) -> bool {
-        self.schema.is_some() || !self.value.is_null()
+        self.schema.is_some() || !(self.value.is_null() || self.is_unavailable)
     }
 
     /// A column of an existing table is nullable, so that its rows need no value.
     fn definition(
         &self,
         settings: &Settings,
-        is_key: bool,
+        text_key: Option<&str>,
         is_new_table: bool,
     ) -> Result<String, String> {
         let (dialect, zone) = (settings.endpoint.dialect, &settings.zone);
         dialect.check_name(&self.name)?;
-        let kind = column_type(dialect, self.schema, &self.value, is_key);
+        let kind = column_type(dialect, self.schema, &self.value, text_key);
+        let is_key = text_key.is_some();
         let mut sql = format!("{} {kind}", dialect.quote(&self.name));
         let default = self.schema.and_then(|schema| schema.default.as_ref());
         let is_required =
@@ -139,19 +164,24 @@ impl RowField<'_> {
     }
 }
 
+/// The fields that need a column, with their positions. Of names that differ only in case, it keeps the first.
+fn typed_fields<'a>(row: &'a Row<'a>) -> impl Iterator<Item = (usize, &'a RowField<'a>)> {
+    let mut names = HashSet::new();
+    let fields = row.fields.iter().enumerate();
+    fields.filter(move |(_, field)| field.has_type() && names.insert(field.name.to_lowercase()))
+}
+
+/// `text_key` is the type of a string in the key.
 pub(super) fn create_table(
     row: &Row<'_>,
     name: &TableName,
+    text_key: &str,
     settings: &Settings,
 ) -> Result<String, String> {
     let dialect = settings.endpoint.dialect;
-    let fields = row
-        .fields
-        .iter()
-        .enumerate()
-        .filter(|(_, field)| field.has_type());
-    let parts =
-        fields.map(|(index, field)| field.definition(settings, index < row.key_length, true));
+    let parts = typed_fields(row).map(|(index, field)| {
+        field.definition(settings, (index < row.key_length).then_some(text_key), true)
+    });
     let mut parts = parts.collect::<Result<Vec<_>, _>>()?;
     if parts.is_empty() {
         return Err("the record has no field to write".into());
@@ -170,9 +200,8 @@ pub(super) fn add_columns(
     table: &Table,
     settings: &Settings,
 ) -> Result<Option<String>, String> {
-    let fields = row.fields.iter();
-    let missing = fields.filter(|field| field.has_type() && table.find(&field.name).is_none());
-    let parts = missing.map(|field| field.definition(settings, false, false));
+    let missing = typed_fields(row).filter(|(_, field)| table.candidates(&field.name).is_empty());
+    let parts = missing.map(|(_, field)| field.definition(settings, None, false));
     let parts = parts.collect::<Result<Vec<_>, _>>()?;
     let name = table.name.quoted(table.dialect);
     Ok((!parts.is_empty()).then(|| {

@@ -91,8 +91,8 @@ async fn check_table(
             .iter()
             .map(|name| table.find(&settings.fold(name)));
         match key.collect::<Option<Vec<_>>>().filter(|key| !key.is_empty()) {
-            Some(key) if !table.is_unique(&key) => problems.push(missing_key(&table, &key)),
-            None if table.unique_keys.is_empty() => problems.push(format!(
+            Some(key) if !table.allows_upsert(&key) => problems.push(missing_key(&table, &key)),
+            None if table.unique_keys.is_empty() && !table.is_view => problems.push(format!(
                 "an upsert needs a unique index on the key: ALTER TABLE {} ADD PRIMARY KEY (COLUMNS)",
                 name.quoted(table.dialect)
             )),

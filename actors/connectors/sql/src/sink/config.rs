@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::naming::NameFormat;
+use super::unavailable::Placeholder;
 use crate::dialect::Quoting;
 use crate::table::TableName;
 use crate::time;
@@ -36,6 +37,8 @@ pub(super) enum KeyMode {
 enum Evolution {
     #[default]
     None,
+    #[serde(rename = "validate-only")]
+    ValidateOnly,
     Basic,
 }
 
@@ -76,7 +79,7 @@ pub(crate) struct ConfluentConfig {
     /// The most records in one transaction.
     #[serde(default = "size::<3000>")]
     batch_size: u32,
-    /// The time zone of timestamp columns that have none.
+    /// The time zone of timestamp columns that have none. In MySQL it should be the server's time zone.
     #[serde(default = "utc")]
     db_timezone: String,
     /// With `never`, PostgreSQL's names are converted to lower case, as unquoted names are.
@@ -133,7 +136,7 @@ pub(crate) struct DebeziumConfig {
     /// The most records in one transaction.
     #[serde(default = "size::<500>")]
     batch_size: u32,
-    /// The time zone of timestamp columns that have none.
+    /// The time zone of timestamp columns that have none. In MySQL it should be the server's time zone.
     #[serde(default = "utc", alias = "database.time_zone")]
     use_time_zone: String,
     /// If false, PostgreSQL's names are converted to lower case, as unquoted names are.
@@ -155,7 +158,7 @@ fn utc() -> String {
 }
 
 fn placeholder() -> String {
-    "__debezium_unavailable_value".into()
+    Placeholder::DEFAULT.into()
 }
 
 fn size<const SIZE: u32>() -> u32 {
@@ -170,6 +173,7 @@ pub(crate) struct Vendor {
     pub(super) key_mode: &'static str,
     pub(super) key_fields: &'static str,
     pub(super) name_format: &'static str,
+    pub(super) zone: &'static str,
     /// The settings that create tables and add columns.
     pub(super) creation: &'static str,
     pub(super) evolution: &'static str,
@@ -182,14 +186,18 @@ const CONFLUENT: Vendor = Vendor {
     key_mode: "pk.mode",
     key_fields: "pk.fields",
     name_format: "table.name.format",
+    zone: "db.timezone",
     creation: "auto.create=true",
     evolution: "auto.evolve=true",
     unsupported: &[
+        (
+            "jdbc.credentials.provider.class",
+            "io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider",
+        ),
         ("jdbc.credentials.provider.*", ""),
         ("timestamp.fields.list", ""),
-        ("timestamp.precision.mode", "microseconds"),
         ("trim.sensitive.log", "false"),
-        ("date.calendar.system", "PROLEPTIC_GREGORIAN"),
+        ("connection.sslmode", "prefer"),
         ("connection.ssl*", ""),
         ("connection.useSSL", ""),
         ("connection.requireSSL", ""),
@@ -201,6 +209,7 @@ const DEBEZIUM: Vendor = Vendor {
     key_mode: "primary.key.mode",
     key_fields: "primary.key.fields",
     name_format: "collection.name.format",
+    zone: "use.time.zone",
     creation: "schema.evolution=basic",
     evolution: "schema.evolution=basic",
     unsupported: &[
@@ -241,7 +250,7 @@ pub(crate) struct Settings {
     pub(super) zone: TimeZone,
     pub(super) quoting: Quoting,
     pub(super) uses_defaults: bool,
-    pub(super) placeholder: String,
+    pub(super) placeholder: Placeholder,
     pub(super) offsets_table: Option<TableName>,
 }
 
@@ -273,10 +282,10 @@ impl SinkConfig for ConfluentConfig {
             creates: self.auto_create,
             evolves: self.auto_evolve,
             batch_size: self.batch_size.max(1) as usize,
-            zone: time::zone("db.timezone", &self.db_timezone)?,
+            zone: time::zone(CONFLUENT.zone, &self.db_timezone)?,
             quoting: self.quote_sql_identifiers,
             uses_defaults: self.replace_null_with_default,
-            placeholder: self.unavailable_value_placeholder.clone(),
+            placeholder: Placeholder::new(&self.unavailable_value_placeholder),
             offsets_table: None,
         };
         settings.complete(self.offsets_table.as_deref())
@@ -304,13 +313,13 @@ impl SinkConfig for DebeziumConfig {
             creates: evolves,
             evolves,
             batch_size: self.batch_size.max(1) as usize,
-            zone: time::zone("use.time.zone", &self.use_time_zone)?,
+            zone: time::zone(DEBEZIUM.zone, &self.use_time_zone)?,
             quoting: match self.quote_identifiers {
                 true => Quoting::Always,
                 false => Quoting::Never,
             },
             uses_defaults: false,
-            placeholder: self.unavailable_value_placeholder.clone(),
+            placeholder: Placeholder::new(&self.unavailable_value_placeholder),
             offsets_table: None,
         };
         settings.complete(self.offsets_table.as_deref())

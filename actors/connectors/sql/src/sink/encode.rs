@@ -67,16 +67,16 @@ impl Encoder<'_> {
             (Kind::Timestamp, Some(ms), _) => {
                 self.timestamp(class, time::from_epoch(ms, 1_000), true)
             }
-            (kind @ (Kind::ZonedTimestamp | Kind::IsoTimestamp), _, Some(text))
+            // Debezium appends a Z to these types although they have no zone.
+            (Kind::IsoTimestamp, _, Some(text))
                 if is_temporal(class) && !text.ends_with("infinity") =>
             {
-                self.timestamp(class, time::parse(text), kind == Kind::ZonedTimestamp)
+                self.timestamp(class, time::parse(text), false)
             }
-            (Kind::IsoDate | Kind::IsoTime | Kind::ZonedTime, _, Some(text))
-                if is_temporal(class) =>
-            {
+            (Kind::IsoDate | Kind::IsoTime, _, Some(text)) if is_temporal(class) => {
                 Ok(Param::text(text.trim_end_matches('Z')))
             }
+            (_, _, Some(text)) if is_temporal(class) => self.time_text(class, text),
             (Kind::VariableDecimal, ..) => {
                 let decimal = variable_decimal(value).ok_or("an invalid decimal")?;
                 self.plain(class, None, &decimal.into())
@@ -99,15 +99,43 @@ impl Encoder<'_> {
         }
     }
 
+    /// Applies the offset of a time, which PostgreSQL would discard in a column without a zone.
+    fn time_text(self, class: &Class, text: &str) -> Encoded {
+        let Some((local, zone)) = time::split_zone(text) else {
+            return Ok(Param::text(text));
+        };
+        let offset = if matches!(zone, "UTC" | "GMT") {
+            "Z"
+        } else {
+            zone
+        };
+        let unreadable = "a time with a zone, but not valid ISO 8601 with an offset";
+        match (time::parse(&format!("{local}{offset}")), class) {
+            (Some(utc), Class::SessionTimestamp) => Ok(Param::Utc(time::format(utc, true).into())),
+            (Some(utc), _) => self.timestamp(class, Some(utc), true),
+            (None, Class::Instant | Class::ZonedTime) if self.dialect == Dialect::Postgres => {
+                Ok(Param::text(text))
+            }
+            // Without a date, the offset of the columns' zone is unknown, so the time is written in UTC.
+            (None, Class::Time) if offset == "Z" => Ok(Param::text(local)),
+            (None, Class::Time) => {
+                let utc = time::parse(&format!("1970-01-01T{local}{offset}")).ok_or(unreadable)?;
+                Ok(Param::text(utc.time().to_string()))
+            }
+            (None, _) => Err(unreadable),
+        }
+    }
+
     fn timestamp(self, class: &Class, time: Option<DateTime>, is_utc: bool) -> Encoded {
-        let time = time.and_then(|time| match (*class == Class::Instant, is_utc) {
+        let needs_utc = matches!(class, Class::Instant | Class::ZonedTime);
+        let time = time.and_then(|time| match (needs_utc, is_utc) {
             (true, false) => time::to_utc(time, self.zone),
             (false, true) => time::to_local(time, self.zone),
             _ => Some(time),
         });
         let time = time.ok_or("a timestamp that is invalid or out of range")?;
         let text = match class {
-            Class::Time => time.time().to_string(),
+            Class::Time | Class::ZonedTime => time.time().to_string(),
             _ => time::format(time, *class != Class::Date),
         };
         self.plain(class, None, &text.into())
@@ -181,7 +209,7 @@ impl Encoder<'_> {
                 Param::Null => "NULL".into(),
                 Param::Int(number) => number.to_string(),
                 Param::Bytes(bytes) => format!(r#""\\x{}""#, hex(&bytes)),
-                Param::Text(text) => {
+                Param::Text(text) | Param::Utc(text) => {
                     format!(r#""{}""#, text.replace('\\', r"\\").replace('"', r#"\""#))
                 }
             })
@@ -194,7 +222,12 @@ impl Encoder<'_> {
 fn is_temporal(class: &Class) -> bool {
     matches!(
         class,
-        Class::Date | Class::Time | Class::LocalTimestamp | Class::Instant
+        Class::Date
+            | Class::Time
+            | Class::ZonedTime
+            | Class::LocalTimestamp
+            | Class::Instant
+            | Class::SessionTimestamp
     )
 }
 

@@ -84,12 +84,13 @@ pub(super) fn item_schema(schema: Option<&Schema>) -> Option<&Schema> {
     }
 }
 
-/// The type of a new column. Without a schema it follows from the value, which must not be null.
+/// The type of a new column. Without a schema it follows from the value, which must not be null. `text_key` is
+/// given for a column of the key, and is its type if it is a string.
 pub(super) fn column_type(
     dialect: Dialect,
     schema: Option<&Schema>,
     value: &Value,
-    is_key: bool,
+    text_key: Option<&str>,
 ) -> String {
     let is_decimal = schema.and_then(Schema::logical) == Some(Logical::Decimal);
     let type_name = schema.map_or(value.type_name(), |schema| schema.kind.name());
@@ -126,13 +127,11 @@ pub(super) fn column_type(
             "int64" => ("bigint", "BIGINT"),
             "float32" => ("real", "FLOAT"),
             "float64" => ("double precision", "DOUBLE"),
-            // With the default collation, the keys `a` and `A` would be one row.
-            "string" if is_key => ("text", "VARCHAR(255) CHARSET utf8mb4 COLLATE utf8mb4_bin"),
-            "string" => ("text", "LONGTEXT CHARSET utf8mb4"),
-            "bytes" if is_key => ("bytea", "VARBINARY(1024)"),
+            "string" => ("text", text_key.unwrap_or("LONGTEXT CHARSET utf8mb4")),
+            "bytes" if text_key.is_some() => ("bytea", "VARBINARY(1024)"),
             "bytes" => ("bytea", "LONGBLOB"),
             _ => match item_schema(schema).filter(|_| dialect == Dialect::Postgres) {
-                Some(items) => match column_type(dialect, Some(items), &Value::Null, false) {
+                Some(items) => match column_type(dialect, Some(items), &Value::Null, None) {
                     item if item == "jsonb" || item.ends_with(']') => ("jsonb", ""),
                     item => return format!("{item}[]"),
                 },

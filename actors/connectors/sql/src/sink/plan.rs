@@ -1,10 +1,14 @@
 //! Groups changes into as few statements as give the result of applying them one by one.
+//!
+//! Every change reaches the database, even one that is overwritten later, because the database may reject it.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::change::Change;
 use super::row::Operation;
+use crate::dialect::{Dialect, Param};
+use crate::table::Batching;
 
 /// The most rows of one statement. Statements have a power of two of rows, so that few need to be prepared.
 const MAX_ROWS: usize = 256;
@@ -15,51 +19,60 @@ const MAX_STATEMENT_BYTES: usize = 1 << 20;
 /// Changes with the same table, operation and columns.
 pub(super) type Group<'a> = Vec<&'a Change>;
 
-/// Groups consecutive changes. If the table allows it, a change also moves ahead of those of other keys, and replaces
-/// the last change of its own key.
-pub(super) fn group<'a>(changes: &[&'a Change]) -> Vec<Group<'a>> {
-    let same_table = |a: &&Change, b: &&Change| {
-        Arc::ptr_eq(&a.table, &b.table) && a.columns[..a.key_length] == b.columns[..b.key_length]
-    };
-    changes.chunk_by(same_table).flat_map(group_table).collect()
-}
-
-fn group_table<'a>(changes: &[&'a Change]) -> Vec<Group<'a>> {
-    let first = changes[0];
-    let reorders = first
-        .table
-        .allows_reordering(&first.columns[..first.key_length]);
+/// Groups consecutive changes, which have the same table and key columns. If the table allows it, a change also moves
+/// ahead of those of other keys.
+pub(super) fn group<'a>(changes: &[&'a Change], batching: Batching) -> Vec<Group<'a>> {
+    let table = &changes[0].table;
+    let reorders =
+        batching == Batching::Independent && table.allows_reordering(changes[0].key_columns());
     let mut groups: Vec<Group<'a>> = Vec::new();
-    // The group and the row of each key's last change, and the last group of each operation and list of columns.
-    let mut last_of_key: HashMap<_, (usize, usize)> = HashMap::new();
+    // The last group of each key, and of each operation and list of columns.
+    let mut last_of_key: HashMap<_, usize> = HashMap::new();
     let mut last_of_shape: HashMap<_, usize> = HashMap::new();
     for &change in changes {
-        let shape = (change.operation, &change.columns[..]);
-        let previous = last_of_key.get(change.key()).copied();
-        let open = last_of_shape.get(&shape).copied();
-        let open = open.filter(|open| reorders || open + 1 == groups.len());
-        let target = match (open, previous) {
-            (Some(open), Some((group, row))) if open == group => match change.operation {
-                Operation::Delete => continue,
-                Operation::Upsert if reorders => {
-                    groups[group][row] = change;
-                    continue;
-                }
-                // PostgreSQL rejects an upsert that has a key twice.
-                Operation::Upsert => groups.len(),
-                _ => open,
-            },
-            (Some(open), _) if previous.is_none_or(|(group, _)| group < open) => open,
-            _ => groups.len(),
+        let (shape, key) = ((change.operation, &change.columns[..]), key_hash(change));
+        let needed = match change.operation {
+            Operation::Delete => Batching::Deletes,
+            _ => Batching::Writes,
         };
+        // PostgreSQL rejects an upsert that has a key twice.
+        let must_follow =
+            change.operation == Operation::Upsert && table.dialect == Dialect::Postgres;
+        let earliest = last_of_key
+            .get(&key)
+            .map_or(0, |last| last + usize::from(must_follow));
+        let is_open = |group: &usize| {
+            batching >= needed && *group >= earliest && (reorders || group + 1 == groups.len())
+        };
+        let target = last_of_shape
+            .get(&shape)
+            .copied()
+            .filter(is_open)
+            .unwrap_or(groups.len());
         if target == groups.len() {
             groups.push(Vec::new());
             last_of_shape.insert(shape, target);
         }
-        last_of_key.insert(change.key(), (target, groups[target].len()));
+        last_of_key.insert(key, target);
         groups[target].push(change);
     }
     groups
+}
+
+/// A hash that is the same for keys that a column with simple equality may find equal: the spellings of a UUID, and
+/// text whose trailing spaces `varchar(n)` truncates. A collision only keeps two changes in order.
+fn key_hash(change: &Change) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for param in change.key() {
+        match param {
+            Param::Text(text) => {
+                let bytes = text.bytes().filter(|byte| !b" -{}".contains(byte));
+                bytes.for_each(|byte| hasher.write_u8(byte.to_ascii_lowercase()));
+            }
+            other => other.hash(&mut hasher),
+        }
+    }
+    hasher.finish()
 }
 
 /// The number of a group's first changes that go into the next statement.

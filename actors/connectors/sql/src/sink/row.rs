@@ -1,4 +1,4 @@
-//! Reads what a record asks for: an operation, a table, and fields.
+//! Reads what a record requests: an operation, a table, and fields.
 
 use std::borrow::Cow;
 
@@ -6,6 +6,7 @@ use odeon_connect::{Schema, SinkRecord, Value};
 use odeon_connect_cdc::envelope_schema;
 
 use super::config::{InsertMode, KeyMode, Settings};
+use super::unavailable::{marked_fields, will_be_reread};
 
 /// The most fields of one row. PostgreSQL allows 1,600 columns, and MySQL 4,096.
 const MAX_FIELDS: usize = 4096;
@@ -15,7 +16,8 @@ const KAFKA_KEY: [&str; 3] = ["__connect_topic", "__connect_partition", "__conne
 pub(super) enum Operation {
     Insert,
     Upsert,
-    /// An upsert that lacks an unchanged value. The insert of an upsert would violate that column's `NOT NULL`.
+    /// An update, followed by an insert if the row is missing. It replaces an upsert that has no unique index to use,
+    /// or that lacks an unchanged value and would violate that column's `NOT NULL`.
     Patch,
     Update,
     Delete,
@@ -27,7 +29,7 @@ pub(super) struct RowField<'a> {
     pub(super) name: Cow<'a, str>,
     pub(super) schema: Option<&'a Schema>,
     pub(super) value: Cow<'a, Value>,
-    /// The value is Debezium's placeholder for one that has not changed.
+    /// The source did not send the value, because it has not changed.
     pub(super) is_unavailable: bool,
 }
 
@@ -107,7 +109,9 @@ impl<'a> Row<'a> {
         self.key_length = fields.len();
         if self.operation != Operation::Delete {
             let is_filtered = !settings.include.is_empty() || !settings.exclude.is_empty();
-            for field in fields_of(row, "value", settings)? {
+            let marked = marked_fields(record);
+            for mut field in fields_of(row, "value", settings)? {
+                field.is_unavailable |= marked.iter().any(|name| *name == field.name);
                 let is_key = fields[..self.key_length]
                     .iter()
                     .any(|key| key.name == field.name);
@@ -121,7 +125,10 @@ impl<'a> Row<'a> {
                 field.name = folded.into();
             }
             if field.is_unavailable && self.operation == Operation::Upsert {
-                self.operation = Operation::Patch;
+                self.operation = match will_be_reread(record) {
+                    true => Operation::Update,
+                    false => Operation::Patch,
+                };
             }
         }
         self.fields = fields;
@@ -249,29 +256,6 @@ fn field<'a>(
         name: name.into(),
         schema,
         value: Cow::Borrowed(default.unwrap_or(value)),
-        is_unavailable: !settings.placeholder.is_empty()
-            && is_placeholder(value, &settings.placeholder),
-    }
-}
-
-/// Debezium gives the placeholder the column's type: an array of integers has its bytes, and an `hstore` is a map or
-/// JSON with it as the key and the value.
-fn is_placeholder(value: &Value, placeholder: &str) -> bool {
-    match value {
-        Value::String(text) => {
-            text == placeholder
-                || (text.len() == 2 * placeholder.len() + 7
-                    && *text == *format!(r#"{{"{placeholder}":"{placeholder}"}}"#))
-        }
-        Value::Bytes(bytes) => bytes == placeholder.as_bytes(),
-        Value::Array(items) if items.len() == 1 => is_placeholder(&items[0], placeholder),
-        Value::Array(items) => {
-            let bytes = placeholder.bytes().map(|byte| Some(i64::from(byte)));
-            items.iter().map(Value::as_i64).eq(bytes)
-        }
-        Value::Map(entries) => {
-            matches!(&entries[..], [(key, _)] if is_placeholder(key, placeholder))
-        }
-        _ => false,
+        is_unavailable: settings.placeholder.matches(value),
     }
 }

@@ -1,26 +1,33 @@
 //! The SQL for changes. Values are always parameters, and names are always quoted.
 
 use super::change::Change;
-use crate::dialect::Dialect;
+use crate::database::Statement;
+use crate::dialect::{Dialect, Param};
+use crate::table::Class;
 
-/// Writes a statement for the table and the columns of a change.
+/// Writes a statement for changes that have the same table and columns.
 pub(super) struct Writer<'a> {
     change: &'a Change,
     dialect: Dialect,
     table: String,
     sql: String,
-    params: usize,
+    rows: usize,
+    params: Vec<&'a Param>,
+    placeholders: usize,
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(change: &'a Change) -> Self {
+    pub(super) fn new(rows: &[&'a Change]) -> Self {
+        let change = rows[0];
         let dialect = change.table.dialect;
         Self {
             change,
             dialect,
             table: change.table.name.quoted(dialect),
             sql: String::new(),
-            params: 0,
+            rows: rows.len(),
+            params: rows.iter().flat_map(|row| &row.params).collect(),
+            placeholders: 0,
         }
     }
 
@@ -35,8 +42,13 @@ impl<'a> Writer<'a> {
     }
 
     fn param(&mut self) {
-        self.params += 1;
-        self.dialect.push_placeholder(&mut self.sql, self.params);
+        self.placeholders += 1;
+        match self.params[self.placeholders - 1] {
+            Param::Utc(_) => self.sql += "CONVERT_TZ(?, '+00:00', @@time_zone)",
+            _ => self
+                .dialect
+                .push_placeholder(&mut self.sql, self.placeholders),
+        }
     }
 
     fn list(&mut self, count: usize, separator: &str, mut item: impl FnMut(&mut Self, usize)) {
@@ -62,8 +74,7 @@ impl<'a> Writer<'a> {
         self.sql.push(')');
     }
 
-    /// The parameters are all those of each row.
-    pub(super) fn insert(mut self, rows: usize) -> String {
+    pub(super) fn insert(mut self) -> Statement<'a> {
         let (key, values) = self.names();
         let names = [key, values].concat();
         self.sql = format!("INSERT INTO {} ({})", self.table, names.join(", "));
@@ -71,11 +82,11 @@ impl<'a> Writer<'a> {
             self.sql += " OVERRIDING SYSTEM VALUE";
         }
         self.sql += " VALUES ";
-        self.list(rows, ",", |this, _| this.tuple(names.len()));
-        self.sql
+        self.list(self.rows, ",", |this, _| this.tuple(names.len()));
+        (self.sql, self.params)
     }
 
-    pub(super) fn upsert(self, rows: usize) -> String {
+    pub(super) fn upsert(self) -> Statement<'a> {
         let (key, values) = self.names();
         let set = |format: fn(&String) -> String| {
             values.iter().map(format).collect::<Vec<_>>().join(", ")
@@ -86,48 +97,69 @@ impl<'a> Writer<'a> {
                 let set = set(|name| format!("{name} = EXCLUDED.{name}"));
                 format!("CONFLICT ({}) DO UPDATE SET {set}", key.join(", "))
             }
-            (Dialect::MySql, true) => format!("DUPLICATE KEY UPDATE {0} = {0}", key[0]),
-            (Dialect::MySql, false) => {
-                format!(
-                    "DUPLICATE KEY UPDATE {}",
-                    set(|name| format!("{name} = VALUES({name})"))
-                )
+            (Dialect::MySql, is_empty) => {
+                let set = match is_empty {
+                    true => format!("{0} = {0}", key[0]),
+                    false => set(|name| format!("{name} = VALUES({name})")),
+                };
+                format!("DUPLICATE KEY UPDATE {}{set}", self.key_check(&key))
             }
         };
-        format!("{} ON {clause}", self.insert(rows))
+        let (insert, params) = self.insert();
+        (format!("{insert} ON {clause}"), params)
     }
 
-    /// The parameters are those of the other columns, then those of the key.
-    pub(super) fn update(mut self) -> String {
+    /// MySQL updates whichever row conflicts, even one with another key. Where that is possible, these assignments
+    /// change nothing but fail for such a row. An expression cannot use `SIGNAL`, so they overflow the largest integer.
+    fn key_check(&self, key: &[String]) -> String {
+        let (table, mut sql) = (&self.change.table, String::new());
+        for (name, index) in key.iter().zip(self.change.key_columns()) {
+            let column = &table.columns[*index];
+            // `IF` would turn bits into digits.
+            let is_checked = table.unique_keys.len() > 1 || table.has_prefix_key;
+            let same = match column.is_padded_key {
+                true => format!("HEX({name}) <=> HEX(VALUES({name}))"),
+                false if is_checked && column.class != Class::Bits => {
+                    format!("{name} <=> VALUES({name})")
+                }
+                false => continue,
+            };
+            sql += &format!("{name} = IF(~0 + (NOT ({same})), {name}, NULL), ");
+        }
+        sql
+    }
+
+    pub(super) fn update(mut self) -> Statement<'a> {
         let (key, values) = self.names();
+        self.params.rotate_left(key.len());
         self.sql = format!("UPDATE {} SET ", self.table);
         self.assignments(&values, ", ");
         self.sql += " WHERE ";
         self.assignments(&key, " AND ");
-        self.sql
+        (self.sql, self.params)
     }
 
-    /// The parameters are those of the key.
-    pub(super) fn exists(mut self) -> String {
+    pub(super) fn exists(mut self) -> Statement<'a> {
+        self.params.truncate(self.change.key_length);
         self.sql = format!("SELECT 'found' FROM {} WHERE ", self.table);
         self.assignments(&self.names().0, " AND ");
-        self.sql
+        (self.sql, self.params)
     }
 
     /// Without a key it deletes all rows. MySQL's `TRUNCATE` would commit the transaction.
-    pub(super) fn delete(mut self, rows: usize) -> String {
+    pub(super) fn delete(mut self) -> Statement<'a> {
         self.sql = format!("DELETE FROM {}", self.table);
         match &self.names().0[..] {
             [] => {}
             [name] => {
                 self.sql += &format!(" WHERE {name} IN ");
-                self.tuple(rows);
+                self.tuple(self.rows);
             }
             key => {
                 self.sql += " WHERE ";
-                self.list(rows, " OR ", |this, _| this.assignments(key, " AND "));
+                self.list(self.rows, " OR ", |this, _| this.assignments(key, " AND "));
             }
         }
-        self.sql
+        (self.sql, self.params)
     }
 }

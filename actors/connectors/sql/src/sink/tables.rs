@@ -7,6 +7,7 @@ use super::change::{Change, add_columns, create_table, missing_table};
 use super::config::Settings;
 use super::row::{Operation, Row};
 use crate::database::{Database, SqlError, SqlResult};
+use crate::dialect::Dialect;
 use crate::table::{Table, TableName};
 
 /// The most tables that are remembered.
@@ -51,7 +52,10 @@ impl Tables {
             let table = self.known.get(&row.table).and_then(Option::as_ref);
             let ddl = match table {
                 None if settings.creates && removes => return Ok(None),
-                None if settings.creates => create_table(row, &name, settings).map(Some),
+                None if settings.creates => {
+                    let text_key = database.text_key_type().await?;
+                    create_table(row, &name, &text_key, settings).map(Some)
+                }
                 Some(table) if settings.evolves && !removes => add_columns(row, table, settings),
                 _ => Ok(None),
             };
@@ -61,7 +65,7 @@ impl Tables {
                 (_, Some(SqlError::Schema(reason))) => return Err(SqlError::Data(reason)),
                 (_, Some(error)) => return Err(error),
                 (Some(sql), None) if !is_repeated => {
-                    failure = database.run(&sql).await.err();
+                    failure = run_ddl(database, &sql, table.map(Arc::as_ref)).await.err();
                     if failure.is_none() {
                         tracing::info!(statement = ?sql, "SQL sink created or extended a table");
                     }
@@ -90,12 +94,35 @@ impl Tables {
     }
 }
 
+/// Creates a table or extends `old`. PostgreSQL would accept a column that another task has just added in another case.
+async fn run_ddl(database: &mut Database, sql: &str, old: Option<&Table>) -> SqlResult<()> {
+    let Some(old) = old.filter(|old| old.dialect == Dialect::Postgres) else {
+        return database.run(sql).await;
+    };
+    database.run("BEGIN").await?;
+    let altering = async {
+        database.run(sql).await?;
+        match database.describe(&old.name).await? {
+            Some(new) if new.case_duplicates() <= old.case_duplicates() => Ok(()),
+            _ => Err(SqlError::Contention(format!(
+                "the table {} was altered concurrently",
+                old.name
+            ))),
+        }
+    };
+    let result = altering.await;
+    database
+        .run(if result.is_ok() { "COMMIT" } else { "ROLLBACK" })
+        .await?;
+    result
+}
+
 /// The table that the result of the name format stands for. PostgreSQL's may begin with its database.
 pub(super) fn table_name(text: &str, settings: &Settings) -> Result<TableName, String> {
     let (text, endpoint) = (settings.fold(text), &settings.endpoint);
     let local = text.split_once('.').filter(|(database, rest)| {
         rest.contains('.') && endpoint.database.as_deref() == Some(database)
     });
-    let local = local.filter(|_| endpoint.dialect == crate::dialect::Dialect::Postgres);
+    let local = local.filter(|_| endpoint.dialect == Dialect::Postgres);
     TableName::parse(local.map_or(&text, |(_, rest)| rest), endpoint.dialect)
 }

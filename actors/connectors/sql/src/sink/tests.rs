@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::Value as Json;
 
-use super::change::{Change, create_table};
+use super::change::{Change, add_columns, create_table};
 use super::config::{ConfluentConfig, DebeziumConfig, Settings, SinkConfig};
 use super::encode::Encoder;
 use super::plan;
@@ -16,7 +16,7 @@ use super::row::{Operation, Row};
 use super::statements::Writer;
 use super::tables::table_name;
 use crate::dialect::{Dialect, Param};
-use crate::table::{Class, Column, Table, TableName};
+use crate::table::{Batching, Class, Column, Table, TableName};
 use crate::time;
 
 fn settings<C: SinkConfig>(scheme: &str, mut properties: Json) -> Result<Settings, String> {
@@ -26,19 +26,19 @@ fn settings<C: SinkConfig>(scheme: &str, mut properties: Json) -> Result<Setting
 }
 
 /// A table of integer columns, of which the first is the key.
-fn table(dialect: Dialect, names: &[&str], has_triggers: bool) -> Arc<Table> {
+fn table(dialect: Dialect, names: &[&str]) -> Arc<Table> {
     let column = |name: &&str| Column {
         name: name.to_string(),
         class: Class::Integer,
         is_nullable: true,
         is_generated: false,
         is_auto_increment: false,
-        compares_exactly: true,
+        has_simple_equality: true,
+        is_padded_key: false,
     };
     let name = TableName::parse("t", dialect).unwrap();
     let mut table = Table::new(dialect, name, names.iter().map(column).collect());
     table.unique_keys = vec![vec![names[0].into()]];
-    table.has_triggers = has_triggers;
     table.into()
 }
 
@@ -64,22 +64,14 @@ fn change(
 #[test]
 fn statements_quote_every_name_and_have_no_value() {
     let names = ["i\"d`", "a; DROP TABLE t --"];
-    let upsert = |dialect| {
-        change(
-            &table(dialect, &names, false),
-            Operation::Upsert,
-            &[0, 1],
-            1,
-            2,
-        )
-    };
+    let upsert = |dialect| change(&table(dialect, &names), Operation::Upsert, &[0, 1], 1, 2);
     assert_eq!(
-        Writer::new(&upsert(Dialect::Postgres)).upsert(2),
+        Writer::new(&[&upsert(Dialect::Postgres); 2]).upsert().0,
         r#"INSERT INTO "t" ("i""d`", "a; DROP TABLE t --") OVERRIDING SYSTEM VALUE VALUES ($1,$2),($3,$4) "#.to_owned()
             + r#"ON CONFLICT ("i""d`") DO UPDATE SET "a; DROP TABLE t --" = EXCLUDED."a; DROP TABLE t --""#
     );
     assert_eq!(
-        Writer::new(&upsert(Dialect::MySql)).update(),
+        Writer::new(&[&upsert(Dialect::MySql)]).update().0,
         "UPDATE `t` SET `a; DROP TABLE t --` = ? WHERE `i\"d``` = ?"
     );
 }
@@ -100,7 +92,13 @@ fn a_table_is_created_with_its_key_first_and_its_defaults_as_data() {
         let keys = json!({"primary.key.mode": "record_value", "primary.key.fields": "id"});
         let settings = settings::<DebeziumConfig>(scheme, keys).unwrap();
         let row = Row::read(&record, &settings).unwrap().unwrap();
-        create_table(&row, &table_name(&row.table, &settings).unwrap(), &settings).unwrap()
+        create_table(
+            &row,
+            &table_name(&row.table, &settings).unwrap(),
+            "text",
+            &settings,
+        )
+        .unwrap()
     };
     assert_eq!(
         ddl("postgresql"),
@@ -222,9 +220,71 @@ fn values_take_the_form_that_their_column_needs() {
     }
 }
 
+fn encode_text(class: &Class, text: &str) -> Result<Param, &'static str> {
+    let (dialect, zone) = (
+        Dialect::Postgres,
+        &time::zone("zone", "Europe/Berlin").unwrap(),
+    );
+    Encoder { dialect, zone }.encode(class, None, &text.into())
+}
+
+#[test]
+fn the_offset_of_a_time_is_applied_or_the_time_is_rejected() {
+    let local = |text| encode_text(&Class::LocalTimestamp, text);
+    for text in [
+        "2024-06-01T06:00:00-04:00",
+        "2024-06-01 06:00:00 -0400",
+        "2024-06-01T10:00:00.000Z",
+        "2024-06-01 10:00 UTC",
+        "20240601T110000+01",
+        "2024-06-01T19:00+09:00[Asia/Seoul]",
+        "2024-06-01 12:00:00",
+    ] {
+        assert_eq!(
+            local(text),
+            Ok(Param::text("2024-06-01 12:00:00")),
+            "{text}"
+        );
+    }
+    assert!(local("2024-06-01 06:00 EDT").is_err());
+    assert!(local("6/1/2024 6:00 PM").is_ok());
+    assert_eq!(
+        encode_text(&Class::Time, "23:00-04:00"),
+        Ok(Param::text("03:00:00"))
+    );
+}
+
+#[test]
+fn a_field_in_another_case_uses_the_existing_column() {
+    let settings = settings::<ConfluentConfig>("postgresql", json!({})).unwrap();
+    let table = table(Dialect::Postgres, &["id", "ab", "AB"]);
+    let bind = |names: &[&str]| {
+        let value = Value::Map(
+            names
+                .iter()
+                .map(|name| ((*name).into(), 1.into()))
+                .collect(),
+        );
+        let record = SinkRecord::new(Record::to("t").value(value));
+        let row = Row::read(&record, &settings).unwrap().unwrap();
+        let ddl = add_columns(&row, &table, &settings)
+            .unwrap()
+            .unwrap_or_default();
+        let change = Change::bind(&row, &table, &settings).ok();
+        (
+            change.map(|change| change.columns),
+            ddl.matches("ADD").count(),
+        )
+    };
+    assert_eq!(bind(&["ID", "AB", "ab"]), (Some(vec![0, 2, 1]), 0));
+    assert_eq!(bind(&["Ab"]), (None, 0));
+    assert_eq!(bind(&["id", "Id"]), (None, 0));
+    assert_eq!(bind(&["new", "NEW"]), (None, 1));
+}
+
 #[test]
 fn interleaved_changes_of_a_plain_table_need_few_statements() {
-    let table = table(Dialect::Postgres, &["id", "a"], false);
+    let table = table(Dialect::MySql, &["id", "a"]);
     let round = |n: i64| {
         let (hot, removed) = (change(&table, Operation::Upsert, &[0, 1], 0, n), n + 1);
         let upsert = change(&table, Operation::Upsert, &[0, 1], removed, n);
@@ -235,13 +295,13 @@ fn interleaved_changes_of_a_plain_table_need_few_statements() {
         ]
     };
     let changes: Vec<_> = (0..300).flat_map(round).collect();
-    let groups = plan::group(&changes.iter().collect::<Vec<_>>());
+    let groups = plan::group(&changes.iter().collect::<Vec<_>>(), Batching::Independent);
     assert_eq!(
         groups.iter().map(Vec::len).collect::<Vec<_>>(),
-        [1, 300, 301]
+        [1, 300, 599]
     );
     assert_eq!(plan::statement_rows(&groups[2]), 256);
-    assert_eq!(plan::statement_rows(&groups[2][256..]), 32);
+    assert_eq!(plan::statement_rows(&groups[2][512..]), 64);
 }
 
 /// The rows after the changes, each with the values of its columns.
@@ -268,9 +328,9 @@ proptest! {
     #[test]
     fn a_plan_has_the_result_of_its_changes_in_order(
         script in prop::collection::vec((0..12, 0..4i64), 0..40),
-        has_triggers: bool,
+        batching in prop::sample::select(&[Batching::SingleRows, Batching::Writes, Batching::Independent][..]),
     ) {
-        let table = table(Dialect::Postgres, &["id", "a", "b"], has_triggers);
+        let table = table(Dialect::Postgres, &["id", "a", "b"]);
         let step = |(&(kind, key), value): (&(i32, i64), i64)| match kind {
             0 => Change {
                 columns: vec![],
@@ -285,17 +345,23 @@ proptest! {
         };
         let changes: Vec<_> = script.iter().zip(0..).map(step).collect();
         let changes: Vec<_> = changes.iter().collect();
-        let groups = plan::group(&changes);
+        let runs = changes.chunk_by(|a, b| a.key_length == b.key_length);
+        let groups: Vec<_> = runs.flat_map(|run| plan::group(run, batching)).collect();
+        prop_assert_eq!(groups.concat().len(), changes.len());
         prop_assert_eq!(apply(&groups.concat()), apply(&changes));
         for group in groups.iter().filter(|group| group[0].operation == Operation::Upsert) {
             prop_assert_eq!(apply(group).len(), group.len(), "an upsert has a key twice");
         }
-        if has_triggers {
-            let writes = |all: &[&Change]| -> Vec<_> {
-                let writes = all.iter().filter(|change| change.operation != Operation::Delete);
-                writes.map(|change| change.params.clone()).collect()
-            };
-            prop_assert_eq!(writes(&groups.concat()), writes(&changes));
+        if batching != Batching::Independent {
+            prop_assert!(groups.concat().iter().zip(&changes).all(|(a, b)| std::ptr::eq(*a, *b)));
+            prop_assert!(groups.iter().all(|group| group.len() == 1 || group[0].operation != Operation::Delete));
+        }
+    }
+
+    #[test]
+    fn no_offset_reaches_a_column_without_a_zone(text in "2024-06-01[T ]06:00[-+:0 ZéAM]{0,7}") {
+        if let Ok(Param::Text(written)) = encode_text(&Class::LocalTimestamp, &text) {
+            prop_assert!(!written[10..].contains(['+', '-', 'Z']), "{written}");
         }
     }
 }

@@ -4,21 +4,19 @@ use std::time::Duration;
 
 use odeon_connect::{ConnectError, Result, SinkRecord, TaskContext};
 
+use super::apply::apply;
 use super::change::Change;
 use super::config::Settings;
 use super::offsets::{History, OffsetsTable};
-use super::plan;
-use super::row::{Operation, Row};
-use super::statements::Writer as Sql;
+use super::row::Row;
 use super::tables::Tables;
 use crate::database::{Database, SqlError, SqlResult};
+use crate::dialect::Dialect;
 
 /// How often a transaction is repeated after a deadlock before the task restarts.
 const MAX_REPEATS: u32 = 5;
 const REPEAT_BACKOFF: Duration = Duration::from_millis(20);
-/// The least time that a statement gets. Many statements together may take longer than one call.
-const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// What a statement needs beside its values.
+/// What a statement needs in addition to its values.
 const STATEMENT_OVERHEAD_BYTES: usize = 1024;
 
 /// What is to be done about one record.
@@ -41,7 +39,11 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) async fn open(settings: Settings, task: &TaskContext) -> Result<Self> {
         let mut database = Database::connect(&settings.endpoint, task).await?;
-        if settings.endpoint.dialect == crate::dialect::Dialect::Postgres {
+        let zone = (settings.vendor.zone, &settings.zone);
+        database
+            .warn_about_settings(&settings.endpoint, zone, task)
+            .await?;
+        if settings.endpoint.dialect == Dialect::Postgres {
             // A task that hangs in a transaction must not keep its locks from its successor.
             database
                 .run("SET idle_in_transaction_session_timeout = '60s'")
@@ -137,7 +139,11 @@ impl Writer {
                 records[0].reject(reason);
                 return Ok(false);
             }
-            let allowed = steps.iter().take(size);
+            // Halving would repeat the rows of a table that cannot roll back.
+            let is_permanent =
+                |step: &Step| matches!(step, Step::Write(change) if !change.table.is_transactional);
+            let permanent = steps.iter().take(size).position(is_permanent);
+            let allowed = steps.iter().take(permanent.unwrap_or(size).max(1));
             let count = allowed
                 .take_while(|step| self.tolerates || !is_bad(step))
                 .count();
@@ -203,7 +209,12 @@ impl Writer {
             .collect();
         let database = &mut self.database;
         let transaction = async {
-            database.run("BEGIN").await?;
+            // With a deferred constraint, the end of the batch would decide whether a record is accepted.
+            let begin = match database.dialect() {
+                Dialect::Postgres if changes.len() > 1 => "BEGIN; SET CONSTRAINTS ALL IMMEDIATE",
+                _ => "BEGIN",
+            };
+            database.run(begin).await?;
             let mut row = None;
             if let Some(offsets) = offsets {
                 let range = first.offset..last.offset + 1;
@@ -229,48 +240,4 @@ impl Writer {
         }
         Ok(())
     }
-}
-
-async fn apply(database: &mut Database, changes: &[&Change], task: &TaskContext) -> SqlResult<()> {
-    for group in plan::group(changes) {
-        let mut rest = &group[..];
-        while !rest.is_empty() {
-            let (rows, later) = rest.split_at(plan::statement_rows(rest));
-            task.extend_call(STATEMENT_TIMEOUT);
-            execute(database, rows).await?;
-            rest = later;
-        }
-    }
-    Ok(())
-}
-
-async fn execute(database: &mut Database, rows: &[&Change]) -> SqlResult<()> {
-    let change = rows[0];
-    let sql = match change.operation {
-        Operation::Insert => Sql::new(change).insert(rows.len()),
-        Operation::Upsert => Sql::new(change).upsert(rows.len()),
-        Operation::Delete | Operation::Truncate => Sql::new(change).delete(rows.len()),
-        Operation::Update | Operation::Patch => {
-            let (key, values) = change.params.split_at(change.key_length);
-            let params: Vec<_> = values.iter().chain(key).collect();
-            let is_updated = !values.is_empty()
-                && database
-                    .execute(&Sql::new(change).update(), &params)
-                    .await?
-                    > 0;
-            if is_updated || change.operation == Operation::Update {
-                return Ok(());
-            }
-            // MySQL does not count a row that has the values already.
-            let found = database
-                .query(&Sql::new(change).exists(), &params[values.len()..])
-                .await?;
-            if !found.is_empty() {
-                return Ok(());
-            }
-            Sql::new(change).upsert(1)
-        }
-    };
-    let params: Vec<_> = rows.iter().flat_map(|row| &row.params).collect();
-    database.execute(&sql, &params).await.map(drop)
 }

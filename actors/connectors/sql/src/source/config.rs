@@ -14,12 +14,15 @@ use crate::url::Endpoint;
 
 /// Keys that are not implemented, each with the value that needs no implementation.
 pub(super) const UNSUPPORTED: &[(&str, &str)] = &[
+    (
+        "jdbc.credentials.provider.class",
+        "io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider",
+    ),
     ("jdbc.credentials.provider.*", ""),
     ("incrementing.column.mapping", ""),
     ("timestamp.columns.mapping", ""),
     ("query.masked", ""),
-    ("date.calendar.system", "PROLEPTIC_GREGORIAN"),
-    ("transaction.isolation.mode", "DEFAULT"),
+    ("connection.sslmode", "prefer"),
     ("connection.ssl*", ""),
     ("connection.useSSL", ""),
     ("connection.requireSSL", ""),
@@ -144,7 +147,7 @@ pub(crate) struct Config {
     /// Whether a timestamp is Kafka's `Timestamp`, in milliseconds, or an int64 of microseconds or nanoseconds.
     #[serde(default)]
     pub(super) timestamp_granularity: Granularity,
-    /// The time zone of timestamp columns that have none.
+    /// The time zone of timestamp columns that have none. In MySQL it should be the server's time zone.
     #[serde(default = "utc")]
     db_timezone: String,
     /// With `never`, PostgreSQL's column names in this configuration are converted to lower case.

@@ -1,4 +1,7 @@
 //! How far a table has been read: the position, and the query for the rows after it.
+//!
+//! A position has Confluent's keys, and records the time zones that it depends on, so that it identifies the same row
+//! after one of them changes.
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -6,15 +9,20 @@ use odeon_connect::json;
 use serde_json::Value as Json;
 
 use super::config::Settings;
-use crate::database::{ResultColumn, ResultType};
+use crate::database::{Now, ResultColumn, ResultType};
 use crate::dialect::Dialect;
 use crate::table::Table;
 use crate::time;
 
+/// The key of a position for the zone in which `timestamp` gives the column's text.
+const ZONE_KEY: &str = "timestamp_zone";
+/// The key of a position for the `time_zone` of the MySQL session that returned the text of a `TIMESTAMP`.
+pub(super) const SESSION_ZONE_KEY: &str = "session_zone";
+
 /// The values of the last row that was read.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct Cursor {
-    /// As the column has it, which is UTC only if the column has a zone.
+    /// The column's text in the current session.
     pub(super) timestamp: Option<DateTime>,
     pub(super) incrementing: Option<i64>,
 }
@@ -24,8 +32,12 @@ pub(super) struct Cursor {
 pub(super) struct Order {
     pub(super) timestamps: Vec<String>,
     pub(super) incrementing: Option<String>,
-    /// The zone of the timestamps.
+    /// The type of the timestamps.
+    pub(super) kind: ResultType,
+    /// The zone in which their text is interpreted.
     pub(super) zone: TimeZone,
+    /// The session's `time_zone`, if they are MySQL's `TIMESTAMP`.
+    pub(super) session_zone: Option<String>,
 }
 
 impl Order {
@@ -34,6 +46,7 @@ impl Order {
         columns: &[ResultColumn],
         table: Option<&Table>,
         settings: &Settings,
+        session_zone: Option<&str>,
     ) -> Result<Self, (&'static str, String)> {
         let (config, dialect) = (&settings.config, settings.endpoint.dialect);
         let place = table.map_or("the query".into(), |table| {
@@ -41,17 +54,18 @@ impl Order {
         });
         let find = |key, name: &str| {
             let name = config.quote_sql_identifiers.fold(dialect, name);
-            let matches = |column: &&ResultColumn| {
-                column.name == name
-                    || (dialect == Dialect::MySql && column.name.eq_ignore_ascii_case(&name))
-            };
+            let exact = columns.iter().find(|column| column.name == name);
+            let mut similar = columns
+                .iter()
+                .filter(|column| column.name.eq_ignore_ascii_case(&name));
+            let only = similar.next().filter(|_| similar.next().is_none());
             let missing = || {
                 (
                     key,
                     format!("{place} has no column {name:?}, which {key} names"),
                 )
             };
-            columns.iter().find(matches).ok_or_else(missing)
+            exact.or(only).ok_or_else(missing)
         };
         let check_nulls = |key, found: &[&ResultColumn]| {
             let is_nullable = |column: &&ResultColumn| {
@@ -81,11 +95,12 @@ impl Order {
             .map(|name| find(key, name))
             .collect::<Result<Vec<_>, _>>()?;
         let all_are = |kind| timestamps.iter().all(|column| column.kind == kind);
-        let zone = if all_are(ResultType::Instant) {
-            TimeZone::UTC
-        } else if all_are(ResultType::LocalTimestamp) {
-            settings.zone.clone()
-        } else {
+        let kinds = [
+            ResultType::Instant,
+            ResultType::LocalTimestamp,
+            ResultType::SessionTimestamp,
+        ];
+        let Some(kind) = kinds.into_iter().find(|kind| all_are(*kind)) else {
             return Err((
                 key,
                 format!("{key} must name timestamp columns of {place} that have the same type"),
@@ -131,11 +146,43 @@ impl Order {
                 .map(|column| column.name.clone())
                 .collect(),
             incrementing: incrementing.map(|column| column.name.clone()),
-            zone,
+            kind,
+            zone: match kind {
+                ResultType::Instant => TimeZone::UTC,
+                _ => settings.zone.clone(),
+            },
+            session_zone: session_zone
+                .filter(|_| kind != ResultType::LocalTimestamp)
+                .map(String::from),
         })
     }
 
-    /// The `WHERE` and `ORDER BY` clauses for the rows after `cursor` and before the instant `end`.
+    /// The value of the timestamp column before which all rows exist: the server's time less the delay.
+    ///
+    /// It is rounded down to a second, because a column without a fraction gives a whole second one timestamp. It also
+    /// stays before an hour that the clocks repeat, until that hour has passed twice.
+    pub(super) fn end(&self, now: Now, delay_ms: u32) -> Option<DateTime> {
+        let delayed = |now| {
+            time::from_epoch(
+                (time::epoch_ms(now) - i64::from(delay_ms)).div_euclid(1_000),
+                1,
+            )
+        };
+        // If `db.timezone` has its default, a `DATETIME` is compared with `NOW()`, as in Confluent's source.
+        let follows_session =
+            self.kind == ResultType::SessionTimestamp || self.zone.iana_name() == Some("UTC");
+        let end = match now.session {
+            Some(session)
+                if follows_session && now.session != time::to_local(now.utc, &self.zone) =>
+            {
+                delayed(session)?
+            }
+            _ => time::to_local(delayed(now.utc)?, &self.zone)?,
+        };
+        Some(time::repeated_hour(end, &self.zone).unwrap_or(end))
+    }
+
+    /// The `WHERE` and `ORDER BY` clauses for the rows after `cursor` and before `end`.
     pub(super) fn clauses(&self, dialect: Dialect, cursor: Cursor, end: DateTime) -> String {
         let literal = |time| format!("'{}'", time::format(time, true));
         let names: Vec<_> = self
@@ -158,7 +205,6 @@ impl Order {
             .map(|name| format!("{name} IS NOT NULL"))
             .collect();
         if let Some(name) = &timestamp {
-            let end = time::to_local(end, &self.zone).unwrap_or(end);
             conditions.push(format!("{name} < {}", literal(end)));
             conditions.push(match (cursor.timestamp.map(literal), after) {
                 (Some(last), Some(after)) => {
@@ -183,13 +229,18 @@ impl Order {
     }
 
     /// Reads Confluent's position: `timestamp` in milliseconds, and all of its fraction in `timestamp_nanos`.
-    pub(super) fn cursor(&self, offset: &Json) -> Result<Cursor, String> {
-        let invalid = |key| {
-            format!("the position's {key} is not a valid integer; change it with the offsets API")
-        };
+    /// `unmarked` is the zone of a position that records none.
+    pub(super) fn cursor(&self, offset: &Json, unmarked: &TimeZone) -> Result<Cursor, String> {
+        let invalid =
+            |key| format!("the position's {key} is not valid; change it with the offsets API");
         let number = |key| match &offset[key] {
             Json::Null => Ok(None),
             value => value.as_i64().map(Some).ok_or_else(|| invalid(key)),
+        };
+        let zone = match &offset[ZONE_KEY] {
+            name if name.is_null() || !self.depends_on_zone() => unmarked.clone(),
+            name => time::zone(ZONE_KEY, name.as_str().unwrap_or_default())
+                .map_err(|_| invalid(ZONE_KEY))?,
         };
         let nanos = number("timestamp_nanos")?;
         let timestamp = |ms| {
@@ -201,7 +252,7 @@ impl Order {
                     .build()
                     .ok()?;
             }
-            time::to_local(utc, &self.zone)
+            time::to_local(utc, &zone)
         };
         let timestamp =
             number("timestamp")?.map(|ms| timestamp(ms).ok_or_else(|| invalid("timestamp")));
@@ -209,6 +260,11 @@ impl Order {
             timestamp: timestamp.transpose()?,
             incrementing: number("incrementing")?,
         })
+    }
+
+    /// Only PostgreSQL's `timestamptz` has a position that is independent of all settings.
+    fn depends_on_zone(&self) -> bool {
+        self.kind != ResultType::Instant || self.session_zone.is_some()
     }
 
     pub(super) fn offset(&self, cursor: Cursor) -> Json {
@@ -219,6 +275,12 @@ impl Order {
         {
             offset["timestamp"] = time::epoch_ms(utc).into();
             offset["timestamp_nanos"] = utc.subsec_nanosecond().into();
+            if self.depends_on_zone() {
+                offset[ZONE_KEY] = time::zone_name(&self.zone).into();
+            }
+            if let Some(zone) = &self.session_zone {
+                offset[SESSION_ZONE_KEY] = zone.as_str().into();
+            }
         }
         if let Some(last) = cursor.incrementing {
             offset["incrementing"] = last.into();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use odeon_connect::data::{Decimal, Field, Struct};
+use odeon_connect::data::{Decimal, Field, Struct, Type};
 use odeon_connect::{Schema, Value};
 
 use super::config::{Granularity, NumericMapping};
@@ -66,10 +66,12 @@ impl Decoder {
                 ResultType::Bytes | ResultType::HexBytes => Schema::bytes(),
                 ResultType::Date | ResultType::Year => Schema::date(),
                 ResultType::Time => Schema::time(),
-                ResultType::LocalTimestamp | ResultType::Instant => match granularity {
-                    Granularity::ConnectLogical => Schema::timestamp(),
-                    Granularity::MicrosLong | Granularity::NanosLong => Schema::int64(),
-                },
+                ResultType::LocalTimestamp | ResultType::SessionTimestamp | ResultType::Instant => {
+                    match granularity {
+                        Granularity::ConnectLogical => Schema::timestamp(),
+                        Granularity::MicrosLong | Granularity::NanosLong => Schema::int64(),
+                    }
+                }
             };
             schema.optional = *is_optional;
             Field::new(&*column.name, schema)
@@ -93,15 +95,24 @@ impl Decoder {
             let value = cell(index).map_or(Some(Value::Null), |bytes| {
                 self.value(self.kinds[index], bytes)
             });
-            let value = value.filter(|value| field.schema.optional || !value.is_null());
             let name = &*field.name;
             value.ok_or_else(|| {
                 format!("the column {name:?} has a value that its Connect type cannot hold")
             })
         };
         let values = self.schema.fields().iter().enumerate().map(value);
-        let values = values.collect::<Result<_, _>>()?;
-        Struct::new(Arc::clone(&self.schema), values).map_err(|error| error.to_string())
+        let values: Vec<_> = values.collect::<Result<_, _>>()?;
+        // A zero date is null even in a `NOT NULL` column. Its field is optional in this row only.
+        let mut schema = Arc::clone(&self.schema);
+        for (index, field) in self.schema.fields().iter().enumerate() {
+            if values[index].is_null()
+                && !field.schema.optional
+                && let Type::Struct(fields) = &mut Arc::make_mut(&mut schema).kind
+            {
+                Arc::make_mut(&mut fields[index].schema).optional = true;
+            }
+        }
+        Struct::new(schema, values).map_err(|error| error.to_string())
     }
 
     fn value(&self, kind: ResultType, bytes: &[u8]) -> Option<Value> {
@@ -131,6 +142,7 @@ impl Decoder {
             ResultType::Date
             | ResultType::Year
             | ResultType::LocalTimestamp
+            | ResultType::SessionTimestamp
             | ResultType::Instant
                 if bytes == b"0000" || bytes.starts_with(b"0000-00-00") =>
             {
@@ -142,7 +154,7 @@ impl Decoder {
                 let time = time::parse(&format!("1970-01-01 {}", text()?))?;
                 Value::Time(time::epoch_ms(time) as i32)
             }
-            ResultType::LocalTimestamp | ResultType::Instant => {
+            ResultType::LocalTimestamp | ResultType::SessionTimestamp | ResultType::Instant => {
                 let time = time::parse(text()?)?;
                 let time = match kind {
                     ResultType::Instant => time,

@@ -102,7 +102,12 @@ impl Input {
             }
             None => None,
         };
-        Ok(Shape::new(columns, table.as_ref(), settings))
+        Ok(Shape::new(
+            columns,
+            table.as_ref(),
+            settings,
+            database.session_zone(),
+        ))
     }
 }
 
@@ -111,6 +116,7 @@ impl Shape {
         columns: Vec<ResultColumn>,
         table: Option<&Table>,
         settings: &Settings,
+        session_zone: Option<&str>,
     ) -> Result<Self, ConfigError> {
         let mut names = HashSet::new();
         if let Some(twice) = columns.iter().find(|column| !names.insert(&column.name)) {
@@ -120,7 +126,7 @@ impl Shape {
             );
             return Err(ConfigError::new("query", message));
         }
-        let order = Order::new(&columns, table, settings);
+        let order = Order::new(&columns, table, settings, session_zone);
         // An outer join can make any column of a query null.
         let is_optional = |name: &str| {
             table.and_then(|table| Some(table.columns[table.find(name)?].is_nullable))

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use super::config::{Mode, Settings};
 use super::cursor::{Cursor, Order};
 use super::input::{self, Input, Shape};
+use super::resume::resume;
 use crate::database::{Database, Row, SqlError};
 use crate::dialect::Dialect;
 use crate::time;
@@ -62,8 +63,13 @@ impl Reader {
         task: &TaskContext,
         batches: mpsc::Sender<SourceBatch>,
     ) -> Result<Self> {
+        let mut database = connect(&settings, task).await?;
+        let zone = ("db.timezone", &settings.zone);
+        database
+            .warn_about_settings(&settings.endpoint, zone, task)
+            .await?;
         Ok(Self {
-            database: connect(&settings, task).await?,
+            database,
             settings,
             task: task.clone(),
             batches,
@@ -97,36 +103,31 @@ impl Reader {
         }
     }
 
-    /// The server's time less the delay, in UTC. It is rounded down to a second: a column without a fraction gives the
-    /// rows of a whole second one timestamp, and they must all exist before any is read.
-    async fn end(&mut self) -> Result<DateTime> {
-        let sql = "SELECT concat(CURRENT_TIMESTAMP(6))";
-        let text = self.database.query(sql, &[]).await?.concat().concat();
-        let delay = i64::from(self.settings.config.timestamp_delay_interval_ms);
-        let end = |now| time::from_epoch((time::epoch_ms(now) - delay).div_euclid(1_000), 1);
-        let end = time::parse(&text).and_then(end);
-        end.ok_or_else(|| ConnectError::fatal(format!("the server's time {text:?} is not valid")))
-    }
-
     /// Where an input starts: at its committed position, or at `timestamp.initial`.
     async fn start(&mut self, input: &Input, order: &Order, end: DateTime) -> Result<Cursor> {
-        let mut positions = input
-            .partitions
-            .iter()
-            .filter_map(|partition| self.task.position(partition));
-        if let Some(offset) = positions.find(|offset| !offset.is_null()) {
-            return order.cursor(offset).map_err(ConnectError::fatal);
+        let stored = |partition: &_| {
+            self.task
+                .position(partition)
+                .filter(|offset| !offset.is_null())
+        };
+        if let Some(offset) = input.partitions.iter().find_map(stored) {
+            return resume(&mut self.database, order, offset, &input.topic, &self.task).await;
         }
         let initial = self
             .settings
             .config
             .timestamp_initial
             .filter(|_| !order.timestamps.is_empty());
-        // The rows at `end` itself are still to be read.
-        let initial = initial.map(|ms| if ms < 0 { time::epoch_ms(end) - 1 } else { ms });
-        let cursor = order
-            .cursor(&json!({"timestamp": initial}))
-            .map_err(ConnectError::fatal)?;
+        let cursor = match initial {
+            // The rows at `end` itself are still to be read.
+            Some(..0) => Cursor {
+                timestamp: time::from_epoch(time::epoch_ms(end) - 1, 1_000),
+                incrementing: None,
+            },
+            _ => order
+                .cursor(&json!({"timestamp": initial}), &order.zone)
+                .map_err(ConnectError::fatal)?,
+        };
         if initial.is_some() {
             // Otherwise a restart would move "the current time" past rows that were not read.
             let mut batch = SourceBatch::new();
@@ -138,7 +139,7 @@ impl Reader {
 
     async fn poll(&mut self, input: &Input) -> Result<()> {
         // This precedes the transaction, whose snapshot then has every row that was committed by that time.
-        let end = self.end().await?;
+        let now = self.database.now().await?;
         self.database.run("BEGIN").await?;
         let mut shape = match input.shape(&mut self.database, &self.settings).await {
             Err(SqlError::Schema(reason)) if input.table.is_some() => {
@@ -147,6 +148,10 @@ impl Reader {
             }
             shape => shape?.map_err(ConnectError::fatal)?,
         };
+        let end = shape
+            .order
+            .end(now, self.settings.config.timestamp_delay_interval_ms);
+        let end = end.ok_or_else(|| ConnectError::fatal("the server's time is out of range"))?;
         let key = input.partitions[0].to_string();
         let cursor = match self.progress.get(&key) {
             Some(progress) => {

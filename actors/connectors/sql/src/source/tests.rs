@@ -7,7 +7,7 @@ use proptest::test_runner::RngSeed;
 use super::config::{Config, Granularity, NumericMapping, Settings};
 use super::cursor::{Cursor, Order};
 use super::decode::Decoder;
-use crate::database::{ResultColumn, ResultType};
+use crate::database::{Now, ResultColumn, ResultType};
 use crate::dialect::Dialect;
 use crate::time;
 
@@ -15,6 +15,8 @@ fn order(timestamps: &[&str], incrementing: Option<&str>, zone: &str) -> Order {
     Order {
         timestamps: timestamps.iter().map(ToString::to_string).collect(),
         incrementing: incrementing.map(String::from),
+        kind: ResultType::LocalTimestamp,
+        session_zone: None,
         zone: time::zone("zone", zone).unwrap(),
     }
 }
@@ -32,21 +34,48 @@ fn decode(kind: ResultType, mapping: NumericMapping, text: &[u8]) -> Result<Valu
 }
 
 #[test]
-fn a_position_has_confluents_form_and_keeps_microseconds() {
-    let order = order(&["at"], Some("id"), "+02:00");
+fn a_position_has_confluents_keys_and_records_its_zones() {
+    let mut order = order(&["at"], Some("id"), "+02:00");
     let cursor = Cursor {
         timestamp: time::parse("1970-01-01 02:00:01.234567"),
         incrementing: Some(7),
     };
-    let offset = json!({"timestamp": 1234, "timestamp_nanos": 234_567_000, "incrementing": 7});
+    let mut offset = json!({"timestamp": 1234, "timestamp_nanos": 234_567_000, "incrementing": 7});
+    assert_eq!(order.cursor(&offset, &order.zone), Ok(cursor));
+    offset["timestamp_zone"] = "+02:00".into();
     assert_eq!(order.offset(cursor), offset);
-    assert_eq!(order.cursor(&offset), Ok(cursor));
-    assert!(order.cursor(&json!({"incrementing": "7"})).is_err());
-    assert!(
-        order
-            .cursor(&json!({"timestamp": 1, "timestamp_nanos": -1}))
-            .is_err()
-    );
+    assert_eq!(order.cursor(&offset, &TimeZone::UTC), Ok(cursor));
+    order.session_zone = Some("SYSTEM".into());
+    offset["session_zone"] = "SYSTEM".into();
+    assert_eq!(order.offset(cursor), offset);
+    for invalid in [
+        json!({"incrementing": "7"}),
+        json!({"timestamp": 1, "timestamp_nanos": -1}),
+        json!({"timestamp": 1, "timestamp_zone": 2}),
+    ] {
+        assert!(order.cursor(&invalid, &order.zone).is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn a_poll_ends_at_the_current_time_of_its_column() {
+    let at = |time| time::parse(&format!("2024-10-27 {time}"));
+    let now = Now {
+        utc: at("00:30:01.5").unwrap(),
+        session: at("05:30:01.5"),
+    };
+    for (zone, kind, expected) in [
+        ("UTC", ResultType::LocalTimestamp, "05:30"),
+        ("Africa/Nairobi", ResultType::LocalTimestamp, "03:30"),
+        ("Africa/Nairobi", ResultType::SessionTimestamp, "05:30"),
+        ("Europe/Berlin", ResultType::LocalTimestamp, "02:00"),
+    ] {
+        let order = Order {
+            kind,
+            ..order(&["at"], None, zone)
+        };
+        assert_eq!(order.end(now, 1_000), at(expected), "{zone} {kind:?}");
+    }
 }
 
 #[test]
@@ -61,7 +90,7 @@ fn the_query_continues_among_rows_with_the_cursors_timestamp() {
     };
     assert_eq!(
         order(&["a`t"], Some("id"), "+02:00").clauses(Dialect::MySql, cursor, end),
-        " WHERE `id` IS NOT NULL AND `a``t` < '2024-01-02 02:00:00' AND `a``t` >= '2024-01-01 10:00:00.5' \
+        " WHERE `id` IS NOT NULL AND `a``t` < '2024-01-02 00:00:00' AND `a``t` >= '2024-01-01 10:00:00.5' \
          AND (`a``t` > '2024-01-01 10:00:00.5' OR `id` > 7) ORDER BY `a``t`, `id`"
     );
     assert_eq!(

@@ -15,7 +15,7 @@ fn a_url_gives_its_server_database_and_login() {
     assert_eq!(endpoint.database.as_deref(), Some("my db"));
     assert_eq!(endpoint.user, "a&b");
     assert_eq!(endpoint.password.unwrap().expose(), "p=1");
-    assert_eq!(endpoint.session, [("search_path", "s".into())]);
+    assert_eq!(endpoint.session, [("search_path".into(), Param::text("s"))]);
     assert_eq!(endpoint.connect_timeout, Duration::from_secs(3));
 
     let endpoint = parse("jdbc:mariadb://db?user=x&connectTimeout=300&useUnicode=true").unwrap();
@@ -76,12 +76,18 @@ fn an_error_names_what_is_not_supported_and_quotes_no_password() {
         ("jdbc:mysql://h:0/d", "HOST:PORT"),
         (
             "jdbc:mysql://h/d?allowLoadLocalInfile=true",
-            "\"allowLoadLocalInfile\" is not supported",
+            "\"allowLoadLocalInfile\" is supported only as false",
         ),
-        ("jdbc:mysql://h/d?serverTimezone=CET", "db.timezone"),
+        ("jdbc:mysql://h/d?socketFactory=secret", "is not supported"),
+        ("jdbc:mysql://h/d?tlsVersions=TLSv1.3", "TLSv1.2"),
+        ("jdbc:mysql://h/d?sessionVariables=a=f(secret)", "constant"),
+        (
+            "jdbc:postgresql://h/d?options=-c+TimeZone=CET",
+            "only to UTC",
+        ),
         (
             "jdbc:postgresql://h/d?useSSL=true",
-            "\"useSSL\" is not supported",
+            "\"useSSL\" is supported only as false",
         ),
         ("jdbc:postgresql://h/d?sslmode=secret", "verify-full"),
         ("jdbc:postgresql://h/d?sslcert=/c", "needs sslkey"),
@@ -95,8 +101,43 @@ fn an_error_names_what_is_not_supported_and_quotes_no_password() {
     }
 }
 
+#[test]
+fn tuning_parameters_are_accepted_and_listed_as_ignored() {
+    let url = "jdbc:mysql://h/d?serverTimezone=Asia/Seoul&useUnicode=true&socketTimeout=9&tlsVersions=TLSv1.2,TLSv1.3";
+    let endpoint = parse(url).unwrap();
+    assert_eq!(endpoint.ignored, ["socketTimeout", "serverTimezone"]);
+    assert!(endpoint.session.is_empty() && !endpoint.selects_session_zone);
+}
+
+#[test]
+fn parameters_set_session_variables() {
+    let session = |url: &str| parse(&format!("jdbc:{url}")).unwrap().session;
+    let both = [
+        ("a".into(), Param::Int(0)),
+        ("b".into(), Param::text("x,y")),
+    ];
+    assert_eq!(session("mysql://h/?sessionVariables=@@A=0,b='x,y'"), both);
+    assert_eq!(session("postgresql://h/?options=-c%20a=0+--b=x,y"), both);
+    for (zone, expected) in [
+        ("GMT%2B8", "+08:00"),
+        ("UTC", "+00:00"),
+        ("Europe/Rome", "Europe/Rome"),
+    ] {
+        let url = format!("mysql://h/?forceConnectionTimeZoneToSession=true&serverTimezone={zone}");
+        assert_eq!(session(&url), [("time_zone".into(), Param::text(expected))]);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn any_list_of_variables_is_parsed_or_rejected(text in "([-c@é]{0,3}=['é1 ]{0,3}[,; ]?){1,3}") {
+        for dialect in [Dialect::Postgres, Dialect::MySql] {
+            let variables = parameters::variables(dialect, &text).unwrap_or_default();
+            prop_assert!(variables.iter().all(|(name, _)| !name.is_empty()));
+        }
+    }
 
     #[test]
     fn a_mutated_url_is_parsed_or_rejected(
