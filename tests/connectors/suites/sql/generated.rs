@@ -102,7 +102,8 @@ fn generate(setup: &Setup, random: &Random) -> (String, Vec<(Value, Value)>) {
         (0..4).map(row).collect::<Vec<_>>().join(", "),
         maybe(setup.pick(
             "; CREATE TRIGGER t AFTER INSERT OR UPDATE OR DELETE ON @ FOR EACH ROW EXECUTE FUNCTION observe('@')",
-            "; CREATE TRIGGER @ AFTER DELETE ON @ FOR EACH ROW UPDATE @_other SET n = (n * 31 + IFNULL(OLD.a, 0)) % 9973",
+            "; CREATE TRIGGER @ AFTER DELETE ON @ FOR EACH ROW
+               UPDATE @_other SET n = (n * 31 + IFNULL(OLD.a, 0)) % 9973",
         )),
     );
     let record = |n: usize| {

@@ -12,7 +12,9 @@ const HOUR_MS: i64 = 3_600_000;
 const TABLE: &str =
     "CREATE TABLE t (id int NOT NULL, at timestamp NOT NULL, loaded datetime DEFAULT NOW())";
 /// The hours by which the sink's session was ahead of UTC, and the number of rows.
-const SESSIONS: &str = "SELECT (TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), loaded) + 30) DIV 60, count(*) FROM t GROUP BY 1";
+const SESSIONS: &str =
+    "SELECT (TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), loaded) + 30) DIV 60, count(*)
+    FROM t GROUP BY 1";
 
 /// Creates a sink that inserts into `t`, and a source that polls it.
 async fn create_pipeline(setup: &Setup, keys: Value) {
