@@ -83,6 +83,9 @@ pub(crate) async fn check_postgres(seeds: Range<u64>) {
         "max_wal_senders=40",
         "max_prepared_transactions=20",
         "jit=off",
+        "autovacuum=off",
+        "full_page_writes=off",
+        "default_toast_compression=lz4",
     ];
     let server = Postgres::start_with(&settings, None).await;
     check(Dialect::Postgres, &SourceDatabase::Postgres(server), seeds).await;

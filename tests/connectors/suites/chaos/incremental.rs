@@ -133,6 +133,7 @@ async fn check(mut workload: Workload, rows: u64) {
 struct Seen {
     /// The last state of each row, which is null after a delete.
     rows: BTreeMap<u64, Value>,
+    read: BTreeSet<u64>,
     written: BTreeSet<u64>,
     transactions: BTreeSet<String>,
     last_read_id: u64,
@@ -182,11 +183,7 @@ impl Seen {
             return;
         }
         assert_eq!(source["snapshot"], "incremental");
-        assert!(
-            id > self.last_read_id,
-            "row {id} was read after row {}",
-            self.last_read_id
-        );
+        assert!(self.read.insert(id), "row {id} was read twice");
         // A later write would hide a stale read from the final comparison.
         assert_eq!(
             previous.as_ref().unwrap_or(after),

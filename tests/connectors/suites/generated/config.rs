@@ -39,8 +39,10 @@ pub(super) fn config(script: &Script) -> Value {
     let own = match script.dialect {
         Dialect::Postgres => json!({
             "database.dbname": name,
+            // This user needs no SCRAM, which is slow in a debug build.
+            "database.user": "postgres",
             "include.unknown.datatypes": true,
-            "publish.via.partition.root": random.one_in(2),
+            "publish.via.partition.root": script.publishes_via_root,
         }),
         Dialect::MySql => json!({
             "bigint.unsigned.handling.mode": "precise",

@@ -22,6 +22,10 @@ pub(super) struct Script {
     pub(super) statements: Vec<Statement>,
     /// The tables as they are after all statements.
     pub(super) tables: Vec<Table>,
+    /// PostgreSQL's `publish_via_partition_root`.
+    pub(super) publishes_via_root: bool,
+    /// The last step at which the connector had no lag.
+    pub(super) caught_up_at: usize,
     types: Vec<ColumnType>,
     /// The default character set of both namespaces.
     charset: &'static str,
@@ -36,6 +40,8 @@ impl Script {
         let mut script = Self {
             dialect,
             charset: types::charset(&random),
+            publishes_via_root: random.one_in(2),
+            caught_up_at: usize::MAX,
             random,
             namespace: namespace.clone(),
             statements: Vec::new(),
@@ -66,6 +72,7 @@ impl Script {
             script.add_table(name, is_padded);
         }
         script.extend(6);
+        script.caught_up_at = script.step;
         for table in &mut script.tables {
             table.snapshot_at = script.step;
             table.removed_silently.clear();
@@ -123,9 +130,11 @@ impl Script {
             self.add_column(table);
             table.snapshot_at = self.step;
             names.push(table.path());
-            if table.layout == Layout::Inherited {
-                names.extend(table.parts.clone());
-            }
+            names.extend(
+                table
+                    .listed_child()
+                    .map(|child| format!("{}.{child}", table.namespace)),
+            );
         }
         self.tables = tables;
         names

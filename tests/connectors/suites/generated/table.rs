@@ -74,6 +74,8 @@ pub(super) struct Table {
     pub(super) layout: Layout,
     /// The partitions, or the child.
     pub(super) parts: Vec<String>,
+    /// The step at which the newest of them was created.
+    pub(super) parts_created_at: usize,
     pub(super) has_full_identity: bool,
     pub(super) key: &'static [Role],
     /// The clause of `ALTER TABLE` that drops the key.
@@ -96,6 +98,13 @@ impl Table {
 
     pub(super) fn column(&self, role: Role) -> Option<&Column> {
         self.columns.iter().find(|column| column.kind.role == role)
+    }
+
+    /// The child by `INHERITS`, if the connector's list names it. Otherwise its events have the parent's name.
+    pub(super) fn listed_child(&self) -> Option<&String> {
+        self.parts
+            .first()
+            .filter(|name| table_identity(name).is_some())
     }
 
     pub(super) fn writable(&self) -> impl Iterator<Item = &Column> {

@@ -241,6 +241,7 @@ impl Trial {
 
     /// Waits until the connector has streamed a row that is written now.
     async fn catch_up(&mut self, odeon: &Odeon) {
+        self.script.caught_up_at = self.script.step;
         let first = Some(self.marks + 1);
         while self.topic.streamed_mark < first {
             self.marks += 1;

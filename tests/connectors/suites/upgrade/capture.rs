@@ -59,7 +59,11 @@ async fn check(database: SourceDatabase) {
         odeon.consume(&topic(name), 1).await;
         proxies.push(proxy);
     }
-    database.sql(&insert("in_transaction", 1..ROWS)).await;
+    // The first change needs a catalog query, which the proxy would hold back with the large transaction.
+    database.sql(&insert("in_transaction", 1..2)).await;
+    odeon.consume(&topic("in_transaction"), 2).await;
+    database.sql(&insert("in_transaction", 2..ROWS)).await;
+    odeon.consume(&topic("in_transaction"), 3).await;
     database
         .sql(&format!(
             "ALTER TABLE idle ADD first_name int DEFAULT 7; {}",

@@ -17,7 +17,7 @@ impl Script {
         );
         match self.random.below(20) {
             0 | 1 => self.rename(table),
-            2 | 3 => self.swap(table),
+            2 | 3 if self.can_drop_parts(table) => self.swap(table),
             4 => {
                 self.ddl(format!("TRUNCATE TABLE {}", table.path()));
                 table.ids.clear();
@@ -42,6 +42,17 @@ impl Script {
             17 => self.ddl(format!("VACUUM FULL {}", table.path())),
             _ => self.add_column(table),
         }
+    }
+
+    /// PostgreSQL's log does not name the parent of a partition or child. If one is created and dropped while the
+    /// connector lags, nothing tells to which table its changes belong.
+    fn can_drop_parts(&self, table: &Table) -> bool {
+        let needs_catalog = match (self.dialect, table.layout) {
+            (Dialect::Postgres, Layout::Ranges) => !self.publishes_via_root,
+            (_, Layout::Inherited) => table.listed_child().is_none(),
+            _ => false,
+        };
+        !needs_catalog || table.parts_created_at <= self.caught_up_at
     }
 
     fn alter_table(&mut self, table: &Table, clauses: &str) {
@@ -85,12 +96,15 @@ impl Script {
         let (path, namespace, part) = (table.path(), &table.namespace, &table.parts[index]);
         self.ddl(match self.dialect {
             Dialect::MySql => format!("ALTER TABLE {path} TRUNCATE PARTITION {part}"),
-            Dialect::Postgres if self.random.one_in(2) => format!("TRUNCATE {namespace}.{part}"),
+            Dialect::Postgres if self.random.one_in(2) || !self.can_drop_parts(table) => {
+                format!("TRUNCATE {namespace}.{part}")
+            }
             Dialect::Postgres => format!(
                 "DROP TABLE {namespace}.{part}; {}",
                 create_partition(table, &path, index)
             ),
         });
+        table.parts_created_at = self.next_step();
         let is_removed = |id: &usize| id / IDS_PER_PARTITION == index;
         table
             .removed_silently

@@ -104,6 +104,7 @@ impl Script {
         let step = self.next_step();
         table.parts =
             Vec::from_iter((0..IDS / IDS_PER_PARTITION).map(|index| format!("part{step}_{index}")));
+        table.parts_created_at = step;
         let key = has_key.then(|| self.new_key(table));
         let columns = table
             .columns
@@ -129,11 +130,12 @@ impl Script {
                 )
             }
             Layout::Inherited => {
-                // The child is captured too. Its name has the parent's identity, so both make up one copy.
-                let name = self.table_name(table_identity(&table.name).unwrap());
-                let child = format!("{}.{name}", table.namespace);
+                // A child that the list names has the parent's identity, so that both make up one copy.
+                if self.random.one_in(2) {
+                    table.parts[0] = self.table_name(table_identity(&table.name).unwrap());
+                }
+                let child = format!("{}.{}", table.namespace, table.parts[0]);
                 let identity = replica_identity(table, &child);
-                table.parts = vec![child.clone()];
                 format!(
                     "; CREATE TABLE {child} ({}) INHERITS ({path}){identity}",
                     child_key(table)

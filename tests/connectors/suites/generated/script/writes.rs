@@ -83,7 +83,7 @@ impl Script {
         let ids = list((0..rows).map(|_| self.new_id(table)));
         let values = list(table.writable().map(|column| self.value(column, "n")));
         let target = match table.layout == Layout::Inherited && self.random.one_in(2) {
-            true => table.parts[0].clone(),
+            true => format!("{}.{}", table.namespace, table.parts[0]),
             false => table.path(),
         };
         let names = table.writable_names();
