@@ -1,6 +1,8 @@
 //! Change data capture from MySQL and MariaDB.
 
 mod binlog;
+mod definitions;
+mod incremental;
 mod positions;
 mod schema;
 mod setup;
@@ -95,6 +97,16 @@ impl Pipeline {
                 true => Ok(()),
                 false => Err(self.running_status().await),
             }
+        })
+        .await;
+    }
+
+    /// Waits until the changes so far, and the incremental snapshots that they cause, are in the topics.
+    async fn wait_repaired(&self) {
+        self.wait_streaming().await;
+        self.catch_up().await;
+        wait_until("the incremental snapshots", async || {
+            self.offset().await["incremental_snapshots"].is_null()
         })
         .await;
     }

@@ -1,19 +1,29 @@
 //! One run of a task: decides from the stored offset whether a snapshot is due, and then streams.
 
+use std::time::Duration;
+
 use odeon_connect::{ConnectError, Result, SourceBatch, TaskContext};
-use odeon_connect_cdc::{Emitter, Events, SnapshotMark, SnapshotMode, SnapshotPosition};
+use odeon_connect_cdc::{
+    Emitter, Events, Incremental, SnapshotMark, SnapshotMode, SnapshotPosition,
+};
 use serde_json::Value as Json;
 use tokio::sync::mpsc;
 
+use crate::binlog::event::Query;
 use crate::captured::Origin;
+use crate::charset::Charset;
 use crate::config::Options;
+use crate::ddl::{self, Statement};
 use crate::definitions::Definitions;
-use crate::position::{Checkpoint, has_definitions};
+use crate::gtid::Gtid;
+use crate::position::{BinlogPosition, Checkpoint, has_definitions};
 use crate::protocol::Client;
 use crate::schema_changes::{SchemaChanges, TableChange};
 use crate::server::Server;
 use crate::snapshot;
+use crate::state::{self, ListChange, State};
 use crate::stream::{self, Gap};
+use crate::table::TableName;
 
 /// What the snapshot and the stream share.
 pub(crate) struct Capture {
@@ -22,6 +32,11 @@ pub(crate) struct Capture {
     pub(crate) task: TaskContext,
     pub(crate) emitter: Emitter,
     pub(crate) definitions: Definitions,
+    pub(crate) incremental: Incremental,
+    pub(crate) state: State,
+    /// The state in the last batch that had it.
+    stored_state: Option<State>,
+    pub(crate) list_change: Option<ListChange>,
     /// The batch that is being filled.
     pub(crate) events: Events,
     schema_changes: SchemaChanges,
@@ -34,13 +49,22 @@ impl Capture {
         server: Server,
         task: &TaskContext,
         batches: mpsc::Sender<SourceBatch>,
-    ) -> Self {
+    ) -> Result<Self> {
         let mut emitter = Emitter::new(options.common.clone(), task, Origin::fields());
         if let Some(topic) = &options.transaction_topic {
             emitter.report_transactions(topic);
         }
-        Self {
-            definitions: Definitions::load(task.positions(), &options.common.topic_prefix),
+        let (settings, prefix) = (&options.common, &options.common.topic_prefix);
+        let stored_state = task
+            .position(&State::partition(prefix))
+            .map(State::read)
+            .transpose()?;
+        Ok(Self {
+            definitions: Definitions::load(task.positions(), prefix)?,
+            incremental: Incremental::new(settings, task, task.position(&settings.partition()))?,
+            state: stored_state.clone().unwrap_or_default(),
+            stored_state,
+            list_change: None,
             schema_changes: SchemaChanges::new(&emitter),
             events: Events::default(),
             task: task.clone(),
@@ -48,7 +72,7 @@ impl Capture {
             server,
             emitter,
             batches,
-        }
+        })
     }
 
     /// Ends without an error only after the snapshot of `initial_only`.
@@ -58,24 +82,29 @@ impl Capture {
             .task
             .position(&self.options.common.partition())
             .cloned();
-        let unfinished = stored.as_ref().and_then(SnapshotPosition::read);
-        let mut checkpoint =
-            match stored.filter(|_| mode != SnapshotMode::Always || unfinished.is_some()) {
-                None => snapshot::take(&mut self, &mut client).await?,
-                Some(offset) => {
-                    let checkpoint = Checkpoint::read(&offset)?;
-                    if has_definitions(&offset) {
-                        self.definitions
-                            .retain(|database| self.options.tracks(database));
-                    } else {
-                        self.read_definitions(&mut client).await?;
-                    }
-                    if let Some(unfinished) = unfinished.filter(|_| mode != SnapshotMode::NoData) {
-                        snapshot::resume(&mut self, &mut client, &checkpoint, unfinished).await?;
-                    }
-                    checkpoint
+        let unfinished = stored
+            .as_ref()
+            .map(SnapshotPosition::parse)
+            .transpose()?
+            .flatten();
+        self.state.keeps_booleans |=
+            self.stored_state.is_none() && stored.as_ref().is_some_and(has_definitions);
+        let mut checkpoint = match stored
+            .filter(|_| mode != SnapshotMode::Always || unfinished.is_some())
+        {
+            None => snapshot::take(&mut self, &mut client).await?,
+            Some(offset) => {
+                let checkpoint = Checkpoint::read(&offset)?;
+                if self.stored_state.is_none() && unfinished.is_none() {
+                    self.state.xa_written_before = Some(checkpoint.position.clone());
                 }
-            };
+                Box::pin(self.update_definitions(&mut client, has_definitions(&offset))).await?;
+                if let Some(unfinished) = unfinished.filter(|_| mode != SnapshotMode::NoData) {
+                    snapshot::resume(&mut self, &mut client, &checkpoint, unfinished).await?;
+                }
+                checkpoint
+            }
+        };
         if mode == SnapshotMode::InitialOnly {
             self.task.set_progress(
                 "the snapshot is complete, and snapshot.mode=initial_only streams no changes",
@@ -110,25 +139,149 @@ impl Capture {
         }
     }
 
+    /// Opens another connection. Positions are compared between connections, so it must reach the same server.
     pub(crate) async fn connect(&self) -> Result<Client> {
-        Client::connect(&self.options.connection, &self.task).await
+        let mut client = Client::connect(&self.options.connection, &self.task).await?;
+        let identity = client
+            .query_row(&format!(
+                "SELECT @@GLOBAL.{}",
+                self.server.identity_variable()
+            ))
+            .await?;
+        match identity.get(0) == self.server.identity() {
+            true => Ok(client),
+            false => Err(ConnectError::retriable(
+                "database.hostname now leads to another server",
+            )),
+        }
     }
 
-    /// Replaces the definitions by the server's current ones, for a position that Debezium or an operator has set.
-    async fn read_definitions(&mut self, client: &mut Client) -> Result<()> {
-        let options = &self.options;
-        self.definitions.retain(|_| false);
-        let catalog = Server::catalog(client, options).await?;
-        let tables = self.server.definitions(client, &catalog, options).await?;
-        let read_at = self.server.position(client).await?;
-        for (name, (charset, _)) in catalog.databases {
-            self.definitions.set_database(&name, Some(charset));
+    /// Adapts the stored definitions to the configuration. They are not valid at a position that Debezium or an
+    /// operator has set.
+    async fn update_definitions(&mut self, client: &mut Client, are_valid: bool) -> Result<()> {
+        let lists = state::lists(self.task.properties());
+        self.definitions
+            .retain(|database| are_valid && self.options.tracks(database));
+        if self.stored_state.is_none() {
+            self.state.lists.clone_from(&lists);
+            self.definitions.mark_unknown_labels();
         }
-        for (name, created) in tables {
-            self.definitions
-                .set_table(&name, Some(created.table), Some(read_at.clone()));
+        if self.stored_state.is_none() || !are_valid {
+            snapshot::add_definitions(self, client, |capture, name| {
+                !capture.definitions.has_database(&name.database)
+            })
+            .await?;
+        }
+        if self.state.lists != lists
+            && self.options.common.snapshot_mode != SnapshotMode::InitialOnly
+        {
+            let mut change = ListChange::new(&self.state.lists)?;
+            change.at =
+                snapshot::add_definitions(self, client, |_, name| change.adds(name)).await?;
+            self.list_change = Some(change);
         }
         Ok(())
+    }
+
+    /// Forgets what a new snapshot makes obsolete.
+    pub(crate) fn reset_state(&mut self) {
+        self.state.lists = state::lists(self.task.properties());
+        (
+            self.state.snapshot_end,
+            self.state.xa_written_before,
+            self.list_change,
+        ) = (None, None, None);
+    }
+
+    /// Whether a captured table is part of a change of the lists that the stream has not reached.
+    pub(crate) fn is_being_added(&self, name: &TableName) -> bool {
+        self.list_change
+            .as_ref()
+            .is_some_and(|change| change.adds(name))
+            && !self
+                .options
+                .common
+                .is_signal_table(&name.database, &name.table)
+    }
+
+    /// Queues snapshots of the tables that a change of the lists adds, if the stream has just reached it.
+    pub(crate) fn complete_list_change(
+        &mut self,
+        is_reached: impl Fn(&BinlogPosition) -> bool,
+    ) -> Result<bool> {
+        let is_due = self
+            .list_change
+            .as_ref()
+            .is_some_and(|change| is_reached(&change.at));
+        if is_due {
+            for name in self.definitions.names() {
+                if self.options.captures(name) && self.is_being_added(name) {
+                    self.incremental
+                        .repair(name.id(), "the table was added to the captured tables")?;
+                }
+            }
+            (self.state.lists, self.list_change) = (state::lists(self.task.properties()), None);
+        }
+        Ok(is_due)
+    }
+
+    /// Waits for [`Server::has_committed`], and returns whether it became true in time.
+    pub(crate) async fn wait_for_commits(
+        &self,
+        client: &mut Client,
+        at: &BinlogPosition,
+        last: Option<&Gtid>,
+        timeout: Duration,
+    ) -> Result<bool> {
+        let mut backoff = Duration::from_millis(1);
+        while !self.server.has_committed(client, at, last).await? {
+            if backoff * 2 > timeout {
+                return Ok(false);
+            }
+            self.task.clock().sleep(backoff).await;
+            backoff *= 2;
+        }
+        Ok(true)
+    }
+
+    /// Reads the mappings of those character sets that are not loaded yet.
+    pub(crate) async fn load_charsets(&mut self, names: Vec<&str>) -> Result<()> {
+        for name in names {
+            if self.server.charsets.named(name).is_none() {
+                let mut client = Box::pin(self.connect()).await?;
+                self.server.charsets.load(&mut client, name).await?;
+                client.close().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// The text and the meaning of a statement in the binlog.
+    pub(crate) async fn parse(&mut self, query: &Query) -> Result<(String, Statement)> {
+        let collations = query.collations.filter(|_| !query.sql.is_ascii());
+        let name = collations
+            .and_then(|(client, _)| self.server.charsets.of_collation(client))
+            .unwrap_or("utf8mb4")
+            .to_owned();
+        self.load_charsets(vec![&name]).await?;
+        let sql = self
+            .server
+            .charsets
+            .named(&name)
+            .unwrap_or(Charset::Utf8)
+            .decode(&query.sql)
+            .into_owned();
+        let mut session = self.server.session(&query.database, query.sql_mode);
+        session.keeps_booleans = self.state.keeps_booleans;
+        let statement = ddl::parse(&sql, &session);
+        Ok((sql, statement))
+    }
+
+    /// Whether something must be stored even if the position has not moved.
+    pub(crate) fn take_changed(&mut self) -> bool {
+        self.incremental.take_changed()
+            || self.definitions.has_changes()
+            || self.stored_state.as_ref() != Some(&self.state)
     }
 
     /// Adds a record to the schema change topic, if the configuration asks for it.
@@ -159,11 +312,19 @@ impl Capture {
     }
 
     /// Hands over the records so far, with the offset after them and the definitions that have changed.
-    pub(crate) async fn flush(&mut self, offset: Json) -> Result<()> {
+    pub(crate) async fn flush(&mut self, mut offset: Json) -> Result<()> {
         self.emitter.heartbeat(&mut self.events)?;
         let settings = &self.options.common;
         self.definitions
             .store(&settings.topic_prefix, &mut self.events.batch);
+        if self.stored_state.as_ref() != Some(&self.state) {
+            self.events.batch.set_position(
+                State::partition(&settings.topic_prefix),
+                self.state.to_json(),
+            );
+            self.stored_state = Some(self.state.clone());
+        }
+        self.incremental.write(&mut offset);
         self.events.batch.set_position(settings.partition(), offset);
         self.send().await
     }

@@ -1,18 +1,20 @@
 //! A captured table, ready to convert its rows.
 
+use std::sync::Arc;
+
 use odeon_connect::data::{Field, Struct, Text};
 use odeon_connect::{ConnectError, Result, Schema, Value};
 use odeon_connect_cdc::{self as cdc, Emitter, Losses, SnapshotMark};
 
+use crate::capture::Capture;
 use crate::cell::Cell;
 use crate::columns::{Converter, Input};
-use crate::config::Options;
 use crate::connection::in_context;
 use crate::table::{Table, TableName};
 
 #[derive(Debug)]
 pub(crate) struct CapturedTable {
-    pub(crate) events: cdc::Table,
+    pub(crate) events: Arc<cdc::Table>,
     pub(crate) database: Text,
     pub(crate) table: Text,
     /// The name of each column, and its converter if events have the column.
@@ -21,16 +23,22 @@ pub(crate) struct CapturedTable {
 }
 
 impl CapturedTable {
-    pub(crate) fn new(
+    pub(crate) async fn new(
         name: &TableName,
         table: &Table,
-        options: &Options,
-        emitter: &Emitter,
+        capture: &mut Capture,
     ) -> Result<Self> {
+        capture.load_charsets(table.charsets()).await?;
+        let Capture {
+            options,
+            emitter,
+            server,
+            ..
+        } = &*capture;
         let converters = table
             .columns
             .iter()
-            .map(|column| Converter::new(column, options));
+            .map(|column| Converter::new(column, options, &server.charsets));
         let converters: Vec<_> = converters.collect();
         let described = table
             .columns
@@ -61,12 +69,27 @@ impl CapturedTable {
             ));
         }
         Ok(Self {
-            events,
+            events: Arc::new(events),
             database: name.database.as_str().into(),
             table: name.table.as_str().into(),
             columns,
             losses: emitter.losses().clone(),
         })
+    }
+
+    /// The `source` of an event of this table.
+    pub(crate) fn source(
+        &self,
+        origin: &Origin,
+        emitter: &Emitter,
+        mark: SnapshotMark,
+    ) -> Result<Struct> {
+        origin.source(
+            emitter,
+            mark,
+            self.database.clone(),
+            Some(self.table.clone()),
+        )
     }
 
     /// Converts a row that has a cell for each column. Further cells are ignored.

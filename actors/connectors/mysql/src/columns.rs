@@ -11,7 +11,7 @@ use odeon_connect_cdc::{BinaryMode, DecimalFormat, Loss, logical};
 
 use crate::binlog::json;
 use crate::cell::{Cell, Civil, MICROS, MICROS_PER_DAY};
-use crate::charset::Charset;
+use crate::charset::{Charset, Charsets};
 use crate::config::{Options, UnsignedMode};
 use crate::gtid::Uuid;
 use crate::reader::{Reader, malformed};
@@ -38,8 +38,9 @@ enum Format {
     Text(Charset),
     /// With the length to pad to: the binlog leaves out trailing zeros.
     Binary(BinaryMode, usize),
-    Enum(Vec<Text>),
-    Set(Vec<String>),
+    /// With the labels, of which some may be unknown.
+    Enum(Vec<Option<Text>>),
+    Set(Vec<Option<Text>>),
     Json,
     Point(Arc<Schema>),
     Geometry(Arc<Schema>),
@@ -67,8 +68,12 @@ pub(crate) struct Input<'a> {
 
 impl Converter {
     /// The converter and the schema of a column, or the reason why its type is not supported.
-    pub(crate) fn new(column: &Column, options: &Options) -> Result<(Self, Schema), String> {
-        let (format, mut schema) = format(column, options)?;
+    pub(crate) fn new(
+        column: &Column,
+        options: &Options,
+        charsets: &Charsets,
+    ) -> Result<(Self, Schema), String> {
+        let (format, mut schema) = format(column, options, charsets)?;
         let mut converter = Self {
             format,
             adjusts_years: options.adjusts_years,
@@ -79,7 +84,7 @@ impl Converter {
         }
         schema.optional = column.nullable;
         if let Some(default) = converter
-            .default(column)
+            .default(column, charsets)
             .filter(|value| schema.validate(value).is_ok())
         {
             if !column.nullable {
@@ -100,12 +105,21 @@ impl Converter {
         }
     }
 
-    fn default(&self, column: &Column) -> Option<Value> {
+    fn default(&self, column: &Column, charsets: &Charsets) -> Option<Value> {
         let (kind, literal) = (column.kind()?, column.default.as_ref()?);
         let buffer = Bytes::copy_from_slice(match literal {
             Literal::Now => return Some(self.epoch()),
             Literal::Text(text) if kind.has_charset() => return Some(text.as_str().into()),
             Literal::Text(text) => text.as_bytes(),
+            Literal::Bytes(bytes) if kind.has_charset() => {
+                return Some(
+                    charsets
+                        .named(column.charset.as_ref()?)?
+                        .decode(bytes)
+                        .into_owned()
+                        .into(),
+                );
+            }
             Literal::Bytes(bytes) => bytes,
         });
         let cell = match (literal, Cell::parse(kind, &buffer)) {
@@ -178,7 +192,11 @@ impl Converter {
             civil.year += if civil.year < 70 { 2000 } else { 1900 };
             *loss = Some(Loss::YearAdjusted);
         }
-        civil.since_epoch()
+        let micros = civil.since_epoch();
+        if micros.is_none() && civil != Civil::default() {
+            *loss = Some(Loss::TimeDropped);
+        }
+        micros
     }
 
     fn or_dropped(&self, value: Option<Value>, loss: &mut Option<Loss>) -> Value {
@@ -191,6 +209,17 @@ impl Converter {
 
 fn mismatch() -> ConnectError {
     malformed("a value does not have its column's type")
+}
+
+/// The error for an unknown label is retriable, because the next start looks for the label in the table's rows.
+fn label(labels: &[Option<Text>], index: usize) -> Result<&Text> {
+    const UNKNOWN: &str = "the server prints this value's label with a question mark, which may stand for another \
+        character; grant CREATE TEMPORARY TABLES so that the connector can read it, or exclude the column";
+    labels
+        .get(index)
+        .ok_or_else(mismatch)?
+        .as_ref()
+        .ok_or_else(|| ConnectError::retriable(UNKNOWN))
 }
 
 impl Format {
@@ -212,22 +241,18 @@ impl Format {
             Self::Bits(bytes) => number.to_le_bytes()[..*bytes].into(),
             // A value that was not allowed is stored as 0, and reads as the empty string.
             Self::Enum(_) if number == 0 => Text::new().into(),
-            Self::Enum(labels) => labels
-                .get((number as usize).wrapping_sub(1))
-                .ok_or_else(mismatch)?
+            Self::Enum(labels) => label(labels, (number as usize).wrapping_sub(1))?
                 .clone()
                 .into(),
             Self::Set(labels) => {
-                let members = labels
-                    .iter()
-                    .take(64)
-                    .enumerate()
-                    .filter(|(index, _)| number >> index & 1 == 1);
-                members
-                    .map(|(_, label)| label.as_str())
-                    .collect::<Vec<_>>()
-                    .join(",")
-                    .into()
+                let mut text = String::new();
+                for index in (0..64).filter(|index| number >> index & 1 == 1) {
+                    text.extend([
+                        if text.is_empty() { "" } else { "," },
+                        label(labels, index)?,
+                    ]);
+                }
+                text.into()
             }
             _ => return Err(mismatch()),
         })
@@ -237,9 +262,10 @@ impl Format {
     fn bytes(&self, bytes: &[u8], input: Input<'_>) -> Result<Value> {
         Ok(match self {
             Self::Text(charset) => {
-                let is_unchanged =
-                    *charset == Charset::Utf8 || (charset.extends_ascii() && bytes.is_ascii());
-                match is_unchanged.then(|| Text::try_from(input.buffer.slice_ref(bytes))) {
+                match charset
+                    .is_utf8(bytes)
+                    .then(|| Text::try_from(input.buffer.slice_ref(bytes)))
+                {
                     Some(Ok(text)) => text.into(),
                     _ => charset.decode(bytes).into_owned().into(),
                 }
@@ -315,7 +341,11 @@ fn print(kind: Kind, bytes: &[u8]) -> String {
     }
 }
 
-fn format(column: &Column, options: &Options) -> Result<(Format, Schema), String> {
+fn format(
+    column: &Column,
+    options: &Options,
+    charsets: &Charsets,
+) -> Result<(Format, Schema), String> {
     let (settings, length) = (&options.common, column.length.unwrap_or(0));
     let kind = column
         .kind()
@@ -323,6 +353,12 @@ fn format(column: &Column, options: &Options) -> Result<(Format, Schema), String
     let allowed = || {
         let labels = column.labels.iter().map(|label| label.replace(',', "\\,"));
         labels.collect::<Vec<_>>().join(",")
+    };
+    let labels = || {
+        let known = |at: usize| {
+            (!column.unknown_labels.contains(&at)).then(|| Text::from(&*column.labels[at]))
+        };
+        (0..column.labels.len()).map(known).collect()
     };
     let binary = |length| {
         (
@@ -377,23 +413,15 @@ fn format(column: &Column, options: &Options) -> Result<(Format, Schema), String
         Kind::Year => (Format::Int32, logical::year()),
         Kind::Char | Kind::VarChar | Kind::Text => {
             let name = column.charset.as_deref().unwrap_or("unknown");
-            let charset =
-                Charset::named(name).ok_or_else(|| format!("the character set {name}"))?;
+            let charset = charsets
+                .named(name)
+                .ok_or_else(|| format!("the character set {name}"))?;
             (Format::Text(charset), Schema::string())
         }
         Kind::Binary => binary(length as usize),
         Kind::VarBinary | Kind::Blob => binary(0),
-        Kind::Enum => {
-            let labels = column.labels.iter().map(|label| label.as_str().into());
-            (
-                Format::Enum(labels.collect()),
-                logical::enumeration(&allowed()),
-            )
-        }
-        Kind::Set => (
-            Format::Set(column.labels.clone()),
-            logical::enum_set(&allowed()),
-        ),
+        Kind::Enum => (Format::Enum(labels()), logical::enumeration(&allowed())),
+        Kind::Set => (Format::Set(labels()), logical::enum_set(&allowed())),
         Kind::Json => (Format::Json, logical::json()),
         Kind::Point => (Format::Point(logical::point().into()), logical::point()),
         Kind::Geometry => (

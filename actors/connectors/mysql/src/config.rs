@@ -55,6 +55,13 @@ pub(crate) struct Config {
     database_ssl_keystore: Option<String>,
     /// The password of `database.ssl.keystore` and of its key.
     database_ssl_keystore_password: Option<Password>,
+    /// The time zone in which Debezium's driver reads `TIMESTAMP` columns. It is not needed: the connector reads them
+    /// in UTC, which gives the stored instant whatever the server's zone is.
+    #[serde(rename = "database.connectionTimeZone")]
+    _connection_time_zone: Option<String>,
+    /// The older name of `database.connectionTimeZone`.
+    #[serde(rename = "database.serverTimezone")]
+    _server_timezone: Option<String>,
     /// The longest time to connect, in milliseconds. More than 15,000 counts as 15,000; the task then tries again.
     #[serde(default = "default_connect_timeout")]
     #[schemars(range(min = 1))]
@@ -273,6 +280,8 @@ impl Options {
     }
 
     pub(crate) fn captures(&self, name: &TableName) -> bool {
-        self.tracks(&name.database) && self.common.captures(&name.database, &name.table)
+        let TableName { database, table } = name;
+        (self.tracks(database) && self.common.captures(database, table))
+            || self.common.is_signal_table(database, table)
     }
 }

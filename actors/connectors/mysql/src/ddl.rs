@@ -6,12 +6,13 @@
 mod alter;
 mod column;
 mod create;
+mod keys;
 mod statement;
 #[cfg(test)]
 mod tests;
 mod tokens;
 
-pub(crate) use alter::Alteration;
+pub(crate) use alter::{Alteration, RowMovement};
 pub(crate) use statement::{Definition, Statement, parse};
 
 /// The settings of the session that ran a statement, as far as they change its meaning.
@@ -24,11 +25,14 @@ pub(crate) struct Session<'a> {
     pub(crate) is_mariadb: bool,
     /// Whether the server turns the names of databases and tables into lower case (`lower_case_table_names`).
     pub(crate) lower_case_names: bool,
+    /// Whether `BOOLEAN` is a type of its own, instead of the `TINYINT(1)` that the server makes of it.
+    pub(crate) keeps_booleans: bool,
 }
 
 impl Session<'_> {
     const REAL_AS_FLOAT: u64 = 1;
     const ANSI_QUOTES: u64 = 1 << 2;
+    const ORACLE: u64 = 1 << 9;
     const NO_BACKSLASH_ESCAPES: u64 = 1 << 20;
 
     fn has(&self, mode: u64) -> bool {

@@ -3,24 +3,77 @@
 //! Each definition is a source partition of its own. It is committed in the same transaction as the position, so the
 //! two always agree, and only what has changed is written.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use odeon_connect::{Position, SourceBatch, json};
+use odeon_connect::{Position, Result, SourceBatch, json};
+use odeon_connect_cdc::stored;
 use serde_json::Value as Json;
 
-use crate::ddl::{Definition, Statement};
+use crate::connection::in_context;
+use crate::ddl::{Alteration, Definition, RowMovement, Statement};
 use crate::position::BinlogPosition;
 use crate::table::{Table, TableName};
 
 /// The version of the stored form.
 const FORMAT: u64 = 1;
 
-#[derive(Debug, Clone, PartialEq)]
+/// A table that exists.
+#[derive(Debug, Clone, Default, PartialEq)]
 struct Entry {
-    table: Table,
+    /// `None` if the statements do not show the definition.
+    table: Option<Table>,
+    /// Whether the definition has never been known, so that the table has no events.
+    is_new: bool,
     /// Set if the definition was read from the server while the connector was at an earlier position. Statements up to
     /// this position are already part of it.
     read_at: Option<BinlogPosition>,
+}
+
+impl Entry {
+    fn created(table: Option<Table>) -> Self {
+        Self {
+            is_new: table.is_none(),
+            table,
+            read_at: None,
+        }
+    }
+
+    fn read(offset: &Json) -> Result<Self> {
+        let mut table: Option<Table> = stored::json_text(offset, "definition")?;
+        let is_new: Option<bool> = stored::field(offset, "new")?;
+        if table
+            .as_ref()
+            .map_or(is_new.is_none(), |table| table.columns.is_empty())
+        {
+            return Err(stored::unreadable("definition", "it has no columns"));
+        }
+        table.iter_mut().for_each(Table::complete);
+        let read_at = offset
+            .get("file")
+            .map(|_| BinlogPosition::read(offset))
+            .transpose()?;
+        Ok(Self {
+            table,
+            is_new: is_new == Some(true),
+            read_at,
+        })
+    }
+
+    fn to_json(&self) -> Json {
+        let mut offset = self
+            .read_at
+            .as_ref()
+            .map_or_else(|| json!({}), BinlogPosition::to_json);
+        offset["format"] = FORMAT.into();
+        match &self.table {
+            Some(table) => offset["definition"] = json!(table).to_string().into(),
+            None => offset["new"] = self.is_new.into(),
+        }
+        offset
+    }
 }
 
 #[derive(Debug, Default)]
@@ -72,32 +125,50 @@ pub(crate) struct Circumstances<'a> {
 }
 
 impl Definitions {
-    /// Reads the definitions of the connector with this `topic.prefix`. One that cannot be read is left out, and is
-    /// later read from the server.
-    pub(crate) fn load(positions: &[Position], prefix: &str) -> Self {
+    /// Reads the definitions of the connector with this `topic.prefix`.
+    pub(crate) fn load(positions: &[Position], prefix: &str) -> Result<Self> {
         let mut definitions = Self::default();
         for Position { partition, offset } in positions {
-            let Some(database) = partition["database"]
-                .as_str()
-                .filter(|_| partition["server"] == prefix)
-            else {
-                continue;
-            };
-            let text = |key: &str| offset[key].as_str().filter(|_| offset["format"] == FORMAT);
-            if let Some(table) = partition["table"].as_str() {
-                let read_at = BinlogPosition::read(offset).ok();
-                let parsed = text("definition").and_then(|text| serde_json::from_str(text).ok());
-                let entry = parsed.map(|table| Entry { table, read_at });
-                definitions
-                    .tables
-                    .extend(entry.map(|entry| (TableName::new(database, table), entry)));
-            } else if let Some(charset) = text("charset") {
-                definitions
-                    .databases
-                    .insert(database.to_owned(), charset.to_owned());
+            if let Some(database) = partition["database"].as_str()
+                && partition["server"] == prefix
+                && !offset.is_null()
+            {
+                let loaded = definitions.load_one(database, partition["table"].as_str(), offset);
+                loaded.map_err(|error| {
+                    in_context(format_args!("source partition {partition}"), &error)
+                })?;
             }
         }
-        definitions
+        Ok(definitions)
+    }
+
+    fn load_one(&mut self, database: &str, table: Option<&str>, offset: &Json) -> Result<()> {
+        if offset["format"] != FORMAT {
+            return Err(stored::unreadable(
+                "format",
+                format_args!("expected {FORMAT}"),
+            ));
+        }
+        if let Some(table) = table {
+            self.tables
+                .insert(TableName::new(database, table), Entry::read(offset)?);
+        } else {
+            let charset = stored::field(offset, "charset")?
+                .ok_or_else(|| stored::unreadable("charset", "it is missing"))?;
+            self.databases.insert(database.to_owned(), charset);
+        }
+        Ok(())
+    }
+
+    /// Marks the unknown labels in definitions of version 0.1.0, which took the catalog's labels as they were.
+    pub(crate) fn mark_unknown_labels(&mut self) {
+        for (name, entry) in &mut self.tables {
+            if let Some(table) = &mut entry.table {
+                table.mark_unknown_labels();
+                self.changed_tables
+                    .extend(table.has_unknown_labels().then(|| name.clone()));
+            }
+        }
     }
 
     pub(crate) fn has_changes(&self) -> bool {
@@ -107,15 +178,7 @@ impl Definitions {
     /// Adds what has changed since the last call to a batch. Kafka Connect allows only scalars in an offset.
     pub(crate) fn store(&mut self, prefix: &str, batch: &mut SourceBatch) {
         for name in std::mem::take(&mut self.changed_tables) {
-            let offset = self.tables.get(&name).map_or(Json::Null, |entry| {
-                let mut offset = entry
-                    .read_at
-                    .as_ref()
-                    .map_or_else(|| json!({}), BinlogPosition::to_json);
-                offset["format"] = FORMAT.into();
-                offset["definition"] = json!(entry.table).to_string().into();
-                offset
-            });
+            let offset = self.tables.get(&name).map_or(Json::Null, Entry::to_json);
             batch.set_position(
                 json!({"server": prefix, "database": name.database, "table": name.table}),
                 offset,
@@ -134,20 +197,44 @@ impl Definitions {
     }
 
     pub(crate) fn table(&self, name: &TableName) -> Option<&Table> {
-        self.tables.get(name).map(|entry| &entry.table)
+        self.tables.get(name)?.table.as_ref()
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &TableName> {
+        self.tables.keys()
+    }
+
+    pub(crate) fn has_database(&self, name: &str) -> bool {
+        self.databases.contains_key(name)
+    }
+
+    /// Whether a table's definition has been unknown since the table was created or moved into a tracked database.
+    pub(crate) fn is_new(&self, name: &TableName) -> bool {
+        self.tables.get(name).is_some_and(|entry| entry.is_new)
     }
 
     pub(crate) fn read_at(&self, name: &TableName) -> Option<&BinlogPosition> {
         self.tables.get(name)?.read_at.as_ref()
     }
 
+    /// Sets the definition of a table that exists. `None` means that it is unknown.
     pub(crate) fn set_table(
         &mut self,
         name: &TableName,
         table: Option<Table>,
         read_at: Option<BinlogPosition>,
     ) {
-        let entry = table.map(|table| Entry { table, read_at });
+        self.set(
+            name,
+            Some(Entry {
+                table,
+                is_new: false,
+                read_at,
+            }),
+        );
+    }
+
+    fn set(&mut self, name: &TableName, entry: Option<Entry>) {
         if self.tables.get(name) != entry.as_ref() {
             self.changed_tables.insert(name.clone());
             self.tables.remove(name);
@@ -173,7 +260,7 @@ impl Definitions {
             .extend(databases.map(|(name, _)| name));
     }
 
-    /// Applies a statement. A table whose new definition cannot be derived is forgotten.
+    /// Applies a statement. A definition that cannot be derived becomes unknown.
     pub(crate) fn apply(&mut self, statement: &Statement, at: &Circumstances<'_>) -> Vec<Effect> {
         match statement {
             Statement::CreateDatabase { name, .. }
@@ -189,29 +276,22 @@ impl Definitions {
             } => {
                 if !(*if_not_exists && self.tables.contains_key(name)) {
                     let table = match definition {
-                        Definition::Columns(table) => Some(self.with_charset(table.clone(), name)),
-                        Definition::Like(other) => self.current(other, at).cloned(),
+                        Definition::Columns(table) => Some(self.as_created(table.clone(), name)),
+                        Definition::Like(other) => self.current(other, at).table,
                         Definition::Unreadable => None,
                     };
-                    self.replace(name, table, at);
+                    self.replace(name, Some(Entry::created(table)), at);
                 }
                 vec![Effect::Created(name.clone())]
             }
-            Statement::AlterTable(name, alteration) => {
-                let charset = self.databases.get(&name.database).map(String::as_str);
-                let table = self
-                    .current(name, at)
-                    .and_then(|table| alteration.apply(table, charset));
-                let new_name = alteration.new_name.as_ref().unwrap_or(name);
-                self.replace(name, None, at);
-                self.replace(new_name, table, at);
-                vec![Effect::Altered(new_name.clone())]
-            }
+            Statement::AlterTable(name, alteration) => self.alter(name, alteration, at),
             Statement::RenameTables(pairs) => {
                 let rename = |(from, to): &(TableName, TableName)| {
-                    let table = self.current(from, at).cloned();
+                    let mut entry = self.current(from, at);
+                    // A table that is swapped in continues the events of the one that it replaces.
+                    entry.is_new &= !pairs.iter().any(|(replaced, _)| replaced == to);
                     self.replace(from, None, at);
-                    self.replace(to, table, at);
+                    self.replace(to, Some(entry), at);
                     Effect::Renamed(from.clone(), to.clone())
                 };
                 pairs.iter().map(rename).collect()
@@ -222,6 +302,34 @@ impl Definitions {
             }
             Statement::Truncate(_) | Statement::Write(_) | Statement::Other => Vec::new(),
         }
+    }
+
+    fn alter(
+        &mut self,
+        name: &TableName,
+        alteration: &Alteration,
+        at: &Circumstances<'_>,
+    ) -> Vec<Effect> {
+        let (mut entry, charset) = (self.current(name, at), self.databases.get(&name.database));
+        entry.table = entry
+            .table
+            .and_then(|table| alteration.apply(&table, charset.map(String::as_str)));
+        let new_name = alteration.new_name.as_ref().unwrap_or(name);
+        let mut effects = vec![Effect::Altered(new_name.clone())];
+        match &alteration.movement {
+            Some(RowMovement::Detached(other)) => {
+                self.replace(other, Some(entry.clone()), at);
+                effects.push(Effect::Created(other.clone()));
+            }
+            Some(RowMovement::Attached(other)) => {
+                self.replace(other, None, at);
+                effects.push(Effect::Dropped(other.clone()));
+            }
+            _ => {}
+        }
+        self.replace(name, None, at);
+        self.replace(new_name, Some(entry), at);
+        effects
     }
 
     fn apply_to_database(&mut self, name: &str, statement: &Statement, at: &Circumstances<'_>) {
@@ -248,11 +356,12 @@ impl Definitions {
         self.set_database(name, charset);
     }
 
-    fn with_charset(&self, mut table: Table, name: &TableName) -> Table {
+    fn as_created(&self, mut table: Table, name: &TableName) -> Table {
         if table.charset.is_none() {
             table.charset = self.databases.get(&name.database).cloned();
             table.complete();
         }
+        table.sort_keys();
         table
     }
 
@@ -261,47 +370,25 @@ impl Definitions {
         self.read_at(name).is_some_and(at.precedes)
     }
 
-    fn current(&self, name: &TableName, at: &Circumstances<'_>) -> Option<&Table> {
-        self.table(name).filter(|_| !self.is_ahead(name, at))
-    }
-
-    /// A definition from a later point gives way only to one that the statements themselves provide.
-    fn replace(&mut self, name: &TableName, table: Option<Table>, at: &Circumstances<'_>) {
-        if (at.tracks)(&name.database) && (table.is_some() || !self.is_ahead(name, at)) {
-            self.set_table(name, table, None);
+    /// What is known about a table at the statement.
+    fn current(&self, name: &TableName, at: &Circumstances<'_>) -> Entry {
+        match self.tables.get(name).filter(|_| !self.is_ahead(name, at)) {
+            Some(entry) => Entry {
+                read_at: None,
+                ..entry.clone()
+            },
+            None => Entry {
+                is_new: !(at.tracks)(&name.database),
+                ..Entry::default()
+            },
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn definitions_of_format_1_are_read() {
-        let definition = r#"{"columns":[{"name":"id","type":"int","unsigned":true},
-            {"name":"size","type":"enum","labels":["s","m"],"nullable":true}],"primary_key":["id"]}"#;
-        let positions = [
-            Position {
-                partition: json!({"server": "p", "database": "shop", "table": "items"}),
-                offset: json!({"format": 1, "definition": definition}),
-            },
-            Position {
-                partition: json!({"server": "p", "database": "shop"}),
-                offset: json!({"format": 1, "charset": "latin1"}),
-            },
-        ];
-        let loaded = Definitions::load(&positions, "p");
-        assert_eq!(loaded.databases["shop"], "latin1");
-        let table = &loaded.tables[&TableName::new("shop", "items")].table;
-        let (id, size) = (&table.columns[0], &table.columns[1]);
-        assert_eq!(
-            (&*id.type_name, id.unsigned, table.key()),
-            ("int", true, vec![0])
-        );
-        assert_eq!(
-            (&*size.name, size.labels.len(), size.nullable),
-            ("size", 2, true)
-        );
+    /// A definition from a later point is replaced only by one that the statements themselves provide.
+    fn replace(&mut self, name: &TableName, entry: Option<Entry>, at: &Circumstances<'_>) {
+        let is_known = entry.as_ref().is_some_and(|entry| entry.table.is_some());
+        if is_known || !self.is_ahead(name, at) {
+            self.set(name, entry.filter(|_| (at.tracks)(&name.database)));
+        }
     }
 }

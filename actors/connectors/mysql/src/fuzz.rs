@@ -11,7 +11,7 @@ use crate::binlog::json;
 use crate::binlog::rows::{self, Layout};
 use crate::binlog::table_map::{self, TableMap};
 use crate::cell::Cell;
-use crate::charset::Collations;
+use crate::charset::Charsets;
 use crate::connection::{Settings, SslMode};
 use crate::ddl::{self, Session};
 use crate::definitions::{Circumstances, Definitions};
@@ -105,7 +105,7 @@ pub fn binlog(mut input: &[u8]) -> (usize, String) {
         match raw.parse() {
             Ok(Event::TableMap(_)) => {
                 let map = table_map::name(&raw.body)
-                    .and_then(|(_, rest)| TableMap::parse(rest, &Collations::default(), false));
+                    .and_then(|(_, rest)| TableMap::parse(rest, &Charsets::default(), false));
                 let storage = map.map(|map| map.storage).unwrap_or_default();
                 layout = storage
                     .into_iter()

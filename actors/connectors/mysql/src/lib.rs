@@ -17,6 +17,8 @@ mod definitions;
 #[doc(hidden)]
 pub mod fuzz;
 mod gtid;
+mod labels;
+mod lookahead;
 mod position;
 mod protocol;
 mod reader;
@@ -25,6 +27,7 @@ mod schema_changes;
 mod server;
 mod snapshot;
 mod source;
+mod state;
 mod stream;
 mod table;
 

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use odeon_connect::{ConnectError, Result, json};
+use odeon_connect_cdc::stored;
 use serde_json::Value as Json;
 
 use crate::gtid::{Gtid, GtidSet};
@@ -20,15 +21,27 @@ pub(crate) struct BinlogPosition {
 }
 
 impl BinlogPosition {
+    pub(crate) fn in_file(file: &str, offset: u64) -> Self {
+        Self {
+            file: file.to_owned(),
+            offset,
+            gtids: None,
+        }
+    }
+
     pub(crate) fn read(offset: &Json) -> Result<Self> {
-        let gtids = offset["gtids"]
-            .as_str()
+        let gtids = stored::field::<String>(offset, "gtids")?
+            .as_deref()
             .map(str::parse)
             .transpose()
             .map_err(invalid)?;
-        match (offset["file"].as_str(), number(&offset["pos"]), gtids) {
+        match (
+            stored::field(offset, "file")?,
+            number(offset, "pos")?,
+            gtids,
+        ) {
             (Some(file), Some(at), gtids) => Ok(Self {
-                file: file.to_owned(),
+                file,
                 offset: at.max(4),
                 gtids,
             }),
@@ -52,12 +65,14 @@ impl BinlogPosition {
     pub(crate) fn follows(&self, start: &Self, gtid: Option<&Gtid>) -> bool {
         match (&self.gtids, gtid) {
             (Some(gtids), Some(gtid)) => gtids.contains(gtid),
-            // The number in a file's name may outgrow its padding.
-            _ => {
-                (self.file.len(), &self.file, self.offset)
-                    > (start.file.len(), &start.file, start.offset)
-            }
+            _ => self.is_after(&start.file, start.offset),
         }
+    }
+
+    /// Whether this position is after another one of the same server.
+    pub(crate) fn is_after(&self, file: &str, offset: u64) -> bool {
+        // The number in a file's name may outgrow its padding.
+        (self.file.len(), &*self.file, self.offset) > (file.len(), file, offset)
     }
 }
 
@@ -93,10 +108,10 @@ impl Checkpoint {
         Ok(Self {
             position: BinlogPosition::read(offset)?,
             progress: Progress {
-                events: number(&offset["event"]).unwrap_or(0),
-                rows: number(&offset["row"]).unwrap_or(0),
+                events: number(offset, "event")?.unwrap_or(0),
+                rows: number(offset, "row")?.unwrap_or(0),
             },
-            server: offset["server_identity"].as_str().map(str::to_owned),
+            server: stored::field(offset, "server_identity")?,
         })
     }
 
@@ -116,15 +131,22 @@ impl Checkpoint {
 
 /// Whether the stored table definitions belong to this offset. They do not if Debezium or an operator has set it.
 pub(crate) fn has_definitions(offset: &Json) -> bool {
-    number(&offset[DEFINITIONS]) == Some(fingerprint(offset).into())
+    number(offset, DEFINITIONS).is_ok_and(|stored| stored == Some(fingerprint(offset).into()))
 }
 
 fn fingerprint(offset: &Json) -> u32 {
     crc32fast::hash(format!("{} {} {}", offset["file"], offset["pos"], offset["gtids"]).as_bytes())
 }
 
-fn number(value: &Json) -> Option<u64> {
-    value.as_u64().or_else(|| value.as_str()?.parse().ok())
+/// Debezium writes some numbers as text.
+fn number(offset: &Json, key: &str) -> Result<Option<u64>> {
+    match offset[key].as_str() {
+        Some(text) => text
+            .parse()
+            .map(Some)
+            .map_err(|error| stored::unreadable(key, error)),
+        None => stored::field(offset, key),
+    }
 }
 
 fn invalid(reason: impl fmt::Display) -> ConnectError {
@@ -154,11 +176,14 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_without_a_position_is_a_fatal_error() {
+    fn an_unreadable_offset_is_a_fatal_error() {
         for offset in [
             json!({}),
             json!({"file": "binlog.000001"}),
             json!({"gtids": "1:x y"}),
+            json!({"file": "b.1", "pos": 4, "gtids": 7}),
+            json!({"file": "b.1", "pos": 4, "row": "x"}),
+            json!({"file": "b.1", "pos": 4, "event": -1}),
         ] {
             assert!(
                 Checkpoint::read(&offset).unwrap_err().is_fatal(),

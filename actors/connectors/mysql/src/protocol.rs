@@ -6,6 +6,8 @@
 mod handshake;
 mod packets;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use odeon_connect::{ConnectError, Result, TaskContext};
 use tokio::net::TcpStream;
@@ -14,6 +16,9 @@ use crate::connection::{Settings, server_error};
 use crate::reader::{Reader, lossy, malformed};
 pub(crate) use packets::{Chunk, DEFAULT_TIMEOUT, MAX_MESSAGE_BYTES};
 use packets::{Packets, Stream};
+
+/// The timeout of a statement that scans a table or waits for an `ALTER TABLE`.
+pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(3600);
 
 const OK: u8 = 0x00;
 const NULL: u8 = 0xfb;
@@ -83,9 +88,10 @@ impl Client {
     pub(crate) async fn connect(settings: &Settings, task: &TaskContext) -> Result<Self> {
         // Text arrives in its column's character set, as in the binlog. The timeouts let the server wait for a
         // connector that is waiting for Kafka.
-        const SETUP: &str = "SET NAMES utf8mb4, character_set_results = binary, time_zone = '+00:00', sql_mode = '', \
-            sql_quote_show_create = 1, sql_select_limit = 18446744073709551615, autocommit = 1, \
-            net_write_timeout = 86400, wait_timeout = 86400";
+        const SETUP: &str = "SET NAMES utf8mb4, character_set_results = binary, time_zone = '+00:00', \
+            sql_mode = 'ALLOW_INVALID_DATES', sql_quote_show_create = 1, sql_select_limit = 18446744073709551615, \
+            sql_big_selects = 1, autocommit = 1, net_write_timeout = 86400, wait_timeout = 86400 \
+            /*!80030 , show_gipk_in_create_table_and_information_schema = ON */";
         let connecting = async {
             let socket = TcpStream::connect((settings.host.as_str(), settings.port)).await?;
             socket.set_nodelay(true)?;
@@ -108,9 +114,9 @@ impl Client {
         Ok(Self { packets })
     }
 
-    /// Sets how long the server may stay silent while a response is expected.
-    pub(crate) fn set_timeout(&mut self, timeout: std::time::Duration) {
-        self.packets.timeout = timeout;
+    /// Sets how long to wait for a response, and returns the previous timeout.
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) -> Duration {
+        std::mem::replace(&mut self.packets.timeout, timeout)
     }
 
     /// Runs a statement whose result is small.
@@ -205,7 +211,7 @@ impl Client {
     }
 
     /// Whether the server sends something within `limit`. Cancel safe.
-    pub(crate) async fn has_input_within(&mut self, limit: std::time::Duration) -> Result<bool> {
+    pub(crate) async fn has_input_within(&mut self, limit: Duration) -> Result<bool> {
         self.packets.has_input_within(limit).await
     }
 

@@ -1,12 +1,13 @@
-//! What the connector asks the server: its settings, its position and its catalog.
+//! Queries for the server's settings, its position and its catalog.
 
 use std::collections::BTreeMap;
 
 use odeon_connect::{ConnectError, Result};
 
-use crate::charset::Collations;
+use crate::charset::Charsets;
 use crate::config::Options;
 use crate::ddl::{self, Definition, Session, Statement};
+use crate::gtid::{Gtid, GtidSet};
 use crate::position::BinlogPosition;
 use crate::protocol::{Client, Failure, TextRow, literal};
 use crate::table::{Table, TableName};
@@ -19,7 +20,7 @@ const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('version'
 pub(crate) struct Server {
     variables: BTreeMap<String, String>,
     pub(crate) is_mariadb: bool,
-    pub(crate) collations: Collations,
+    pub(crate) charsets: Charsets,
 }
 
 /// The tracked databases and their tables, as far as the account can see them.
@@ -60,7 +61,7 @@ impl Server {
             ))
             .await?;
         let collation = |row: &TextRow| Some((row.get(0).parse().ok()?, row.get(1).to_owned()));
-        server.collations = Collations(rows.iter().filter_map(collation).collect());
+        server.charsets.collations = rows.iter().filter_map(collation).collect();
         Ok(server)
     }
 
@@ -81,13 +82,17 @@ impl Server {
         self.is_mariadb || self.variable("gtid_mode") == "ON"
     }
 
-    /// What tells this server from its replicas.
-    pub(crate) fn identity(&self) -> &str {
-        self.variable(if self.is_mariadb {
+    /// The variable that distinguishes this server from its replicas.
+    pub(crate) fn identity_variable(&self) -> &'static str {
+        if self.is_mariadb {
             "server_id"
         } else {
             "server_uuid"
-        })
+        }
+    }
+
+    pub(crate) fn identity(&self) -> &str {
+        self.variable(self.identity_variable())
     }
 
     pub(crate) fn session<'a>(&self, database: &'a str, sql_mode: u64) -> Session<'a> {
@@ -96,6 +101,7 @@ impl Server {
             sql_mode,
             is_mariadb: self.is_mariadb,
             lower_case_names: self.variable("lower_case_table_names") == "1",
+            keeps_booleans: false,
         }
     }
 
@@ -111,15 +117,24 @@ impl Server {
             .await
     }
 
-    /// The end of the binlog.
-    pub(crate) async fn position(&self, client: &mut Client) -> Result<BinlogPosition> {
+    /// The end of the binlog, without MariaDB's GTIDs.
+    pub(crate) async fn end(&self, client: &mut Client) -> Result<BinlogPosition> {
         let status = self.binlog_status(client).await?;
-        self.position_at(client, status.get(0), status.get(1), status.get(4))
-            .await
+        position(
+            status.get(0),
+            status.get(1),
+            (self.has_gtids() && !self.is_mariadb).then(|| status.get(4)),
+        )
     }
 
-    /// The position of the snapshot of MariaDB's current transaction.
-    pub(crate) async fn snapshot_position(&self, client: &mut Client) -> Result<BinlogPosition> {
+    /// The end of the binlog.
+    pub(crate) async fn position(&self, client: &mut Client) -> Result<BinlogPosition> {
+        let end = self.end(client).await?;
+        self.with_gtids(client, end).await
+    }
+
+    /// The position that MariaDB's current transaction sees, or that a new one would see. It has no GTIDs.
+    pub(crate) async fn snapshot_position(client: &mut Client) -> Result<BinlogPosition> {
         let rows = client
             .query("SHOW SESSION STATUS LIKE 'binlog\\_snapshot\\_%'")
             .await?;
@@ -129,46 +144,91 @@ impl Server {
                 .find(|row| row.get(0).eq_ignore_ascii_case(name));
             row.map_or("", |row| row.get(1))
         };
-        self.position_at(
-            client,
+        position(
             status("binlog_snapshot_file"),
             status("binlog_snapshot_position"),
-            "",
+            None,
         )
-        .await
     }
 
-    async fn position_at(
+    /// Adds MariaDB's GTIDs to a position. The server may read the whole file to find them.
+    pub(crate) async fn with_gtids(
         &self,
         client: &mut Client,
-        file: &str,
-        offset: &str,
-        gtids: &str,
+        mut at: BinlogPosition,
     ) -> Result<BinlogPosition> {
-        let offset = offset
-            .parse()
-            .map_err(|_| ConnectError::fatal("the server reports no binlog position"))?;
-        let mut gtids = self.has_gtids().then(|| gtids.to_owned());
         if self.is_mariadb {
+            let file = literal("utf8mb4", at.file.as_bytes());
             let sql = format!(
-                "SELECT BINLOG_GTID_POS({}, {offset}) g HAVING g IS NOT NULL",
-                literal("utf8mb4", file.as_bytes())
+                "SELECT BINLOG_GTID_POS({file}, {}) g HAVING g IS NOT NULL",
+                at.offset
             );
-            gtids = client
+            let gtids = client
                 .query(&sql)
                 .await?
                 .first()
-                .map(|row| row.get(0).to_owned());
+                .map(|row| row.get(0).parse());
+            at.gtids = gtids.transpose().map_err(ConnectError::fatal)?;
         }
-        let gtids = gtids
-            .map(|text| text.parse())
-            .transpose()
-            .map_err(ConnectError::fatal)?;
-        Ok(BinlogPosition {
-            file: file.to_owned(),
-            offset,
-            gtids,
-        })
+        Ok(at)
+    }
+
+    /// Whether a new query sees all transactions before `at`, the last of which has the GTID `last`.
+    ///
+    /// A transaction is in the binlog before it becomes visible, which takes long if it waits for a replica.
+    pub(crate) async fn has_committed(
+        &self,
+        client: &mut Client,
+        at: &BinlogPosition,
+        last: Option<&Gtid>,
+    ) -> Result<bool> {
+        const PENDING: &str = "SHOW GLOBAL STATUS LIKE 'Ongoing_anonymous_transaction_count'";
+        if self.is_mariadb {
+            let visible = Self::snapshot_position(client).await?;
+            return Ok(!at.is_after(&visible.file, visible.offset));
+        }
+        let status = self.binlog_status(client).await?;
+        let executed: GtidSet = status.get(4).parse().map_err(ConnectError::fatal)?;
+        if at
+            .gtids
+            .as_ref()
+            .is_some_and(|gtids| !executed.includes(gtids))
+            || last.is_some_and(|last| !executed.contains(last))
+        {
+            return Ok(false);
+        }
+        // The server completes all commits before it starts a new file.
+        if self.has_gtids()
+            || status.get(0) != at.file
+            || client.query_row(PENDING).await?.get(1) == "0"
+        {
+            return Ok(true);
+        }
+        // Transactions commit in the binlog's order, so those that are pending are the last ones.
+        let file = at.file.replace('\\', "\\\\").replace('\'', "''");
+        let events = client
+            .query(&format!(
+                "SHOW BINLOG EVENTS IN '{file}' FROM {} LIMIT 5000",
+                at.offset
+            ))
+            .await?;
+        let later = events
+            .iter()
+            .filter(|event| event.get(2) == "Anonymous_Gtid")
+            .count();
+        // MySQL 5.6 does not count them.
+        Ok(client.query_row(PENDING).await?.get(1).parse().unwrap_or(0) <= later)
+    }
+
+    /// Whether a table exists and keeps its rows when the server restarts.
+    pub(crate) async fn is_durable(client: &mut Client, name: &TableName) -> Result<bool> {
+        let [database, table] =
+            [&name.database, &name.table].map(|part| literal("utf8mb4", part.as_bytes()));
+        let sql = format!(
+            "SELECT 1 FROM information_schema.TABLES \
+             WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {table} AND ENGINE <> 'MEMORY'"
+        );
+        Ok(!client.query(&sql).await?.is_empty())
     }
 
     pub(crate) async fn catalog(client: &mut Client, options: &Options) -> Result<Catalog> {
@@ -224,13 +284,37 @@ impl Server {
         let sql = row.get(1).to_owned();
         match ddl::parse(&sql, &self.session(&name.database, 0)) {
             Statement::CreateTable {
-                definition: Definition::Columns(table),
+                definition: Definition::Columns(mut table),
                 ..
-            } => Ok(Some(Created { sql, table })),
+            } => {
+                table.mark_unknown_labels();
+                Ok(Some(Created { sql, table }))
+            }
+            // The name belongs to a view.
+            Statement::Other => Ok(None),
             _ => Err(ConnectError::fatal(format!(
                 "the definition of the table {name} cannot be read: {sql}"
             ))
             .into()),
+        }
+    }
+
+    /// As [`Self::definition`], and keeps the table from being altered until the open transaction ends.
+    pub(crate) async fn locked_definition(
+        &self,
+        client: &mut Client,
+        name: &TableName,
+    ) -> Result<Option<Table>, Failure> {
+        match client
+            .query(&format!("SELECT 1 FROM {} LIMIT 0", name.quoted()))
+            .await
+        {
+            Err(failure) if failure.is_missing_table() => Ok(None),
+            Err(failure) => Err(failure),
+            Ok(_) => Ok(self
+                .definition(client, name)
+                .await?
+                .map(|created| created.table)),
         }
     }
 
@@ -251,4 +335,17 @@ impl Server {
         }
         Ok(definitions)
     }
+}
+
+fn position(file: &str, offset: &str, gtids: Option<&str>) -> Result<BinlogPosition> {
+    Ok(BinlogPosition {
+        file: file.to_owned(),
+        offset: offset
+            .parse()
+            .map_err(|_| ConnectError::fatal("the server reports no binlog position"))?,
+        gtids: gtids
+            .map(str::parse)
+            .transpose()
+            .map_err(ConnectError::fatal)?,
+    })
 }

@@ -1,29 +1,31 @@
 //! The snapshot: the rows of the captured tables at one point of the binlog.
 //!
 //! A snapshot that resumes reads the remaining rows at a later point. Streaming still starts at the first one, so the
-//! topics converge on the tables.
+//! topics converge on the tables. The stream also reads a table again that was renamed or altered in between.
 
+mod order;
 mod query;
 mod start;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_connect::Result;
 use odeon_connect_cdc::{Change, SnapshotMark, SnapshotMarker, SnapshotMode, SnapshotPosition};
 
 use crate::capture::Capture;
-use crate::captured::{CapturedTable, Origin};
+use crate::captured::Origin;
 use crate::connection::in_context;
-use crate::position::Checkpoint;
-use crate::protocol::{Client, DEFAULT_TIMEOUT};
+use crate::position::{BinlogPosition, Checkpoint};
+use crate::protocol::{Client, DEFAULT_TIMEOUT, Failure, LONG_TIMEOUT};
 use crate::server::{Catalog, Server};
 use crate::table::TableName;
-use query::TableQuery;
+pub(crate) use query::TableQuery;
+pub(crate) use start::{add_definitions, prepare_session};
 
-/// How long the server may take to open a table and send its first row. It may have to wait for an `ALTER TABLE`.
-const FIRST_ROW_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The server's error for a table that was rebuilt after the transaction began.
+const TABLE_REBUILT: u16 = 1412;
 
 /// Takes a new snapshot, or with `no_data` only the definitions, and returns where streaming starts.
 pub(crate) async fn take(capture: &mut Capture, client: &mut Client) -> Result<Checkpoint> {
@@ -32,14 +34,7 @@ pub(crate) async fn take(capture: &mut Capture, client: &mut Client) -> Result<C
         SnapshotMode::NoData => Catalog::default(),
         _ => catalog,
     };
-    Box::pin(copy(
-        capture,
-        client,
-        &checkpoint,
-        &catalog,
-        SnapshotPosition::default(),
-    ))
-    .await?;
+    Box::pin(copy(capture, client, &checkpoint, &catalog, None)).await?;
     Ok(checkpoint)
 }
 
@@ -51,16 +46,24 @@ pub(crate) async fn resume(
 ) -> Result<()> {
     let catalog = Server::catalog(client, &capture.options).await?;
     start::transaction(client, &capture.server).await?;
-    Box::pin(copy(capture, client, checkpoint, &catalog, position)).await
+    Box::pin(copy(capture, client, checkpoint, &catalog, Some(position))).await
 }
 
-fn origin(capture: &Capture, checkpoint: &Checkpoint) -> Origin {
+/// The origin of rows that are read now.
+pub(crate) fn origin(capture: &Capture, position: &BinlogPosition) -> Origin {
     Origin {
         time_us: capture.task.clock().now_ms() * 1_000,
-        file: checkpoint.position.file.as_str().into(),
-        offset: checkpoint.position.offset,
+        file: position.file.as_str().into(),
+        offset: position.offset,
         ..Origin::default()
     }
+}
+
+fn is_read(capture: &Capture, name: &TableName) -> bool {
+    let options = &capture.options;
+    options.captures(name)
+        && options.common.snapshots(&name.database, &name.table)
+        && !capture.is_being_added(name)
 }
 
 /// Reads the tables in the open transaction, and ends it.
@@ -69,20 +72,20 @@ async fn copy(
     client: &mut Client,
     checkpoint: &Checkpoint,
     catalog: &Catalog,
-    position: SnapshotPosition,
+    resumed: Option<SnapshotPosition>,
 ) -> Result<()> {
-    let options = &capture.options;
-    let is_read = |name: &TableName| {
-        options.captures(name) && options.common.snapshots(&name.database, &name.table)
-    };
+    let (is_ahead, position) = (resumed.is_some(), resumed.unwrap_or_default());
     let mut tables: Vec<_> = catalog
         .tables
         .iter()
-        .filter(|(name, _)| is_read(name))
+        .filter(|(name, _)| is_read(capture, name))
         .collect();
     tables.sort_by_cached_key(|(name, _)| name.to_string());
     let mut copy = Copy {
-        origin: origin(capture, checkpoint),
+        origin: origin(capture, &checkpoint.position),
+        is_ahead,
+        stores_progress: true,
+        complete: BTreeSet::new(),
         marker: SnapshotMarker::new(position.rows > 0),
         position: position.clone(),
         table_number: 0,
@@ -91,17 +94,18 @@ async fn copy(
         checkpoint,
         capture,
     };
-    client.query("SAVEPOINT before_table").await?;
     for (name, _) in tables {
         copy.table_number += 1;
         if let Some(after) = position.remaining(&name.to_string()) {
-            let copied = copy.table(client, name, after).await;
-            copied.map_err(|error| {
-                in_context(format_args!("failed to read the table {name}"), &error)
-            })?;
-            // This releases the table, so that an `ALTER TABLE` does not have to wait for the whole snapshot.
-            client.query("ROLLBACK TO SAVEPOINT before_table").await?;
+            copy.table(client, name, after).await?;
+        } else if copy.capture.definitions.table(name).is_some() {
+            copy.complete.insert(name.clone());
         }
+    }
+    if copy.capture.options.common.snapshot_mode == SnapshotMode::InitialOnly {
+        copy.renamed_tables(client).await?;
+    } else if copy.is_ahead {
+        copy.capture.state.snapshot_end = Some(copy.capture.server.position(client).await?);
     }
     if let Some((row, mark)) = copy.marker.finish() {
         copy.emit(&row, mark)?;
@@ -124,9 +128,32 @@ struct Copy<'a> {
     table_number: usize,
     tables: usize,
     estimate: u64,
+    /// Whether a table was read in a later state than that of the checkpoint.
+    is_ahead: bool,
+    /// False once tables are read out of the order of their names.
+    stores_progress: bool,
+    complete: BTreeSet<TableName>,
 }
 
 impl Copy<'_> {
+    /// Reads the tables that have got their names since the snapshot began, for a connector that does not stream.
+    async fn renamed_tables(&mut self, client: &mut Client) -> Result<()> {
+        self.stores_progress = false;
+        while std::mem::take(&mut self.is_ahead) {
+            start::transaction(client, &self.capture.server).await?;
+            for name in Server::catalog(client, &self.capture.options)
+                .await?
+                .tables
+                .keys()
+            {
+                if is_read(self.capture, name) && !self.complete.contains(name) {
+                    self.table(client, name, &[]).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn table(
         &mut self,
         client: &mut Client,
@@ -134,26 +161,47 @@ impl Copy<'_> {
         after: &[String],
     ) -> Result<()> {
         self.report(&name.to_string());
-        client.set_timeout(FIRST_ROW_TIMEOUT);
-        // The transaction keeps the table's metadata lock, so the definition stays as it is read next.
-        match client
-            .query(&format!("SELECT 1 FROM {} LIMIT 0", name.quoted()))
-            .await
+        client.query("SAVEPOINT before_table").await?;
+        let mut copied = self.rows(client, name, after).await;
+        if copied
+            .as_ref()
+            .is_err_and(|failure| failure.code == Some(TABLE_REBUILT))
         {
-            Err(failure) if failure.is_missing_table() => return Ok(()),
-            locked => drop(locked?),
+            self.is_ahead = true;
+            start::transaction(client, &self.capture.server).await?;
+            client.query("SAVEPOINT before_table").await?;
+            copied = self.rows(client, name, after).await;
         }
-        let Some(created) = self.capture.server.definition(client, name).await? else {
+        copied.map_err(|failure| {
+            in_context(
+                format_args!("failed to read the table {name}"),
+                &failure.error,
+            )
+        })?;
+        // This releases the table, so that an `ALTER TABLE` does not have to wait for the whole snapshot.
+        client.query("ROLLBACK TO SAVEPOINT before_table").await?;
+        Ok(())
+    }
+
+    async fn rows(
+        &mut self,
+        client: &mut Client,
+        name: &TableName,
+        after: &[String],
+    ) -> Result<(), Failure> {
+        client.set_timeout(LONG_TIMEOUT);
+        let Some(shown) = self.capture.server.locked_definition(client, name).await? else {
+            self.is_ahead = true;
             return Ok(());
         };
-        let captured = CapturedTable::new(
-            name,
-            &created.table,
-            &self.capture.options,
-            &self.capture.emitter,
-        )?;
-        let query = Arc::new(TableQuery::new(name, created.table, captured));
-        client.start_query(&query.sql(after)).await?;
+        let query = Arc::new(TableQuery::new(self.capture, client, name, shown).await?);
+        self.is_ahead |= !self
+            .capture
+            .definitions
+            .table(name)
+            .is_some_and(|known| query.agrees_with(known));
+        self.complete.insert(name.clone());
+        client.start_query(&query.sql(after, None)).await?;
         let (mut starts_table, mut next) = (after.is_empty(), client.next_row().await?);
         client.set_timeout(DEFAULT_TIMEOUT);
         while let Some(bytes) = next {
@@ -175,12 +223,7 @@ impl Copy<'_> {
                 emitter, events, ..
             },
         ) = (&query.captured, &mut *self.capture);
-        let source = self.origin.source(
-            emitter,
-            mark,
-            table.database.clone(),
-            Some(table.table.clone()),
-        )?;
+        let source = table.source(&self.origin, emitter, mark)?;
         self.position.rows += 1;
         // A truncated value still keeps its whole row alive.
         events.add_bytes(bytes.len());
@@ -194,8 +237,11 @@ impl Copy<'_> {
 
     /// Hands over the batch, which ends with `last`.
     async fn flush(&mut self, (query, bytes): &Row, is_table_complete: bool) -> Result<()> {
+        if !self.stores_progress {
+            return self.capture.send().await;
+        }
         self.position.table = query.name.to_string();
-        self.position.key = query.key(bytes)?;
+        self.position.key = query.cursor(bytes)?;
         self.position.is_table_complete = is_table_complete;
         let mut offset = self.checkpoint.to_json();
         self.position.write(&mut offset);

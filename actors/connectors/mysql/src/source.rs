@@ -41,6 +41,7 @@ impl<const MARIADB: bool> Source for BinlogSource<MARIADB> {
         true => "io.debezium.connector.mariadb.MariaDbConnector",
         false => "io.debezium.connector.mysql.MySqlConnector",
     };
+    const SIGNALS: bool = true;
     type Config = Config;
 
     fn validate(config: &Config, access: &Access) -> Result<(), ConfigError> {
@@ -70,9 +71,12 @@ impl<const MARIADB: bool> Source for BinlogSource<MARIADB> {
         if let Some(problem) = requirements::of_settings(&server, &options).pop() {
             return Err(ConnectError::fatal(problem.message));
         }
+        if let Some(topic) = options.common.signal_topic() {
+            task.read_signals_from(topic, &options.common.topic_prefix);
+        }
         let (sender, batches) = mpsc::channel(1);
         Ok(Self {
-            capture: Box::pin(Capture::new(options, server, task, sender).run(client)),
+            capture: Box::pin(Capture::new(options, server, task, sender)?.run(client)),
             outcome: None,
             batches,
             task: task.clone(),

@@ -1,10 +1,13 @@
 //! Follows the binlog and turns its events into records.
 
+mod incremental;
+mod recovery;
 mod row_changes;
 mod statements;
 mod tracker;
+mod xa;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -18,10 +21,11 @@ use crate::captured::Origin;
 use crate::cell::MICROS;
 use crate::config::FailureMode;
 use crate::connection::in_context;
+use crate::lookahead::Lookahead;
 use crate::position::Checkpoint;
 use crate::protocol::Client;
 use crate::reader::lossy;
-use crate::table::TableName;
+use incremental::ChunkReader;
 use row_changes::MappedTable;
 use tracker::Tracker;
 
@@ -139,8 +143,12 @@ struct Stream<'a> {
     reported_id: Option<Text>,
     /// By the id that the server has given the table.
     tables: HashMap<u64, MappedTable>,
-    /// The tables whose rows were decoded with a definition from a later point, without names to verify it by.
-    unverified: BTreeSet<TableName>,
+    lookahead: Lookahead,
+    chunks: ChunkReader,
+    xa: xa::Transactions,
+    /// How far the current file has been read. It is unknown until the first commit or heartbeat, because a server
+    /// that is given GTIDs starts at the beginning of a file and skips what they cover.
+    read_to: Option<u64>,
     /// Whether the checkpoint has moved since the last batch.
     has_moved: bool,
     input_bytes: usize,
@@ -157,8 +165,11 @@ impl<'a> Stream<'a> {
             has_rows: false,
             reported_id: None,
             tables: HashMap::new(),
-            unverified: BTreeSet::new(),
-            has_moved: capture.definitions.has_changes(),
+            lookahead: Lookahead::default(),
+            chunks: ChunkReader::default(),
+            xa: xa::Transactions::default(),
+            read_to: None,
+            has_moved: false,
             input_bytes: 0,
             flushed_at: capture.task.clock().monotonic(),
             capture,
@@ -189,33 +200,36 @@ impl<'a> Stream<'a> {
             Event::Heartbeat | Event::Rotate(..) => false,
             _ => true,
         };
+        self.read_to = match event {
+            Event::Heartbeat => Some(raw.end.max(raw.header.end.into())),
+            Event::Rotate(_, offset) => self.read_to.map(|_| offset),
+            _ => self.read_to.map(|_| raw.end),
+        };
         self.handle(event, raw).await?;
         if is_counted {
             self.tracker.next_event();
         }
-        let events = &self.capture.events;
-        if events.is_full() || (self.input_bytes > MAX_BATCH_INPUT && events.has_records()) {
-            self.flush().await?;
-        } else if !self.tracker.is_in_transaction() {
+        self.flush_if_full().await?;
+        if !self.tracker.is_in_transaction() {
             self.between_transactions(dump).await?;
         }
         Ok(())
     }
 
     async fn handle(&mut self, event: Event, raw: &RawEvent) -> Result<()> {
+        if let Event::Start(start) = &event {
+            self.open(start, raw);
+        }
+        if let Some(committed) = self.xa.read(&event, self.tracker.position()) {
+            Box::pin(self.commit_xa(committed, raw)).await?;
+        }
         match event {
             Event::Rotate(file, offset) => {
                 self.has_moved |= self.tracker.rotate(&file, offset);
                 self.origin.file = file.into();
             }
-            Event::Start(start) => self.open(start, raw),
-            Event::Query(query) => self.statement(&query, raw)?,
-            Event::TableMap(id) => self.map_table(id, raw).await?,
-            Event::Rows(id) => self.rows(id, raw).await?,
-            Event::RowsQuery { text, .. } if self.capture.options.includes_query => {
-                self.origin.query = Some(lossy(&text).into());
-            }
-            Event::Commit => self.commit(raw)?,
+            Event::Query(query) => self.statement(&query, raw).await?,
+            Event::Commit | Event::Prepare { .. } => self.commit(raw)?,
             Event::Incident(message) => {
                 let error = ConnectError::fatal(format!(
                     "the server reports that it has lost changes: {message}"
@@ -223,15 +237,34 @@ impl<'a> Stream<'a> {
                 self.tolerate(self.capture.options.on_bad_event, error)?;
                 self.commit(raw)?;
             }
-            Event::RowsQuery { .. } | Event::Heartbeat | Event::Other => {}
+            event if event.is_about_rows() && !self.xa.defer(raw) => {
+                self.row_event(event, raw).await?
+            }
+            _ => {}
         }
         Ok(())
     }
 
-    fn open(&mut self, start: TransactionStart, raw: &RawEvent) {
+    async fn row_event(&mut self, event: Event, raw: &RawEvent) -> Result<()> {
+        match event {
+            Event::TableMap(id) => self.map_table(id, raw).await?,
+            Event::Rows(id) => self.rows(id, raw).await?,
+            Event::RowsQuery { text, .. } if self.capture.options.includes_query => {
+                self.origin.query = Some(lossy(&text).into());
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn open(&mut self, start: &TransactionStart, raw: &RawEvent) {
         self.origin.gtid = start.gtid.as_ref().map(|gtid| gtid.to_string().into());
         (self.committed_us, self.is_tentative) = (start.committed_us, start.is_tentative);
-        self.tracker.open(raw.start, start.gtid);
+        self.tracker.open(raw.start, start.gtid.clone());
+        self.capture
+            .state
+            .snapshot_end
+            .take_if(|end| !self.tracker.precedes(end));
         if start.begins {
             self.begin(raw);
         }
@@ -259,7 +292,7 @@ impl<'a> Stream<'a> {
         /// Ids change whenever the server opens a table again, so the map would grow without a limit.
         const MAX_MAPPED_TABLES: usize = 4096;
         self.tracker.commit(raw.end);
-        self.has_moved = true;
+        (self.has_moved, self.read_to) = (true, Some(raw.end));
         (self.origin.gtid, self.origin.thread, self.origin.query) = (None, None, None);
         (self.committed_us, self.is_tentative, self.has_rows) = (None, false, false);
         if self.tables.len() > MAX_MAPPED_TABLES {
@@ -273,13 +306,22 @@ impl<'a> Stream<'a> {
             .map_or(Ok(()), |id| emitter.end_transaction(&id, events))
     }
 
-    /// Hands over the batch when it is due, and waits for the next event.
+    /// Advances incremental snapshots, hands over the batch when it is due, and waits for the next event.
     async fn between_transactions(&mut self, dump: &mut Dump) -> Result<()> {
         /// More than the server's heartbeat period, so that the stream's own timeout detects a dead server.
-        const IDLE_STEPS: u32 = 30;
+        const MAX_IDLE: Duration = Duration::from_secs(3);
         const IDLE_STEP: Duration = Duration::from_millis(100);
-        for _ in 0..IDLE_STEPS {
+        let mut idle = Duration::ZERO;
+        while idle < MAX_IDLE {
+            self.take_signal().await?;
+            let wait = if self.advance_snapshots().await? {
+                LINGER
+            } else {
+                IDLE_STEP
+            };
+            idle += wait;
             let capture = &mut *self.capture;
+            self.has_moved = self.has_moved || capture.take_changed();
             let age = capture
                 .task
                 .clock()
@@ -295,9 +337,17 @@ impl<'a> Stream<'a> {
             if is_due {
                 self.flush().await?;
             }
-            if dump.has_input_within(IDLE_STEP).await? {
+            if dump.has_input_within(wait).await? {
                 break;
             }
+        }
+        Ok(())
+    }
+
+    async fn flush_if_full(&mut self) -> Result<()> {
+        let events = &self.capture.events;
+        if events.is_full() || (self.input_bytes > MAX_BATCH_INPUT && events.has_records()) {
+            self.flush().await?;
         }
         Ok(())
     }

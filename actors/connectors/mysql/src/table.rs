@@ -1,9 +1,12 @@
 //! Table definitions. They are stored with the connector's position, so their JSON form must stay readable.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
+use odeon_connect_cdc::TableId;
 use serde::{Deserialize, Serialize};
 
+use crate::charset::max_bytes;
 use crate::connection::quote;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -18,6 +21,10 @@ impl TableName {
             database: database.into(),
             table: table.into(),
         }
+    }
+
+    pub(crate) fn id(&self) -> TableId {
+        TableId::new(&self.database, &self.table)
     }
 
     /// The name as SQL.
@@ -39,17 +46,30 @@ pub(crate) struct Table {
     pub(crate) primary_key: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) unique_keys: Vec<Index>,
+    /// They matter only because an unnamed unique key cannot get one of their names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) other_keys: Vec<Index>,
     /// The character set of new columns.
     pub(crate) charset: Option<String>,
-    /// How many hidden columns follow the others in the binlog. MariaDB has one for each long unique key.
+    /// The number of MariaDB's hash keys, for a definition whose `unique_keys` do not show them.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) hash_columns: usize,
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Index {
     pub(crate) name: String,
     pub(crate) columns: Vec<String>,
+    /// For each column, the length of its prefix if the key has only that.
+    #[serde(default, skip_serializing_if = "has_no_prefix")]
+    pub(crate) prefixes: Vec<Option<u32>>,
+    /// Whether the key has `USING HASH` in MariaDB.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_hash: bool,
+}
+
+fn has_no_prefix(prefixes: &[Option<u32>]) -> bool {
+    prefixes.iter().all(Option::is_none)
 }
 
 /// Whether two names of columns or indexes are the same. They ignore case.
@@ -62,6 +82,17 @@ impl Table {
     pub(crate) fn position(&self, column: &str) -> Option<usize> {
         let mut columns = self.columns.iter();
         columns.position(|one| same_name(&one.name, column))
+    }
+
+    pub(crate) fn column(&self, name: &str) -> Option<&Column> {
+        self.position(name).map(|at| &self.columns[at])
+    }
+
+    pub(crate) fn charsets(&self) -> Vec<&str> {
+        self.columns
+            .iter()
+            .filter_map(|column| column.charset.as_deref())
+            .collect()
     }
 
     /// The positions of the columns of the primary key, or else of the first unique key that allows no NULL.
@@ -97,6 +128,9 @@ pub(crate) struct Column {
     /// The members of an `ENUM` or a `SET`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) labels: Vec<String>,
+    /// The indexes of the labels in which a question mark may stand for another character.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) unknown_labels: BTreeSet<usize>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) nullable: bool,
     #[serde(skip_serializing_if = "is_default")]
@@ -202,6 +236,11 @@ impl Column {
             "INET6" => Kind::Inet6,
             _ => return None,
         })
+    }
+
+    /// The most bytes that this many characters take.
+    pub(crate) fn bytes(&self, characters: u32) -> u64 {
+        u64::from(characters) * u64::from(self.charset.as_deref().map_or(1, max_bytes))
     }
 
     /// Sets the character set of a column that has one. With `binary`, a text type becomes a binary type.

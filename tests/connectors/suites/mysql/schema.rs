@@ -83,7 +83,8 @@ async fn unknown_columns_come_from_full_row_metadata_or_else_fail_the_task() {
         // The connector does not follow the other database, so it does not know a table that comes from there.
         let arrive =
             "CREATE TABLE other.t (id int PRIMARY KEY, a int, b int); RENAME TABLE other.t TO t";
-        pipeline.capture(json!({})).await;
+        // Without snapshots, it cannot read such a table later either.
+        pipeline.capture(json!({"snapshot.mode": "no_data"})).await;
         odeon.stop_connector(NAME).await;
         db.sql(&format!(
             "CREATE DATABASE other; {arrive}; {TWO_ALTERS}; DROP TABLE t"
@@ -124,7 +125,7 @@ async fn unknown_columns_come_from_full_row_metadata_or_else_fail_the_task() {
         odeon
             .create(
                 NAME,
-                pipeline.config(json!({"inconsistent.schema.handling.mode": "warn"})),
+                pipeline.config(json!({"snapshot.mode": "no_data", "inconsistent.schema.handling.mode": "warn"})),
             )
             .await;
         db.sql("INSERT INTO t VALUES (10, 20)").await;

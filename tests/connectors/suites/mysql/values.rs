@@ -309,12 +309,7 @@ async fn every_type_is_the_same_in_snapshot_and_stream_in_any_time_zone() {
         .await;
         pipeline.wait_count("unsigned_values_wrapped", 3).await;
         pipeline.wait_count("years_adjusted", 3).await;
-        // The hidden column of MariaDB's long unique key is not in the DDL.
-        let read_again = (flavor == Flavor::MariaDb).then_some(1);
-        assert_eq!(
-            pipeline.count("definitions_read_again").await,
-            json!(read_again)
-        );
+        assert_eq!(pipeline.count("definitions_read_again").await, Value::Null);
     }
 }
 

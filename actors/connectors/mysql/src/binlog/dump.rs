@@ -96,15 +96,22 @@ impl Dump {
     }
 
     pub(crate) async fn next(&mut self) -> Result<RawEvent, Failure> {
+        let ended = || ConnectError::retriable("the server ended the binlog stream").into();
+        self.next_or_end().await?.ok_or_else(ended)
+    }
+
+    /// The next event, or `None` if the server has ended the dump.
+    pub(super) async fn next_or_end(&mut self) -> Result<Option<RawEvent>, Failure> {
         loop {
             if let Some(payload) = &mut self.payload {
                 if let Some(event) = payload.next(&mut self.client).await? {
-                    return Ok(event);
+                    return Ok(Some(event));
                 }
                 self.decoder = self.payload.take().and_then(|payload| payload.decoder);
             }
-            let ended = || ConnectError::retriable("the server ended the binlog stream");
-            let mut chunk = self.client.event_start().await?.ok_or_else(ended)?;
+            let Some(mut chunk) = self.client.event_start().await? else {
+                return Ok(None);
+            };
             let header = Header::read(&chunk.bytes)?;
             if header.code == TRANSACTION_PAYLOAD {
                 let place = self.file.advance(&header);
@@ -121,7 +128,7 @@ impl Dump {
                 }
                 bytes = assembly.bytes.into();
             }
-            return Ok(self.file.event(header, bytes)?);
+            return Ok(Some(self.file.event(header, bytes)?));
         }
     }
 }

@@ -70,10 +70,23 @@ pub(crate) enum Event {
         text: Bytes,
     },
     Commit,
+    /// `XA PREPARE`, or MySQL's `XA COMMIT ... ONE PHASE`.
+    Prepare {
+        commits: bool,
+    },
     /// The server reports that it failed to log changes.
     Incident(String),
     Heartbeat,
     Other,
+}
+
+impl Event {
+    pub(crate) fn is_about_rows(&self) -> bool {
+        matches!(
+            self,
+            Self::TableMap(_) | Self::Rows(_) | Self::RowsQuery { .. }
+        )
+    }
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +96,8 @@ pub(crate) struct TransactionStart {
     pub(crate) committed_us: Option<i64>,
     /// Whether the event also stands for `BEGIN`, as in MariaDB.
     pub(crate) begins: bool,
+    /// Whether the event also stands for `XA START`, as in MariaDB.
+    pub(crate) is_xa: bool,
     /// Whether this is the start or the rollback of MariaDB's `ALTER` in two phases, which changes nothing.
     pub(crate) is_tentative: bool,
 }
@@ -129,7 +144,10 @@ impl RawEvent {
                 let position = body.little(8)?;
                 Event::Rotate(lossy(body.rest()), position)
             }
-            16 | 38 => Event::Commit,
+            16 => Event::Commit,
+            38 => Event::Prepare {
+                commits: body.byte()? != 0,
+            },
             19 => Event::TableMap(body.little(6)?),
             23..=25 | 30..=32 | 39 | 166..=171 => Event::Rows(body.little(6)?),
             26 => Event::Incident(lossy(self.body.get(3..).unwrap_or_default())),
@@ -311,6 +329,7 @@ fn tagged_gtid(mut body: Reader<'_>) -> Result<TransactionStart> {
 fn mariadb_gtid(mut body: Reader<'_>, server: u32) -> Result<TransactionStart> {
     const STANDALONE: u8 = 0x01;
     const HAS_COMMIT_ID: u8 = 0x02;
+    const PREPARED_XA: u8 = 0x40;
     const HAS_XID: u8 = 0xc0;
     const STARTS_OR_ROLLS_BACK_ALTER: u8 = 0x02 | 0x08;
     let (sequence, domain, flags) = (body.little(8)?, body.little(4)? as u32, body.byte()?);
@@ -324,6 +343,7 @@ fn mariadb_gtid(mut body: Reader<'_>, server: u32) -> Result<TransactionStart> {
         }),
         committed_us: None,
         begins: flags & STANDALONE == 0,
+        is_xa: flags & PREPARED_XA != 0,
         is_tentative: extra.unwrap_or(0) & STARTS_OR_ROLLS_BACK_ALTER != 0,
     })
 }

@@ -2,7 +2,8 @@
 
 use odeon_connect::Result;
 
-use crate::charset::{Charset, Collations};
+use super::metadata::{ColumnMetadata, Metadata};
+use crate::charset::{Charsets, same_encoding};
 use crate::reader::{Reader, bit, lossy, malformed};
 use crate::table::{Column, Kind, Table, TableName};
 
@@ -42,7 +43,9 @@ pub(crate) enum Storage {
 pub(crate) struct TableMap {
     pub(crate) storage: Vec<Storage>,
     nullable: Vec<bool>,
-    /// The columns and the primary key, with `binlog_row_metadata=FULL`. They have no defaults.
+    metadata: Metadata,
+    is_mariadb: bool,
+    /// The columns and the primary key, after [`Self::describe`] and with `binlog_row_metadata=FULL`.
     pub(crate) described: Option<Table>,
 }
 
@@ -59,7 +62,7 @@ impl TableMap {
     /// Reads what follows the table's name.
     pub(crate) fn parse(
         mut reader: Reader<'_>,
-        collations: &Collations,
+        charsets: &Charsets,
         is_mariadb: bool,
     ) -> Result<Self> {
         const MAX_COLUMNS: usize = 4096 + 128;
@@ -72,40 +75,108 @@ impl TableMap {
         let storage: Vec<_> = storage.collect::<Result<_>>()?;
         let nullable = reader.take(codes.len().div_ceil(8))?;
         let nullable = (0..codes.len()).map(|index| bit(nullable, index)).collect();
-        let mut map = Self {
+        let metadata = Metadata::parse(reader, &storage, charsets, is_mariadb)?;
+        Ok(Self {
             storage,
             nullable,
+            metadata,
+            is_mariadb,
             described: None,
-        };
-        map.described = map.describe(reader, collations, is_mariadb)?;
-        Ok(map)
+        })
     }
 
-    /// Whether `table` describes these columns.
+    /// The character sets that [`Self::describe`] needs.
+    pub(crate) fn charsets(&self) -> Vec<&str> {
+        self.metadata
+            .columns
+            .iter()
+            .filter_map(|column| column.charset.as_deref())
+            .collect()
+    }
+
+    pub(crate) fn describe(&mut self, charsets: &Charsets) {
+        self.described = self
+            .metadata
+            .table(&self.storage, charsets)
+            .map(|table| self.correct(table));
+    }
+
+    /// Whether [`Self::matches`] checks signs and character sets.
+    pub(crate) fn has_metadata(&self) -> bool {
+        self.metadata
+            .columns
+            .iter()
+            .any(|column| column.is_unsigned.is_some() || column.charset.is_some())
+    }
+
+    /// Whether `table` agrees with all that the event says about the columns.
     pub(crate) fn matches(&self, table: &Table) -> bool {
-        let (known, hidden) = self
-            .storage
-            .split_at(table.columns.len().min(self.storage.len()));
-        let described = self.described.iter().flat_map(|table| &table.columns);
-        known.len() == table.columns.len()
-            && hidden.len() == table.hash_columns
-            && known
+        let Some(hidden) = self.storage.get(table.columns.len()..) else {
+            return false;
+        };
+        hidden.len()
+            <= if self.is_mariadb {
+                table.max_hash_columns()
+            } else {
+                0
+            }
+            && hidden.iter().all(|storage| *storage == Storage::Integer(8))
+            && table
+                .columns
                 .iter()
-                .zip(&table.columns)
-                .all(|(storage, column)| storage.holds(column))
-            && described.zip(&table.columns).all(|(a, b)| agree(a, b))
+                .enumerate()
+                .all(|(at, column)| self.has_column(at, column))
     }
 
-    /// `table`, which matches, with the nullability of this map. Whether a `TIMESTAMP` allows NULL depends on a
-    /// session's settings.
+    /// Whether `table` has the key that the event names, if it names one.
+    pub(crate) fn has_key_of(&self, table: &Table) -> bool {
+        let key = self.described.as_ref().map(Table::key).unwrap_or_default();
+        key.is_empty() || key == self.correct(table.clone()).key()
+    }
+
+    fn has_column(&self, at: usize, column: &Column) -> bool {
+        let ColumnMetadata {
+            is_unsigned,
+            charset,
+            ..
+        } = &self.metadata.columns[at];
+        // Whether a `YEAR` has a bit among the signs depends on the server's version.
+        let has_sign = is_unsigned.is_none_or(|is_unsigned| is_unsigned == column.unsigned)
+            || self.storage[..=at].contains(&Storage::Year);
+        let known = column.charset.as_deref().unwrap_or("binary");
+        let has_charset = charset
+            .as_deref()
+            .is_none_or(|logged| same_encoding(logged, known));
+        let is_described = |described: &Column| {
+            let has_label = |at: usize| {
+                described.labels[at] == column.labels[at] || column.unknown_labels.contains(&at)
+            };
+            described.name == column.name
+                && described.labels.len() == column.labels.len()
+                && (0..column.labels.len()).all(has_label)
+        };
+        self.storage[at].holds(column)
+            && has_sign
+            && (has_charset || column.kind().is_none())
+            && self
+                .described
+                .as_ref()
+                .is_none_or(|table| is_described(&table.columns[at]))
+    }
+
+    /// `table`, which matches, with the labels and the nullability of this map. Whether a `TIMESTAMP` allows NULL
+    /// depends on a session's settings.
     pub(crate) fn correct(&self, mut table: Table) -> Table {
         for (column, nullable) in table.columns.iter_mut().zip(&self.nullable) {
             column.nullable = *nullable;
         }
+        if let Some(described) = &self.described {
+            table.learn_from(described);
+        }
         table
     }
 
-    /// The described table, with the defaults, keys and spellings that `known` has for the same columns.
+    /// The described table, with the defaults and spellings that `known` has for the same columns.
     pub(crate) fn described_like(&self, known: Option<&Table>) -> Option<Table> {
         let mut table = self.described.clone()?;
         while (table.columns.last()).is_some_and(|last| last.name.starts_with("DB_ROW_HASH_")) {
@@ -115,142 +186,49 @@ impl TableMap {
         let Some(known) = known else {
             return Some(table);
         };
-        for (column, storage) in table.columns.iter_mut().zip(&self.storage) {
-            let same = known.position(&column.name).map(|at| &known.columns[at]);
-            if let Some(same) = same.filter(|same| storage.holds(same) && agree(column, same)) {
+        for (at, column) in table.columns.iter_mut().enumerate() {
+            if let Some(same) = known
+                .column(&column.name)
+                .filter(|same| self.has_column(at, same))
+            {
                 column.clone_from(same);
             }
         }
         table.charset.clone_from(&known.charset);
         Some(table)
     }
-
-    fn describe(
-        &self,
-        mut reader: Reader<'_>,
-        collations: &Collations,
-        is_mariadb: bool,
-    ) -> Result<Option<Table>> {
-        use Storage as S;
-        let mut table = Table {
-            columns: self
-                .storage
-                .iter()
-                .map(|storage| storage.column())
-                .collect(),
-            ..Table::default()
-        };
-        let select = |wanted: &dyn Fn(Storage) -> bool| -> Vec<usize> {
-            (0..self.storage.len())
-                .filter(|at| wanted(self.storage[*at]))
-                .collect()
-        };
-        let numbers = select(&|one| {
-            matches!(
-                one,
-                S::Integer(_) | S::Float | S::Double | S::Decimal { .. } | S::Year
-            )
-        });
-        let strings = select(&|one| match one {
-            S::Geometry(_) => is_mariadb,
-            one => matches!(
-                one,
-                S::Fixed(_) | S::Variable(_) | S::Blob(_) | S::Vector(_)
-            ),
-        });
-        let choices = select(&|one| matches!(one, S::Enum(_) | S::Set(_)));
-        let (mut charsets, mut labels) = (vec![None; self.storage.len()], Vec::new());
-        let (mut key, mut has_names) = (Vec::new(), false);
-        while !reader.is_empty() {
-            let (field, bytes) = (reader.byte()?, reader.packed_bytes()?);
-            let mut value = Reader::new(bytes);
-            let charset =
-                |value: &mut Reader<'_>| value.packed().map(|id| collations.charset(id as u16));
-            let with_charset = if field < 10 { &strings } else { &choices };
-            match field {
-                1 => {
-                    for (index, at) in numbers.iter().enumerate() {
-                        // This bitmap begins with the highest bit.
-                        table.columns[*at].unsigned =
-                            bit(bytes, index ^ 7) && self.storage[*at] != S::Year;
-                    }
-                }
-                // The most common character set, and the exceptions.
-                2 | 10 => {
-                    let common = charset(&mut value)?;
-                    with_charset.iter().for_each(|at| charsets[*at] = common);
-                    while !value.is_empty() {
-                        let at = with_charset.get(value.packed()? as usize);
-                        charsets[*at.ok_or_else(|| malformed("a column's number is invalid"))?] =
-                            charset(&mut value)?;
-                    }
-                }
-                3 | 11 => {
-                    for at in with_charset {
-                        charsets[*at] = charset(&mut value)?;
-                    }
-                }
-                4 => {
-                    has_names = true;
-                    for column in &mut table.columns {
-                        column.name = lossy(value.packed_bytes()?);
-                    }
-                }
-                5 | 6 => {
-                    for at in choices
-                        .iter()
-                        .filter(|at| matches!(self.storage[**at], S::Set(_)) == (field == 5))
-                    {
-                        for _ in 0..value.packed()? {
-                            labels.push((*at, value.packed_bytes()?));
-                        }
-                    }
-                }
-                7 => {
-                    for at in select(&|one| matches!(one, S::Geometry(_))) {
-                        if value.packed()? == 1 {
-                            "POINT".clone_into(&mut table.columns[at].type_name);
-                        }
-                    }
-                }
-                8 | 9 => {
-                    while !value.is_empty() {
-                        key.push(value.packed()? as usize);
-                        if field == 9 {
-                            let _prefix_length = value.packed()?;
-                        }
-                    }
-                }
-                _ => {}
-            }
-        }
-        for (column, charset) in table.columns.iter_mut().zip(&charsets) {
-            column.set_charset(*charset);
-            // The length is in bytes, which says little about a text's characters.
-            column.length = column.length.filter(|_| column.charset.is_none());
-        }
-        for (at, label) in labels {
-            let charset = charsets[at]
-                .and_then(Charset::named)
-                .unwrap_or(Charset::Utf8);
-            table.columns[at]
-                .labels
-                .push(charset.decode(label).into_owned());
-        }
-        let key = key.iter().filter_map(|at| table.columns.get(*at));
-        table.primary_key = key.map(|column| column.name.clone()).collect();
-        Ok(has_names.then(|| self.correct(table)))
-    }
 }
 
-/// Whether a column from the binlog's metadata is the `known` one, in all that decoding depends on.
-fn agree(described: &Column, known: &Column) -> bool {
-    let decoder = |column: &Column| column.charset.as_deref().map(Charset::named);
-    described.name == known.name
-        && described.unsigned == known.unsigned
-        && described.labels == known.labels
-        && decoder(described) == decoder(known)
-}
+// The server's `MYSQL_TYPE_*` codes.
+const TINY: u8 = 1;
+const SHORT: u8 = 2;
+const LONG: u8 = 3;
+const FLOAT: u8 = 4;
+const DOUBLE: u8 = 5;
+const TIMESTAMP: u8 = 7;
+const LONGLONG: u8 = 8;
+const INT24: u8 = 9;
+const DATE: u8 = 10;
+const TIME: u8 = 11;
+const DATETIME: u8 = 12;
+const YEAR: u8 = 13;
+const NEWDATE: u8 = 14;
+const VARCHAR: u8 = 15;
+const BIT: u8 = 16;
+const TIMESTAMP2: u8 = 17;
+const DATETIME2: u8 = 18;
+const TIME2: u8 = 19;
+const BLOB_COMPRESSED: u8 = 140;
+const VARCHAR_COMPRESSED: u8 = 141;
+const VECTOR: u8 = 242;
+const JSON: u8 = 245;
+const NEWDECIMAL: u8 = 246;
+const ENUM: u8 = 247;
+const SET: u8 = 248;
+const BLOB: u8 = 252;
+const VAR_STRING: u8 = 253;
+const STRING: u8 = 254;
+const GEOMETRY: u8 = 255;
 
 fn storage(code: u8, metadata: &mut Reader<'_>) -> Result<Storage> {
     let mut up_to = |largest: u8| match metadata.byte()? {
@@ -258,42 +236,42 @@ fn storage(code: u8, metadata: &mut Reader<'_>) -> Result<Storage> {
         _ => Err(malformed("a column's metadata is invalid")),
     };
     Ok(match code {
-        1 => Storage::Integer(1),
-        2 => Storage::Integer(2),
-        9 => Storage::Integer(3),
-        3 => Storage::Integer(4),
-        8 => Storage::Integer(8),
-        4 => up_to(8).map(|_| Storage::Float)?,
-        5 => up_to(8).map(|_| Storage::Double)?,
-        246 => {
+        TINY => Storage::Integer(1),
+        SHORT => Storage::Integer(2),
+        INT24 => Storage::Integer(3),
+        LONG => Storage::Integer(4),
+        LONGLONG => Storage::Integer(8),
+        FLOAT => up_to(8).map(|_| Storage::Float)?,
+        DOUBLE => up_to(8).map(|_| Storage::Double)?,
+        NEWDECIMAL => {
             let precision = up_to(65)?;
             Storage::Decimal {
                 precision,
                 scale: up_to(precision)?,
             }
         }
-        16 => Storage::Bit((u16::from(up_to(7)?) + 8 * u16::from(up_to(8)?)).min(64)),
-        10 | 14 => Storage::Date,
-        13 => Storage::Year,
-        7 => Storage::Timestamp(None),
-        11 => Storage::Time(None),
-        12 => Storage::DateTime(None),
-        17 => Storage::Timestamp(Some(up_to(6)?)),
-        18 => Storage::DateTime(Some(up_to(6)?)),
-        19 => Storage::Time(Some(up_to(6)?)),
-        242 => Storage::Vector(up_to(4)?),
-        245 => Storage::Json(up_to(4)?),
-        252 => Storage::Blob(up_to(4)?),
-        255 => Storage::Geometry(up_to(4)?),
-        15 | 253 => Storage::Variable(metadata.little(2)? as u16),
-        254 => match up_to(255)? {
-            247 => Storage::Enum(up_to(2)?),
-            248 => Storage::Set(up_to(8)?),
+        BIT => Storage::Bit((u16::from(up_to(7)?) + 8 * u16::from(up_to(8)?)).min(64)),
+        DATE | NEWDATE => Storage::Date,
+        YEAR => Storage::Year,
+        TIMESTAMP => Storage::Timestamp(None),
+        TIME => Storage::Time(None),
+        DATETIME => Storage::DateTime(None),
+        TIMESTAMP2 => Storage::Timestamp(Some(up_to(6)?)),
+        DATETIME2 => Storage::DateTime(Some(up_to(6)?)),
+        TIME2 => Storage::Time(Some(up_to(6)?)),
+        VECTOR => Storage::Vector(up_to(4)?),
+        JSON => Storage::Json(up_to(4)?),
+        BLOB => Storage::Blob(up_to(4)?),
+        GEOMETRY => Storage::Geometry(up_to(4)?),
+        VARCHAR | VAR_STRING => Storage::Variable(metadata.little(2)? as u16),
+        STRING => match up_to(255)? {
+            ENUM => Storage::Enum(up_to(2)?),
+            SET => Storage::Set(up_to(8)?),
             // Two inverted bits of the type extend the length.
             real => Storage::Fixed(u16::from(!real & 0x30) << 4 | u16::from(up_to(255)?)),
         },
         other => {
-            let name = if matches!(other, 140 | 141) {
+            let name = if matches!(other, BLOB_COMPRESSED | VARCHAR_COMPRESSED) {
                 " (COMPRESSED)"
             } else {
                 ""
@@ -342,7 +320,7 @@ impl Storage {
         is_stored && kind.has_charset() == column.charset.is_some()
     }
 
-    fn column(self) -> Column {
+    pub(super) fn column(self) -> Column {
         let (type_name, length, scale) = match self {
             Self::Integer(1) => ("TINYINT", None, None),
             Self::Integer(2) => ("SMALLINT", None, None),

@@ -9,7 +9,7 @@ use super::json;
 use super::rows::{self, Layout};
 use super::table_map::{self, TableMap};
 use crate::cell::{Cell, Civil};
-use crate::charset::Collations;
+use crate::charset::Charsets;
 use crate::reader::Reader;
 
 /// The events of `fixtures/events.sql`, without the file's magic number.
@@ -38,7 +38,8 @@ fn a_real_binlog_gives_its_gtids_columns_and_rows() {
 
     let of_type = |code| events.iter().find(|raw| raw.header.code == code).unwrap();
     let (name, rest) = table_map::name(&of_type(19).body).unwrap();
-    let map = TableMap::parse(rest, &Collations::default(), false).unwrap();
+    let mut map = TableMap::parse(rest, &Charsets::default(), false).unwrap();
+    map.describe(&Charsets::default());
     let table = map.described.unwrap();
     assert_eq!(
         (name.to_string(), table.key()),

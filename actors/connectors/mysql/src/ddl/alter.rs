@@ -19,6 +19,60 @@ enum Clause {
     ConvertCharset(String),
 }
 
+impl Clause {
+    /// The existing column that the clause changes.
+    fn old_column(&self) -> Option<&str> {
+        match self {
+            Self::Replace(name, _)
+            | Self::RenameColumn(name, _)
+            | Self::DropColumn(name)
+            | Self::SetDefault(name, _) => Some(name),
+            _ => None,
+        }
+    }
+}
+
+/// How rows enter or leave a table without row events.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum RowMovement {
+    /// `DROP PARTITION`, `TRUNCATE PARTITION` or `DISCARD TABLESPACE`.
+    Removed,
+    /// `TRUNCATE PARTITION ALL`.
+    Truncated,
+    /// `IMPORT TABLESPACE`.
+    Imported,
+    /// `EXCHANGE PARTITION` with this table.
+    Exchanged(TableName),
+    /// MariaDB's `CONVERT PARTITION` creates this table.
+    Detached(TableName),
+    /// MariaDB's `CONVERT TABLE` drops this table.
+    Attached(TableName),
+}
+
+impl RowMovement {
+    fn parse(mut c: Cursor<'_>) -> Option<Self> {
+        let table = |mut c: Cursor<'_>| {
+            while !c.eat("TABLE") {
+                c.next()?;
+            }
+            c.table_name()
+        };
+        if c.eat("TRUNCATE PARTITION ALL") {
+            Some(Self::Truncated)
+        } else if c.eat_any(&["DROP PARTITION", "TRUNCATE PARTITION", "DISCARD"]) {
+            Some(Self::Removed)
+        } else if c.eat("EXCHANGE PARTITION") {
+            table(c).map(Self::Exchanged)
+        } else if c.eat("CONVERT PARTITION") {
+            table(c).map(Self::Detached)
+        } else if c.eat("CONVERT TABLE") {
+            c.table_name().map(Self::Attached)
+        } else {
+            c.eat("IMPORT").then_some(Self::Imported)
+        }
+    }
+}
+
 /// What one `ALTER TABLE`, `CREATE INDEX` or `DROP INDEX` does.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Alteration {
@@ -27,32 +81,85 @@ pub(crate) struct Alteration {
     /// Whether a clause could not be read, so that the result is unknown.
     is_incomplete: bool,
     pub(crate) new_name: Option<TableName>,
-    /// Whether rows enter or leave the table without row events, as with `DROP PARTITION`.
-    pub(crate) moves_rows: bool,
+    pub(crate) movement: Option<RowMovement>,
 }
 
 impl Alteration {
     pub(super) fn parse(cursor: Cursor<'_>) -> Self {
         let mut alteration = Self::default();
-        for clause in cursor.items() {
+        // No comma separates `PARTITION BY` from the last clause, and the commas after these words separate names.
+        for clause in cursor.before(&["PARTITION BY", "ORDER BY"]).items() {
+            alteration.movement = RowMovement::parse(clause);
+            let mut second = clause;
+            if second.next().is_some() && second.eat("PARTITION") || alteration.movement.is_some() {
+                break;
+            }
             alteration.is_incomplete |= alteration.clause(clause).is_none();
         }
         alteration
     }
 
-    pub(super) fn add(item: Item) -> Self {
-        Self::of(Clause::Add(item))
-    }
-
-    pub(super) fn drop_index(name: String) -> Self {
-        Self::of(Clause::DropIndex(name))
-    }
-
-    fn of(clause: Clause) -> Self {
+    /// `CREATE INDEX`, `DROP INDEX`, or both.
+    pub(super) fn of_index(dropped: Option<String>, added: Item) -> Self {
+        let clauses = dropped
+            .map(Clause::DropIndex)
+            .into_iter()
+            .chain([Clause::Add(added)]);
         Self {
-            clauses: vec![(clause, false)],
+            clauses: clauses.map(|clause| (clause, false)).collect(),
             ..Self::default()
         }
+    }
+
+    /// Whether the events of a row may differ before and after the statement.
+    pub(crate) fn changes_events(&self) -> bool {
+        let is_neutral = |clause: &Clause| {
+            matches!(
+                clause,
+                Clause::Add(Item::Key(_) | Item::Other)
+                    | Clause::RenameIndex(..)
+                    | Clause::DefaultCharset(_)
+            )
+        };
+        self.is_incomplete || !self.clauses.iter().all(|(clause, _)| is_neutral(clause))
+    }
+
+    /// The table before the change, or `None` if the change has overwritten something that events depend on.
+    ///
+    /// With `checks_types`, a redefined column keeps its new type, which the caller checks against the binlog.
+    pub(crate) fn undo(&self, new: &Table, checks_types: bool) -> Option<Table> {
+        let mut inverse = Self {
+            is_incomplete: self.is_incomplete,
+            ..Self::default()
+        };
+        let has_primary_key = !new.primary_key.is_empty();
+        for (clause, is_optional) in &self.clauses {
+            let clause = match clause {
+                _ if *is_optional => return None,
+                Clause::Add(Item::Column(added)) => Clause::DropColumn(added.column.name.clone()),
+                Clause::RenameColumn(from, to) => Clause::RenameColumn(to.clone(), from.clone()),
+                Clause::RenameIndex(from, to) => Clause::RenameIndex(to.clone(), from.clone()),
+                Clause::SetDefault(name, _) => Clause::SetDefault(name.clone(), None),
+                Clause::Replace(from, to)
+                    if checks_types
+                        && has_primary_key
+                        && !to.is_primary_key
+                        && to.place.is_none()
+                        && to.column.labels.is_empty() =>
+                {
+                    Clause::RenameColumn(to.column.name.clone(), from.clone())
+                }
+                Clause::Add(Item::Key(_) | Item::Other) => continue,
+                Clause::Add(Item::UniqueKey(_)) if has_primary_key => continue,
+                Clause::DropIndex(name) if has_primary_key && !same_name(name, "PRIMARY") => {
+                    continue;
+                }
+                Clause::DefaultCharset(_) if checks_types => continue,
+                _ => return None,
+            };
+            inverse.clauses.push((clause, false));
+        }
+        inverse.apply(new, None)
     }
 
     fn clause(&mut self, mut cursor: Cursor<'_>) -> Option<()> {
@@ -61,23 +168,11 @@ impl Alteration {
             c.eat("COLUMN");
             c.eat_any(&["IF NOT EXISTS", "IF EXISTS"])
         };
-        let moving = [
-            "DROP PARTITION",
-            "TRUNCATE PARTITION",
-            "EXCHANGE PARTITION",
-            "IMPORT",
-            "DISCARD",
-        ];
         let mut is_optional = false;
-        let clause = if c.eat_any(&moving) {
-            self.moves_rows = true;
-            return Some(());
-        } else if c.eat_any(&[
-            "ADD PARTITION",
+        let clause = if c.eat_any(&[
             "DROP FOREIGN",
             "DROP CHECK",
             "DROP PERIOD FOR",
-        ]) || c.eat_any(&[
             "ALTER INDEX",
             "ALTER KEY",
             "ALTER CHECK",
@@ -149,18 +244,14 @@ impl Alteration {
         let mut table = old.clone();
         // What has become of each old column.
         let mut slots: Vec<Option<Column>> = table.columns.drain(..).map(Some).collect();
-        let (mut placed, mut keys, mut converted) = (Vec::new(), Vec::new(), false);
+        let (mut placed, mut keys, mut converted) = (Vec::new(), Vec::new(), None);
+        if !self.clauses.is_empty() {
+            table.forget_hash_options();
+        }
         for (clause, is_optional) in &self.clauses {
-            let at = match clause {
-                Clause::Replace(name, _)
-                | Clause::RenameColumn(name, _)
-                | Clause::DropColumn(name)
-                | Clause::SetDefault(name, _) => match old.position(name) {
-                    Some(at) => at,
-                    None if *is_optional => continue,
-                    None => return None,
-                },
-                _ => 0,
+            let at = match clause.old_column().map(|name| old.position(name)) {
+                Some(None) if *is_optional => continue,
+                at => at.unwrap_or(Some(0))?,
             };
             match clause {
                 Clause::Add(item @ Item::Column(new)) => {
@@ -178,55 +269,71 @@ impl Alteration {
                 Clause::RenameColumn(_, name) => slots[at].as_mut()?.name.clone_from(name),
                 Clause::DropColumn(_) => slots[at] = None,
                 Clause::SetDefault(_, default) => slots[at].as_mut()?.default.clone_from(default),
-                Clause::DropIndex(name) if same_name(name, "PRIMARY") => table.primary_key.clear(),
-                Clause::DropIndex(name) => {
-                    table.unique_keys.retain(|key| !same_name(&key.name, name))
-                }
-                Clause::RenameIndex(from, to) => {
-                    let mut keys = table.unique_keys.iter_mut();
-                    if let Some(key) = keys.find(|key| same_name(&key.name, from)) {
-                        key.name.clone_from(to);
-                    }
-                }
+                Clause::DropIndex(name) => table.drop_key(name),
+                Clause::RenameIndex(..) => {}
                 Clause::DefaultCharset(name) | Clause::ConvertCharset(name) => {
-                    converted |= matches!(clause, Clause::ConvertCharset(_));
-                    let name = if name == "default" {
-                        database_charset?
-                    } else {
-                        name
-                    };
+                    let name = Some(&**name)
+                        .filter(|name| *name != "default")
+                        .or(database_charset)?;
+                    if matches!(clause, Clause::ConvertCharset(_)) {
+                        converted = Some(name);
+                    }
                     table.charset = Some(name.to_owned());
                 }
             }
         }
-        let unique = table.unique_keys.iter_mut().map(|key| &mut key.columns);
-        for names in unique.chain([&mut table.primary_key]) {
-            let renamed = |name: &String| Some(slots[old.position(name)?].as_ref()?.name.clone());
-            *names = names.iter().filter_map(renamed).collect();
-        }
-        table.unique_keys.retain(|key| !key.columns.is_empty());
+        // A column that is dropped and added again stays in its keys.
+        self.rename_keys(&mut table, |name| {
+            let added = placed
+                .iter()
+                .find(|(new, is_new)| *is_new && same_name(&new.column.name, name));
+            let column = slots[old.position(name)?]
+                .as_ref()
+                .or(added.map(|(new, _)| &new.column));
+            Some(column?.name.clone())
+        });
         table.columns = slots.into_iter().flatten().collect();
         for (clause, is_new) in placed {
-            match table.position(&clause.column.name) {
-                Some(_) if is_new => return None,
-                Some(at) => drop(table.columns.remove(at)),
-                None => {}
-            }
-            let at = match &clause.place {
-                None => table.columns.len(),
-                Some(Place::First) => 0,
-                Some(Place::After(name)) => table.position(name)? + 1,
-            };
-            table.columns.insert(at, clause.column.clone());
+            place(&mut table, clause, is_new)?;
         }
         keys.iter().for_each(|item| table.add_keys(item));
-        if converted {
-            table
-                .columns
-                .iter_mut()
-                .for_each(|column| column.charset = None);
-        }
-        table.complete();
+        table.convert(converted)?;
+        table.sort_keys();
         Some(table)
     }
+
+    /// Renames the keys and their columns. `renamed` returns `None` for a dropped column.
+    fn rename_keys(&self, table: &mut Table, renamed: impl Fn(&String) -> Option<String>) {
+        table.primary_key = table.primary_key.iter().filter_map(&renamed).collect();
+        for keys in [&mut table.unique_keys, &mut table.other_keys] {
+            keys.retain_mut(|key| {
+                let new_name = self.clauses.iter().find_map(|(clause, _)| match clause {
+                    Clause::RenameIndex(from, to) if same_name(from, &key.name) => Some(to),
+                    _ => None,
+                });
+                key.name = new_name.unwrap_or(&key.name).clone();
+                (key.columns, key.prefixes) = key
+                    .parts()
+                    .filter_map(|(name, prefix)| Some((renamed(name)?, prefix)))
+                    .unzip();
+                !key.columns.is_empty()
+            });
+        }
+    }
+}
+
+/// Adds or moves a column.
+fn place(table: &mut Table, clause: &ColumnClause, is_new: bool) -> Option<()> {
+    match table.position(&clause.column.name) {
+        Some(_) if is_new => return None,
+        Some(at) => drop(table.columns.remove(at)),
+        None => {}
+    }
+    let at = match &clause.place {
+        None => table.columns.len(),
+        Some(Place::First) => 0,
+        Some(Place::After(name)) => table.position(name)? + 1,
+    };
+    table.columns.insert(at, clause.column.clone());
+    Some(())
 }

@@ -1,8 +1,10 @@
 //! Column definitions, as `CREATE TABLE` and `ALTER TABLE` have them.
 
+use std::collections::BTreeSet;
+
 use super::Session;
 use super::tokens::{Cursor, Token};
-use crate::table::{Column, Kind, Literal};
+use crate::table::{Column, Kind, Literal, same_name};
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Place {
@@ -31,7 +33,16 @@ const SYNONYMS: &[(&[&str], &str)] = &[
     (&["FLOAT4"], "FLOAT"),
     (&["DOUBLE PRECISION", "FLOAT8"], "DOUBLE"),
     (&["LONG VARBINARY"], "MEDIUMBLOB"),
-    (&["LONG VARCHAR", "LONG CHAR VARYING", "LONG"], "MEDIUMTEXT"),
+    (
+        &[
+            "LONG VARCHAR",
+            "LONG VARCHARACTER",
+            "LONG CHAR VARYING",
+            "LONG CHARACTER VARYING",
+            "LONG",
+        ],
+        "MEDIUMTEXT",
+    ),
     (
         &[
             "CHAR VARYING",
@@ -39,11 +50,16 @@ const SYNONYMS: &[(&[&str], &str)] = &[
             "VARCHARACTER",
             "NVARCHAR",
             "NCHAR VARCHAR",
+            "NCHAR VARCHARACTER",
+            "VARCHAR2",
             "NCHAR VARYING",
         ],
         "VARCHAR",
     ),
     (&["CHARACTER", "NCHAR"], "CHAR"),
+    (&["RAW"], "VARBINARY"),
+    (&["CLOB"], "LONGTEXT"),
+    (&["SQL_TSI_YEAR"], "YEAR"),
     (&["GEOMCOLLECTION"], "GEOMETRYCOLLECTION"),
 ];
 
@@ -61,10 +77,69 @@ pub(super) fn parse(mut cursor: Cursor<'_>) -> Option<ColumnClause> {
     while !cursor.is_empty() {
         clause.attribute(&mut cursor)?;
     }
+    // MariaDB creates only one key for a column.
+    clause.is_unique &= !(clause.is_primary_key && cursor.session.is_mariadb);
+    clause.column.unsigned &= clause.column.kind() != Some(Kind::Year);
+    clause.column.default = stored_default(&clause.column)
+        .map(Literal::Text)
+        .or(clause.column.default);
     Some(clause)
 }
 
+/// The default as the server stores it, for the types whose values it rewrites.
+fn stored_default(column: &Column) -> Option<String> {
+    let Some(Literal::Text(text)) = &column.default else {
+        return None;
+    };
+    let trimmed = text.trim_end_matches(' ');
+    let label = |name: &str| {
+        let exact = column.labels.iter().position(|label| label == name);
+        exact.or_else(|| {
+            column
+                .labels
+                .iter()
+                .position(|label| same_name(label, name))
+        })
+    };
+    Some(match column.kind()? {
+        Kind::Char => trimmed.to_owned(),
+        Kind::Enum => column.labels[label(trimmed)?].clone(),
+        Kind::Set => {
+            let members: BTreeSet<_> = trimmed.split(',').map(label).collect::<Option<_>>()?;
+            members
+                .iter()
+                .map(|at| &*column.labels[*at])
+                .collect::<Vec<_>>()
+                .join(",")
+        }
+        Kind::Integer(_) if text.contains(['.', 'e', '+', ' ']) => {
+            text.trim().parse::<f64>().ok()?.round().to_string()
+        }
+        Kind::Decimal => {
+            let ((whole, fraction), scale) = (text.split_once('.')?, column.scale? as usize);
+            let digits: i128 = format!("{whole}{}", fraction.get(..=scale)?).parse().ok()?;
+            let mut rounded = format!(
+                "{:01$}",
+                (digits.unsigned_abs() + 5) / 10,
+                scale.min(38) + 1
+            );
+            rounded.insert(rounded.len().checked_sub(scale)?, '.');
+            [
+                if digits <= -5 { "-" } else { "" },
+                rounded.trim_end_matches('.'),
+            ]
+            .concat()
+        }
+        Kind::Date | Kind::DateTime | Kind::Timestamp if text == "0" => "0000-00-00".to_owned(),
+        _ => return None,
+    })
+}
+
 fn data_type(cursor: &mut Cursor<'_>, column: &mut Column) -> Option<()> {
+    let session = cursor.session;
+    let is_oracle = cursor.eat("ORACLE_SCHEMA")
+        || (!cursor.eat("MARIADB_SCHEMA") && session.is_mariadb && session.has(Session::ORACLE));
+    cursor.eat_symbol('.');
     if cursor.eat("NATIONAL") || cursor.is_at(&["NCHAR", "NVARCHAR"]) {
         column.charset = Some("utf8mb3".to_owned());
     }
@@ -88,10 +163,15 @@ fn data_type(cursor: &mut Cursor<'_>, column: &mut Column) -> Option<()> {
             column.scale = Some(argument.name()?.parse().ok()?);
         }
     }
-    let session = cursor.session;
     let name = match written.as_str() {
+        "BOOLEAN" if !session.keeps_booleans => {
+            column.length = Some(1);
+            "TINYINT"
+        }
+        "DATE" if is_oracle => "DATETIME",
+        "NUMBER" if column.length.is_some() => "DECIMAL",
         "REAL" if session.has(Session::REAL_AS_FLOAT) => "FLOAT",
-        "REAL" => "DOUBLE",
+        "REAL" | "NUMBER" => "DOUBLE",
         "FLOAT" if column.scale.is_none() => match column.length.take() {
             Some(25..) => "DOUBLE",
             _ => "FLOAT",
@@ -138,12 +218,14 @@ impl ColumnClause {
             column.charset = Some("binary".to_owned());
         } else if cursor.eat("NOT NULL") {
             column.nullable = false;
+        } else if cursor.eat("NULL") {
+            column.nullable = !(column.auto_increment && cursor.session.is_mariadb);
         } else if cursor.eat("AUTO_INCREMENT") {
             (column.auto_increment, column.nullable) = (true, false);
         } else if cursor.eat("SERIAL DEFAULT VALUE") {
             self.make_serial();
-        } else if cursor.eat_any(&["ON DELETE SET DEFAULT", "ON UPDATE SET DEFAULT"]) {
-            // This `DEFAULT` belongs to a foreign key.
+        } else if cursor.eat_any(&["SET DEFAULT", "SET NULL", "DEFAULT NULL"]) {
+            // The first two are actions of a foreign key. None of them allows NULL.
         } else if cursor.eat("ON UPDATE") {
             column.on_update |= literal(cursor) == Some(Literal::Now);
         } else if cursor.eat("DEFAULT") {

@@ -1,8 +1,10 @@
 //! The list of columns and keys in `CREATE TABLE`, whose items `ALTER TABLE ... ADD` shares.
 
 use super::column::{self, ColumnClause};
+use super::keys;
 use super::tokens::Cursor;
-use crate::table::{Index, Table, same_name};
+use crate::charset::same_encoding;
+use crate::table::{Index, Kind, Table, same_name};
 
 /// MySQL's own limit. It also bounds the searches by name.
 pub(super) const MAX_COLUMNS: usize = 4096;
@@ -11,11 +13,9 @@ pub(super) const MAX_COLUMNS: usize = 4096;
 pub(super) enum Item {
     Column(ColumnClause),
     PrimaryKey(Vec<String>),
-    UniqueKey {
-        index: Index,
-        is_hash: bool,
-    },
-    /// Another index or constraint.
+    UniqueKey(Index),
+    Key(Index),
+    /// A constraint, or an index on an expression.
     Other,
 }
 
@@ -26,70 +26,46 @@ pub(super) fn item(mut cursor: Cursor<'_>) -> Option<Item> {
         name = cursor.name();
     }
     if cursor.eat("PRIMARY KEY") {
-        return Some(Item::PrimaryKey(key_columns(&mut cursor)?));
+        return Some(Item::PrimaryKey(keys::parse(None, cursor)?.columns));
     }
-    if cursor.eat("UNIQUE") {
-        cursor.eat_any(&["KEY", "INDEX"]);
-        cursor.eat("IF NOT EXISTS");
-        if !cursor.is_at(&["USING"]) {
-            name = cursor.name().or(name);
-        }
-        return Some(unique_key(name, cursor));
-    }
-    let others = [
-        "KEY",
-        "INDEX",
-        "FULLTEXT",
-        "SPATIAL",
+    if cursor.is_at(&[
         "FOREIGN",
         "CHECK",
         "PERIOD FOR",
         "VECTOR KEY",
         "VECTOR INDEX",
-    ];
-    if cursor.is_at(&others) {
+    ]) {
         return Some(Item::Other);
     }
-    column::parse(cursor).map(Item::Column)
-}
-
-/// Reads a unique key from before its list of columns.
-pub(super) fn unique_key(name: Option<String>, mut cursor: Cursor<'_>) -> Item {
-    let Some(columns) = key_columns(&mut cursor) else {
-        return Item::Other;
+    if !cursor.is_at(&["UNIQUE", "KEY", "INDEX", "FULLTEXT", "SPATIAL"]) {
+        return column::parse(cursor).map(Item::Column);
+    }
+    let kind = if cursor.eat("UNIQUE") {
+        Item::UniqueKey
+    } else {
+        Item::Key
     };
-    Item::UniqueKey {
-        is_hash: cursor.session.is_mariadb && cursor.is_at(&["USING HASH"]),
-        index: Index {
-            name: name.unwrap_or_default(),
-            columns,
-        },
+    while cursor.eat_any(&["FULLTEXT", "SPATIAL", "KEY", "INDEX", "IF NOT EXISTS"]) {}
+    if !cursor.is_at(&["USING"]) {
+        name = cursor.name().or(name);
     }
-}
-
-/// The columns in the next parentheses, or `None` if one of them is an expression.
-fn key_columns(cursor: &mut Cursor<'_>) -> Option<Vec<String>> {
-    loop {
-        if let Some(group) = cursor.group() {
-            return group.items().map(|mut part| part.name()).collect();
-        }
-        cursor.next()?;
-    }
+    Some(keys::parse(name, cursor).map_or(Item::Other, kind))
 }
 
 /// Reads a table from its opening parenthesis. Its character sets are `None` where the database's default applies.
 pub(super) fn table(mut cursor: Cursor<'_>) -> Option<Table> {
     let items = cursor.group()?.items();
-    let mut options = cursor;
+    let (mut options, mut is_memory) = (cursor, false);
     while !options.is_empty() {
         // The query adds columns. A server that logs rows writes the complete definition instead.
         if options.eat("SELECT") {
             return None;
         }
+        is_memory |= options.is_at(&["MEMORY", "HEAP"]);
         options.skip();
     }
     let mut table = Table {
-        charset: cursor.charset_option(),
+        charset: cursor.charset_option().filter(|name| name != "default"),
         ..Table::default()
     };
     for (count, one) in items.enumerate() {
@@ -99,52 +75,62 @@ pub(super) fn table(mut cursor: Cursor<'_>) -> Option<Table> {
             table.columns.push(clause.column);
         }
     }
+    // That engine has hash indexes of its own.
+    table
+        .unique_keys
+        .iter_mut()
+        .for_each(|key| key.is_hash &= !is_memory);
     table.complete();
     Some(table)
 }
 
 impl Table {
-    pub(super) fn add_keys(&mut self, item: &Item) {
-        match item {
-            Item::Column(clause) => {
-                let columns = vec![clause.column.name.clone()];
-                if clause.is_primary_key {
-                    self.primary_key = columns;
-                } else if clause.is_unique {
-                    self.add_unique_key("", columns);
-                }
+    /// Completes an altered table, after converting it to `charset` if there is one. Returns `None` if the labels are
+    /// then unknown: the server keeps their bytes instead of their characters.
+    pub(super) fn convert(&mut self, charset: Option<&str>) -> Option<()> {
+        let is_wide = |name: &str| matches!(name, "ucs2" | "utf16" | "utf16le" | "utf32");
+        for column in self.columns.iter_mut().filter(|_| charset.is_some()) {
+            if let Some((old, new)) = column.charset.as_deref().zip(charset)
+                && !same_encoding(old, new)
+                && column
+                    .labels
+                    .iter()
+                    .any(|label| !label.is_ascii() || is_wide(old) || is_wide(new))
+            {
+                return None;
             }
-            Item::PrimaryKey(columns) => self.primary_key.clone_from(columns),
-            Item::UniqueKey { index, is_hash } => {
-                self.hash_columns += usize::from(*is_hash);
-                self.add_unique_key(&index.name, index.columns.clone());
-            }
-            Item::Other => {}
+            column.set_charset(charset);
         }
+        self.complete();
+        Some(())
     }
 
-    fn add_unique_key(&mut self, name: &str, columns: Vec<String>) {
-        /// MariaDB's limit, which is twice MySQL's.
-        const MAX_KEYS: usize = 128;
-        let is_free =
-            |name: &String| !(self.unique_keys.iter()).any(|key| same_name(&key.name, name));
-        let name = match columns.first() {
-            _ if self.unique_keys.len() >= MAX_KEYS => None,
-            // The server names an index after its first column.
-            Some(first) if name.is_empty() => std::iter::once(first.clone())
-                .chain((2..).map(|number| format!("{first}_{number}")))
-                .find(is_free),
-            _ => Some(name.to_owned()).filter(is_free),
-        };
-        self.unique_keys
-            .extend(name.map(|name| Index { name, columns }));
-    }
-
-    /// Applies what the table implies for its columns: its character set, and no NULL in the primary key.
+    /// Applies what the server derives: character sets, the types of long strings, and no NULL in the primary key.
     pub(crate) fn complete(&mut self) {
+        const MAX_VARCHAR_BYTES: u64 = 65_533;
         for column in &mut self.columns {
             let charset = column.charset.take().or_else(|| self.charset.clone());
             column.set_charset(charset.as_deref());
+            let bytes = column.bytes(column.length.unwrap_or(0));
+            if let Some(kind @ (Kind::VarChar | Kind::VarBinary)) = column.kind()
+                && bytes > MAX_VARCHAR_BYTES
+            {
+                let size = match bytes {
+                    ..0x1_0000 => "",
+                    0x1_0000..0x100_0000 => "MEDIUM",
+                    _ => "LONG",
+                };
+                column.type_name = [
+                    size,
+                    if kind == Kind::VarChar {
+                        "TEXT"
+                    } else {
+                        "BLOB"
+                    },
+                ]
+                .concat();
+                column.length = None;
+            }
             if self
                 .primary_key
                 .iter()

@@ -2,7 +2,7 @@
 
 use super::create::{self, Item};
 use super::tokens::{Cursor, Token, tokenize};
-use super::{Alteration, Session};
+use super::{Alteration, Session, keys};
 use crate::table::{Table, TableName};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -57,7 +57,7 @@ fn statement(mut cursor: Cursor<'_>) -> Option<Statement> {
             c.skip();
         }
     }
-    if c.eat_any(&["CREATE OR REPLACE", "CREATE"]) {
+    if c.eat("CREATE") {
         create(cursor)
     } else if c.eat("ALTER") {
         alter(cursor)
@@ -113,6 +113,7 @@ fn joined_tables(mut c: Cursor<'_>) -> Vec<TableName> {
 }
 
 fn create(mut c: Cursor<'_>) -> Option<Statement> {
+    let replaces = c.eat("OR REPLACE");
     if c.eat_any(&["DATABASE", "SCHEMA"]) {
         return Some(Statement::CreateDatabase {
             if_not_exists: c.eat("IF NOT EXISTS"),
@@ -133,21 +134,21 @@ fn create(mut c: Cursor<'_>) -> Option<Statement> {
             if_not_exists,
         });
     }
-    let is_unique = c.eat("UNIQUE");
+    let kind = if c.eat("UNIQUE") {
+        Item::UniqueKey
+    } else {
+        Item::Key
+    };
     c.eat_any(&["FULLTEXT", "SPATIAL", "VECTOR"]);
     c.eat("INDEX").then_some(())?;
     c.eat("IF NOT EXISTS");
     let index = c.name();
+    let item = keys::parse(index.clone(), c).map_or(Item::Other, kind);
     while !c.eat("ON") {
         c.next()?;
     }
-    let name = c.table_name()?;
-    let item = if is_unique {
-        create::unique_key(index, c)
-    } else {
-        Item::Other
-    };
-    Some(Statement::AlterTable(name, Alteration::add(item)))
+    let alteration = Alteration::of_index(index.filter(|_| replaces), item);
+    Some(Statement::AlterTable(c.table_name()?, alteration))
 }
 
 fn alter(mut c: Cursor<'_>) -> Option<Statement> {
@@ -181,5 +182,8 @@ fn drop_object(mut c: Cursor<'_>) -> Option<Statement> {
     c.eat("IF EXISTS");
     let index = c.name()?;
     let name = c.eat("ON").then(|| c.table_name())??;
-    Some(Statement::AlterTable(name, Alteration::drop_index(index)))
+    Some(Statement::AlterTable(
+        name,
+        Alteration::of_index(Some(index), Item::Other),
+    ))
 }

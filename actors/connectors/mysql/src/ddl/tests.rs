@@ -12,6 +12,7 @@ const SESSION: Session<'_> = Session {
     sql_mode: 0,
     is_mariadb: false,
     lower_case_names: false,
+    keeps_booleans: false,
 };
 const CREATE: &str =
     "CREATE TABLE t (a int PRIMARY KEY, b varchar(9), c enum('x', 'y')) CHARSET latin1";
@@ -61,7 +62,7 @@ const ALTERATIONS: &[(&str, &str)] = &[
     ),
     (
         "ADD (d int, e bool), DROP c, DROP COLUMN B",
-        "*a INT, d INT, e BOOLEAN",
+        "*a INT, d INT, e TINYINT",
     ),
     (
         "RENAME COLUMN a TO b, RENAME COLUMN b TO a, DROP c",
@@ -106,6 +107,18 @@ const ALTERATIONS: &[(&str, &str)] = &[
     (
         "DROP PARTITION p0, p1",
         "*a INT, b VARCHAR latin1, c ENUM latin1",
+    ),
+    (
+        "DROP c, MODIFY b int NOT NULL PARTITION BY KEY (a)",
+        "*a INT, b INT",
+    ),
+    (
+        "DROP c, MODIFY b varchar(20000) CHARSET utf8mb4",
+        "*a INT, b MEDIUMTEXT utf8mb4",
+    ),
+    (
+        "DROP a, MODIFY b char(9) NOT NULL, MODIFY c int NOT NULL, ADD UNIQUE (b(1)), ADD UNIQUE (c)",
+        "b CHAR latin1, *c INT",
     ),
     ("DROP z", "unknown"),
     ("ADD a int", "unknown"),
@@ -157,6 +170,30 @@ fn statements_create_copy_rename_and_drop_tables() {
         ),
     ] {
         assert_eq!(after(&format!("{CREATE};; {script}")), expected, "{script}");
+    }
+}
+
+#[test]
+fn an_alteration_is_undone_only_if_it_has_lost_nothing() {
+    let name = TableName::new("d", "t");
+    for (clauses, is_undone) in [
+        ("ADD d int FIRST, RENAME COLUMN a TO z", true),
+        ("CHANGE b y varchar(9)", true),
+        ("MODIFY c enum('y', 'x')", false),
+        ("MODIFY b varchar(9) FIRST", false),
+        ("DROP b", false),
+        ("DROP PRIMARY KEY", false),
+    ] {
+        let mut definitions = Definitions::default();
+        apply(&mut definitions, &SESSION, CREATE);
+        let Statement::AlterTable(_, alteration) =
+            parse(&format!("ALTER TABLE t {clauses}"), &SESSION)
+        else {
+            panic!("{clauses}")
+        };
+        let old = definitions.table(&name).unwrap();
+        let undone = alteration.undo(&alteration.apply(old, None).unwrap(), true);
+        assert_eq!(undone.as_ref(), is_undone.then_some(old), "{clauses}");
     }
 }
 
@@ -287,10 +324,17 @@ fn definitions_are_stored_once_and_read_back() {
     );
     let name = TableName::new("d", "t");
     assert_eq!(
-        Definitions::load(batch.positions(), "p").table(&name),
+        Definitions::load(batch.positions(), "p")
+            .unwrap()
+            .table(&name),
         definitions.table(&name)
     );
-    assert_eq!(Definitions::load(batch.positions(), "q").table(&name), None);
+    assert_eq!(
+        Definitions::load(batch.positions(), "q")
+            .unwrap()
+            .table(&name),
+        None
+    );
 }
 
 #[test]

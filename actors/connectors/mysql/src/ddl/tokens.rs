@@ -198,6 +198,18 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    /// The tokens before the first of `keywords` outside parentheses.
+    pub(super) fn before(self, keywords: &[&str]) -> Self {
+        let mut rest = self;
+        while !rest.is_empty() && !rest.is_at(keywords) {
+            rest.skip();
+        }
+        Self::new(
+            &self.tokens[..self.tokens.len() - rest.tokens.len()],
+            self.session,
+        )
+    }
+
     /// Splits the remaining tokens at the commas outside parentheses.
     pub(super) fn items(mut self) -> impl Iterator<Item = Self> {
         std::iter::from_fn(move || {

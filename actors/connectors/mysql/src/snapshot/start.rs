@@ -7,15 +7,19 @@ use odeon_connect::{ConnectError, Result};
 use odeon_connect_cdc::SnapshotMark;
 
 use crate::capture::Capture;
+use crate::config::Options;
 use crate::connection::quote;
+use crate::labels;
 use crate::position::{BinlogPosition, Checkpoint};
 use crate::protocol::{Client, DEFAULT_TIMEOUT};
 use crate::schema_changes::TableChange;
 use crate::server::{Catalog, Created, Server};
 use crate::table::TableName;
 
-/// Without a lock and without GTIDs, the time for transactions that are already in the binlog to become visible.
-const COMMIT_WAIT: Duration = Duration::from_secs(1);
+/// Without a lock, how long the start waits for the transactions that are already in the binlog.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+type Tables = BTreeMap<TableName, Created>;
 
 /// Leaves the transaction open, replaces the capture's definitions and describes them in the schema change topic.
 pub(super) async fn at_current_position(
@@ -34,23 +38,7 @@ pub(super) async fn at_current_position(
     let position = open(capture, client).await?;
     let catalog = Server::catalog(client, options).await?;
     let mut tables = server.definitions(client, &catalog, options).await?;
-    let is_stable = |name: &TableName| {
-        before.get(name).map(|one| &one.table) == tables.get(name).map(|one| &one.table)
-    };
-    let changed: Vec<_> = before
-        .keys()
-        .chain(tables.keys())
-        .filter(|name| !is_stable(name))
-        .cloned()
-        .collect();
-    for name in changed {
-        if options.captures(&name) {
-            return Err(ConnectError::retriable(format!(
-                "the table {name} was altered while the snapshot started"
-            )));
-        }
-        tables.remove(&name);
-    }
+    remove_changed(&before, &mut tables, options)?;
     let checkpoint = Checkpoint {
         position,
         server: Some(server.identity().to_owned()),
@@ -58,20 +46,91 @@ pub(super) async fn at_current_position(
     };
     describe(capture, &checkpoint, &catalog, &tables).await?;
     capture.definitions.retain(|_| false);
-    for (name, (charset, _)) in &catalog.databases {
-        capture
-            .definitions
-            .set_database(name, Some(charset.clone()));
-    }
-    for (name, created) in tables {
-        capture
-            .definitions
-            .set_table(&name, Some(created.table), None);
-    }
+    // Reading labels in the snapshot's transaction would lock their tables until it ends.
+    let mut other = capture.connect().await?;
+    store(capture, &mut other, &catalog, tables, None).await?;
+    other.close().await;
+    capture.reset_state();
     Ok((checkpoint, catalog))
 }
 
-pub(super) async fn transaction(client: &mut Client, server: &Server) -> Result<()> {
+/// Adds the current definitions of the `selected` tables that have none. Returns their position.
+pub(crate) async fn add_definitions(
+    capture: &mut Capture,
+    client: &mut Client,
+    selected: impl Fn(&Capture, &TableName) -> bool,
+) -> Result<BinlogPosition> {
+    let Capture {
+        server,
+        options,
+        definitions,
+        ..
+    } = &*capture;
+
+    let is_missing =
+        |name: &TableName| selected(capture, name) && definitions.table(name).is_none();
+    let mut catalog = Server::catalog(client, options).await?;
+    catalog.tables.retain(|name, _| is_missing(name));
+    let before = server.definitions(client, &catalog, options).await?;
+    let position = server.position(client).await?;
+    let mut catalog = Server::catalog(client, options).await?;
+    catalog.tables.retain(|name, _| is_missing(name));
+    let mut tables = server.definitions(client, &catalog, options).await?;
+    remove_changed(&before, &mut tables, options)?;
+    store(capture, client, &catalog, tables, Some(&position)).await?;
+    Ok(position)
+}
+
+/// Keeps the definitions that have not changed since `before`. A change of a captured table is a retriable error.
+fn remove_changed(before: &Tables, tables: &mut Tables, options: &Options) -> Result<()> {
+    let has_changed = |name: &&TableName| {
+        before.get(*name).map(|one| &one.table) != tables.get(*name).map(|one| &one.table)
+    };
+    let changed: Vec<_> = before
+        .keys()
+        .chain(tables.keys())
+        .filter(has_changed)
+        .cloned()
+        .collect();
+    for name in changed {
+        if options.captures(&name) {
+            return Err(ConnectError::retriable(format!(
+                "the table {name} was altered while its definition was read"
+            )));
+        }
+        tables.remove(&name);
+    }
+    Ok(())
+}
+
+async fn store(
+    capture: &mut Capture,
+    client: &mut Client,
+    catalog: &Catalog,
+    mut tables: Tables,
+    read_at: Option<&BinlogPosition>,
+) -> Result<()> {
+    for (name, (charset, _)) in &catalog.databases {
+        if !capture.definitions.has_database(name) {
+            capture
+                .definitions
+                .set_database(name, Some(charset.clone()));
+        }
+    }
+    for name in catalog.tables.keys() {
+        let mut table = tables.remove(name).map(|created| created.table);
+        if let Some(table) = &mut table
+            && capture.options.captures(name)
+        {
+            labels::resolve(client, &capture.server, name, table).await?;
+        }
+        capture.definitions.set_table(name, table, read_at.cloned());
+    }
+    Ok(())
+}
+
+/// Sets up a session that reads tables.
+pub(crate) async fn prepare_session(client: &mut Client, server: &Server) -> Result<()> {
     let time_limit = if server.is_mariadb {
         "max_statement_time"
     } else {
@@ -83,6 +142,11 @@ pub(super) async fn transaction(client: &mut Client, server: &Server) -> Result<
     client
         .query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         .await?;
+    Ok(())
+}
+
+pub(super) async fn transaction(client: &mut Client, server: &Server) -> Result<()> {
+    prepare_session(client, server).await?;
     client
         .query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
         .await?;
@@ -94,13 +158,19 @@ async fn open(capture: &Capture, client: &mut Client) -> Result<BinlogPosition> 
     let server = &capture.server;
     if server.is_mariadb {
         transaction(client, server).await?;
-        return server.snapshot_position(client).await;
+        let position = Server::snapshot_position(client).await?;
+        return server.with_gtids(client, position).await;
     }
     let is_locked = lock(capture, client).await?;
-    // A transaction enters the binlog before it becomes visible, but MySQL adds its GTID to the set only afterwards.
     let position = server.position(client).await?;
-    if !is_locked && position.gtids.is_none() {
-        capture.task.clock().sleep(COMMIT_WAIT).await;
+    if !is_locked
+        && !capture
+            .wait_for_commits(client, &position, None, COMMIT_TIMEOUT)
+            .await?
+    {
+        return Err(ConnectError::retriable(
+            "a transaction is in the binlog but has not committed",
+        ));
     }
     transaction(client, server).await?;
     if is_locked {
@@ -158,7 +228,7 @@ async fn describe(
     capture: &mut Capture,
     checkpoint: &Checkpoint,
     catalog: &Catalog,
-    tables: &BTreeMap<TableName, Created>,
+    tables: &Tables,
 ) -> Result<()> {
     let [charset, collation] =
         ["character_set_server", "collation_server"].map(|name| capture.server.variable(name));
@@ -200,7 +270,7 @@ async fn describe(
             statements.push((database, created.sql.clone(), Some(change)));
         }
     }
-    let origin = super::origin(capture, checkpoint);
+    let origin = super::origin(capture, &checkpoint.position);
     for (database, ddl, change) in statements {
         capture.schema_change((&origin, SnapshotMark::True), database, &ddl, change)?;
         if capture.events.is_full() {

@@ -14,7 +14,7 @@ use crate::cell::Cell;
 use crate::columns::Input;
 use crate::connection::in_context;
 use crate::reader::{Reader, malformed};
-use crate::table::{Table, TableName};
+use crate::table::TableName;
 
 /// A table map event, and what was derived from it.
 pub(super) struct MappedTable {
@@ -26,6 +26,8 @@ pub(super) struct MappedTable {
 
 #[derive(Debug, Clone)]
 enum Undecodable {
+    /// The columns are unknown, and an incremental snapshot will read the table.
+    ReadLater,
     UnknownColumns(ConnectError),
     Unsupported(ConnectError),
 }
@@ -68,17 +70,26 @@ impl Stream<'_> {
         let unsupported =
             |error| Undecodable::Unsupported(in_context(format_args!("table {name}"), &error));
         let server = &self.capture.server;
-        let map = match TableMap::parse(event, &server.collations, server.is_mariadb) {
+        let mut map = match TableMap::parse(event, &server.charsets, server.is_mariadb) {
             Ok(map) => map,
             Err(error) => return Ok(Err(unsupported(error))),
         };
+        self.capture.load_charsets(map.charsets()).await?;
+        map.describe(&self.capture.server.charsets);
         let Some(table) = self.definition(name, &map).await? else {
+            if self.can_read_later(name) {
+                self.capture
+                    .incremental
+                    .repair(name.id(), "the columns of its earlier changes are unknown")?;
+                return Ok(Err(Undecodable::ReadLater));
+            }
+            let message = format!(
+                "the columns of the table {name} at this position are unknown, and do not follow from its current \
+                 definition. Skip these changes with inconsistent.schema.handling.mode=warn, and take an incremental \
+                 snapshot of the table. binlog_row_metadata=FULL prevents this"
+            );
             return Ok(Err(Undecodable::UnknownColumns(ConnectError::fatal(
-                format!(
-                    "the columns of the table {name} at this position are unknown, and its current definition does not \
-                 match the binlog. Take a new snapshot by resetting the offsets, or skip these changes with \
-                 inconsistent.schema.handling.mode=warn. binlog_row_metadata=FULL prevents this"
-                ),
+                message,
             ))));
         };
         let unsigned = table
@@ -93,41 +104,10 @@ impl Stream<'_> {
                 is_unsigned,
             })
             .collect();
-        let captured =
-            CapturedTable::new(name, &table, &self.capture.options, &self.capture.emitter);
+        let captured = CapturedTable::new(name, &table, self.capture).await;
         Ok(captured
             .map(|captured| Arc::new(Decoder { captured, layout }))
             .map_err(Undecodable::Unsupported))
-    }
-
-    /// The definition that fits a table map: the known one, the server's current one, or the map's own.
-    async fn definition(&mut self, name: &TableName, map: &TableMap) -> Result<Option<Table>> {
-        let capture = &mut *self.capture;
-        let mut table = capture.definitions.table(name).cloned();
-        if !table.as_ref().is_some_and(|table| map.matches(table)) {
-            let mut client = capture.connect().await?;
-            let current = match capture.server.definition(&mut client, name).await {
-                Err(failure) if failure.error.is_fatal() && map.described.is_some() => None,
-                current => current?.map(|created| created.table),
-            };
-            let read_at = capture.server.position(&mut client).await?;
-            client.close().await;
-            let fitting = current.clone().filter(|table| map.matches(table));
-            let read_at = fitting.is_some().then_some(read_at);
-            table = fitting.or_else(|| map.described_like(current.or(table).as_ref()));
-            capture.definitions.set_table(name, table.clone(), read_at);
-            capture.task.count_event("definitions_read_again", 1);
-        }
-        let (start, gtid) = (self.tracker.position(), self.tracker.gtid());
-        if map.described.is_none()
-            && capture
-                .definitions
-                .read_at(name)
-                .is_some_and(|at| at.follows(start, gtid))
-        {
-            self.unverified.insert(name.clone());
-        }
-        Ok(table.map(|table| map.correct(table)))
     }
 
     pub(super) async fn rows(&mut self, id: u64, raw: &RawEvent) -> Result<()> {
@@ -140,6 +120,12 @@ impl Stream<'_> {
         let (on_bad_event, on_unknown_columns) = (options.on_bad_event, options.on_unknown_columns);
         let decoder = match self.tables.get(&id).map(|mapped| &mapped.decoder) {
             Some(None) => return Ok(()),
+            Some(Some(Err(Undecodable::ReadLater))) => {
+                self.capture
+                    .task
+                    .count_event("events_replaced_by_snapshots", 1);
+                return Ok(());
+            }
             None if NO_TABLE.contains(&id) => return Ok(()),
             None => {
                 let error = ConnectError::fatal(
@@ -185,26 +171,50 @@ impl Stream<'_> {
         (self.origin.row, self.has_rows) = (0, true);
         while !reader.is_empty() {
             let change = decoder.change(&rows, &mut reader, &mut cells)?;
-            let (capture, mut written) = (&mut *self.capture, Events::default());
-            let (database, name) = (table.database.clone(), Some(table.table.clone()));
-            let source =
-                self.origin
-                    .source(&capture.emitter, SnapshotMark::False, database, name)?;
-            // A row that an earlier run has written still counts in its transaction's metadata.
-            let events = if self.tracker.next_row() {
-                &mut capture.events
+            if self.tracker.next_row() {
+                if let Some(signal) = self.capture.incremental.signal_in(&table.events, &change) {
+                    let tables = Box::pin(self.captured_tables()).await?;
+                    self.capture.incremental.apply_row(&signal, &tables);
+                }
+                self.emit_change(table, change)?;
             } else {
-                &mut written
-            };
-            capture
-                .emitter
-                .emit(&table.events, change, source, events)?;
-            if capture.events.is_full() {
+                // A row that an earlier run has written still counts in its transaction's metadata.
+                let source =
+                    table.source(&self.origin, &self.capture.emitter, SnapshotMark::False)?;
+                self.capture
+                    .emitter
+                    .emit(&table.events, change, source, &mut Events::default())?;
+            }
+            if self.capture.events.is_full() {
                 self.flush().await?;
             }
             self.origin.row += 1;
         }
         Ok(())
+    }
+
+    pub(super) fn emit_change(&mut self, table: &CapturedTable, change: cdc::Change) -> Result<()> {
+        let capture = &mut *self.capture;
+        let source = table.source(&self.origin, &capture.emitter, SnapshotMark::False)?;
+        let superseding = match (
+            capture.incremental.supersede(&table.events, &change),
+            &change,
+        ) {
+            (Some(_), cdc::Change::Create(row) | cdc::Change::Update { after: row, .. }) => {
+                Some((row.clone(), capture.events.batch.records().count()))
+            }
+            _ => None,
+        };
+        capture
+            .emitter
+            .emit(&table.events, change, source, &mut capture.events)?;
+        match superseding {
+            // The settings skip the change, so it cannot stand for the snapshot's row.
+            Some((row, records)) if records == capture.events.batch.records().count() => {
+                self.emit_read(table, row)
+            }
+            _ => Ok(()),
+        }
     }
 }
 

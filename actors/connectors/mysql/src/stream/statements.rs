@@ -6,14 +6,16 @@ use odeon_connect_cdc::{Change, SnapshotMark};
 use super::Stream;
 use crate::binlog::event::{Query, RawEvent};
 use crate::captured::CapturedTable;
-use crate::charset::Charset;
-use crate::ddl::{self, Statement};
+use crate::ddl::{Alteration, Definition, RowMovement, Statement};
 use crate::definitions::{Circumstances, Effect};
 use crate::schema_changes::TableChange;
+use crate::server::Server;
 use crate::table::{Table, TableName};
 
+const RENAMED: &str = "a table was renamed to this name";
+
 impl Stream<'_> {
-    pub(super) fn statement(&mut self, query: &Query, raw: &RawEvent) -> Result<()> {
+    pub(super) async fn statement(&mut self, query: &Query, raw: &RawEvent) -> Result<()> {
         // The server writes these statements itself, always in this form.
         let sql = &query.sql[..];
         if sql == b"BEGIN" || sql.starts_with(b"XA START") {
@@ -22,7 +24,7 @@ impl Stream<'_> {
             return Ok(());
         }
         // The server logs rows that it rolls back if the transaction has also changed a table that cannot roll back.
-        if sql.starts_with(b"XA ROLLBACK") || (sql.starts_with(b"ROLLBACK") && self.has_rows) {
+        if sql.starts_with(b"ROLLBACK") && self.has_rows {
             self.capture.task.count_event("rollbacks_after_events", 1);
             let event =
                 "read a rollback of changes that the binlog has; their events remain in the topics";
@@ -32,91 +34,194 @@ impl Stream<'_> {
             || sql == b"ROLLBACK"
             || sql.starts_with(b"XA COMMIT")
             || sql.starts_with(b"XA ROLLBACK");
+        let mut changed = Vec::new();
         if !(ends || self.is_tentative || self.tracker.is_event_written()) {
             self.origin.row = 0;
-            self.apply(query, raw.is_truncated)?;
+            changed = Box::pin(self.apply(query, raw.is_truncated)).await?;
         }
         if ends || !self.tracker.has_begun() {
             self.commit(raw)?;
         }
+        if !changed.is_empty() {
+            Box::pin(self.confirm(&changed, raw.end)).await?;
+        }
         Ok(())
     }
 
-    fn apply(&mut self, query: &Query, is_truncated: bool) -> Result<()> {
-        let capture = &mut *self.capture;
-        let [client_charset, server_charset] = match query.collations {
-            Some((client, server)) => {
-                [client, server].map(|id| capture.server.collations.charset(id))
+    /// Returns the captured tables that have a new definition.
+    async fn apply(&mut self, query: &Query, is_truncated: bool) -> Result<Vec<TableName>> {
+        let (sql, mut statement) = self.capture.parse(query).await?;
+        let list_change = self.capture.list_change.as_ref();
+        match &mut statement {
+            Statement::Other => return Ok(Vec::new()),
+            // The tables that such a database had at this position are unknown, so this may have done nothing.
+            Statement::CreateTable {
+                name,
+                definition,
+                if_not_exists: true,
+            } if list_change.is_some_and(|change| change.adds_database(&name.database)) => {
+                *definition = Definition::Unreadable
             }
-            None => [None; 2],
-        };
-        let sql = client_charset
-            .and_then(Charset::named)
-            .unwrap_or(Charset::Utf8)
-            .decode(&query.sql);
-        let statement = ddl::parse(
-            &sql,
-            &capture.server.session(&query.database, query.sql_mode),
-        );
-        let (options, tracker) = (&capture.options, &self.tracker);
-        match &statement {
-            Statement::Other => return Ok(()),
-            Statement::Truncate(name) if options.captures(name) => return self.truncate(name),
-            Statement::Write(names) => {
-                let Some(name) = names.iter().find(|name| options.captures(name)) else {
-                    return Ok(());
-                };
-                let error = ConnectError::fatal(format!(
-                    "a session has logged a change of the table {name} as a statement; binlog_format must be ROW in \
-                     every session. To skip such changes, set event.processing.failure.handling.mode=warn"
-                ));
-                return self.tolerate(self.capture.options.on_bad_event, error);
-            }
+            // The server itself prints the statement for a `CREATE TABLE ... SELECT`.
+            Statement::CreateTable {
+                definition: Definition::Columns(table),
+                ..
+            } if self.tracker.has_begun() => table.mark_unknown_labels(),
             _ => {}
         }
+        self.follow_rows(&statement, &sql).await?;
+        let capture = &mut *self.capture;
         let circumstances = Circumstances {
-            tracks: &|database| options.tracks(database),
-            precedes: &|position| position.follows(tracker.position(), tracker.gtid()),
-            server_charset,
+            tracks: &|database| capture.options.tracks(database),
+            precedes: &|position| self.tracker.precedes(position),
+            server_charset: query
+                .collations
+                .and_then(|(_, server)| capture.server.charsets.of_collation(server)),
         };
-        let mut effects = capture.definitions.apply(&statement, &circumstances);
-        effects.retain(|effect| options.tracks(effect.database()));
-        for name in effects.iter().filter_map(Effect::table) {
-            if is_truncated {
-                self.capture.definitions.set_table(name, None, None);
+        let mut changed = Vec::new();
+        for effect in capture.definitions.apply(&statement, &circumstances) {
+            if let Some(name) = effect.table() {
+                if is_truncated {
+                    self.capture.definitions.set_table(name, None, None);
+                }
+                self.tables.retain(|_, mapped| mapped.name != *name);
+                self.discard_chunk(name);
+                if self.capture.options.captures(name) && !matches!(effect, Effect::Dropped(_)) {
+                    changed.push(name.clone());
+                }
             }
-            self.tables.retain(|_, mapped| mapped.name != *name);
-            self.report_risks(name, &statement);
+            if self.capture.options.tracks(effect.database()) {
+                self.describe(&effect, &sql)?;
+            }
         }
-        effects
-            .iter()
-            .try_for_each(|effect| self.describe(effect, &sql))
+        Ok(changed)
     }
 
-    /// Warns where the topic may not match a captured table after a statement.
-    fn report_risks(&mut self, name: &TableName, statement: &Statement) {
-        if matches!(statement, Statement::AlterTable(_, alteration) if alteration.moves_rows)
-            && self.capture.options.captures(name)
+    /// Keeps the topics in step with a statement that changes or moves rows without row events.
+    async fn follow_rows(&mut self, statement: &Statement, sql: &str) -> Result<()> {
+        match statement {
+            Statement::Truncate(name) => self.truncate(name).await,
+            Statement::Write(names) => self.write(names, sql).await,
+            Statement::AlterTable(name, alteration) => self.alter(name, alteration).await,
+            Statement::RenameTables(pairs) => {
+                (1..).zip(pairs).try_for_each(|(next, (from, to))| {
+                    // In a swap, a snapshot stays with the name.
+                    let is_swap = pairs[next..].iter().any(|(_, other)| other == from);
+                    self.rename(from, Some(if is_swap { from } else { to }))?;
+                    if is_swap {
+                        self.repair(to, RENAMED)
+                    } else {
+                        Ok(())
+                    }
+                })
+            }
+            Statement::DropTables(names) => {
+                names.iter().try_for_each(|name| self.rename(name, None))
+            }
+            Statement::DropDatabase(database) => {
+                let names = self
+                    .capture
+                    .definitions
+                    .names()
+                    .filter(|name| name.database == *database);
+                names
+                    .cloned()
+                    .collect::<Vec<_>>()
+                    .iter()
+                    .try_for_each(|name| self.rename(name, None))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn write(&mut self, names: &[TableName], sql: &str) -> Result<()> {
+        let Some(name) = names
+            .iter()
+            .find(|name| self.capture.options.captures(name))
+        else {
+            return Ok(());
+        };
+        // MySQL 5.7 logs this statement for a `MEMORY` table that has lost its rows in a restart.
+        let rest = sql.strip_prefix(&format!("DELETE FROM {}", name.quoted()));
+        if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(" /* generated by server")) {
+            let mut client = self.capture.connect().await?;
+            let is_durable = Server::is_durable(&mut client, name).await?;
+            client.close().await;
+            if !is_durable {
+                return self.truncate(name).await;
+            }
+        }
+        let error = ConnectError::fatal(format!(
+            "a session has logged a change of the table {name} as a statement; binlog_format must be ROW in \
+             every session. To skip such changes, set event.processing.failure.handling.mode=warn"
+        ));
+        self.tolerate(self.capture.options.on_bad_event, error)
+    }
+
+    async fn alter(&mut self, name: &TableName, alteration: &Alteration) -> Result<()> {
+        const MOVED_IN: &str = "a statement added rows without events";
+        if self
+            .capture
+            .state
+            .snapshot_end
+            .as_ref()
+            .is_some_and(|end| self.tracker.precedes(end))
+            && alteration.changes_events()
         {
+            self.repair(name, "the table was altered during a snapshot")?;
+        }
+        match &alteration.movement {
+            None => {}
+            Some(RowMovement::Truncated) => self.truncate(name).await?,
+            Some(RowMovement::Removed) => self.report_removal(name),
+            Some(RowMovement::Imported | RowMovement::Attached(_)) => {
+                self.repair(name, MOVED_IN)?
+            }
+            Some(RowMovement::Detached(other)) => {
+                self.report_removal(name);
+                self.repair(other, MOVED_IN)?;
+            }
+            Some(RowMovement::Exchanged(other)) => {
+                for name in [name, other] {
+                    self.report_removal(name);
+                    self.repair(name, MOVED_IN)?;
+                }
+            }
+        }
+        alteration
+            .new_name
+            .iter()
+            .filter(|to| *to != name)
+            .try_for_each(|to| self.rename(name, Some(to)))
+    }
+
+    /// The rows of a renamed table must reach the topic of its new name. `None` means that it is dropped.
+    fn rename(&mut self, from: &TableName, to: Option<&TableName>) -> Result<()> {
+        let to = to.filter(|to| self.capture.options.captures(to));
+        self.discard_chunk(from);
+        self.capture
+            .incremental
+            .rename(&from.id(), to.map(TableName::id));
+        to.map_or(Ok(()), |to| self.repair(to, RENAMED))
+    }
+
+    fn repair(&mut self, name: &TableName, reason: &str) -> Result<()> {
+        self.discard_chunk(name);
+        match self.capture.options.captures(name) {
+            true => self.capture.incremental.repair(name.id(), reason),
+            false => Ok(()),
+        }
+    }
+
+    fn report_removal(&self, name: &TableName) {
+        if self.capture.options.captures(name) {
             self.capture
                 .task
                 .count_event("partition_changes_without_events", 1);
             self.warn(
-                "read a statement that adds or removes rows without events",
+                "read a statement that removes rows without events; they remain in the topic",
                 name,
             );
-        }
-        let (start, gtid) = (self.tracker.position(), self.tracker.gtid());
-        let is_ahead = self
-            .capture
-            .definitions
-            .read_at(name)
-            .is_some_and(|at| at.follows(start, gtid));
-        if self.unverified.remove(name) && is_ahead {
-            self.capture
-                .task
-                .count_event("tables_decoded_with_later_columns", 1);
-            self.warn("has decoded a table's earlier rows with the column names from after this statement", name);
         }
     }
 
@@ -148,24 +253,24 @@ impl Stream<'_> {
         )
     }
 
-    fn truncate(&mut self, name: &TableName) -> Result<()> {
-        let capture = &mut *self.capture;
-        let prepare =
-            |table: &Table| CapturedTable::new(name, table, &capture.options, &capture.emitter);
-        // The event has no row, so it does not need the columns.
-        let known = capture
+    async fn truncate(&mut self, name: &TableName) -> Result<()> {
+        if !self.capture.options.captures(name) {
+            return Ok(());
+        }
+        let known = self
+            .capture
             .definitions
             .table(name)
-            .and_then(|table| prepare(table).ok());
-        let table = known.map_or_else(|| prepare(&Table::default()), Ok)?;
-        let source = self.origin.source(
-            &capture.emitter,
-            SnapshotMark::False,
-            table.database,
-            Some(table.table),
-        )?;
-        capture
-            .emitter
-            .emit(&table.events, Change::Truncate, source, &mut capture.events)
+            .cloned()
+            .unwrap_or_default();
+        let table = match CapturedTable::new(name, &known, self.capture).await {
+            // The event has no row, so it does not need the columns.
+            Err(error) if error.is_fatal() => {
+                CapturedTable::new(name, &Table::default(), self.capture).await?
+            }
+            table => table?,
+        };
+        self.discard_chunk(name);
+        self.emit_change(&table, Change::Truncate)
     }
 }

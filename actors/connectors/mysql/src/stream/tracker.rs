@@ -20,6 +20,8 @@ pub(super) struct Tracker {
     transaction: Option<Transaction>,
     /// The checkpoint that the run began with, until the first transaction begins.
     resumed: Option<Checkpoint>,
+    /// The GTID of the last complete transaction.
+    last_gtid: Option<Gtid>,
     server: String,
 }
 
@@ -28,6 +30,7 @@ impl Tracker {
         Self {
             position: start.position.clone(),
             transaction: None,
+            last_gtid: None,
             resumed: Some(start.clone()).filter(|start| start.progress != Progress::default()),
             server: server.to_owned(),
         }
@@ -37,8 +40,18 @@ impl Tracker {
         &self.position
     }
 
-    pub(super) fn gtid(&self) -> Option<&Gtid> {
-        self.transaction.as_ref()?.gtid.as_ref()
+    pub(super) fn last_gtid(&self) -> Option<&Gtid> {
+        self.last_gtid.as_ref()
+    }
+
+    /// Whether the current transaction is before a position.
+    pub(super) fn precedes(&self, position: &BinlogPosition) -> bool {
+        position.follows(
+            &self.position,
+            self.transaction
+                .as_ref()
+                .and_then(|open| open.gtid.as_ref()),
+        )
     }
 
     pub(super) fn is_in_transaction(&self) -> bool {
@@ -129,9 +142,9 @@ impl Tracker {
 
     /// The event that ends at `end` completes the transaction.
     pub(super) fn commit(&mut self, end: u64) {
-        let gtid = self.transaction.take().and_then(|open| open.gtid);
-        if let (Some(gtids), Some(gtid)) = (&mut self.position.gtids, gtid) {
-            gtids.add(&gtid);
+        self.last_gtid = self.transaction.take().and_then(|open| open.gtid);
+        if let (Some(gtids), Some(gtid)) = (&mut self.position.gtids, &self.last_gtid) {
+            gtids.add(gtid);
         }
         self.position.offset = end;
         self.resumed = None;
