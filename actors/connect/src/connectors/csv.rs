@@ -1,7 +1,11 @@
 //! Reads the rows of a CSV file as structs of optional strings.
 
+mod delimiter;
 mod fields;
 mod header;
+mod numbers;
+mod sample;
+mod titles;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,6 +18,8 @@ use crate::data::{Struct, Text};
 use crate::{Data, Schema, Value};
 pub(super) use fields::{Fields, MAX_COLUMNS};
 pub(super) use header::{column_names, find_header};
+use numbers::Form;
+use sample::{SAMPLE_LINES, Sample};
 
 /// The `csv.*` keys of a connector.
 #[derive(Debug, Default)]
@@ -22,7 +28,7 @@ pub(super) struct Options {
     /// The number of the header's line, from 1.
     pub(super) header_line: Option<u32>,
     pub(super) columns: Vec<String>,
-    /// Whether numbers have a decimal comma. By default they do in files with semicolons.
+    /// Whether numbers have a decimal comma. By default, that is decided by column in files with semicolons.
     pub(super) decimal_comma: Option<bool>,
     pub(super) trim: bool,
     pub(super) allow_short_rows: bool,
@@ -69,6 +75,9 @@ impl Options {
 pub(super) struct Layout {
     delimiter: char,
     columns: Vec<String>,
+    /// Whether each column has decimal commas, as far as that is decided.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    decimal_commas: Vec<Option<bool>>,
 }
 
 /// Reads the rows of one chunk.
@@ -80,13 +89,22 @@ pub(super) struct Rows<'a> {
     /// A quote that is open at the end of a line before this offset is known not to close properly.
     /// Without this, every line of a file could be searched to the limit.
     unclosed_until: usize,
+    /// As in [`Layout`]. It is empty if all values are sent as written.
+    decimal_commas: Vec<Option<bool>>,
+    /// The rows before this offset are known not to decide the remaining columns.
+    sampled_until: usize,
     /// Whether a value looked like a number with a decimal comma, and was left as it is for lack of a setting.
     pub(super) saw_comma: bool,
 }
 
 impl<'a> Rows<'a> {
     pub(super) fn new(options: &'a Options, layout: &Layout, max_bytes: usize) -> Self {
+        let converts = options.decimal_comma.unwrap_or(layout.delimiter == ';');
+        let mut decimal_commas = layout.decimal_commas.clone();
+        decimal_commas.resize(if converts { layout.columns.len() } else { 0 }, None);
         Self {
+            decimal_commas,
+            sampled_until: 0,
             options,
             delimiter: if layout.delimiter.is_ascii() {
                 layout.delimiter as u8
@@ -108,7 +126,7 @@ impl<'a> Rows<'a> {
         loop {
             let text = lines.decode(&line).unwrap_or_else(|reason| {
                 bad_text = Some(reason);
-                Text::from(&*String::from_utf8_lossy(&lines.chunk[line.text.clone()]))
+                lines.decode_lossy(&line)
             });
             match fields.feed(&text) {
                 Ok(true) => break,
@@ -132,7 +150,11 @@ impl<'a> Rows<'a> {
             }
             count += 1;
         }
-        match bad_text.map_or_else(|| self.value(fields.finish()), Err) {
+        let cells = fields.finish();
+        if !self.decide_columns(&cells, lines, start) {
+            return Step::Wait;
+        }
+        match bad_text.map_or_else(|| self.value(cells), Err) {
             Ok(value) => Step::Take(value, line, count),
             Err(reason) => Step::RejectRow(line, count, reason),
         }
@@ -167,43 +189,78 @@ impl<'a> Rows<'a> {
             ));
         }
         cells.resize(expected, Text::new());
-        let values = cells.into_iter().map(|cell| self.cell(cell)).collect();
+        let cells = cells.into_iter().enumerate();
+        let values = cells
+            .map(|(column, cell)| self.cell(column, cell))
+            .collect::<Result<_, _>>()?;
         let row = Struct::new(Arc::clone(&self.schema), values);
         Ok(Some(row.map_err(|error| error.to_string())?.into()))
     }
 
-    fn cell(&mut self, cell: Text) -> Value {
-        if cell.is_empty() {
-            return Value::Null;
+    /// Decides the columns that the row at offset `start` needs. Returns false if more of the file may decide one.
+    fn decide_columns(&mut self, cells: &[Text], lines: &Lines<'_>, start: usize) -> bool {
+        let is_undecided = |columns: &[Option<bool>]| {
+            let mut pairs = columns.iter().zip(cells);
+            pairs.any(|(column, cell)| column.is_none() && Form::of(cell).needs_decision())
+        };
+        if start < self.sampled_until || !is_undecided(&self.decimal_commas) {
+            return true;
         }
-        let setting = self.options.decimal_comma;
-        if setting != Some(false)
-            && let Some(number) = with_decimal_point(&cell)
-        {
-            if setting == Some(true) || self.delimiter == b';' {
-                return number.into();
-            }
-            self.saw_comma = true;
+        let own_lines: usize = cells.iter().map(|cell| cell.matches('\n').count()).sum();
+        let sample = Sample::read(lines, start, SAMPLE_LINES + own_lines);
+        let mut rows = sample.rows(0, self.delimiter, self.options.trim);
+        rows.retain(|row| fields::width(&row.cells) <= self.decimal_commas.len());
+        let is_configured = self.options.decimal_comma.is_some();
+        numbers::decide(&mut self.decimal_commas, &rows, is_configured);
+        if !is_undecided(&self.decimal_commas) {
+            return true;
         }
-        cell.into()
+        self.sampled_until = rows
+            .last()
+            .map_or(start, |row| sample.starts[row.lines.end]);
+        sample.is_full || lines.is_complete || lines.chunk.len() - start > self.max_bytes
     }
-}
 
-/// Rewrites a number with a decimal comma, such as `-1.234,5` or `1,5E-3`, as `-1234.5` or `1.5E-3`.
-fn with_decimal_point(cell: &str) -> Option<String> {
-    const GROUPING: [char; 5] = ['.', ' ', '\'', '\u{a0}', '\u{202f}'];
-    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit());
-    let unsigned = cell.strip_prefix(['-', '+']).unwrap_or(cell);
-    if !unsigned.starts_with(|first: char| first.is_ascii_digit()) {
-        return None;
+    fn cell(&mut self, column: usize, cell: Text) -> Result<Value, String> {
+        if cell.is_empty() {
+            return Ok(Value::Null);
+        }
+        let (setting, form) = (self.options.decimal_comma, Form::of(&cell));
+        let has_comma = matches!(form, Form::Comma | Form::AmbiguousComma);
+        let problem = match self
+            .decimal_commas
+            .get(column)
+            .copied()
+            .unwrap_or(Some(false))
+        {
+            None if form.needs_decision() => {
+                "has another value with a decimal comma than with a decimal point"
+            }
+            Some(true) if form == Form::Other && setting.is_none() => {
+                "does not fit the decimal commas of earlier rows"
+            }
+            decided if decided == Some(true) || has_comma && setting == Some(true) => {
+                return Ok(
+                    numbers::with_decimal_point(&cell).map_or_else(|| cell.into(), Value::from)
+                );
+            }
+            _ => {
+                self.saw_comma |= has_comma && setting.is_none();
+                return Ok(cell.into());
+            }
+        };
+        let name: &str = &self.schema.fields()[column].name;
+        Err(format!(
+            "{:.40} in column {name:?} {problem}; set csv.decimal.separator to comma, or to point to send values as \
+             written",
+            &*cell
+        ))
     }
-    let (whole, fraction) = unsigned.split_once(',')?;
-    let (digits, exponent) = fraction.split_once(['e', 'E']).unwrap_or((fraction, "0"));
-    let mut groups = whole.split(GROUPING);
-    let first = groups.next()?;
-    let is_number = is_digits(first)
-        && groups.all(|group| first.len() <= 3 && group.len() == 3 && is_digits(group))
-        && is_digits(digits)
-        && is_digits(exponent.strip_prefix(['-', '+']).unwrap_or(exponent));
-    is_number.then(|| cell.replace(GROUPING, "").replace(',', "."))
+
+    /// Stores the decisions about columns.
+    pub(super) fn finish(self, layout: &mut Layout) {
+        if self.decimal_commas.iter().any(Option::is_some) {
+            layout.decimal_commas = self.decimal_commas;
+        }
+    }
 }

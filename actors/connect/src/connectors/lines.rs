@@ -110,6 +110,12 @@ impl Lines<'_> {
         })
     }
 
+    /// Returns the text of a line, with U+FFFD in place of bytes that are not valid in the file's encoding.
+    pub(super) fn decode_lossy(&self, line: &Line) -> Text {
+        let raw = &self.chunk[line.text.clone()];
+        Text::from(&*self.encoding.decode_without_bom_handling(raw).0)
+    }
+
     /// Returns the text of a line. UTF-8 is not copied.
     ///
     /// # Errors

@@ -190,8 +190,11 @@ impl Parser {
             let count = count - u64::from(cursor.unterminated);
             cursor.line = cursor.line.map(|line| line.saturating_add(count));
         }
-        if let Format::Csv(options) = &self.format {
-            options.warn_once(name, lines.has_guessed, rows.is_some_and(|it| it.saw_comma));
+        if let (Format::Csv(options), Some(rows), Some(layout)) =
+            (&self.format, rows, &mut cursor.csv)
+        {
+            options.warn_once(name, lines.has_guessed, rows.saw_comma);
+            rows.finish(layout);
         }
         if could_guess && !lines.may_guess {
             cursor.encoding = Some(UTF_8.name().into());
@@ -234,7 +237,7 @@ impl Parser {
         };
         if let (Format::Csv(options), None) = (&self.format, &cursor.csv) {
             let is_full = chunk.len() >= self.window();
-            let Some(header) = csv::find_header(name, options, &mut lines, at, is_full)? else {
+            let Some(header) = csv::find_header(name, options, &lines, at, is_full)? else {
                 return Ok(None);
             };
             (at, cursor.csv) = (header.next, Some(header.layout));

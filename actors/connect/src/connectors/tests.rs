@@ -1,5 +1,6 @@
 //! Tests that drive the connectors through their traits, on real files.
 
+mod csv_detection;
 mod file_source;
 mod file_stream;
 mod formats;

@@ -61,7 +61,7 @@ pub(crate) struct FileSourceConfig {
     #[serde(default)]
     csv_columns: Vec<String>,
     /// With `comma`, a CSV value such as `1.234,5` is sent as `1234.5`. With `point`, all values are sent as written.
-    /// `auto` is `comma` for files with semicolons between the fields, and otherwise `point`.
+    /// `auto` decides for each column of a file with semicolons between the fields, and is otherwise `point`.
     #[serde(default)]
     csv_decimal_separator: DecimalSeparator,
     /// Whether spaces around a CSV field are removed. Spaces inside quotes are always kept.

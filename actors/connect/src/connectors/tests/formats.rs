@@ -16,10 +16,10 @@ const RECORDS: [&str; 3] = [
     r#"{"name":"Tea","price":"1200.25","note":"a \"b\", c"}"#,
     r#"{"name":"Egg","price":"3","note":null}"#,
 ];
-const CSV: (&str, &str) = ("format", "csv");
+pub(super) const CSV: (&str, &str) = ("format", "csv");
 
 /// Returns the values and the rejections of a complete file.
-fn read(bytes: impl AsRef<[u8]>, settings: Settings<'_>) -> (Vec<String>, Vec<String>) {
+pub(super) fn read(bytes: impl AsRef<[u8]>, settings: Settings<'_>) -> (Vec<String>, Vec<String>) {
     let mut fixture = Fixture::new();
     fixture.append("a.log", bytes);
     let values = fixture.run(&[&[("complete.after.ms", "0")], settings].concat());
@@ -214,8 +214,9 @@ fn arbitrary_text() -> impl Strategy<Value = Vec<u8>> {
         b"\xff\xfe",
         b"\xfe\xff",
         b"sep=",
+        b"a;b\n1,234;1.5\n",
     ]);
-    let syntax = prop::sample::select(&b"\n\n\r\0\",;\t a1{}[]:\xc3\xa9"[..]);
+    let syntax = prop::sample::select(&b"\n\n\r\0\",;\t a1.{}[]:\xc3\xa9"[..]);
     let bytes = prop::collection::vec(prop_oneof![9 => syntax, 1 => any::<u8>()], 0..200);
     (marks, bytes).prop_map(|(mark, bytes)| [mark, &bytes].concat())
 }
