@@ -12,6 +12,7 @@ mod fingerprint;
 mod followed;
 mod handles;
 mod listing;
+mod rewrites;
 mod scan;
 
 use std::collections::VecDeque;
@@ -119,6 +120,7 @@ impl Source for FileSource {
             let interval = Duration::from_millis(self.config.poll_interval_ms.into());
             self.next_scan = self.clock.monotonic() + interval * intervals;
         }
+        self.find_rewrites()?;
         while !self.output.is_full()
             && let Some(family) = self.ready.pop_front()
         {
@@ -222,6 +224,8 @@ impl FileSource {
                     file.rejected = Some(seen);
                 }
             } else if file.cursor.position > start {
+                file.content
+                    .extend(&text[..(file.cursor.position - start) as usize]);
                 file.read = chunk.fingerprint(file.cursor.position);
                 (file.read_modified, size) = (file.stamp.modified, CHUNK_BYTES);
             } else if !is_last && size < self.parser.window() {

@@ -76,7 +76,11 @@ impl FileSource {
             let file = &self.files[index];
             let (read, is_missing) = (file.read, file.missing_since.is_some());
             let is_overwritten = match self.handles.open(&file.path, &file.stamp)? {
-                Some(handle) => !read.holds(&handle)? || file.stamp.length < read.length,
+                Some(handle) => {
+                    file.content.is_rewritten
+                        || !read.holds(&handle)?
+                        || file.stamp.length < read.length
+                }
                 None if is_missing => false,
                 None => return Ok(Finding::Rotating),
             };

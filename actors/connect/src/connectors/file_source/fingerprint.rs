@@ -49,6 +49,11 @@ impl Fingerprint {
         Ok(checksum(file, 0, self.length.min(SPAN))? == Some(self.head))
     }
 
+    /// Whether there are bytes between those that the two checksums cover.
+    pub(super) fn has_gap(&self) -> bool {
+        self.length > 2 * SPAN
+    }
+
     /// Whether the bytes are too many to be a header that different files share.
     pub(super) fn is_distinctive(&self) -> bool {
         self.length >= 4 * SPAN

@@ -11,6 +11,7 @@ use serde_json::{Value as Json, json};
 
 use super::Fingerprint;
 use super::listing::{Entry, Stamp};
+use super::rewrites::{Content, MAX_GROWING_BYTES};
 use crate::connectors::parser::{Cursor, End};
 use crate::{Access, ConnectError, Position, Result, SourceBatch};
 
@@ -41,6 +42,7 @@ pub(super) struct Followed {
     pub(super) cursor: Cursor,
     /// The fingerprint of the bytes before the cursor.
     pub(super) read: Fingerprint,
+    pub(super) content: Content,
     /// The file's modification time when it was last read. A copy of those bytes cannot be older.
     pub(super) read_modified: i64,
     /// The fingerprint of the file at the last scan, unless it has to be examined again.
@@ -83,6 +85,11 @@ struct Offset {
     modified_ms: i64,
     #[serde(default)]
     checksums: (u32, u32),
+    /// The CRC-32 of all bytes before the position.
+    crc: Option<u32>,
+    /// Whether the file has to be compared with `crc`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    unverified: bool,
     #[serde(flatten)]
     cursor: Cursor,
 }
@@ -94,6 +101,7 @@ impl Followed {
             path: entry.path.clone(),
             stamp: entry.stamp,
             changed_at: now.monotonic,
+            content: Content::new(Some(0), false),
             ..Self::default()
         }
     }
@@ -110,7 +118,9 @@ impl Followed {
         if offset.cursor.position > u64::MAX / 4 {
             return Err(invalid(&"the position is too large"));
         }
+        let needs_crc = offset.crc.is_none() && offset.cursor.position <= MAX_GROWING_BYTES;
         let mut file = Self {
+            content: Content::new(offset.crc, offset.unverified || needs_crc),
             origin: access.absolute(&partition.filename),
             path: access.absolute(offset.path.unwrap_or(partition.filename)),
             generation: Some(partition.generation),
@@ -146,6 +156,8 @@ impl Followed {
             created: self.stamp.created.map(|nanos| nanos.to_string()),
             modified_ms: self.read_modified / 1_000_000,
             checksums: (self.read.head, self.read.tail),
+            crc: self.content.crc,
+            unverified: self.content.is_unverified(),
             cursor: self.cursor.clone(),
         };
         if let Some(partition) = self.partition(access) {
@@ -171,6 +183,11 @@ impl Followed {
     /// Notes the file's current metadata. If it has changed, the file has to be examined again.
     pub(super) fn update(&mut self, stamp: Stamp, now: Now) {
         if stamp != self.stamp {
+            // A stored position has milliseconds.
+            let is_modified = stamp.modified / 1_000_000 != self.read_modified / 1_000_000;
+            let has_grown = stamp.length > self.stamp.length.max(self.read.length);
+            let is_log = has_grown && self.read.length > MAX_GROWING_BYTES;
+            self.content.is_modified |= is_modified && self.read.has_gap() && !is_log;
             (self.stamp, self.changed_at) = (stamp, now.monotonic);
             (self.seen, self.stalled) = (None, None);
         }

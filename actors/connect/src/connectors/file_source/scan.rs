@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use super::copies::{Change, Finding};
 use super::listing::{self, Entry, Listing, Stamp};
+use super::rewrites::Content;
 use super::{FileSource, Followed, Now};
 
 /// How long positions are kept when their whole directory is missing, as it is while a volume is not mounted.
@@ -235,6 +236,7 @@ impl FileSource {
             file.forget(&self.access, &mut self.output.batch);
             return Some(change.index);
         };
+        file.content = Content::default();
         file.cursor.position = copy.read.length;
         (file.path, file.read, file.was_moved) = (copy.path, copy.read, true);
         (file.missing_since, file.is_lost) = (None, false);

@@ -284,3 +284,49 @@ fn compressed_file_is_rejected_once_and_others_are_read() {
     assert_eq!(fixture.run(&[]), ["b"]);
     assert!(matches!(&fixture.rejections[..], [only] if only.contains("gzip")));
 }
+
+/// Overwrites a file with 1,000 lines, of which the middle one is `middle`, and sets its modification time.
+fn export(fixture: &Fixture, middle: &str, end: &str, seconds: u64) {
+    let (path, half) = (fixture.path("a.log"), "line\n".repeat(500));
+    fs::write(&path, [&half[5..], middle, "\n", &half, end].concat()).unwrap();
+    let time = std::time::UNIX_EPOCH + std::time::Duration::from_secs(seconds);
+    fs::File::open(path).unwrap().set_modified(time).unwrap();
+}
+
+#[test]
+fn file_written_again_in_place_is_read_again_only_if_its_old_part_differs() {
+    for (middle, end, expected) in [
+        ("old", "", 0),
+        ("old", "more\n", 1),
+        ("new", "", 1000),
+        ("new", "more\n", 1001),
+    ] {
+        for restarts in [false, true] {
+            let mut fixture = Fixture::new();
+            export(&fixture, "old", "", 1);
+            let mut source = fixture.file_source(&[]);
+            assert_eq!(fixture.drain(&mut source).len(), 1000);
+            export(&fixture, middle, end, 2);
+            if restarts {
+                source = fixture.file_source(&[]);
+            }
+            assert_eq!(fixture.drain(&mut source).len(), expected, "{middle} {end}");
+        }
+    }
+}
+
+#[test]
+fn position_without_a_checksum_of_its_content_resumes_and_gets_one() {
+    let mut fixture = Fixture::new();
+    export(&fixture, "old", "", 1);
+    fixture.run(&[]);
+    let offset = &mut fixture.positions.values_mut().next().unwrap().offset;
+    let crc = offset.as_object_mut().unwrap().remove("crc").unwrap();
+    assert_eq!(
+        crc,
+        crc32fast::hash(&fs::read(fixture.path("a.log")).unwrap())
+    );
+    assert_eq!(fixture.run(&[]), NONE);
+    export(&fixture, "new", "", 2);
+    assert_eq!(fixture.run(&[])[499], "new");
+}
