@@ -1,5 +1,7 @@
 //! Values as schemaless JSON, and as the user's serde types.
 
+pub(crate) mod lenient;
+
 use std::collections::HashMap;
 use std::fmt;
 
@@ -16,13 +18,15 @@ use crate::{DataError, Text, Value};
 pub const MAX_DEPTH: usize = 100;
 
 impl Value {
-    /// Parses JSON. Objects become maps in the order of their fields, and integers become int64.
+    /// Parses JSON. Objects become maps in the order of their fields, and integers become int64. Half of a
+    /// surrogate pair becomes U+FFFD.
     ///
     /// # Errors
     /// The bytes are not one JSON value, or are nested deeper than [`MAX_DEPTH`].
     pub fn from_json(json: &[u8]) -> Result<Self, DataError> {
         let text = document(Bytes::copy_from_slice(json))?;
-        parse(&text, Schemaless::new(&text))
+        let read = |text: &Text| parse(text, Schemaless::new(text));
+        read(&text).or_else(|_| read(&lenient::without_lone_surrogates(&text).into()))
     }
 
     /// Writes JSON without a schema: bytes in base64, decimals, dates and times as numbers, and a map with other

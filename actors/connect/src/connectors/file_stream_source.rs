@@ -3,7 +3,6 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -27,7 +26,8 @@ pub(crate) struct FileStreamSourceConfig {
     /// The most records in a batch. By default a batch has up to 1 MiB of text.
     #[schemars(range(min = 1))]
     batch_size: Option<i32>,
-    /// The encoding of a file without a byte order mark, such as `windows-1252`. The default is UTF-8.
+    /// The encoding of a file without a byte order mark, such as `windows-1252`. The default is UTF-8. Bytes that
+    /// are not valid in it are sent as U+FFFD.
     encoding: Option<String>,
     /// The longest line, in bytes. A longer line is rejected, and follows `errors.tolerance`.
     #[serde(default = "parser::default_max_line_bytes")]
@@ -37,7 +37,7 @@ pub(crate) struct FileStreamSourceConfig {
 
 #[derive(Debug)]
 pub(crate) struct FileStreamSource {
-    access: Arc<Access>,
+    task: TaskContext,
     name: String,
     parser: Parser,
     output: Output,
@@ -84,10 +84,10 @@ impl Source for FileStreamSource {
         }
         let encoding = parser::encoding(config.encoding.as_deref());
         Ok(Self {
-            access: Arc::clone(task.access()),
+            task: task.clone(),
             name: config.file,
             parser: Parser {
-                format: Format::Lines,
+                format: Format::LossyLines,
                 encoding: encoding.map_err(ConnectError::fatal)?,
                 max_line_bytes: config.max_line_bytes as usize,
             },
@@ -110,7 +110,7 @@ impl Source for FileStreamSource {
             return Ok(SourceBatch::new());
         };
         // The successor is examined first: once it has data, the writer has finished the open file.
-        let successor = fs::metadata(self.access.absolute(&self.name));
+        let successor = fs::metadata(self.task.access().absolute(&self.name));
         let metadata = file.metadata()?;
         let is_replaced = successor.is_ok_and(|it| {
             it.len() > 0 && (it.dev(), it.ino()) != (metadata.dev(), metadata.ino())
@@ -130,6 +130,14 @@ impl Source for FileStreamSource {
             }
             self.file = Some(file);
         }
+        let lossy = std::mem::take(&mut self.output.lossy_lines);
+        if lossy > 0 && self.task.count_event("lines with invalid bytes", lossy) == lossy {
+            tracing::warn!(
+                file = self.name,
+                "the source file has bytes that are not valid in its encoding, which are sent as U+FFFD; \
+                 set `encoding` to the file's encoding"
+            );
+        }
         let mut batch = self.output.take();
         if self.cursor.position != before {
             batch.set_position(json!({ "filename": self.name }), self.offset());
@@ -141,10 +149,10 @@ impl Source for FileStreamSource {
 
 impl FileStreamSource {
     fn open_file(&mut self) -> Result<Option<File>> {
-        let file = match self.access.open(&self.name) {
+        let file = match self.task.access().open(&self.name) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 if !std::mem::replace(&mut self.has_warned, true) {
-                    let file = self.access.absolute(&self.name);
+                    let file = self.task.access().absolute(&self.name);
                     tracing::warn!(?file, "the source file does not exist; waiting for it");
                 }
                 return Ok(None);

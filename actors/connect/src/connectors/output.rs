@@ -16,6 +16,8 @@ pub(super) struct Output {
     pub(super) batch: SourceBatch,
     /// The topic and key of the next records.
     pub(super) template: Record,
+    /// The lines in which invalid bytes were replaced, until the source reports them.
+    pub(super) lossy_lines: u64,
     max_records: usize,
     records: usize,
     bytes: usize,
@@ -28,6 +30,7 @@ impl Output {
             batch: SourceBatch::new(),
             template: Record::to(topic),
             max_records: max_records.map_or(MAX_RECORDS, |max| max.min(MAX_RECORDS)),
+            lossy_lines: 0,
             records: 0,
             bytes: 0,
             has_rejected: false,

@@ -37,6 +37,8 @@ pub(super) fn encoding(label: Option<&str>) -> Result<Option<&'static Encoding>,
 #[derive(Debug)]
 pub(super) enum Format {
     Lines,
+    /// Lines in which invalid bytes become U+FFFD, as in Kafka.
+    LossyLines,
     Jsonl,
     Csv(csv::Options),
 }
@@ -115,7 +117,7 @@ impl Parser {
         let Some((mut lines, mut at)) = self.begin(name, cursor, chunk, end)? else {
             return Ok(());
         };
-        let could_guess = lines.may_guess;
+        let (could_guess, mut lossy_lines) = (lines.may_guess, 0);
         let mut rows = match (&self.format, &cursor.csv) {
             (Format::Csv(options), Some(layout)) => {
                 Some(csv::Rows::new(options, layout, self.max_line_bytes))
@@ -162,6 +164,11 @@ impl Parser {
                     Step::Take(None, line.clone(), 1)
                 }
                 Some(rows) => rows.read(&mut lines, line.clone()),
+                None if matches!(self.format, Format::LossyLines) => {
+                    let text = lines.decode(&line).inspect_err(|_| lossy_lines += 1);
+                    let text = text.unwrap_or_else(|_| lines.decode_lossy(&line));
+                    Step::Take(Some(text.into()), line.clone(), 1)
+                }
                 None => self.read(&mut lines, line.clone(), end),
             };
             let (last, count) = match step {
@@ -199,6 +206,7 @@ impl Parser {
         if could_guess && !lines.may_guess {
             cursor.encoding = Some(UTF_8.name().into());
         }
+        output.lossy_lines += lossy_lines;
         cursor.position += at as u64;
         Ok(())
     }
@@ -227,11 +235,11 @@ impl Parser {
             line = Some(0);
         }
         let is_csv = matches!(self.format, Format::Csv(_));
-        let mut lines = Lines {
+        let lines = Lines {
             chunk,
             encoding: shown.or(self.encoding).unwrap_or(UTF_8),
             is_complete: end == End::Complete
-                || (end == End::Idle && !matches!(self.format, Format::Lines)),
+                || (end == End::Idle && !matches!(self.format, Format::Lines | Format::LossyLines)),
             may_guess: is_csv && shown.is_none() && self.encoding.is_none(),
             has_guessed: false,
         };

@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 
 use crate::cache::{self, MAX_CACHE_BYTES, SchemaCache};
 use crate::config::enabled;
-use crate::json::{self, Schemaless};
+use crate::json::{self, Schemaless, lenient};
 use crate::{ConfigError, Converter, Data, DataError, Factory, Schema, Text};
 use write::Writer;
 
@@ -125,18 +125,28 @@ impl Converter for JsonConverter {
             return Ok(Data::NULL);
         };
         let document = json::document(bytes)?;
-        match (self.settings.schemas_enable, &self.fixed_schema) {
-            (false, _) if document.trim_ascii_start().is_empty() => Ok(Data::NULL),
-            (false, _) => self.payload(&document, &document, None),
-            (true, Some(schema)) => self.payload(&document, &document, Some(schema)),
-            (true, None) => self
-                .with_last_schema(&document)
-                .map_or_else(|| self.envelope(&document), Ok),
-        }
+        self.document(&document).or_else(|error| {
+            let repaired = lenient::without_padding(&lenient::without_lone_surrogates(&document));
+            match *repaired == *document {
+                true => Err(error),
+                false => self.document(&repaired.into()),
+            }
+        })
     }
 }
 
 impl JsonConverter {
+    fn document(&mut self, document: &Text) -> Result<Data, DataError> {
+        match (self.settings.schemas_enable, &self.fixed_schema) {
+            (false, _) if document.trim_ascii_start().is_empty() => Ok(Data::NULL),
+            (false, _) => self.payload(document, document, None),
+            (true, Some(schema)) => self.payload(document, document, Some(schema)),
+            (true, None) => self
+                .with_last_schema(document)
+                .map_or_else(|| self.envelope(document), Ok),
+        }
+    }
+
     /// Reads `payload`, which is a part of `document`.
     fn payload(
         &self,

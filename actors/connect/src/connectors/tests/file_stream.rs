@@ -116,3 +116,13 @@ fn file_must_be_an_allowed_regular_file() {
         assert_eq!(error.unwrap_err().key, "file");
     }
 }
+
+#[test]
+fn source_replaces_invalid_bytes_as_kafka_does() {
+    let mut fixture = Fixture::new();
+    fixture.append("in.txt", b"caf\xe9\n\xc3\xa9\xf0\x9f\nend\n");
+    assert_eq!(
+        fixture.drain(&mut source(&fixture)),
+        ["caf\u{fffd}", "é\u{fffd}", "end"]
+    );
+}
