@@ -6,12 +6,14 @@
 //! | `health` | the task's state, and whether a failure restarts it |
 //! | `run` | what both directions need: configuration, client, deadlines |
 //! | `source`, `sink` | the Kafka side: transactions, the consumer group, commits |
+//! | `batch_limit` | how many records a sink gets at a time |
 //! | `signals` | requests to a running source |
 //! | `thread`, `source_thread`, `sink_thread` | the plugin side, on a thread of its own |
 //! | `pipeline`, `bad_records` | converters and transforms; `errors.*` |
 
 mod actor;
 mod bad_records;
+mod batch_limit;
 mod failure;
 mod health;
 mod pipeline;

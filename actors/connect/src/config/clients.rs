@@ -122,7 +122,7 @@ pub(crate) struct ConsumerKeys {
     auto_offset_reset: Option<Reset>,
     /// Which records of transactions are consumed. Default: `read_committed`; Kafka's is `read_uncommitted`.
     isolation_level: Option<IsolationLevel>,
-    /// The most records in one call of the sink. Default: 10000.
+    /// The most records in one call of the sink. Default: 10000. Calls start with 500, and a slow sink gets fewer.
     #[schemars(range(min = 1))]
     max_poll_records: Option<u32>,
     /// The bytes that a broker collects before it responds. Default: 1.

@@ -15,6 +15,7 @@ use odeon_kernel::task::catch_panic;
 use odeon_kernel::{Isolated, TaskGuard, locks, watch};
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 
+use super::batch_limit::BatchLimit;
 use super::failure::Failure;
 use super::health::{Health, Verdict};
 use super::run;
@@ -43,6 +44,9 @@ pub(crate) struct Task {
 
 pub(super) struct Progress {
     pub(super) health: Health,
+    /// The records in a sink's `put`, and between its flushes. They outlast a run, which a timeout ends.
+    pub(super) put_limit: BatchLimit,
+    pub(super) flush_limit: BatchLimit,
     /// Threads of earlier runs that may still be running.
     pub(super) threads: Vec<Isolated>,
     /// The topics used since `Membership` last asked.
@@ -61,6 +65,8 @@ impl Task {
     ) -> Arc<Self> {
         let progress = Mutex::new(Progress {
             health: Health::new(epoch),
+            put_limit: BatchLimit::FIRST_PUT,
+            flush_limit: BatchLimit::FIRST_FLUSH,
             threads: Vec::new(),
             topics: BTreeSet::new(),
             messages: MessageCounter::default(),

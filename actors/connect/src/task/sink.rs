@@ -14,7 +14,7 @@ use super::bad_records::{BadRecord, ErrorHandler, tolerates};
 use super::failure::Failure;
 use super::health::Health;
 use super::run::Run;
-use super::sink_thread::SinkThread;
+use super::sink_thread::{Put, SinkThread};
 use super::subscription::Subscription;
 use super::thread::PluginThread;
 use crate::config::connector::SinkConfig;
@@ -221,10 +221,16 @@ impl<'a> Sink<'a> {
             rights.check_read(&same[0].partition.topic)?;
         }
         self.run.task.used_topic(&partition.topic);
-        let mut records = records.into_iter();
-        while records.len() > 0 {
-            let chunk = records.by_ref().take(self.config.consumer.max_records());
-            let put = self.connector.put(chunk.collect()).await?;
+        let (run, mut records) = (self.run, records.into_iter());
+        let poll_due = run.now() + self.call_timeout() / 3;
+        while let Some(next) = records.as_slice().first() {
+            if run.is_stopping() || run.now() > poll_due {
+                // The group needs a poll to rebalance, so the rest is fetched again.
+                self.consumer
+                    .seek(&partition, odeon_client::Start::At(next.offset));
+                break;
+            }
+            let put = self.put(&mut records).await?;
             self.records += put.delivered;
             self.delivered
                 .extend(put.next_offset.map(|offset| (partition.clone(), offset)));
@@ -234,8 +240,42 @@ impl<'a> Sink<'a> {
                 return Err(bad.failure());
             }
             self.skip(put.bad).await?;
+            if run.now() >= self.next_flush || self.records_until_flush() == 0 {
+                self.flush().await?;
+            }
         }
         Ok(())
+    }
+
+    /// How long a call may take before the task fails or loses its partitions.
+    fn call_timeout(&self) -> Duration {
+        self.run
+            .config
+            .call_timeout()
+            .min(self.group.rebalance_timeout)
+    }
+
+    fn records_until_flush(&self) -> usize {
+        let limit = self.run.task.progress().flush_limit;
+        limit.0.saturating_sub(self.records as usize)
+    }
+
+    /// Passes the sink as many of `records` as it can handle in time.
+    async fn put(
+        &mut self,
+        records: &mut std::vec::IntoIter<ConsumedRecord>,
+    ) -> Result<Put, Failure> {
+        let (run, most) = (self.run, self.config.consumer.max_records());
+        let mut limit = run.task.progress().put_limit;
+        let count = self.records_until_flush().clamp(1, limit.0.min(most));
+        let batch: Vec<_> = records.take(count).collect();
+        let (count, started) = (batch.len(), run.now());
+        let put = self.connector.put(batch).await;
+        // Records that a transform has dropped say nothing about the sink's speed.
+        let count = put.as_ref().map_or(count, |put| put.delivered as usize);
+        limit.observe(count, run.now() - started, self.call_timeout(), put.is_ok());
+        run.task.progress().put_limit = limit;
+        put
     }
 
     /// Handles `bad` and the records that the sink has rejected.
@@ -277,7 +317,14 @@ impl<'a> Sink<'a> {
         if self.delivered == self.committed {
             return Ok(());
         }
-        let mut safe = self.connector.flush(self.delivered.clone()).await?;
+        let (count, timeout, started) = (self.records as usize, self.call_timeout(), run.now());
+        let flushed = self.connector.flush(self.delivered.clone()).await;
+        let (elapsed, has_succeeded) = (run.now() - started, flushed.is_ok());
+        run.task
+            .progress()
+            .flush_limit
+            .observe(count, elapsed, timeout, has_succeeded);
+        let mut safe = flushed?;
         self.next_flush =
             run.now() + Duration::from_millis(self.config.keys.odeon_flush_interval_ms);
         if is_planted(Bug::CommitUnflushed) {
