@@ -11,15 +11,15 @@ use serde::Deserialize;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[expect(
     dead_code,
-    reason = "`acks` and `enable.idempotence` have one allowed value"
+    reason = "`acks` and `enable.idempotence` are only validated"
 )]
 pub(crate) struct ProducerKeys {
     /// The client id. Default: `connector-producer-NAME-TASK`.
     pub(crate) client_id: Option<String>,
-    /// Transactions need `all`.
-    acks: Option<AllAcks>,
-    /// Transactions need `true`.
-    enable_idempotence: Option<True>,
+    /// Transactions need `all`, so another value only gets a warning.
+    acks: Option<Acks>,
+    /// Transactions need `true`, so `false` only gets a warning.
+    enable_idempotence: Option<bool>,
     /// The compression of record batches. Default: `none`.
     compression_type: Option<CompressionType>,
     /// How long a batch waits for more records, in milliseconds. Default: 5.
@@ -48,17 +48,15 @@ pub(crate) struct ProducerKeys {
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-enum AllAcks {
+enum Acks {
     #[serde(rename = "all")]
     All,
     #[serde(rename = "-1")]
     MinusOne,
-}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-enum True {
-    True,
+    #[serde(rename = "0")]
+    Zero,
+    #[serde(rename = "1")]
+    One,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
@@ -199,4 +197,61 @@ impl ConsumerKeys {
     pub(crate) fn max_records(&self) -> usize {
         size(self.max_poll_records, 10_000)
     }
+}
+
+/// The starts of Kafka's client keys that change neither the data, nor where it goes, nor who may see it.
+const TUNING_PREFIXES: [&str; 21] = [
+    "auto.commit.interval.ms",
+    "client.dns.lookup",
+    "client.rack",
+    "compression.gzip.",
+    "compression.lz4.",
+    "compression.zstd.",
+    "connections.max.idle.ms",
+    "default.api.timeout.ms",
+    "enable.metrics.push",
+    "group.protocol",
+    "metadata.",
+    "metric",
+    "partition.assignment.strategy",
+    "partitioner.adaptive.",
+    "partitioner.availability.",
+    "receive.buffer.bytes",
+    "reconnect.backoff.",
+    "retries",
+    "retry.backoff.",
+    "send.buffer.bytes",
+    "socket.connection.",
+];
+
+/// Why a setting of the `producer`, `consumer` or `admin` client has no effect, if it is safe to run without it.
+pub(super) fn why_ignored(client: &str, key: &str, value: &str) -> Option<&'static str> {
+    let value = value.trim().to_ascii_lowercase();
+    let is_monitoring =
+        |class: &str| class.is_empty() || class.trim().starts_with("io.confluent.monitoring.");
+    let is_tuning = TUNING_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+        || key == "request.timeout.ms" && client != "producer";
+    Some(match (key, &*value) {
+        ("acks", "0" | "1") | ("enable.idempotence", "false") => {
+            "records are always written idempotently, with acks=all"
+        }
+        ("enable.auto.commit", _) => "a sink commits only the offsets that it has flushed",
+        ("security.protocol", "plaintext") => "all of a worker's clients connect in the same way",
+        ("partitioner.ignore.keys", "false")
+        | (
+            "partitioner.class",
+            "" | "org.apache.kafka.clients.producer.internals.defaultpartitioner",
+        ) => "records are always partitioned by key",
+        ("allow.auto.create.topics", _) | ("exclude.internal.topics", "true") => {
+            "the worker looks up a sink's topics itself"
+        }
+        ("interceptor.classes", _) if value.split(',').all(is_monitoring) => {
+            "Java plugins do not run"
+        }
+        _ if key.ends_with("serializer") && value.contains(".serialization.bytearray") => {
+            "clients always pass the converters' bytes"
+        }
+        _ if is_tuning => "the worker's clients do not have this tuning setting",
+        _ => return None,
+    })
 }

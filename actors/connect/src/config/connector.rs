@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use odeon_connect_data::{Config, ConfigError, JavaRegex, Properties};
 
+use super::clients::why_ignored;
 use super::keys::{Boundary, CommonKeys, SinkKeys, SourceKeys, StepKeys};
 use super::{
     ConsumerKeys, ProducerKeys, TOPIC_NAME_RULE, TopicCreation, WorkerConfig, below, is_topic_name,
@@ -128,7 +129,9 @@ impl ConnectorConfig {
             true => source(properties, producer.as_ref(), &mut errors).map(Direction::Source),
             false => sink(properties, worker, &mut errors).map(Direction::Sink),
         };
-        for key in below(properties, "admin.override.").keys() {
+        let mut admin = below(properties, "admin.override.");
+        admin.retain(|key, value| why_ignored("admin", key, value).is_none());
+        for key in admin.keys() {
             let key = format!("admin.override.{key}");
             errors.push(ConfigError::new(&key, format!("{key} is not implemented")));
         }
@@ -231,10 +234,12 @@ fn client<C: Config>(
     let prefix = format!("{which}.override.");
     let overrides = below(properties, &prefix);
     let known = odeon_connect_data::config::definition::<C>();
-    for key in overrides.keys() {
+    for (key, value) in &overrides {
         let reason = if !worker.allows_overrides() {
             "is not allowed: the worker has connector.client.config.override.policy=None".to_owned()
-        } else if known.iter().any(|known| known.is_named(key)) {
+        } else if known.iter().any(|known| known.is_named(key))
+            || why_ignored(which, key, value).is_some()
+        {
             continue;
         } else {
             let names: Vec<_> = known.iter().map(|known| &*known.name).collect();

@@ -90,7 +90,7 @@ fn each_bad_key_is_named_with_its_allowed_values() {
         ),
         (
             SOURCE,
-            "producer.override.acks=1",
+            "producer.override.acks=2",
             "producer.override.acks",
             "all",
         ),
@@ -161,6 +161,30 @@ fn settings_without_effect_are_warnings() {
             "value.converter.schemas.enable has no effect unless value.converter is set too",
         ]
     );
+}
+
+#[test]
+fn client_overrides_get_a_warning_if_they_are_safe_to_ignore_and_an_error_otherwise() {
+    for (line, errors, warnings) in [
+        ("producer.override.acks=all", 0, 0),
+        ("producer.override.acks=1", 0, 1),
+        ("producer.override.retries=2147483647", 0, 1),
+        ("consumer.override.request.timeout.ms=30000", 0, 1),
+        ("consumer.override.enable.auto.commit=false", 0, 1),
+        ("admin.override.retry.backoff.ms=500", 0, 1),
+        ("consumer.override.security.protocol=SSL", 1, 0),
+        ("consumer.override.bootstrap.servers=other:9092", 1, 0),
+        ("consumer.override.interceptor.classes=a.Decrypt", 1, 0),
+        ("producer.override.partitioner.ignore.keys=true", 1, 0),
+    ] {
+        let review = reviewed("", &format!("{SINK}{line}"));
+        assert_eq!(
+            (review.errors.len(), review.warnings.len()),
+            (errors, warnings),
+            "{line}"
+        );
+    }
+    assert_eq!(worker("producer.acks=1").unwrap().warnings().len(), 1);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use odeon_connect_data::config::{check, definition};
 use odeon_connect_data::{ConfigError, ConfigKey, KeyType, Properties, unsupported};
 
+use super::clients::why_ignored;
 use super::connector::{Direction, Part, parts};
 use super::keys::{CommonKeys, ExactlyOnce, SinkKeys, SourceKeys, StepKeys, Tolerance};
 use super::{ConnectorConfig, WorkerConfig, prefixed};
@@ -166,6 +167,12 @@ impl Review {
         properties: &Properties,
         connector: &PluginInfo,
     ) -> Option<String> {
+        if let Some((client @ ("producer" | "consumer" | "admin"), rest)) =
+            key.split_once(".override.")
+            && let Some(reason) = why_ignored(client, rest, &properties[key])
+        {
+            return Some(format!("{key} has no effect: {reason}"));
+        }
         let prefixes: &[&str] = match connector.kind {
             PluginKind::Source => &["producer.override.", "topic.creation."],
             _ => &["producer.override.", "consumer.override."],

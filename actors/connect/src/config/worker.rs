@@ -11,6 +11,7 @@ use odeon_model::CONTROL_TOPIC_PREFIX;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::clients::why_ignored;
 use super::security::{self, HTTPS_PREFIX, is_client_key};
 use super::{ConsumerKeys, ProducerKeys, TOPIC_NAME_RULE, below, is_key_of, is_topic_name, parse};
 use crate::Access;
@@ -358,7 +359,9 @@ fn unused_keys(
             || is_worker(key)
             || uses_https && key.starts_with(HTTPS_PREFIX)
             || read.iter().any(|prefix| key.starts_with(prefix))
-            || client == "producer" && is_producer(rest)
+            || client == "producer"
+                && is_producer(rest)
+                && why_ignored(client, rest, value).is_none()
             || client == "consumer" && is_consumer(rest) && rest != "group.id"
             || key == "exactly.once.source.support" && value.trim() == "enabled";
         if is_read {
