@@ -5,6 +5,9 @@
 //! `#[schemars(range(..))]` work; aliases are not recognised in a struct that uses `flatten`. The default of an enum
 //! is documented only if the enum also derives `Serialize`.
 //!
+//! A `Duration` is written with a unit, such as `30s`, or as a number if its key ends with `.ms`. A map `labels` has
+//! the entries of the keys `labels.NAME`.
+//!
 //! ```
 //! use odeon_connect_data::{Properties, config};
 //!
@@ -19,6 +22,7 @@
 //! ```
 
 mod definition;
+mod field;
 mod key;
 mod password;
 
@@ -109,8 +113,14 @@ pub fn parse<C: Config>(properties: &Properties) -> Result<C, Vec<ConfigError>> 
     let definition = Definition::of::<C>();
     let mut errors = Vec::new();
     let mut given = Vec::new();
+    let error_of = |name: &str, value: Json| {
+        let mut entries = Entries::new(vec![(name, value)]);
+        let error = C::deserialize(&mut entries).err();
+        error.filter(|_| entries.value_rejected)
+    };
     for field in &definition.fields {
-        match field.key.read(properties) {
+        let accepts = |text: &Json| error_of(&field.serde_name, text.clone()).is_none();
+        match field.read(properties, &accepts) {
             Ok(Some(value)) => given.push((field, value)),
             Ok(None) => {}
             Err(error) => errors.push(error),
@@ -135,10 +145,7 @@ pub fn parse<C: Config>(properties: &Properties) -> Result<C, Vec<ConfigError>> 
     }
     // A field's own `Deserialize` may reject a value too. Serde stops at the first, so try each field alone.
     for (field, value) in given {
-        let mut entries = Entries::new(vec![(&field.serde_name, value)]);
-        if let Err(error) = C::deserialize(&mut entries)
-            && entries.value_rejected
-        {
+        if let Some(error) = error_of(&field.serde_name, value) {
             errors.push(field.key.rejected(properties, &error));
         }
     }

@@ -4,8 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Serialize, Serializer};
 
-use crate::{Schema, Struct, Text, Type, Value};
+use crate::{DataError, Schema, Struct, Text, Type, Value};
 
 /// A value with its schema, if it has one. Kafka: `SchemaAndValue`.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -31,6 +33,35 @@ impl Data {
         }
     }
 
+    /// Converts a serializable type to data without a schema.
+    ///
+    /// ```
+    /// use odeon_connect_data::{Data, Record};
+    ///
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// struct Order {
+    ///     cents: i64,
+    /// }
+    ///
+    /// let record = Record::to("orders").value(Data::from_serde(&Order { cents: 250 })?);
+    /// assert_eq!(record.value.to_serde::<Order>()?.cents, 250);
+    /// # Ok::<(), odeon_connect_data::DataError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// See [`Value::from_serde`].
+    pub fn from_serde<T: Serialize + ?Sized>(value: &T) -> Result<Self, DataError> {
+        Value::from_serde(value).map(Self::from)
+    }
+
+    /// Converts the value to a deserializable type. Use an `Option` where there may be tombstones.
+    ///
+    /// # Errors
+    /// The value does not have the type's shape.
+    pub fn to_serde<T: DeserializeOwned>(&self) -> Result<T, DataError> {
+        self.value.to_serde()
+    }
+
     /// Estimates the heap memory that the value holds.
     pub fn size_bytes(&self) -> usize {
         self.value.size_bytes()
@@ -40,6 +71,13 @@ impl Data {
 impl fmt::Display for Data {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.value.fmt(f)
+    }
+}
+
+/// Serializes the value without its schema.
+impl Serialize for Data {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.value.serialize(serializer)
     }
 }
 

@@ -21,6 +21,44 @@ pub type Offsets = BTreeMap<TopicPartition, i64>;
 ///
 /// Each task runs on a thread of its own, with its own tokio runtime. Every call must return within
 /// `odeon.call.timeout.ms` (30 s). After an error, a panic or a timeout the value is dropped and opened again.
+///
+/// # Examples
+///
+/// ```
+/// use odeon_connect::{Plugin, Result, Sink, SinkRecord, TaskContext};
+///
+/// #[derive(serde::Deserialize)]
+/// struct Order {
+///     cents: i64,
+/// }
+///
+/// #[derive(serde::Deserialize, schemars::JsonSchema)]
+/// struct Receipts {
+///     /// What to print after each amount.
+///     currency: String,
+/// }
+///
+/// impl Sink for Receipts {
+///     const NAME: &str = "Receipts";
+///     type Config = Self;
+///
+///     async fn open(config: Self, _: &TaskContext) -> Result<Self> {
+///         Ok(config)
+///     }
+///
+///     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+///         for record in records {
+///             match record.value.to_serde::<Order>() {
+///                 Ok(order) => println!("{} {}", order.cents, self.currency),
+///                 Err(error) => record.reject(error),
+///             }
+///         }
+///         Ok(())
+///     }
+/// }
+///
+/// let plugin = Plugin::sink::<Receipts>();
+/// ```
 pub trait Sink: Sized + Send + 'static {
     /// The value of `connector.class` that selects this connector.
     const NAME: &'static str;

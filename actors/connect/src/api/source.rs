@@ -16,6 +16,49 @@ use crate::Access;
 ///
 /// Each task runs on a thread of its own, with its own tokio runtime. Every call must return within
 /// `odeon.call.timeout.ms` (30 s). After an error, a panic or a timeout the value is dropped and opened again.
+///
+/// # Examples
+///
+/// ```
+/// use odeon_connect::{Data, Plugin, Record, Result, Source, SourceBatch, TaskContext, json};
+///
+/// #[derive(serde::Deserialize, schemars::JsonSchema)]
+/// struct Config {
+///     /// How many tickets to write.
+///     limit: u64,
+/// }
+///
+/// #[derive(serde::Serialize)]
+/// struct Ticket {
+///     number: u64,
+/// }
+///
+/// struct Tickets(std::ops::Range<u64>);
+///
+/// impl Source for Tickets {
+///     const NAME: &str = "Tickets";
+///     type Config = Config;
+///
+///     async fn open(config: Config, task: &TaskContext) -> Result<Self> {
+///         let next = match task.position(&json!({"input": "tickets"})) {
+///             Some(offset) => offset["next"].as_u64().ok_or("the stored position is invalid")?,
+///             None => 0,
+///         };
+///         Ok(Self(next..config.limit))
+///     }
+///
+///     async fn poll(&mut self) -> Result<SourceBatch> {
+///         let mut batch = SourceBatch::new();
+///         if let Some(number) = self.0.next() {
+///             batch.push(Record::to("tickets").value(Data::from_serde(&Ticket { number })?));
+///             batch.set_position(json!({"input": "tickets"}), json!({"next": number + 1}));
+///         }
+///         Ok(batch)
+///     }
+/// }
+///
+/// let plugin = Plugin::source::<Tickets>();
+/// ```
 pub trait Source: Sized + Send + 'static {
     /// The value of `connector.class` that selects this connector.
     const NAME: &'static str;

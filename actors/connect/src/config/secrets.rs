@@ -21,10 +21,13 @@ const SECRET_WORDS: [&str; 8] = [
 pub(crate) fn is_secret(key: &str, value: &str, keys: &[ConfigKey]) -> bool {
     let is_reference = value.starts_with("${") && value.find('}') == Some(value.len() - 1);
     let lower = key.to_lowercase().replace('_', ".");
+    // A map of passwords has the key `NAME.*`.
+    let declares =
+        |known: &ConfigKey| known.is_named(key) || known.name.ends_with(".*") && known.covers(key);
     !is_reference
         && (keys
             .iter()
-            .any(|known| known.kind == KeyType::Password && known.is_named(key))
+            .any(|known| known.kind == KeyType::Password && declares(known))
             || SECRET_WORDS.iter().any(|word| lower.contains(word))
             || embedded_password(value).is_some())
 }

@@ -1,13 +1,15 @@
 //! Derives the definitions of keys from a configuration struct's JSON Schema.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
 
 use schemars::generate::SchemaSettings;
-use serde::Deserializer;
 use serde::de::value::{Error, StrDeserializer};
 use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::Value as Json;
 
+use super::field::{FieldKey, Shape};
 use super::{Config, ConfigKey, KeyType};
 
 pub(super) struct Definition {
@@ -15,11 +17,6 @@ pub(super) struct Definition {
     pub(super) fields: Vec<FieldKey>,
     /// Whether the type is a map or flattens one, and so receives the keys that are not fields.
     pub(super) takes_other_keys: bool,
-}
-
-pub(super) struct FieldKey {
-    pub(super) serde_name: String,
-    pub(super) key: ConfigKey,
 }
 
 impl Definition {
@@ -44,10 +41,7 @@ impl Definition {
                     .filter(|(other, field)| *field == names[index].1 && other != name);
                 key.aliases = same.map(|(alias, _)| alias.replace('_', ".")).collect();
             }
-            fields.push(FieldKey {
-                serde_name: name.clone(),
-                key,
-            });
+            fields.push(field(name, key, property));
         }
         fields.sort_by_key(|field| position(&field.serde_name));
         let others = &schema["additionalProperties"];
@@ -67,6 +61,35 @@ fn without_null(schema: &Json) -> &Json {
     items(&schema["anyOf"])
         .find(|choice| choice["type"] != "null")
         .unwrap_or(schema)
+}
+
+/// Recognises durations and maps, which JSON Schema describes as objects.
+fn field(name: &str, mut described: ConfigKey, property: &Json) -> FieldKey {
+    let schema = without_null(property);
+    let values = &schema["additionalProperties"];
+    let shape = if items(&schema["required"]).eq(&[Json::from("secs"), Json::from("nanos")]) {
+        if let Ok(default) = Duration::deserialize(&property["default"]) {
+            described.default = Some(humantime::format_duration(default).to_string());
+        }
+        Shape::Duration
+    } else if values.is_object() || values == true {
+        let entry = Box::new(field(name, key(name, values), values));
+        if entry.key.kind == KeyType::Password {
+            described.kind = KeyType::Password;
+        }
+        described.aliases.insert(0, described.name.clone());
+        described.name += ".*";
+        described.default = None;
+        let has_default = !std::mem::take(&mut described.required);
+        Shape::Map { entry, has_default }
+    } else {
+        Shape::Plain
+    };
+    FieldKey {
+        serde_name: name.to_owned(),
+        key: described,
+        shape,
+    }
 }
 
 fn key(name: &str, property: &Json) -> ConfigKey {
