@@ -21,6 +21,8 @@ mod rebalances;
 mod records;
 mod rest;
 mod servers;
+mod signals;
+mod slow_sink;
 mod supervision;
 
 const TIMEOUT: Duration = Duration::from_secs(90);

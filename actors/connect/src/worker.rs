@@ -164,7 +164,7 @@ impl Worker {
         })
     }
 
-    /// Stops the tasks in order and leaves the group, so that other workers take the tasks over at once.
+    /// Shuts the tasks down cleanly and leaves the group, so that other workers take the tasks over at once.
     pub async fn stop(&self) {
         if let Some(supervisor) = self.supervisor.slot().get() {
             self.supervisor.stop();

@@ -138,7 +138,7 @@ pub trait Sink: Sized + Send + 'static {
         async { Ok(()) }
     }
 
-    /// Releases resources when the task stops in order, after the last flush.
+    /// Releases resources when the task shuts down cleanly, after the last flush.
     fn close(&mut self) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }

@@ -112,7 +112,7 @@ pub trait Source: Sized + Send + 'static {
         async { Ok(()) }
     }
 
-    /// Releases resources when the task stops in order.
+    /// Releases resources when the task shuts down cleanly.
     fn close(&mut self) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }

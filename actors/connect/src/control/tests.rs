@@ -304,6 +304,16 @@ fn a_restarted_nodes_earlier_worker_is_dead_at_once() {
     assert_eq!(liveness.dead(&group.state), ["old".to_owned()].into());
 }
 
+#[test]
+fn a_group_has_the_format_of_its_oldest_live_worker() {
+    let group = Group::of(&["old"]);
+    assert_eq!(group.state.group_format(&group.dead), None);
+    assert_eq!(
+        group.state.group_format(&["old".to_owned()].into()),
+        Some(FORMAT)
+    );
+}
+
 /// Later versions must still read these.
 #[test]
 fn stored_records_keep_their_format() {
@@ -327,6 +337,22 @@ fn stored_records_keep_their_format() {
             r#"{"epoch":4,"state":"FAILED","error":"e","is_retrying":true,"counters":{"restarts":1,"records":2,"skipped":3,"last_commit_ms":4,"lag":null}}"#,
         ),
         ("topic/a/b/orders", ""),
+        // Since format version 7.
+        (
+            "signal/a/b/9-0a",
+            r#"{"value":"{}","state":"rejected","error":"e"}"#,
+        ),
+        (
+            "config/a",
+            concat!(
+                r#"{"config":{},"tasks":1,"plugins":[],"location":null,"sink_group":null,"#,
+                r#""offsets_topic":"o","created_format":7}"#
+            ),
+        ),
+        (
+            "worker/w",
+            r#"{"name":"h","location":{"host":"h","dir":null,"node":null},"plugins":[],"format":7}"#,
+        ),
     ];
     for (key, value) in records {
         for value in [Some(value.as_bytes()), None] {

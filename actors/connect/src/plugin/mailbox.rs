@@ -117,7 +117,7 @@ impl<M: Send + 'static> Mailbox<M> {
         reason.unwrap_or_else(|| Failure::crash("the connector's actor was killed"))
     }
 
-    /// Stops the actor in order, so that its `post_stop` runs.
+    /// Shuts the actor down cleanly, so that its `post_stop` runs.
     pub(crate) async fn stop(&self) {
         if let Some((actor, _)) = &self.cells {
             actor.stop(None);

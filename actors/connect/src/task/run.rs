@@ -32,7 +32,7 @@ pub(super) struct Run {
     stopping: watch::Receiver<bool>,
 }
 
-/// Runs the task until it fails, or until `stopping` is true and it has stopped in order.
+/// Runs the task until it fails, or until `stopping` is true and it has shut down cleanly.
 pub(super) async fn run(
     task: Arc<Task>,
     supervisor: ActorCell,

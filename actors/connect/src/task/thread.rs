@@ -20,7 +20,7 @@ use crate::plugin::{Mailbox, Start};
 const MAX_STUCK_THREADS: usize = 3;
 /// How long a new run waits for the last run's thread to release its files and connections.
 const THREAD_EXIT_TIMEOUT: Duration = Duration::from_millis(500);
-/// The same for `close` when a task stops in order.
+/// The same for `close` when a task shuts down cleanly.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What lives on the thread.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use odeon_connect_data::{
     ConfigKey, KeyType, Password, config, converters, predicates, transforms, unsupported,
@@ -222,4 +223,52 @@ fn known_classes_that_are_not_implemented_have_a_reason() {
         assert!(unsupported(class).unwrap().contains(word), "{class}");
     }
     assert_eq!(unsupported("com.example.AvroConverter"), None);
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+struct Composite {
+    timeout: Option<Duration>,
+    #[serde(default)]
+    linger_ms: Duration,
+    weights: BTreeMap<String, u8>,
+    logins: Option<BTreeMap<String, Password>>,
+    #[serde(default, deserialize_with = "one_entry")]
+    own: BTreeMap<String, String>,
+}
+
+fn one_entry<'de, D: serde::Deserializer<'de>>(
+    from: D,
+) -> Result<BTreeMap<String, String>, D::Error> {
+    Ok([("text".to_owned(), String::deserialize(from)?)].into())
+}
+
+#[test]
+fn durations_have_units_and_maps_have_a_key_for_each_entry() {
+    let given = [
+        ("timeout", "1m 30s"),
+        ("linger.ms", "250"),
+        ("weights.a_b.c", " 7"),
+        ("own", "x"),
+    ];
+    let parsed: Composite = config::parse(&properties(&given)).unwrap();
+    assert_eq!(parsed.timeout, Some(Duration::from_secs(90)));
+    assert_eq!(parsed.linger_ms, Duration::from_millis(250));
+    assert_eq!(parsed.weights, [("a_b.c".to_owned(), 7)].into());
+    assert!(parsed.logins.is_none() && parsed.own["text"] == "x");
+
+    let keys = config::definition::<Composite>();
+    assert_eq!(config::check(&keys, &properties(&given)), []);
+    assert_eq!(keys[1].default.as_deref(), Some("0s"));
+    assert!(keys[2].covers("weights.a") && keys[3].kind == KeyType::Password);
+    for (key, value, expected) in [
+        ("timeout", "30", "with a unit"),
+        ("weights.a", "256", "to 255"),
+        ("weights", "a=1", "weights.NAME"),
+    ] {
+        let errors = config::parse::<Composite>(&properties(&[(key, value)])).unwrap_err();
+        assert!(
+            errors[0].key == key && errors[0].message.contains(expected),
+            "{errors:?}"
+        );
+    }
 }

@@ -271,3 +271,26 @@ fn values_convert_to_and_from_serde_types() {
         "{error}"
     );
 }
+
+#[test]
+fn json_that_only_kafkas_parser_accepts_is_read() {
+    let mut plain = converter("Json", PLAIN);
+    for (written, expected) in [
+        (r#"{"\udc00":"cut \ud83d"}"#, r#"{"\ufffd":"cut \ufffd"}"#),
+        (r#""\ud83d\ud83d\ude00\\ud83d""#, r#""\ufffd😀\\ud83d""#),
+        (
+            r#"[007,-00.05,100,0,"\"007"]"#,
+            r#"[7,-0.05,100,0,"\"007"]"#,
+        ),
+        ("{}\n\0", "{}"),
+    ] {
+        assert_eq!(decode(&mut *plain, written), Ok(json(expected)));
+    }
+    for invalid in ["\0\0", "1\0", "{} {}", r#""\ud83""#] {
+        assert!(decode(&mut *plain, invalid).is_err(), "{invalid}");
+    }
+    let typed = envelope(r#"{"type":"string"}"#, r#""\ud83d""#);
+    let read = decode(&mut *converter("Json", &[]), typed).unwrap();
+    assert_eq!(read.value, json(r#""\ud83d""#).value);
+    assert_eq!(serde_json::to_string(&read).unwrap(), "\"\u{fffd}\"");
+}

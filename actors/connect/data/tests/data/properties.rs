@@ -205,3 +205,15 @@ fn any_field_path_is_rejected_by_key_or_finds_nothing_in_an_empty_map() {
         }
     });
 }
+
+#[test]
+fn repairing_one_part_of_a_json_document_changes_no_other() {
+    let plain = RefCell::new(converter("Json", &[("schemas.enable", "false")]));
+    let texts = pieces(r#"\ \\ \" ud83d \ud83d \ude00 \u 0 00 1 é"#, 8);
+    check(500, texts, |text| {
+        let repaired = decode(&mut **plain.borrow_mut(), format!(r#"["{text}",01]"#));
+        if let Ok(strict) = serde_json::from_str::<serde_json::Value>(&format!(r#"["{text}",1]"#)) {
+            assert_eq!(repaired, Ok(strict.into()));
+        }
+    });
+}
