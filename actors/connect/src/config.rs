@@ -4,6 +4,7 @@ use odeon_connect_data::{Config, ConfigError, Properties};
 
 mod clients;
 pub(crate) mod connector;
+mod credentials;
 pub(crate) mod keys;
 pub(crate) mod secrets;
 mod security;
@@ -15,6 +16,7 @@ mod worker;
 
 pub(crate) use clients::{ConsumerKeys, ProducerKeys};
 pub(crate) use connector::ConnectorConfig;
+pub use credentials::parse_credentials;
 pub(crate) use topic_creation::TopicCreation;
 #[cfg(test)]
 pub(crate) use worker::WorkerKeys;

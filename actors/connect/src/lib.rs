@@ -11,6 +11,17 @@
 //!
 //! The manual's `docs/connect/writing.md` has complete examples, and `odeon_testing::ConnectorTest` tests a connector
 //! against an embedded broker.
+//!
+//! The source is in six layers. A module uses only those listed before it, which `cargo xtask tidy` checks.
+//!
+//! | layer | modules |
+//! |---|---|
+//! | what a connector sees | `limits`, `access`, `api`, `tls` |
+//! | connectors, and plugins in general | `connectors`, `failure`, `plugin` |
+//! | configuration and state | `providers`, `config`, `reference`, `authorization`, `topics`, `positions`, `control` |
+//! | tasks, and what they share | `host`, `shared`, `rights`, `task` |
+//! | the worker's actors | `worker` |
+//! | the REST API | `rest` |
 
 mod access;
 mod api;
@@ -18,12 +29,16 @@ mod authorization;
 mod config;
 mod connectors;
 mod control;
+mod failure;
+mod host;
 mod limits;
 mod plugin;
 mod positions;
 mod providers;
 mod reference;
 mod rest;
+mod rights;
+mod shared;
 mod task;
 pub mod tls;
 mod topics;
@@ -35,7 +50,10 @@ pub use api::{
     SourceBatch, SourceMessage, TaskContext,
 };
 pub use authorization::{Authorization, User};
+#[doc(hidden)]
+pub use config::parse_credentials;
 pub use config::{NODE_KEY_PREFIX, WorkerConfig};
+pub use host::Host;
 pub use limits::MAX_REQUEST_BYTES;
 pub use odeon_client::TopicPartition;
 pub use odeon_connect_data as data;
@@ -44,8 +62,6 @@ pub use plugin::Plugin;
 #[doc(hidden)]
 pub use providers::resolve_own_references;
 pub use reference::plugin_reference;
-#[doc(hidden)]
-pub use rest::parse_credentials;
 pub use rest::{Request, Response};
 pub use serde_json::json;
-pub use worker::{Host, TaskMetrics, Worker};
+pub use worker::{TaskMetrics, Worker};

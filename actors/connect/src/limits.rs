@@ -21,3 +21,5 @@ pub(crate) const MAX_ERROR_BYTES: usize = 4_000;
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most signals of one connector that wait for its task.
 pub(crate) const MAX_QUEUED_SIGNALS: usize = 20;
+/// The most REST requests in progress. Further ones get 429.
+pub(crate) const MAX_CONCURRENT_REQUESTS: usize = 256;

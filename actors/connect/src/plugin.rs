@@ -10,8 +10,9 @@ use odeon_connect_data::{
 };
 use ractor::{Actor, ActorCell};
 
-use crate::task::Failure;
-use crate::{Access, Sink, SinkMessage, Source, SourceMessage, TaskContext};
+use crate::access::Access;
+use crate::api::{Sink, SinkMessage, Source, SourceMessage, TaskContext};
+use crate::failure::Failure;
 
 #[cfg(feature = "actix")]
 mod actix;
@@ -30,8 +31,10 @@ pub(crate) type Start<M> = Arc<
 
 type Validate = fn(&Properties, &Access) -> Result<(), Vec<ConfigError>>;
 type Check = fn(TaskContext) -> BoxFuture<'static, Vec<ConfigError>>;
-type ForgetOffsets =
-    fn(TaskContext, Option<Vec<crate::TopicPartition>>) -> BoxFuture<'static, crate::Result<()>>;
+type ForgetOffsets = fn(
+    TaskContext,
+    Option<Vec<odeon_client::TopicPartition>>,
+) -> BoxFuture<'static, crate::api::Result<()>>;
 
 /// A connector, converter, transform or predicate to add to a worker.
 ///
@@ -149,7 +152,8 @@ impl Plugin {
             },
             forget_offsets: S::STORES_OFFSETS.then_some(|task, partitions| {
                 Box::pin(async move {
-                    let invalid = |errors: Vec<ConfigError>| crate::ConnectError::fatal(&errors[0]);
+                    let invalid =
+                        |errors: Vec<ConfigError>| crate::api::ConnectError::fatal(&errors[0]);
                     let config = config::parse(task.properties()).map_err(invalid);
                     let forgetting = config
                         .map(|config| S::forget_offsets(config, &task, partitions.as_deref()));

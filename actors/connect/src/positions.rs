@@ -11,7 +11,7 @@ use odeon_client::{
 };
 use serde_json::{Value as Json, json};
 
-use crate::{Offsets, Position};
+use crate::api::{Offsets, Position};
 
 /// A reader that was idle for this long starts over, because compaction may have removed tombstones that it missed.
 const MAX_IDLE: Duration = Duration::from_secs(600);

@@ -8,10 +8,9 @@ use std::fmt;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use odeon_connect_data::{ConfigError, Properties};
-use regex_lite::Regex;
+use odeon_connect_data::{ConfigError, JavaRegex, Properties};
 
-use crate::Access;
+use crate::access::Access;
 
 const PROVIDERS: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
@@ -36,7 +35,7 @@ pub(crate) struct Providers {
 enum Provider {
     File(Access),
     Directory(Access),
-    Env(Regex),
+    Env(JavaRegex),
     /// A provider without an allow list, with the worker's key that would set one.
     Closed(String),
 }
@@ -192,12 +191,7 @@ impl Provider {
                 let Some(pattern) = worker.get(&key).map(|pattern| pattern.trim()) else {
                     return Ok(Self::Closed(key));
                 };
-                // The first form rejects a pattern such as `a)|(b`, which would escape the anchors.
-                let whole =
-                    Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")));
-                whole
-                    .map(Self::Env)
-                    .map_err(|error| ConfigError::invalid(&key, pattern, error))
+                JavaRegex::new(&key, pattern).map(Self::Env)
             }
             _ => {
                 let classes = CLASSES.map(|(_, class)| format!("{PACKAGE}{class}"));
@@ -226,7 +220,7 @@ impl Provider {
             (Self::Directory(_), _) => Err("expected the form ${ALIAS:DIRECTORY:FILE}".into()),
             (Self::Env(allowed), _) => {
                 let name = reference.strip_prefix(':').unwrap_or(reference);
-                if !allowed.is_match(name) {
+                if !allowed.matches(name) {
                     return Err(format!(
                         "the variable {name:?} does not match the provider's param.allowlist.pattern \
                          in the worker's configuration"

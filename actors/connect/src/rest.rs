@@ -3,25 +3,23 @@
 //! Any worker serves any request. A handler reads the control topic to its end before it responds, and waits for its
 //! own writes, so there is no forwarding and no 409 during a rebalance.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_client::ClientError;
-use odeon_kernel::{Isolated, clock};
+use odeon_kernel::clock;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value as Json, json};
-use tokio::sync::{Mutex, Semaphore};
 
-use crate::User;
-use crate::authorization::{Denied, Rights};
+use crate::authorization::User;
 use crate::control::{ConnectorRecord, Target, Versioned};
-use crate::limits::MAX_REQUEST_BYTES;
-use crate::worker::Shared;
+use crate::limits::{MAX_CONCURRENT_REQUESTS, MAX_REQUEST_BYTES};
+use crate::rights::{Denied, Rights};
+use crate::shared::Shared;
+use crate::worker::Worker;
 
 mod changes;
-mod credentials;
 mod details;
 mod loggers;
 mod offsets;
@@ -32,17 +30,12 @@ mod signals;
 mod stored_offsets;
 mod validation;
 
-pub(crate) use credentials::Credentials;
-pub use credentials::parse_credentials;
-
 /// The Kafka Connect release whose API this is. Tools such as kcctl enable their commands by it.
 const API_VERSION: &str = "4.3.1";
 /// How long a request may take.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for the first read of the control topic, which shows whether the cluster is available.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
-/// Further requests get 429.
-const MAX_CONCURRENT_REQUESTS: usize = 256;
 
 /// A request of the REST API.
 #[derive(Clone)]
@@ -200,27 +193,17 @@ fn empty(status: u16) -> Outcome {
     Ok(Response::new(status, Json::Null))
 }
 
-/// What requests share.
-#[derive(Debug)]
-pub(crate) struct Guards {
-    requests: Semaphore,
-    /// Held from reading a connector to writing it.
-    changes: Mutex<()>,
-    /// By connector class, the threads whose validation did not return.
-    stuck: Mutex<BTreeMap<String, Vec<Isolated>>>,
-}
-
-impl Default for Guards {
-    fn default() -> Self {
-        Self {
-            requests: Semaphore::new(MAX_CONCURRENT_REQUESTS),
-            changes: Mutex::default(),
-            stuck: Mutex::default(),
-        }
+impl Worker {
+    /// Serves a request of Kafka Connect's REST API. Dropping the future does not cancel a change.
+    pub async fn request(&self, request: Request) -> Response {
+        let serving = self.runtime.spawn(serve(Arc::clone(&self.shared), request));
+        serving.await.unwrap_or_else(|_| {
+            Response::error(500, "the request ended unexpectedly; see the worker's log")
+        })
     }
 }
 
-pub(crate) async fn serve(worker: Arc<Shared>, request: Request) -> Response {
+async fn serve(worker: Arc<Shared>, request: Request) -> Response {
     if let Some((credentials, header)) = worker
         .config
         .credentials

@@ -14,7 +14,6 @@
 mod actor;
 mod bad_records;
 mod batch_limit;
-mod failure;
 mod health;
 mod pipeline;
 mod run;
@@ -27,5 +26,4 @@ mod subscription;
 mod thread;
 
 pub(crate) use actor::Task;
-pub(crate) use failure::{Cause, Failure};
-pub(crate) use pipeline::Pipeline;
+pub(crate) use pipeline::{Pipeline, check_plugins};

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use odeon_connect_data::{ConfigError, Password, Properties};
 use odeon_tls::{MAX_STORE_BYTES, StoreFiles, TlsContext, TlsSettings, pem};
 
-pub use odeon_tls::{KeyStore, TrustStore, rustls};
+use crate::access::Access;
 
-use crate::Access;
+pub use odeon_tls::{KeyStore, TrustStore, rustls};
 
 /// How much of a server's identity is checked.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

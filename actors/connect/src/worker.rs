@@ -12,86 +12,35 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream};
-use odeon_client::ClientConfig;
 use odeon_kernel::supervisor::{
     Backoff, ChildSpec, Restart, Shutdown, StopOrder, Strategy, Supervisor, SupervisorHandle,
     SupervisorOptions,
 };
-use odeon_kernel::{Blocking, SharedClock, Slot};
+use odeon_kernel::{SharedClock, Slot};
 
+use crate::config::WorkerConfig;
+use crate::host::Host;
 use crate::limits::STOP_TIMEOUT;
-use crate::{Authorization, Plugin, Request, Response, WorkerConfig, rest};
+use crate::plugin::Plugin;
+use crate::shared::Shared;
 
 mod cleanup;
 mod membership;
 mod metrics;
 mod reconcile;
 mod session;
-mod shared;
 
 use membership::Membership;
 pub use metrics::TaskMetrics;
-pub(crate) use shared::Shared;
-
-/// The process that a worker runs in: a node, a program without a broker, or a simulation.
-pub trait Host: fmt::Debug + Send + Sync + 'static {
-    /// An id that no other worker, earlier or later, has.
-    fn worker_id(&self) -> String;
-
-    /// What the REST API shows as `worker_id`: the worker's `HOST:PORT`, if it has one.
-    fn worker_name(&self) -> String;
-
-    /// How the worker's clients reach the cluster.
-    fn client_config(&self) -> ClientConfig;
-
-    /// What decides about REST requests and about what connectors read and write. `None` allows everything.
-    fn authorization(&self) -> Option<Arc<dyn Authorization>> {
-        None
-    }
-
-    /// The machine's name. Connectors that use local files stay with it.
-    fn host_name(&self) -> String {
-        odeon_kernel::system::host_name()
-    }
-
-    /// The id of the node that the worker runs in.
-    fn node_id(&self) -> Option<i32> {
-        None
-    }
-
-    /// The default replication factor of the topics that Connect creates. `None` is 3, or the number of brokers if
-    /// that is lower.
-    fn replication_factor(&self) -> Option<i16> {
-        None
-    }
-
-    /// Completes when the worker should join its group. A node waits until `control_topic` exists, so that it does
-    /// nothing before the first connector. By default the worker joins at once, and creates the topic.
-    fn should_join(&self, _control_topic: &str) -> BoxFuture<'static, ()> {
-        Box::pin(async {})
-    }
-
-    /// The ids of workers whose processes are known to have exited. Their tasks move without a timeout.
-    fn exited_workers(&self) -> BoxStream<'static, String> {
-        Box::pin(stream::pending())
-    }
-
-    /// Where blocking work and connectors run. Only a simulation changes it.
-    fn blocking(&self) -> Blocking {
-        Blocking::Pool
-    }
-}
 
 /// A handle to a worker. Cheap to clone.
 ///
 /// Most programs do not create one: every `odeon::Node` has a worker, and `odeon connect` runs one alone.
 #[derive(Clone)]
 pub struct Worker {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     supervisor: SupervisorHandle,
-    runtime: tokio::runtime::Handle,
+    pub(crate) runtime: tokio::runtime::Handle,
 }
 
 impl Worker {
@@ -152,16 +101,6 @@ impl Worker {
     /// Completes when the worker has read the control topic and is registered in its group.
     pub async fn joined(&self) {
         self.shared.registered().await;
-    }
-
-    /// Serves a request of Kafka Connect's REST API. Dropping the future does not cancel a change.
-    pub async fn request(&self, request: Request) -> Response {
-        let serving = self
-            .runtime
-            .spawn(rest::serve(Arc::clone(&self.shared), request));
-        serving.await.unwrap_or_else(|_| {
-            Response::error(500, "the request ended unexpectedly; see the worker's log")
-        })
     }
 
     /// Shuts the tasks down cleanly and leaves the group, so that other workers take the tasks over at once.

@@ -3,7 +3,7 @@
 //! | check | rule |
 //! |---|---|
 //! | dependencies | every crate is listed here and uses only the crates listed for it |
-//! | layers | a layer of `odeon-log` uses only the layers below it |
+//! | layers | a layer of `odeon-log` or `odeon-connect` uses only the layers below it |
 //! | locations | no new top-level entries; no `mod.rs` |
 //! | libraries | some libraries, such as the Raft library, are used in one directory only |
 //! | biased | every `select!` in a node is `biased`, so that a simulation repeats from its seed |
@@ -142,16 +142,17 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("base2histogram", &[]),
 ];
 
-/// The modules of `odeon-log`, lowest first. A module may use itself and those before it.
-const LOG_LAYERS: &[&str] = &[
-    "config",
-    "lease",
-    "error",
-    "format",
-    "file_io",
-    "partition",
-    "directories",
-    "tools",
+/// The top-level modules of some crates, lowest first. A module may use itself and those before it.
+const LAYERS: &[(&str, &str)] = &[
+    (
+        "actors/log/src/",
+        "config lease error format file_io partition directories tools",
+    ),
+    (
+        "actors/connect/src/",
+        "limits access api tls connectors failure plugin providers config reference authorization topics positions \
+         control host shared rights task worker rest",
+    ),
 ];
 
 /// Libraries that only one directory may use.
@@ -204,7 +205,7 @@ pub(crate) fn run() -> Result<(), String> {
         let name = file.to_string_lossy().into_owned();
         words(&name, &text, &mut faults);
         if name.ends_with(".rs") {
-            log_layers(&name, &text, &mut faults);
+            layers(&name, &text, &mut faults);
             seams(&name, &text, &mut faults);
             biased(&name, &text, &mut faults);
             handler(&name, &text, &mut faults);
@@ -270,19 +271,20 @@ fn crate_dependencies<'a>(
     }
 }
 
-/// Checks the paths that start at the root of `odeon-log`. A re-export such as `crate::Log` is rejected too,
+/// Checks the paths that start at the root of a layered crate. A re-export such as `crate::Log` is rejected too,
 /// because it hides the layer that it comes from.
-fn log_layers(name: &str, text: &str, faults: &mut Vec<String>) {
-    let Some(path) = name.strip_prefix("actors/log/src/") else {
+fn layers(name: &str, text: &str, faults: &mut Vec<String>) {
+    let Some((root, order)) = LAYERS.iter().find(|(root, _)| name.starts_with(root)) else {
         return;
     };
+    let (path, order) = (&name[root.len()..], order.split(' ').collect::<Vec<_>>());
     let module = path.split(['/', '.']).next().unwrap_or_default();
     if matches!(module, "lib" | "tests") {
         return;
     }
-    let Some(level) = LOG_LAYERS.iter().position(|layer| *layer == module) else {
+    let Some(level) = order.iter().position(|layer| *layer == module) else {
         faults.push(format!(
-            "{name}: is in no layer; move it into one of LOG_LAYERS in {THIS_FILE}"
+            "{name}: is in no layer; move it into one of LAYERS in {THIS_FILE}"
         ));
         return;
     };
@@ -298,11 +300,11 @@ fn log_layers(name: &str, text: &str, faults: &mut Vec<String>) {
                 .split(|c: char| !c.is_alphanumeric() && c != '_')
                 .next()
                 .unwrap_or_default();
-            if !LOG_LAYERS[..=level].contains(&used) {
+            if !order[..=level].contains(&used) {
                 faults.push(format!(
                     "{name}:{}: `{module}` must not use `crate::{used}`; it may use {}",
                     index + 1,
-                    LOG_LAYERS[..=level].join(", ")
+                    order[..=level].join(", ")
                 ));
             }
         }
@@ -448,7 +450,7 @@ mod tests {
             ("misc.rs", "", 1),
         ] {
             let mut faults = Vec::new();
-            log_layers(&format!("actors/log/src/{file}"), text, &mut faults);
+            layers(&format!("actors/log/src/{file}"), text, &mut faults);
             assert_eq!(faults.len(), expected, "{file}: {text}: {faults:?}");
         }
     }

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 
 use super::signal::Inbox;
 use super::{Position, Report, Signal};
-use crate::Access;
+use crate::access::Access;
 
 /// The identity of a task, its committed positions, and what the worker allows it to access. Cheap to clone.
 #[derive(Clone)]

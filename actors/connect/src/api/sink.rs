@@ -9,7 +9,7 @@ use odeon_connect_data::{Config, ConfigError, Record};
 use tokio::sync::mpsc;
 
 use super::{Reply, Result, TaskContext};
-use crate::Access;
+use crate::access::Access;
 
 /// For each partition, the offset of the next record to consume.
 pub type Offsets = BTreeMap<TopicPartition, i64>;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::{Reply, Result, Signal, TaskContext};
-use crate::Access;
+use crate::access::Access;
 
 /// A connector that reads from another system.
 ///

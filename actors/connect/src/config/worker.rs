@@ -12,11 +12,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::clients::why_ignored;
+use super::credentials::Credentials;
 use super::security::{self, HTTPS_PREFIX, is_client_key};
 use super::{ConsumerKeys, ProducerKeys, TOPIC_NAME_RULE, below, is_key_of, is_topic_name, parse};
-use crate::Access;
+use crate::access::Access;
 use crate::providers::Providers;
-use crate::rest::Credentials;
 
 /// In a node's configuration, this prefix turns any key into a key of its worker.
 pub const NODE_KEY_PREFIX: &str = "odeon.connect.";

@@ -10,12 +10,12 @@ mod titles;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use odeon_connect_data::{Data, Schema, Struct, Text, Value};
 use serde::{Deserialize, Serialize};
 
 use super::lines::{Line, Lines};
 use super::parser::Step;
-use crate::data::{Struct, Text};
-use crate::{Data, Schema, Value};
+
 pub(super) use fields::{Fields, MAX_COLUMNS};
 pub(super) use header::{column_names, find_header};
 use numbers::Form;

@@ -21,11 +21,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use odeon_connect_data::{ConfigError, Data};
 use odeon_kernel::SharedClock;
 
 use super::output::{Output, check_topic};
 use super::parser::{CHUNK_BYTES, EXCERPT_BYTES, End, Parser};
-use crate::{Access, ConfigError, ConnectError, Data, Result, Source, SourceBatch, TaskContext};
+use crate::access::Access;
+use crate::api::{ConnectError, Result, Source, SourceBatch, TaskContext};
+
 use config::{FileSourceConfig, Key};
 use fingerprint::Fingerprint;
 use followed::{Followed, Now};

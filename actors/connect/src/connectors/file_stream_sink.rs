@@ -6,11 +6,13 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use odeon_connect_data::ConfigError;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::file_stream_source::check_file;
-use crate::{Access, ConfigError, ConnectError, Offsets, Result, Sink, SinkRecord, TaskContext};
+use crate::access::Access;
+use crate::api::{ConnectError, Offsets, Result, Sink, SinkRecord, TaskContext};
 
 /// Appends the value of each record to a file, one line a record. Strings and bytes are written as they are, and
 /// other values as JSON. Delivery is at-least-once.

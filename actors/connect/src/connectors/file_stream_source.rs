@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt};
 
+use odeon_connect_data::ConfigError;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -11,7 +12,8 @@ use serde_json::{Value as Json, json};
 use super::lines;
 use super::output::{Output, check_topic};
 use super::parser::{self, CHUNK_BYTES, Cursor, End, Format, Parser};
-use crate::{Access, ConfigError, ConnectError, Result, Source, SourceBatch, TaskContext};
+use crate::access::Access;
+use crate::api::{ConnectError, Result, Source, SourceBatch, TaskContext};
 
 /// Sends each line of one file as a string, and follows the file as it grows. For files that are rotated, use
 /// `FileSource`.

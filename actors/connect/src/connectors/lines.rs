@@ -7,8 +7,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
-
-use crate::data::Text;
+use odeon_connect_data::Text;
 
 /// The first bytes of files that are not text, and what they are.
 const SIGNATURES: &[(&[u8], &str)] = &[

@@ -3,9 +3,9 @@
 use std::fmt;
 
 use bytes::Bytes;
+use odeon_connect_data::{ConfigError, Data, Record};
 
-use crate::config::is_topic_name;
-use crate::{ConfigError, Data, Record, SourceBatch};
+use crate::api::SourceBatch;
 
 /// Very short lines would otherwise take far more memory as records than as text.
 const MAX_RECORDS: usize = 32 << 10;
@@ -82,7 +82,7 @@ impl Output {
 
 /// Checks that the value of `key` is the name of one topic.
 pub(super) fn check_topic(key: &str, topic: &str) -> Result<(), ConfigError> {
-    if is_topic_name(topic) {
+    if odeon_model::check_topic_name(topic).is_ok() {
         return Ok(());
     }
     let reason = "expected one topic: 1 to 249 ASCII letters, digits, '.', '_' and '-'";

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use encoding_rs::{Encoding, UTF_8};
+use odeon_connect_data::{ConfigError, Data, Value};
 use serde::{Deserialize, Serialize};
 
 use super::csv::{self, Layout};
 use super::lines::{self, Line, Lines};
 use super::output::Output;
-use crate::{ConfigError, Data, Value};
 
 /// The usual size of a read.
 pub(super) const CHUNK_BYTES: usize = 256 << 10;

@@ -8,15 +8,16 @@ mod shape;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use odeon_connect_data::{ConfigError, Password};
 use odeon_kernel::SharedClock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 
 use super::output::check_topic;
-use crate::{
-    Access, ConfigError, ConnectError, Password, Result, Source, SourceBatch, TaskContext,
-};
+use crate::access::Access;
+use crate::api::{ConnectError, Result, Source, SourceBatch, TaskContext};
+
 use messages::Messages;
 use process::Process;
 

@@ -14,11 +14,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use odeon_connect_data::{Config, Properties, config};
 use tempfile::TempDir;
 
 use super::FileSource;
-use crate::data::{Config, config};
-use crate::{Access, Position, Properties, Source, SourceBatch, TaskContext};
+use crate::access::Access;
+use crate::api::{Position, Source, SourceBatch, TaskContext};
 
 type Settings<'a> = &'a [(&'a str, &'a str)];
 

@@ -23,8 +23,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::api::Report;
-
-use crate::User;
+use crate::authorization::User;
 use crate::plugin::PluginInfo;
 
 /// The format version of this worker. Odeon 0.1.0 stored none.

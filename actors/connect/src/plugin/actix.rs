@@ -8,8 +8,8 @@ use odeon_kernel::task::catch_panic;
 use odeon_kernel::watch;
 
 use super::{Mailbox, Plugin, Role, Start, parse};
-use crate::task::Failure;
-use crate::{Result, SinkMessage, SourceMessage, TaskContext};
+use crate::api::{Result, SinkMessage, SourceMessage, TaskContext};
+use crate::failure::Failure;
 
 impl Plugin {
     /// A source that is an actix actor, which `create` builds at each start of a task. Needs the feature `actix`.

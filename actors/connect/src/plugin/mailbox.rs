@@ -6,8 +6,8 @@ use std::time::Duration;
 use odeon_kernel::{Ambient, clock, watch};
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 
-use crate::task::{Cause, Failure};
-use crate::{ConnectError, Reply};
+use crate::api::{ConnectError, Reply};
+use crate::failure::{Cause, Failure};
 
 /// How long after a dropped reply the actor's exit reason may arrive.
 const EXIT_REASON_TIMEOUT: Duration = Duration::from_secs(1);

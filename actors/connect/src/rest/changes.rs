@@ -7,13 +7,13 @@ use serde_json::{Value as Json, json};
 
 use super::validation::{self, Validated};
 use super::{Outcome, Request, Response, connector, empty, permissions, queries};
-use crate::User;
-use crate::authorization::Rights;
+use crate::authorization::User;
 use crate::config::connector::Direction;
 use crate::control::planner::can_run;
 use crate::control::{ConnectorRecord, Entry, Location, Target, TaskId};
 use crate::limits::MAX_CONNECTORS;
-use crate::worker::Shared;
+use crate::rights::Rights;
+use crate::shared::Shared;
 
 /// Applies a JSON object to `config`. Numbers and booleans become text, and null removes a key.
 pub(super) fn merge(mut config: Properties, changes: &Json) -> Result<Properties, Response> {

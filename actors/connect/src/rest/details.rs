@@ -11,12 +11,12 @@ use serde_json::json;
 
 use super::plugins::Known;
 use super::{Outcome, offsets, ok, queries, signals};
-use crate::authorization::Rights;
 use crate::config::secrets::{HIDDEN, is_secret};
 use crate::config::validation::{find, review};
 use crate::control::{ConnectorRecord, WorkerRecord, planner};
 use crate::plugin::PluginKind;
-use crate::worker::Shared;
+use crate::rights::Rights;
+use crate::shared::Shared;
 
 /// A lag that takes longer to find is reported as unknown.
 const LAG_TIMEOUT: Duration = Duration::from_secs(3);

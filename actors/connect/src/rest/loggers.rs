@@ -4,7 +4,7 @@ use odeon_kernel::log_levels::{self, LoggerLevel, NOT_INSTALLED};
 use serde_json::{Value as Json, json};
 
 use super::{Outcome, Request, Response, ok};
-use crate::authorization::Rights;
+use crate::rights::Rights;
 
 fn to_json(logger: &LoggerLevel) -> Json {
     json!({"level": logger.level, "last_modified": logger.changed_at_ms})

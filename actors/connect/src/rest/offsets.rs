@@ -9,11 +9,13 @@ use odeon_kernel::clock;
 use serde_json::{Value as Json, json};
 
 use super::{Outcome, Request, Response, connector, ok, stored_offsets};
-use crate::authorization::Rights;
+use crate::api::{Offsets, Position};
 use crate::control::{ConnectorRecord, Target};
+use crate::positions;
 use crate::positions::End;
-use crate::worker::Shared;
-use crate::{Offsets, Position, positions, topics};
+use crate::rights::Rights;
+use crate::shared::Shared;
+use crate::topics;
 
 /// How long a change waits for the tasks of a stopped connector to be fenced.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);

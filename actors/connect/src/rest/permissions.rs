@@ -1,9 +1,9 @@
 //! Who may use the routes of a connector.
 
 use super::{Response, connector};
-use crate::authorization::Rights;
 use crate::control::ConnectorRecord;
-use crate::worker::Shared;
+use crate::rights::Rights;
+use crate::shared::Shared;
 
 /// A status needs Describe. Every other route, also an unknown one, needs the right to alter the connector.
 pub(super) fn check_route(

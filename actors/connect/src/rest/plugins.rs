@@ -11,7 +11,7 @@ use crate::config::secrets::HIDDEN;
 use crate::config::validation::{find, worker_keys};
 use crate::control::WorkerRecord;
 use crate::plugin::{PluginInfo, PluginKind};
-use crate::worker::Shared;
+use crate::shared::Shared;
 
 /// What the API reports as a plugin's version.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -4,10 +4,10 @@ use serde_json::{Map, Value as Json, json};
 
 use super::plugins::VERSION;
 use super::{Outcome, Request, Response, connector, ok, permissions};
-use crate::authorization::Rights;
 use crate::control::status::{self, TaskReport};
 use crate::control::{ConnectorRecord, Target, planner};
-use crate::worker::Shared;
+use crate::rights::Rights;
+use crate::shared::Shared;
 
 pub(super) fn kind(record: &ConnectorRecord) -> &'static str {
     if record.sink_group.is_some() {

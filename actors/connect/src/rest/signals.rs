@@ -9,10 +9,10 @@ use serde_json::{Value as Json, json};
 
 use super::plugins::Known;
 use super::{Outcome, Request, Response, connector};
-use crate::Signal;
+use crate::api::Signal;
 use crate::control::{Entry, SignalRecord, SignalState, State, Target};
 use crate::limits::MAX_QUEUED_SIGNALS;
-use crate::worker::Shared;
+use crate::shared::Shared;
 
 /// How long a request waits for the outcome before it reports the signal as queued.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(20);

@@ -9,11 +9,11 @@ use odeon_kernel::{Isolated, clock};
 use tokio::sync::oneshot;
 
 use super::Response;
-use crate::TaskContext;
-use crate::authorization::Rights;
+use crate::api::TaskContext;
 use crate::config::secrets::Secrets;
 use crate::control::ConnectorRecord;
-use crate::worker::Shared;
+use crate::rights::Rights;
+use crate::shared::Shared;
 
 const TIMEOUT: Duration = Duration::from_secs(25);
 

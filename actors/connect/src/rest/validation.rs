@@ -10,13 +10,14 @@ use tokio::sync::oneshot;
 
 use super::Response;
 use super::plugins::Known;
-use crate::TaskContext;
-use crate::authorization::Rights;
+use crate::api::TaskContext;
 use crate::config::ConnectorConfig;
 use crate::config::secrets::Secrets;
 use crate::config::validation::{Review, find, review};
 use crate::plugin::{PluginInfo, PluginKind};
-use crate::worker::Shared;
+use crate::rights::Rights;
+use crate::shared::Shared;
+use crate::task::check_plugins;
 
 /// How long plugins may take to validate a configuration.
 const PLUGIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -178,7 +179,7 @@ async fn run_plugins(
     let access = rights.access(worker);
     let check = worker.catalog.connector(class).map(|one| one.check);
     let validating = async move {
-        if let Err(errors) = shared.check_plugins(&properties, &access) {
+        if let Err(errors) = check_plugins(&shared, &properties, &access) {
             return errors;
         }
         let Some(check) = check.filter(|_| connects) else {

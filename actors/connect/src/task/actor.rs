@@ -16,13 +16,13 @@ use odeon_kernel::{Isolated, TaskGuard, locks, watch};
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 
 use super::batch_limit::BatchLimit;
-use super::failure::Failure;
 use super::health::{Health, Verdict};
 use super::run;
 use crate::api::Report;
 use crate::control::{ConnectorRecord, TaskId, TaskState, TaskStatus};
+use crate::failure::Failure;
 use crate::limits::{MAX_TRACKED_TOPICS, STOP_TIMEOUT};
-use crate::worker::Shared;
+use crate::shared::Shared;
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(25);
 const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(30);

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use odeon_client::{Client, ConsumedRecord, Record, RecordHeader};
 use odeon_connect_data::{Data, Value};
 
-use super::failure::Failure;
 use super::pipeline::RecordError;
 use super::run::Run;
 use crate::config::keys::Tolerance;
+use crate::failure::Failure;
 
 /// How often a skipped record is logged without `errors.log.enable`.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::failure::{Cause, Failure};
 use crate::control::{Counters, TaskState, TaskStatus};
+use crate::failure::{Cause, Failure};
 use crate::limits::MAX_ERROR_BYTES;
 
 /// This many crashes without progress between them are fatal.

@@ -8,10 +8,12 @@ use odeon_connect_data::{
     Transform,
 };
 
+use crate::access::Access;
 use crate::config::connector::{Part, parts};
 use crate::config::keys::StepKeys;
 use crate::config::{WorkerConfig, prefixed};
 use crate::plugin::{Catalog, PluginKind};
+use crate::shared::Shared;
 
 /// Why a record is bad.
 #[derive(Debug, Clone)]
@@ -213,5 +215,25 @@ impl Pipeline {
             });
         }
         self.transform(record)
+    }
+}
+
+/// Has the connector validate its configuration, and creates its converters and transforms. This runs plugin
+/// code, so it belongs on a thread of its own.
+pub(crate) fn check_plugins(
+    worker: &Shared,
+    properties: &Properties,
+    access: &Access,
+) -> Result<Pipeline, Vec<ConfigError>> {
+    let connector = properties
+        .get("connector.class")
+        .and_then(|class| worker.catalog.connector(class));
+    let validated = connector.map_or(Ok(()), |connector| (connector.validate)(properties, access));
+    match (
+        validated,
+        Pipeline::new(properties, &worker.catalog, &worker.config),
+    ) {
+        (Ok(()), pipeline) => pipeline,
+        (Err(errors), pipeline) => Err([errors, pipeline.err().unwrap_or_default()].concat()),
     }
 }

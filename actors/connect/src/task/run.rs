@@ -9,15 +9,15 @@ use odeon_connect_data::Properties;
 use odeon_kernel::{Clock, clock, watch};
 use ractor::ActorCell;
 
-use super::failure::{Cause, Failure};
 use super::{Task, sink, source};
-use crate::TaskContext;
-use crate::authorization::Rights;
+use crate::api::TaskContext;
 use crate::config::ConnectorConfig;
 use crate::config::connector::Direction;
 use crate::config::secrets::Secrets;
 use crate::control::Entry;
+use crate::failure::{Cause, Failure};
 use crate::plugin::Role;
+use crate::rights::Rights;
 
 pub(super) struct Run {
     pub(super) task: Arc<Task>,

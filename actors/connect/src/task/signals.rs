@@ -16,12 +16,11 @@ use odeon_model::TopicId;
 use serde_json::{Value as Json, json};
 use tokio::sync::Mutex;
 
-use super::failure::Failure;
 use super::run::Run;
-use crate::api::CHANNEL;
+use crate::api::{CHANNEL, Position, Signal, TaskContext};
 use crate::control::{Entry, SignalState, State};
+use crate::failure::Failure;
 use crate::positions::Positions;
-use crate::{Position, Signal, TaskContext};
 
 /// The longest wait for records before the signal topic is looked up again.
 const POLL_WAIT: Duration = Duration::from_secs(1);

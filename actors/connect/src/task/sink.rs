@@ -11,15 +11,15 @@ use odeon_kernel::sim::{Bug, is_planted};
 use tokio::sync::mpsc;
 
 use super::bad_records::{BadRecord, ErrorHandler, tolerates};
-use super::failure::Failure;
 use super::health::Health;
 use super::run::Run;
 use super::sink_thread::{Put, SinkThread};
 use super::subscription::Subscription;
 use super::thread::PluginThread;
+use crate::api::{Offsets, SinkMessage};
 use crate::config::connector::SinkConfig;
+use crate::failure::Failure;
 use crate::plugin::Start;
-use crate::{Offsets, SinkMessage};
 
 /// The longest wait for records.
 const POLL_WAIT: Duration = Duration::from_millis(500);

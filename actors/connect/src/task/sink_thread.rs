@@ -7,12 +7,11 @@ use odeon_client::{ConsumedRecord, TopicPartition};
 use tokio::sync::mpsc;
 
 use super::bad_records::{BadRecord, tolerates};
-use super::failure::Failure;
 use super::pipeline::RecordError;
 use super::run::Run;
 use super::thread::PluginThread;
-use crate::api::Rejections;
-use crate::{Offsets, SinkMessage, SinkRecord};
+use crate::api::{Offsets, Rejections, SinkMessage, SinkRecord};
+use crate::failure::Failure;
 
 type Call<T> = BoxFuture<'static, Result<T, Failure>>;
 

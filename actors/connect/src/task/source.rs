@@ -12,16 +12,17 @@ use odeon_kernel::clock;
 use odeon_kernel::sim::{Bug, is_planted};
 
 use super::bad_records::{ErrorHandler, tolerates};
-use super::failure::Failure;
 use super::run::Run;
 use super::signals::Signals;
 use super::source_thread::{Encoded, SourceThread};
 use super::thread::PluginThread;
+use crate::api::SourceMessage;
 use crate::config::connector::SourceConfig;
 use crate::config::keys::Boundary;
+use crate::failure::Failure;
 use crate::plugin::Start;
 use crate::positions::{self, End, Positions};
-use crate::{SourceMessage, topics};
+use crate::topics;
 
 /// How long a transaction stays open while records keep coming.
 const TRANSACTION_LENGTH: Duration = Duration::from_millis(250);

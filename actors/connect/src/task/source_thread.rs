@@ -6,14 +6,13 @@ use futures_util::future::BoxFuture;
 use odeon_client::Record;
 
 use super::bad_records::{BadRecord, tolerates};
-use super::failure::Failure;
 use super::pipeline::RecordError;
 use super::run::Run;
 use super::thread::PluginThread;
 use super::{Pipeline, Task};
-use crate::api::SourceItem;
+use crate::api::{Position, SourceBatch, SourceItem, SourceMessage};
 use crate::config::{TOPIC_NAME_RULE, is_topic_name};
-use crate::{Position, SourceBatch, SourceMessage};
+use crate::failure::Failure;
 
 /// A polled batch, ready to be produced.
 #[derive(Debug, Default)]

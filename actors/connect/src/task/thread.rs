@@ -10,10 +10,10 @@ use odeon_kernel::{Isolated, clock, watch};
 use ractor::ActorCell;
 use tokio::sync::{mpsc, oneshot};
 
-use super::failure::{Cause, Failure};
 use super::run::Run;
-use super::{Pipeline, Task};
-use crate::TaskContext;
+use super::{Pipeline, Task, check_plugins};
+use crate::api::TaskContext;
+use crate::failure::{Cause, Failure};
 use crate::plugin::{Mailbox, Start};
 
 /// A task fails permanently when this many of its threads are stuck.
@@ -147,7 +147,10 @@ impl<M: Send + 'static> PluginThread<M> {
     }
 
     /// Sends the closing message after the calls in progress, and stops the connector's actor.
-    pub(super) async fn close(self, message: fn(crate::Reply<()>) -> M) -> Result<(), Failure> {
+    pub(super) async fn close(
+        self,
+        message: fn(crate::api::Reply<()>) -> M,
+    ) -> Result<(), Failure> {
         let closing = self.call("close", move |plugins| {
             Box::pin(async move {
                 let closed = plugins.connector.call(message).await;
@@ -186,10 +189,7 @@ async fn serve<M: Send + 'static>(
     supervisor: ActorCell,
     mut queue: mpsc::UnboundedReceiver<Job<M>>,
 ) -> Failure {
-    let pipeline = match task
-        .worker
-        .check_plugins(context.properties(), context.access())
-    {
+    let pipeline = match check_plugins(&task.worker, context.properties(), context.access()) {
         Ok(pipeline) => pipeline,
         Err(errors) => return Failure::invalid_config(&errors),
     };

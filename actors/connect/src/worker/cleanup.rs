@@ -3,9 +3,9 @@
 use futures_util::future::try_join_all;
 use odeon_client::{ClientError, TransactionalConfig};
 
-use super::Shared;
 use crate::control::planner::Cleanup;
 use crate::control::{Entry, TaskId};
+use crate::shared::Shared;
 
 pub(super) async fn run(shared: &Shared, cleanup: &Cleanup) -> Result<(), ClientError> {
     for tasks in cleanup.tasks.chunks(CONCURRENCY) {

@@ -16,11 +16,11 @@ use odeon_kernel::{SupervisorHandle, TaskGuard, clock};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::reconcile::{self, Action, Local};
-use super::shared::Connection;
-use super::{Shared, cleanup, session};
+use super::{cleanup, session};
 use crate::control::planner::{self, Cleanup, Planner};
 use crate::control::{Entry, Liveness, Read, State, TaskId};
 use crate::limits::MAX_TRACKED_TOPICS;
+use crate::shared::{Connection, Shared};
 use crate::task::Task;
 
 /// How long a stopping worker tries to delete its registration.

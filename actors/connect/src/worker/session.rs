@@ -7,10 +7,9 @@ use futures_util::StreamExt;
 use odeon_client::{Client, ClientConfig, ClientError};
 use ractor::ActorRef;
 
-use super::Shared;
 use super::membership::Message;
-use super::shared::Connection;
 use crate::control::{ControlLog, Entry};
+use crate::shared::{Connection, Shared};
 use crate::topics;
 
 /// Short, so that a frozen leader of the control topic delays a failover only briefly.

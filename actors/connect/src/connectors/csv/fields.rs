@@ -3,7 +3,7 @@
 //! `csv-core` accepts any quoting, so one stray quote would merge two rows without an error. This splitter reports
 //! it, and shares the line's memory. A property test compares the two on well-formed rows.
 
-use crate::data::Text;
+use odeon_connect_data::Text;
 
 /// The most fields in a row.
 pub(in crate::connectors) const MAX_COLUMNS: usize = 4096;

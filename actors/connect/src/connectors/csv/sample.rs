@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use odeon_connect_data::Text;
+
 use super::fields::{Fields, width};
 use crate::connectors::lines::Lines;
-use crate::data::Text;
 
 /// How many lines that are not empty are examined.
 pub(super) const SAMPLE_LINES: usize = 200;

@@ -2,9 +2,10 @@
 //!
 //! Skipping a row of data loses it, so rows are skipped only if the file shows that its table starts below them.
 
+use odeon_connect_data::Text;
+
 use super::fields::width;
 use super::sample::{Row, usual_length};
-use crate::data::Text;
 
 /// The most rows above a header that are not marked as notes.
 const MAX_TITLES: usize = 10;

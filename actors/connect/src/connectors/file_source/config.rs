@@ -1,9 +1,9 @@
 //! The configuration of `FileSource`.
 
+use odeon_connect_data::ConfigError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ConfigError;
 use crate::connectors::csv;
 use crate::connectors::parser::{self, Parser};
 

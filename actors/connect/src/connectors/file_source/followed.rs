@@ -12,8 +12,9 @@ use serde_json::{Value as Json, json};
 use super::Fingerprint;
 use super::listing::{Entry, Stamp};
 use super::rewrites::{Content, MAX_GROWING_BYTES};
+use crate::access::Access;
+use crate::api::{ConnectError, Position, Result, SourceBatch};
 use crate::connectors::parser::{Cursor, End};
-use crate::{Access, ConnectError, Position, Result, SourceBatch};
 
 /// A moment by both clocks.
 #[derive(Debug, Clone, Copy)]

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::listing::Stamp;
-use crate::Access;
+use crate::access::Access;
 
 /// The task shares the process's file descriptors with the broker.
 const MAX_OPEN_FILES: usize = 64;

@@ -9,10 +9,11 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use glob::{MatchOptions, Pattern};
+use odeon_connect_data::ConfigError;
 use regex_lite::Regex;
 
 use super::config::FileSourceConfig;
-use crate::{Access, ConfigError};
+use crate::access::Access;
 
 /// The most directory entries that one scan examines.
 const MAX_ENTRIES: usize = 200_000;

@@ -4,11 +4,10 @@
 //! family that differs between the two lists is neither changed nor read until the next scan.
 
 use std::collections::{HashMap, HashSet};
-use std::fs;
-use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use super::copies::{Change, Finding};
 use super::listing::{self, Entry, Listing, Stamp};

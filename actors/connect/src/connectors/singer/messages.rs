@@ -4,14 +4,15 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use odeon_connect_data::{Record, Value};
 use odeon_model::is_topic_character;
 use serde_json::{Value as Json, json};
 
 use super::SingerSourceConfig;
 use super::shape::Stream;
+use crate::api::{ConnectError, Result, SourceBatch};
 use crate::connectors::output::Output;
 use crate::connectors::parser::EXCERPT_BYTES;
-use crate::{ConnectError, Record, Result, SourceBatch, Value};
 
 const MAX_STREAMS: usize = 10_000;
 /// The state is stored as one record.

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 use tokio::process::{ChildStderr, ChildStdout};
 
-use crate::{ConnectError, Result, SourceBatch};
+use crate::api::{ConnectError, Result, SourceBatch};
 
 /// How long one call collects output.
 const READ_TIME: Duration = Duration::from_millis(100);

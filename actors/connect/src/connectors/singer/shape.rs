@@ -3,8 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::data::{Field, Struct, Text};
-use crate::{Data, Schema, Value};
+use odeon_connect_data::{Data, Field, Schema, Struct, Text, Value};
 
 /// What a `SCHEMA` message declares. The default is a stream without schema or key.
 #[derive(Debug, Default)]

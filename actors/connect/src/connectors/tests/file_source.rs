@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde_json::json;
 
 use super::{FileSource, Fixture, NONE, parse, poll};
-use crate::{Position, Source, SourceBatch};
+use crate::api::{Position, Source, SourceBatch};
 
 const NO_WAIT: (&str, &str) = ("rotation.wait.ms", "0");
 const LONG_WAIT: (&str, &str) = ("rotation.wait.ms", "600000");

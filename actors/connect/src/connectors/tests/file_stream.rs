@@ -3,11 +3,12 @@
 use std::fs;
 
 use futures_util::FutureExt;
+use odeon_connect_data::{Data, Record};
 use serde_json::json;
 
 use super::{Fixture, NONE, parse, poll};
+use crate::api::{Offsets, Sink, SinkRecord};
 use crate::connectors::{FileStreamSink, FileStreamSource};
-use crate::{Data, Offsets, Record, Sink, SinkRecord};
 
 fn source(fixture: &Fixture) -> FileStreamSource {
     fixture.open(&[("file", "in.txt"), ("topic", "t")])

@@ -4,11 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use odeon_connect_data::Record;
 use serde_json::{Value as Json, json};
 
 use super::{Fixture, NONE, Settings, parse};
+use crate::api::{ConnectError, Source};
 use crate::connectors::SingerSource;
-use crate::{ConnectError, Record, Source};
 
 const NO_CATALOG: (&str, &str) = ("catalog.option", "none");
 

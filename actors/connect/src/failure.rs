@@ -3,8 +3,7 @@
 use odeon_client::{ClientError, ErrorCode};
 use odeon_connect_data::ConfigError;
 
-use crate::ConnectError;
-use crate::authorization::Denied;
+use crate::api::ConnectError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cause {
@@ -46,13 +45,6 @@ impl Failure {
             "the configuration is invalid on this worker: {}",
             errors.join("; ")
         ))
-    }
-}
-
-impl From<Denied> for Failure {
-    /// Retried, because an operator may add the ACL.
-    fn from(denied: Denied) -> Self {
-        Self::new(Cause::Infrastructure, denied.0)
     }
 }
 

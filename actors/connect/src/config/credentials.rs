@@ -51,7 +51,7 @@ impl Credentials {
     }
 
     /// Whether an `Authorization` header has one of the pairs.
-    pub(super) fn accepts(&self, header: Option<&str>) -> bool {
+    pub(crate) fn accepts(&self, header: Option<&str>) -> bool {
         let basic = header.and_then(|header| header.split_once(' '));
         let basic = basic.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
         let given = basic.and_then(|(_, pair)| STANDARD.decode(pair.trim()).ok());

@@ -6,16 +6,18 @@ use std::time::Duration;
 
 use odeon_client::{Client, ClientConfig, ClientError, NewTopic};
 use odeon_connect_data::{ConfigError, Properties};
-use odeon_kernel::{Blocking, SharedClock, watch};
-use tokio::sync::{Mutex, OnceCell};
+use odeon_kernel::{Blocking, Isolated, SharedClock, watch};
+use tokio::sync::{Mutex, OnceCell, Semaphore};
 
-use super::Host;
+use crate::api::Position;
+use crate::config::WorkerConfig;
 use crate::control::{ControlLog, Entry, FORMAT, Location, State, TaskId, WorkerRecord};
-use crate::plugin::Catalog;
+use crate::host::Host;
+use crate::limits::MAX_CONCURRENT_REQUESTS;
+use crate::plugin::{Catalog, Plugin};
 use crate::positions::{End, PositionReader};
 use crate::providers::Resolved;
-use crate::task::Pipeline;
-use crate::{Access, Plugin, Position, WorkerConfig, rest, topics};
+use crate::topics;
 
 /// The backoff of the worker's clients. It is short, because it adds to the time of a failover.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
@@ -31,17 +33,37 @@ pub(crate) struct Shared {
     pub(crate) state: watch::Sender<State>,
     /// The workers that this one counts as dead.
     pub(crate) dead: watch::Sender<BTreeSet<String>>,
-    pub(super) connection: watch::Sender<Connection>,
+    pub(crate) connection: watch::Sender<Connection>,
     /// Whether a REST request needs the worker to join its group.
-    pub(super) is_needed: watch::Sender<bool>,
-    pub(crate) rest: rest::Guards,
+    pub(crate) is_needed: watch::Sender<bool>,
+    pub(crate) rest: RequestGuards,
     admin: OnceCell<Client>,
     readers: Mutex<BTreeMap<String, Arc<Mutex<PositionReader>>>>,
 }
 
+/// The locks and limits that REST requests share.
+#[derive(Debug)]
+pub(crate) struct RequestGuards {
+    pub(crate) requests: Semaphore,
+    /// Held from reading a connector to writing it.
+    pub(crate) changes: Mutex<()>,
+    /// By connector class, the threads whose validation did not return.
+    pub(crate) stuck: Mutex<BTreeMap<String, Vec<Isolated>>>,
+}
+
+impl Default for RequestGuards {
+    fn default() -> Self {
+        Self {
+            requests: Semaphore::new(MAX_CONCURRENT_REQUESTS),
+            changes: Mutex::default(),
+            stuck: Mutex::default(),
+        }
+    }
+}
+
 /// The worker's connection to the control topic.
 #[derive(Debug, Clone)]
-pub(super) enum Connection {
+pub(crate) enum Connection {
     None,
     /// The last attempt failed, and another follows.
     Failed(ClientError),
@@ -49,7 +71,7 @@ pub(super) enum Connection {
 }
 
 impl Shared {
-    pub(super) fn new(
+    pub(crate) fn new(
         config: WorkerConfig,
         plugins: Vec<Plugin>,
         host: Arc<dyn Host>,
@@ -66,7 +88,7 @@ impl Shared {
             dead: watch::Sender::new(BTreeSet::new()),
             connection: watch::Sender::new(Connection::None),
             is_needed: watch::Sender::new(false),
-            rest: rest::Guards::default(),
+            rest: RequestGuards::default(),
             admin: OnceCell::new(),
             readers: Mutex::default(),
         }
@@ -98,7 +120,7 @@ impl Shared {
         stored.map_or_else(|| self.group_format(), |stored| stored.created_format)
     }
 
-    pub(super) fn client_config(&self, client_id: String) -> ClientConfig {
+    pub(crate) fn client_config(&self, client_id: String) -> ClientConfig {
         ClientConfig {
             client_id,
             retry_backoff: RETRY_BACKOFF.0,
@@ -245,26 +267,5 @@ impl Shared {
         self.blocking
             .run(move || worker.config.providers.resolve(&config))
             .await
-    }
-
-    /// Has the connector validate its configuration, and creates its converters and transforms. This runs plugin
-    /// code, so it belongs on a thread of its own.
-    pub(crate) fn check_plugins(
-        &self,
-        properties: &Properties,
-        access: &Access,
-    ) -> Result<Pipeline, Vec<ConfigError>> {
-        let connector = properties
-            .get("connector.class")
-            .and_then(|class| self.catalog.connector(class));
-        let validated =
-            connector.map_or(Ok(()), |connector| (connector.validate)(properties, access));
-        match (
-            validated,
-            Pipeline::new(properties, &self.catalog, &self.config),
-        ) {
-            (Ok(()), pipeline) => pipeline,
-            (Err(errors), pipeline) => Err([errors, pipeline.err().unwrap_or_default()].concat()),
-        }
     }
 }
