@@ -181,6 +181,7 @@ pub fn unsupported(class: &str) -> Option<&'static str> {
         | "UnwrapFromEnvelope"
         | "EventRouter"
         | "ByLogicalTableRouter"
+        | "TimezoneConverter"
         | "MySqlConnector"
         | "MariaDbConnector"
         | "PostgresConnector"
@@ -194,11 +195,15 @@ pub fn unsupported(class: &str) -> Option<&'static str> {
         "ElasticsearchSinkConnector" if vendor => {
             "this build of Odeon does not have the Cargo feature `search`"
         }
+        "HttpSinkConnector" if vendor || from("io.aiven.") => {
+            "this build of Odeon does not have the Cargo feature `http`"
+        }
         "MqttSourceConnector" if vendor => {
             "this build of Odeon does not have the Cargo feature `mqtt`"
         }
         _ if from("io.debezium.") && package.contains(".transforms") => {
-            "of Debezium's transforms, only ExtractNewRecordState, EventRouter and ByLogicalTableRouter are implemented"
+            "of Debezium's transforms, only ExtractNewRecordState, EventRouter, ByLogicalTableRouter and \
+             TimezoneConverter are implemented"
         }
         _ if from("io.debezium.converters") => "Debezium's converters are not implemented",
         _ => return None,

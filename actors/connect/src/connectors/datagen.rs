@@ -11,15 +11,16 @@ mod tests;
 use std::io::Read;
 use std::time::Duration;
 
+use odeon_connect_data::{ConfigError, Data, Record};
 use odeon_kernel::Rng;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
+
+use crate::access::Access;
+use crate::api::{ConnectError, Result, Source, SourceBatch, TaskContext};
 
 use self::generator::Generator;
-use crate::{
-    Access, ConfigError, ConnectError, Data, Record, Result, Source, SourceBatch, TaskContext, json,
-};
 
 const ITERATION: &str = "current.iteration";
 const MAX_SCHEMA_BYTES: usize = 4 << 20;

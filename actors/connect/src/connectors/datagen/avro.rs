@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use serde_json::Value as Json;
+use odeon_connect_data::{Field, Logical, Schema, Type};
+use serde_json::{Value as Json, json};
 
 use super::generator::{Generator, Rule, typed};
-use crate::data::{Field, Logical, Type};
-use crate::{Schema, json};
 
 pub(super) const ARGUMENTS: &str = "arg.properties";
 const KNOWN: [&str; 9] = [

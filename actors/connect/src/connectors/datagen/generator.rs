@@ -3,12 +3,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use odeon_connect_data::{Decimal, Logical, Schema, Struct, Type, Value};
 use odeon_kernel::Rng;
 use regex_syntax::hir::{Class, Hir, HirKind};
-use serde_json::Value as Json;
-
-use crate::data::{Decimal, Logical, Struct, Type};
-use crate::{Schema, Value, json};
+use serde_json::{Value as Json, json};
 
 const MAX_RECORD_BYTES: usize = 1 << 20;
 /// The most repetitions that `*` and `+` add.

@@ -4,10 +4,9 @@
 //! `NAME TYPE RULE`, separated by semicolons or lines. A rule is a pattern for a string, and otherwise `MIN..MAX` or
 //! `START+STEP`. A name `a.b` is a field of the record `a`, and `a[].b` one of the records in the array `a`.
 
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::avro::ARGUMENTS;
-use crate::json;
 
 /// The three words of each quickstart's first line, and its fields.
 pub(super) fn all() -> impl Iterator<Item = ([&'static str; 3], &'static str)> {

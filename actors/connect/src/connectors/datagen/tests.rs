@@ -1,8 +1,8 @@
 use futures_util::FutureExt;
+use odeon_connect_data::{JavaRegex, config};
 
 use super::*;
-use crate::Position;
-use crate::data::{JavaRegex, config};
+use crate::api::Position;
 
 fn poll(settings: &[(&str, &str)], offset: Option<Json>) -> Result<Vec<Record>> {
     let base = [
