@@ -28,7 +28,7 @@ impl Source for Echo {
             return Ok(batch);
         };
         match signal.value() {
-            b"0" => batch.acknowledge(&signal, Err("no such table".to_owned())),
+            b"0" => batch.acknowledge(&signal, Err("no table for hunter2".to_owned())),
             b"2" if !HAS_FAILED.swap(true, Ordering::Relaxed) => {
                 return Err(ConnectError::retriable("lost"));
             }
@@ -58,18 +58,25 @@ async fn each_signal_takes_effect_once_across_failures_and_stops() {
     };
     produce("other", "9").await;
     produce("mine", "1").await;
-    api.put("e", json!({"connector.class": "Echo"})).await;
+    api.put(
+        "e",
+        json!({"connector.class": "Echo", "password": "hunter2"}),
+    )
+    .await;
     consume(&bench.client, "echo", 1).await;
     assert_eq!(post(json!(2)).await.body["state"], "accepted");
     let rejected = post(json!(0)).await;
     assert_eq!(
         rejected.body["message"],
-        "Connector e rejected the signal: no such table"
+        "Connector e rejected the signal: no table for [hidden]"
     );
     assert_eq!(post(json!("x".repeat(70_000))).await.status, 413);
+    api.until_task("e", |task| task["counts"]["rejected signals"] == 1)
+        .await;
 
     api.send("PUT", "/connectors/e/stop", Value::Null).await;
-    api.until_task("e", Value::is_null).await;
+    api.until("e", |details| details["tasks"] == json!([]))
+        .await;
     let queued = post(json!(3)).await;
     assert_eq!(queued.status, 202);
     api.send("PUT", "/connectors/e/resume", Value::Null).await;

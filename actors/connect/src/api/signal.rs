@@ -56,9 +56,10 @@ impl Signal {
 
     /// The outcome in `position`, if that is an acknowledgement of this signal.
     pub(crate) fn outcome_in(&self, position: &Position) -> Option<Result<(), String>> {
-        let error = position.offset["error"].as_str();
-        let outcome = error.map_or(Ok(()), |reason| Err(reason.to_owned()));
-        (self.acknowledgement(outcome.clone()) == *position).then_some(outcome)
+        let mut position = position.clone();
+        let error = position.offset.as_object_mut()?.remove("error");
+        let reason = error.as_ref().and_then(Json::as_str).map(str::to_owned);
+        (position == self.position).then(|| reason.map_or(Ok(()), Err))
     }
 }
 

@@ -23,7 +23,7 @@ use crate::failure::Failure;
 use crate::positions::Positions;
 
 /// The longest wait for records before the signal topic is looked up again.
-const POLL_WAIT: Duration = Duration::from_secs(1);
+const POLL_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) struct Signals<'a> {
     run: &'a Run,
@@ -54,6 +54,15 @@ impl<'a> Signals<'a> {
         positions
     }
 
+    /// Hides secrets in the reasons of rejections, before they are stored.
+    pub(super) fn mask(&self, positions: &mut [Position]) {
+        for position in positions.iter_mut().filter(|one| one.is_acknowledgement()) {
+            if let Some(Json::String(reason)) = position.offset.get_mut("error") {
+                *reason = self.run.secrets.mask(reason);
+            }
+        }
+    }
+
     /// Delivers signals until a channel fails.
     pub(super) async fn serve(&self) -> Failure {
         if !self.run.receives_signals {
@@ -66,6 +75,7 @@ impl<'a> Signals<'a> {
     /// Passes a signal to the source unless it is acknowledged already, and returns the committed outcome.
     async fn deliver(&self, signal: Signal) -> Result<(), String> {
         let _outstanding = self.outstanding.lock().await;
+        self.await_upgrade().await;
         let (mut acknowledged, mut unsent) = (self.acknowledged.subscribe(), Some(signal.clone()));
         let outcome = loop {
             let find = |all: &Positions| all.iter().find_map(|one| signal.outcome_in(one));
@@ -83,9 +93,18 @@ impl<'a> Signals<'a> {
         outcome
     }
 
+    /// Waits while the task could move to a worker that would not continue what a signal starts.
+    async fn await_upgrade(&self) {
+        let (task, worker) = (&self.run.task.id, &self.run.task.worker);
+        let mut state = worker.state.subscribe();
+        if worker.group_format().is_none() {
+            tracing::warn!(%task, "connector's signals wait until no worker of the group runs Odeon 0.1.0");
+        }
+        while worker.group_format().is_none() && state.changed().await.is_ok() {}
+    }
+
     fn report_rejection(&self, reason: &str) {
         self.context.count_event("rejected signals", 1);
-        let reason = self.run.secrets.mask(reason);
         tracing::warn!(task = %self.run.task.id, reason, "connector rejected a signal, which has no effect");
     }
 
@@ -110,7 +129,7 @@ impl<'a> Signals<'a> {
             );
             (record.state, record.error) = match self.deliver(signal).await {
                 Ok(()) => (SignalState::Accepted, None),
-                Err(reason) => (SignalState::Rejected, Some(self.run.secrets.mask(&reason))),
+                Err(reason) => (SignalState::Rejected, Some(reason)),
             };
             let handled = [Entry::Signal(name.clone(), id, Some(record))];
             self.run

@@ -195,6 +195,7 @@ impl Source<'_> {
         // A failed poll ends the task only after the batches before it are committed.
         let mut failure = Ok(());
         loop {
+            self.signals.mask(&mut batch.positions);
             positions.extend(std::mem::take(&mut batch.positions));
             records += batch.records.len() as u64;
             lag = batch.lag.or(lag);

@@ -152,6 +152,12 @@ fn check_detected(
         ));
     }
     if data.len() > 2 && titles::names_numbers(data) {
+        let mut pairs = rows[index].cells.iter().zip(&data[0].cells).skip(1);
+        if pairs.any(|(above, below)| above.is_empty() && !below.is_empty()) {
+            return Err(format!(
+                "both line {line} and the next row could be the header; {ADVICE}"
+            ));
+        }
         tracing::warn!(
             file,
             line,

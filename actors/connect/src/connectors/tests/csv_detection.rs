@@ -32,6 +32,11 @@ fn ambiguous_layout_is_rejected_with_the_setting_that_resolves_it() {
         ("k\nplain\nx;y\n", header, 2),
         ("a,b,,\nc,d,e,f\ng,h,i,j\n", header, 2),
         ("a,b,,\nc,1,,\nd,2,,\n,,,\ne,f,g,h\n1,2,3,4\n", header, 4),
+        (
+            "Item,,Stock\nid,name,n\n1,a,2\n3,b,4\n",
+            ("csv.header.line", "2"),
+            2,
+        ),
         ("name,a|b\nann,red|green\n", delimiter, 1),
     ] {
         let (values, rejections) = read(file, &[CSV]);
