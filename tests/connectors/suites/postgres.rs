@@ -1,6 +1,8 @@
 //! Change data capture from PostgreSQL.
 
 mod events;
+mod incremental;
+mod migrations;
 mod setup;
 mod slots;
 mod snapshots;

@@ -36,8 +36,6 @@ pub struct ChunkRequest {
     pub table: TableId,
     /// An SQL expression that selects the rows. It is safe inside parentheses.
     pub condition: Option<String>,
-    /// The column that the signal proposes to order the rows by.
-    pub surrogate_key: Option<String>,
     /// The cursor of the last row read, in a form that the source chooses. It is empty at the table's start.
     pub after: Vec<String>,
     /// The most rows to read.
@@ -62,8 +60,6 @@ struct Job {
     table: TableId,
     #[serde(default, skip_serializing_if = "is_default")]
     condition: Option<String>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    surrogate_key: Option<String>,
     /// Whether the connector wrote the condition.
     #[serde(default, skip_serializing_if = "is_default")]
     repairs_rows: bool,
@@ -117,6 +113,13 @@ impl Incremental {
                 "Debezium's unfinished incremental snapshot is not continued; send its signal again"
             );
         }
+        for key in &settings.signals.disabled_keys {
+            let connector = task.connector();
+            tracing::warn!(
+                connector,
+                "{key} has no effect, because signal.enabled.channels lacks its channel"
+            );
+        }
         let mut incremental = Self {
             settings: settings.clone(),
             task: task.clone(),
@@ -150,7 +153,6 @@ impl Incremental {
         (!self.queue.paused && self.held.is_none()).then(|| ChunkRequest {
             table: job.table.clone(),
             condition: job.condition.clone(),
-            surrogate_key: job.surrogate_key.clone(),
             after: job.after.clone(),
             limit: self.limit,
         })

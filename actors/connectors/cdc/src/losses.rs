@@ -24,6 +24,8 @@ pub enum Loss {
     KeyIncomplete,
     /// A partition was truncated, detached or dropped, and no event removes its rows.
     PartitionRemoved,
+    /// A dropped table may have had a captured parent or name that the log does not show.
+    ParentUnknown,
 }
 
 impl Loss {
@@ -69,6 +71,11 @@ impl Loss {
                 "partitions_removed",
                 "a partition was truncated, detached or dropped, and no event removes its rows",
                 "delete its rows first",
+            ),
+            Self::ParentUnknown => (
+                "dropped_tables_unidentified",
+                "a table was created and dropped while the connector lagged, so a captured table may lack its changes",
+                "drop partitions and partitioned tables only after the connector has caught up",
             ),
             Self::KeyIncomplete => (
                 "incomplete_keys",

@@ -70,12 +70,14 @@ pub struct Settings {
     pub(crate) heartbeat_topic: String,
     pub(crate) context_headers: bool,
     pub(crate) chunk_size: usize,
-    signals: SignalChannels,
+    pub(crate) signals: SignalChannels,
 }
 
 /// The enabled sources of signals.
 #[derive(Debug, Clone, Default)]
-struct SignalChannels {
+pub(crate) struct SignalChannels {
+    /// The keys that are set although their channel is not enabled.
+    pub(crate) disabled_keys: Vec<&'static str>,
     table: Option<String>,
     topic: Option<String>,
 }
@@ -180,6 +182,22 @@ impl CommonConfig {
                     ));
                 }
             }
+        }
+        for (key, value, enabled) in [
+            (
+                "signal.data.collection",
+                &self.signal_data_collection,
+                &channels.table,
+            ),
+            (
+                "signal.kafka.topic",
+                &self.signal_kafka_topic,
+                &channels.topic,
+            ),
+        ] {
+            channels
+                .disabled_keys
+                .extend((either(value, &None).is_some() && enabled.is_none()).then_some(key));
         }
         Ok(channels)
     }

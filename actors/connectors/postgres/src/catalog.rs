@@ -91,7 +91,7 @@ pub(crate) struct TableInfo {
     /// The transactions that gave the table its parent and its key.
     pub(crate) attach_xid: Option<u32>,
     pub(crate) key_xid: Option<u32>,
-    /// The names of the columns that are not generated, and those of the key.
+    /// The names of the columns that the server can publish, and those of the key.
     pub(crate) columns: Vec<String>,
     pub(crate) key: Vec<String>,
     /// A hash that changes with the columns, and when the table is rewritten.
@@ -152,7 +152,8 @@ pub(crate) async fn tables(session: &mut Session, only: Option<u32>) -> Result<V
                 AS is_created_as_partition,
             c.relfilenode NOT IN (0, c.oid) AS is_rewritten,
             ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped
-                AND attgenerated = '' ORDER BY attnum) AS columns,
+                AND (attgenerated = '' OR attgenerated = 's' AND current_setting('server_version_num')::int >= 180000)
+                ORDER BY attnum) AS columns,
             ARRAY(SELECT attname FROM generate_series(0, k.indnkeyatts - 1) place, pg_attribute
                 WHERE attrelid = c.oid AND attnum = k.indkey[place] ORDER BY place) AS key,
             (SELECT max(attgenerated::text) FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> ''
@@ -192,7 +193,7 @@ pub(crate) struct ColumnInfo {
     pub(crate) default: Option<String>,
     /// The position in the key.
     pub(crate) key_place: Option<i32>,
-    /// Whether events lack the column, because only a child table has it.
+    /// Whether events lack the column, unless it is in the key.
     #[serde(skip)]
     pub(crate) is_hidden: bool,
 }

@@ -197,8 +197,9 @@ impl Inventory {
         if let Some(entry) = &mut entry {
             self.mark_missing(|other| other.state == State::Ahead && other.name == entry.name);
             entry.state = self.state_as(oid, &entry.name);
+            self.needs_review |= entry.state != State::Complete;
         }
-        self.needs_review |= self.set(oid, entry);
+        self.set(oid, entry);
     }
 
     /// Has the next review read these tables again.

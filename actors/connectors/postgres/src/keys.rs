@@ -79,7 +79,8 @@ fn find_current(relation: &Relation, catalog: &[ColumnInfo], index: usize) -> Op
     let is_sent =
         |other: &&ColumnInfo| !other.is_generated || cell_named(relation, &other.name).is_some();
     let first = catalog[..index].iter().filter(is_sent).count();
-    let dropped = column.number.saturating_sub(index + 1);
+    // A generated column that is not found may have been sent under another name, so it counts as dropped.
+    let dropped = column.number.saturating_sub(first + 1);
     let mut cells = first..(first + dropped + 1).min(relation.columns.len());
     // Only the full identity rules out a column list in the publication.
     if column.is_generated
@@ -89,7 +90,9 @@ fn find_current(relation: &Relation, catalog: &[ColumnInfo], index: usize) -> Op
         return named;
     }
     if dropped == 0 {
-        return cells.next().or(named);
+        let has_type =
+            |cell: &usize| named.is_none() || relation.columns[*cell].type_oid == column.type_oid;
+        return cells.find(has_type).or(named);
     }
     // A dropped column could be taken for this one, unless a later column proves that this one existed.
     let later = catalog[index + 1..]
@@ -129,7 +132,7 @@ mod tests {
     use super::*;
     use crate::pgoutput::RelationColumn;
 
-    /// The key under the full identity. Columns are letters; capitals are the key, and `-` is a dropped column.
+    /// The key under the full identity. Columns are letters; capitals are the key, `g` is generated, `-` dropped.
     fn key(stored: &str, message: &str, catalog: &str, is_key_later: bool) -> String {
         let name = |letter: char| letter.to_lowercase().to_string();
         let sent = |letter| RelationColumn {
@@ -153,6 +156,8 @@ mod tests {
             .map(|(number, letter)| ColumnInfo {
                 name: name(letter),
                 number,
+                type_oid: 23,
+                is_generated: letter == 'g',
                 key_place: letter.is_uppercase().then_some(0),
                 ..ColumnInfo::default()
             })
@@ -178,6 +183,11 @@ mod tests {
     #[test]
     fn a_change_has_the_whole_key_of_its_own_time() {
         assert_eq!(key("", "abv", "ACv", false), "ab", "renamed");
+        assert_eq!(
+            key("", "afbk", "agbK", false),
+            "k",
+            "a generated column renamed"
+        );
         assert_eq!(key("", "ab", "Ba", false), "a", "names exchanged");
         assert_eq!(key("", "abv", "A-Cv", false), "ab", "renamed after a drop");
         assert_eq!(

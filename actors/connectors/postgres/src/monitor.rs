@@ -14,6 +14,7 @@ use crate::connection::code;
 use crate::layout::Layout;
 use crate::position::Lsn;
 use crate::reader::Reader;
+use crate::relations::Relations;
 use crate::review::{self, Review};
 use crate::session::Session;
 use crate::visibility::{self, View};
@@ -92,16 +93,20 @@ impl Monitor {
         Ok(())
     }
 
-    /// Applies the review and writes the chunk, if the stream has reached their high watermarks. Returns the tables
-    /// that the stream must describe again.
-    pub(crate) async fn advance(&mut self, reader: &mut Reader, reached: Lsn) -> Result<Vec<u32>> {
+    /// Applies the review and writes the chunk, if the stream has reached their high watermarks.
+    pub(crate) async fn advance(
+        &mut self,
+        reader: &mut Reader,
+        relations: &mut Relations,
+        reached: Lsn,
+    ) -> Result<()> {
         if reached >= self.chunk_view.end && !reader.events.is_full() {
             let rows = reader.incremental.release();
             reader.write_rows(rows)?;
         }
         match self.review.take_if(|review| reached >= review.view.end) {
-            Some(review) => Box::pin(review.apply(reader, &mut self.unconfirmed)).await,
-            None => Ok(Vec::new()),
+            Some(review) => Box::pin(review.apply(reader, relations, &mut self.unconfirmed)).await,
+            None => Ok(()),
         }
     }
 
@@ -109,7 +114,10 @@ impl Monitor {
     async fn query(&mut self, reader: &mut Reader, session: &mut Session) -> Result<()> {
         let mut view = self.begin(reader, session).await?;
         let started = reader.now();
-        if view.fingerprint != self.fingerprint {
+        // The fingerprint does not cover the columns, which a review stores.
+        if view.fingerprint != self.fingerprint
+            || reader.inventory.needs_review && self.review.is_none()
+        {
             let layout = Layout::read(session, &reader.options).await?;
             review::warn(reader, &self.layout, &layout);
             (self.layout, self.fingerprint, self.chunks) =

@@ -15,6 +15,8 @@ const MODE_KEY: &str = "publication.autocreate.mode";
 
 /// From this version on, a replica identity may have only those generated columns that are published.
 const GENERATED_VERSION: u32 = 180_000;
+/// Marks the publications that the connector creates. It is stored there, so it must not change.
+const COMMENT: &str = "Odeon streams generated columns only in replica identities";
 
 #[derive(Debug, Default, Deserialize)]
 pub(crate) struct Publication {
@@ -120,20 +122,28 @@ fn can_update(server: &Server, table: &TableInfo, has_generated: bool) -> bool {
     table.has_identity && generated.is_none_or(|kind| kind == 's' && has_generated)
 }
 
-/// The `WITH` clause of a new publication. Generated columns are published only if a table needs that.
-fn parameters(options: &Options, server: &Server, added: &[&TableInfo]) -> String {
-    let needs_generated = added.iter().any(|table| !can_update(server, table, false));
-    let mut parameters = Vec::new();
-    parameters.extend(
-        options
-            .via_partition_root
-            .then_some("publish_via_partition_root = true"),
+/// The end of `CREATE PUBLICATION`. Stored generated columns are published, since a table may need that at any time.
+fn parameters(options: &Options, server: &Server) -> String {
+    let via_root = format!(
+        "publish_via_partition_root = {}",
+        options.via_partition_root
     );
-    parameters.extend(needs_generated.then_some("publish_generated_columns = stored"));
-    match parameters.is_empty() {
-        true => String::new(),
-        false => format!(" WITH ({})", parameters.join(", ")),
+    if server.version < GENERATED_VERSION {
+        return format!(" WITH ({via_root})");
     }
+    let name = quote(&options.publication);
+    format!(
+        " WITH ({via_root}, publish_generated_columns = stored); COMMENT ON PUBLICATION {name} IS '{COMMENT}'"
+    )
+}
+
+/// Whether the publication has generated columns only to protect updates. Events then lack them, as Debezium's do.
+pub(crate) async fn hides_generated(session: &mut Session, name: &str) -> Result<bool> {
+    let name = escape_literal(name);
+    let sql = format!(
+        "SELECT obj_description(oid, 'pg_publication') FROM pg_publication WHERE pubname = {name}"
+    );
+    Ok(session.query(&sql).await? == [[COMMENT]])
 }
 
 fn is_captured(options: &Options, table: &TableInfo) -> bool {
@@ -195,7 +205,7 @@ pub(crate) fn plan(
         .iter()
         .map(|table| format!("ONLY {}", table.name.quoted()))
         .collect();
-    let with = parameters(options, server, &added);
+    let with = parameters(options, server);
     let statement = match (options.autocreate, existing) {
         (_, Some(_)) if tops.is_empty() => return Ok(None),
         (_, Some(_)) => format!("ALTER PUBLICATION {name} ADD TABLE {}", quoted.join(", ")),

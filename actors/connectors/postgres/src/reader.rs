@@ -21,6 +21,7 @@ use crate::inventory::Inventory;
 use crate::layout::Layout;
 use crate::monitor::Monitor;
 use crate::position::{Lsn, Position};
+use crate::relations::Relations;
 use crate::session::{CATALOG_TIMEOUT, MAX_MESSAGE_BYTES, Mode, Session};
 use crate::table::CapturedTable;
 use crate::types::Types;
@@ -187,7 +188,9 @@ impl Reader {
         loop {
             monitor.step(&mut self, CATALOG_TIMEOUT).await?;
             // Without a stream, a chunk has nothing to wait for.
-            monitor.advance(&mut self, Lsn(u64::MAX)).await?;
+            monitor
+                .advance(&mut self, &mut Relations::default(), Lsn(u64::MAX))
+                .await?;
             if self.incremental.take_changed() || !self.events.batch.is_empty() {
                 self.flush().await?;
             } else if let Some(idle) = self.session.take() {

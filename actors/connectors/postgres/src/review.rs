@@ -14,6 +14,7 @@ use crate::inventory::State;
 use crate::layout::Layout;
 use crate::publication;
 use crate::reader::Reader;
+use crate::relations::Relations;
 use crate::visibility::{self, View};
 
 const REASON: &str = "the table was renamed, replaced, attached, altered or newly included";
@@ -27,13 +28,14 @@ pub(crate) struct Review {
 }
 
 impl Review {
-    /// Updates the inventory, and returns the OIDs whose entries have changed. It adds the transactions that the
+    /// Updates the inventory, and has the stream describe the changed tables again. It adds the transactions that the
     /// snapshots must wait for to `unconfirmed`.
     pub(crate) async fn apply(
         self,
         reader: &mut Reader,
+        relations: &mut Relations,
         unconfirmed: &mut Vec<u32>,
-    ) -> Result<Vec<u32>> {
+    ) -> Result<()> {
         let layout = &*self.layout;
         if !extend_publication(reader, layout).await? {
             self.check_replacements(reader)?;
@@ -65,7 +67,9 @@ impl Review {
                 }
                 repaired.push(oid.to_string());
             }
-            changed.extend(reader.inventory.set(oid, entry).then_some(oid));
+            // The message of a partitioned table may have an older name than its entry.
+            let is_partitioned = layout.table(oid).is_some_and(|table| table.is_partitioned);
+            changed.extend((reader.inventory.set(oid, entry) || is_partitioned).then_some(oid));
         }
         // The stream lacks what an open transaction wrote before the table was published.
         if !repaired.is_empty()
@@ -79,7 +83,10 @@ impl Review {
             unconfirmed.extend(visibility::writers(&mut session, &condition).await?);
             reader.keep_session(session);
         }
-        Ok(changed)
+        for oid in changed {
+            relations.invalidate(oid, layout.table(oid));
+        }
+        Ok(())
     }
 
     /// Fails if a streamed table's name now belongs to a table that is not published.

@@ -201,11 +201,9 @@ impl Stream {
 
     async fn advance_monitor(&mut self) -> Result<()> {
         let reached = self.reader.position.commit;
-        for oid in self.monitor.advance(&mut self.reader, reached).await? {
-            self.relations
-                .invalidate(oid, self.reader.inventory.contains(oid));
-        }
-        Ok(())
+        self.monitor
+            .advance(&mut self.reader, &mut self.relations, reached)
+            .await
     }
 
     /// The periodic steps: status messages, heartbeats and the lag.

@@ -12,7 +12,8 @@ use crate::position::Lsn;
 use crate::session::Session;
 
 /// The end of the log that the server can send.
-pub(crate) const FLUSHED: &str = "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
+pub(crate) const FLUSHED: &str = "CASE WHEN pg_is_in_recovery()
+    THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
 
 /// Whether one transaction id was assigned before another. The ids wrap around.
 pub(crate) fn precedes(xid: u32, other: u32) -> bool {

@@ -39,8 +39,8 @@ async fn validation_names_what_is_wrong_and_what_fixes_it() {
             "expected 1 to 63 lower-case letters",
         ),
         (
-            json!({"signal.data.collection": "public.t"}),
-            "signal.data.collection is not supported",
+            json!({"post.processors": "reselect"}),
+            "post.processors is not supported",
         ),
         (
             json!({"publication.autocreate.mode": "disabled"}),
@@ -125,15 +125,11 @@ async fn no_publication_is_created_that_would_break_updates_of_a_table_without_a
     );
     database.sql("alter table log replica identity full").await;
     odeon.create("pg", filtered("public.t,public.log")).await;
-    let published = "select count(*) from pg_publication_tables";
-    wait_until("the table to be added", async || {
-        database.value(published).await == "2"
-    })
-    .await;
+    odeon.consume("pg.public.log", 1).await;
     database.sql("update log set n = 4").await;
     assert_eq!(
-        summary(&odeon.consume("pg.public.log", 1).await),
-        ["u {n:4}"]
+        summary(&odeon.consume("pg.public.log", 2).await),
+        ["r {n:3}", "u {n:4}"]
     );
 }
 

@@ -16,8 +16,10 @@ const MAX_REPAIR_BYTES: usize = 32 << 10;
 impl Job {
     /// An estimate of the stored size.
     fn bytes(&self) -> usize {
-        let optional = [&self.condition, &self.surrogate_key].into_iter().flatten();
-        let texts = optional.chain([&self.table.namespace, &self.table.table]);
+        let texts = self
+            .condition
+            .iter()
+            .chain([&self.table.namespace, &self.table.table]);
         texts.map(|text| text.len() + 20).sum()
     }
 }
@@ -178,10 +180,6 @@ impl Incremental {
                 let job = Job {
                     table: table.clone(),
                     condition: (!parts.is_empty()).then(|| parts.join(" AND ")),
-                    surrogate_key: data
-                        .surrogate_key
-                        .clone()
-                        .filter(|column| !column.is_empty()),
                     ..Job::default()
                 };
                 bytes += job.bytes();
@@ -191,6 +189,13 @@ impl Incremental {
         }
         if jobs.is_empty() {
             return Err("the signal names no table in data-collections".to_owned());
+        }
+        if data.surrogate_key.is_some() {
+            let connector = self.task.connector();
+            tracing::warn!(
+                connector,
+                "surrogate-key has no effect: tables are read with or without a key of their own"
+            );
         }
         self.enqueue(jobs, "a signal requested it")
     }

@@ -75,7 +75,10 @@ impl Stream {
     }
 
     async fn resolve(&mut self, relation: u32, id: ChangeId) -> Result<()> {
-        if !self.relations.is_resolved(relation, self.commit_lsn) {
+        if !self
+            .relations
+            .is_resolved(relation, id.xid, self.commit_lsn)
+        {
             Box::pin(self.relations.resolve(&mut self.reader, relation, id.xid)).await?;
         }
         Ok(())
