@@ -65,7 +65,7 @@ Examples:
 #[derive(Debug, Parser)]
 #[command(
     name = "odeon",
-    version,
+    version = concat!(env!("CARGO_PKG_VERSION"), " (", env!("ODEON_BUILD"), ")"),
     after_help = EXAMPLES,
     args_conflicts_with_subcommands = true,
     max_term_width = 100

@@ -35,7 +35,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     let binary = compat::odeon("dist")?;
     let version = text(Command::new(&binary).arg("--version"))?;
-    if version != format!("odeon {VERSION}") {
+    if version.split(' ').nth(1) != Some(VERSION) {
         return Err(format!("{} is {version}, not odeon {VERSION}", binary.display()).into());
     }
     let output = fresh(&std::path::absolute(sh::target().join("packages"))?)?;

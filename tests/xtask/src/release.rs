@@ -7,17 +7,22 @@ use std::process::Command;
 use crate::released;
 use crate::sh::{self, Result};
 
-/// What services build on; the other packages are parts of these.
-const LIBRARIES: [&str; 3] = ["odeon", "odeon-client", "odeon-testing"];
+/// The crates with a public API. The first release had only the first three.
+const LIBRARIES: [&str; 5] = [
+    "odeon",
+    "odeon-client",
+    "odeon-testing",
+    "odeon-connect",
+    "odeon-streams",
+];
 /// Built once, below the target directory.
 const DENY: (&str, &str) = ("cargo-deny", "0.22.2");
 const SEMVER: (&str, &str) = ("cargo-semver-checks", "0.51.0");
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The revision that the public API is compared with
-    #[arg(default_value = released::COMMIT)]
-    since: String,
+    /// The revision that the public API is compared with [default: every released commit]
+    since: Option<String>,
     /// Only check the licences, sources and bans of `deny.toml`, which needs no advisory database
     #[arg(long, conflicts_with = "since")]
     licences: bool,
@@ -27,8 +32,12 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
+    let compare_all = || match &arguments.since {
+        Some(since) => compare(since),
+        None => released::COMMITS.into_iter().try_for_each(compare),
+    };
     if arguments.api {
-        return compare(&arguments.since);
+        return compare_all();
     }
     let mut deny = Command::new(tool(DENY)?);
     deny.args(["--all-features", "check"]);
@@ -39,7 +48,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if arguments.licences {
         return Ok(());
     }
-    compare(&arguments.since)
+    compare_all()
 }
 
 /// Fails if the libraries' public API has a breaking change, whatever their version number is.
@@ -57,7 +66,12 @@ fn compare(since: &str) -> Result<()> {
         "CARGO_TARGET_DIR",
         std::path::absolute(sh::target().join("semver"))?,
     );
-    for library in LIBRARIES {
+    let count = if since == released::COMMITS[0] {
+        3
+    } else {
+        LIBRARIES.len()
+    };
+    for library in &LIBRARIES[..count] {
         check.args(["--package", library]);
     }
     sh::run(check.current_dir(sh::root()))

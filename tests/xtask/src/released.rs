@@ -10,20 +10,22 @@ use serde_json::Value;
 use crate::compat::broker::fresh;
 use crate::sh::{self, Result};
 
-/// The commit of release 0.1.0.
-pub(crate) const COMMIT: &str = "df8bc90";
-
-/// Every released commit.
-const COMMITS: [&str; 2] = [COMMIT, "2be55e4"];
+/// Every released commit, oldest first.
+pub(crate) const COMMITS: [&str; 2] = ["df8bc90", "2be55e4"];
 
 /// The crates that the released examples import.
-const IMPORTS: [&str; 7] = [
+const IMPORTS: [&str; 12] = [
     "actix",
     "actix_web",
     "odeon",
     "odeon_client",
+    "odeon_connect",
+    "odeon_streams",
     "odeon_testing",
     "ractor",
+    "schemars",
+    "serde",
+    "serde_json",
     "tokio",
 ];
 
@@ -87,7 +89,12 @@ fn build(commit: &str) -> Result<PathBuf> {
 /// `cargo test --workspace` builds. It calls rustc directly, so nothing else is compiled or linked.
 pub(crate) fn check_examples() -> Result<()> {
     let libraries = libraries()?;
-    let source = source(COMMIT)?;
+    let mut commits = COMMITS.into_iter();
+    commits.try_for_each(|commit| check_examples_of(commit, &libraries))
+}
+
+fn check_examples_of(commit: &str, libraries: &BTreeMap<String, String>) -> Result<()> {
+    let source = source(commit)?;
     let mut count = 0;
     for example in fs::read_dir(source.join("examples"))? {
         let mut rustc = Command::new("rustc");
@@ -97,13 +104,13 @@ pub(crate) fn check_examples() -> Result<()> {
             "-Ldependency={}",
             sh::target().join("debug/deps").display()
         ));
-        for (name, file) in &libraries {
+        for (name, file) in libraries {
             rustc.arg(format!("--extern={name}={file}"));
         }
         sh::run(rustc.current_dir(sh::root()))?;
         count += 1;
     }
-    println!("the {count} examples of {COMMIT} compile unchanged");
+    println!("the {count} examples of {commit} compile unchanged");
     Ok(())
 }
 

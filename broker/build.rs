@@ -1,0 +1,32 @@
+//! Sets `ODEON_BUILD`, which `odeon --version` prints after the version.
+
+use std::path::Path;
+use std::process::Command;
+
+fn main() {
+    println!("cargo::rerun-if-changed=build.rs");
+    // A debug build names no commit, because every commit would then recompile this crate and all tests.
+    let build = match std::env::var("PROFILE").as_deref() {
+        Ok("debug") => "debug build".to_owned(),
+        _ => format!("commit {}", commit().as_deref().unwrap_or("unknown")),
+    };
+    println!("cargo::rustc-env=ODEON_BUILD={build}");
+}
+
+fn commit() -> Option<String> {
+    for name in ["HEAD", "logs/HEAD"] {
+        let path = rev_parse(&["--git-path", name])?;
+        if Path::new(&path).exists() {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    rev_parse(&["--short=7", "HEAD"])
+}
+
+/// Names the repository, so that a vendored copy of this crate does not report the commit of its user.
+fn rev_parse(arguments: &[&str]) -> Option<String> {
+    let mut git = Command::new("git");
+    git.args(["--git-dir=../.git", "rev-parse"]).args(arguments);
+    let output = git.output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
+}
