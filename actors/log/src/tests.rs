@@ -10,7 +10,6 @@ mod dump;
 mod failed_sync;
 mod faulty;
 mod full_disk;
-mod interop;
 mod journal;
 mod many;
 mod model;
@@ -19,7 +18,6 @@ mod parts;
 mod power;
 mod shorten;
 mod spare;
-mod speed;
 mod timestamps;
 mod transactions;
 

@@ -11,6 +11,7 @@ suite() {
   cargo test --package "$package" --test "$target" -- "$@" >"$WORK/o" 2>&1
   grep -q '^test result' "$WORK/o" || bad "(the suite $target runs)" "$(tail -5 "$WORK/o")"
   while read -r _ name _ result; do
+    name=${name#cluster::} name=${name#security::}
     case $result in
       ok) ok "$name" ;;
       *) bad "$name" "$(grep -A5 -F -- "---- $name stdout" "$WORK/o" | tail -n +2)" ;;
@@ -18,16 +19,16 @@ suite() {
   done < <(grep -E '^test [^ ]+ \.\.\. (ok|FAILED)$' "$WORK/o")
 }
 suite odeon-tests suites client::
-suite odeon-client cluster --ignored
-if [ -n "${SSL:-}" ]; then suite odeon-client security --ignored tls_; else skip "tls_*" "SSL not given"; fi
+suite odeon-client live --ignored cluster::
+if [ -n "${SSL:-}" ]; then suite odeon-client live --ignored tls_; else skip "tls_*" "SSL not given"; fi
 if [ -n "${SASL:-}" ]; then
   export PLAIN_USER=${PLAIN_USER:-alice:alice-secret}
-  suite odeon-client security --ignored plain_ oauthbearer_
+  suite odeon-client live --ignored plain_ oauthbearer_
   batch_start || exit 2
   for bits in 256 512; do
     user=u$bits-$RUN
     kt "(setup) SCRAM-SHA-$bits" 0 Completed kafka.admin.ConfigCommand --bootstrap-server "$B" --alter --add-config "SCRAM-SHA-$bits=[iterations=4096,password=pw]" --entity-type users --entity-name "$user"
-    SCRAM_USER=$bits:$user:pw suite odeon-client security --ignored scram_
+    SCRAM_USER=$bits:$user:pw suite odeon-client live --ignored scram_
   done
 else skip "plain_*, oauthbearer_*, scram_*" "SASL not given"; fi
 finish

@@ -1,11 +1,5 @@
 //! The client against a live cluster: `ODEON_BOOTSTRAP=host:port cargo test -p odeon-client --test
-//! cluster -- --ignored`. Any Kafka since 3.0 will do; topics and groups are made and deleted.
-
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a test fails by a panic"
-)]
+//! live cluster:: -- --ignored`. Any Kafka since 3.0 will do; topics and groups are made and deleted.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -2,15 +2,8 @@
 //!
 //! ```text
 //! SSL=host:port CA=ca.pem SASL=host:port PLAIN_USER=name:password SCRAM_USER=256:name:password \
-//!     cargo test -p odeon-client --test security -- --ignored
+//!     cargo test -p odeon-client --test live security:: -- --ignored
 //! ```
-
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::disallowed_methods,
-    reason = "a test fails by a panic, and reads files as they are"
-)]
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use odeon_client::{Client, ClientConfig, ClientError, Sasl, TlsConfig, parse_addresses};
