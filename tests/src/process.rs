@@ -3,12 +3,11 @@
 // Processes are real, and so are their files and clocks.
 #![allow(clippy::disallowed_methods)]
 
-use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Write};
+use std::fs;
+use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
-use std::sync::mpsc;
+use std::process::{Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,20 +17,15 @@ mod binaries;
 mod cluster;
 mod faults;
 mod network;
-mod ports;
 mod volume;
 
 pub use binaries::{binary, example, target_dir};
 pub use cluster::{ClusterProcess, Surroundings};
-pub use faults::send_signal;
 pub use network::{CLIENTS, Network};
-pub use ports::free_port_pairs;
-use ports::free_ports;
+pub use odeon_launcher::{Process, READY_LIMIT, free_port_pairs, send_signal};
 use volume::Mount;
 pub use volume::Volume;
 
-/// How long a node may take to be ready.
-pub const READY_LIMIT: Duration = Duration::from_secs(60);
 /// How long a node may take to stop.
 pub const STOP_LIMIT: Duration = Duration::from_secs(20);
 
@@ -52,7 +46,7 @@ pub struct NodeProcess {
     program: PathBuf,
     /// The limit on the data segment of its process (`RLIMIT_DATA`).
     memory_limit_bytes: Option<u64>,
-    child: Option<Child>,
+    child: Option<Process>,
     /// Its log directory's file system, if it has one of its own.
     mount: Option<Mount>,
 }
@@ -226,20 +220,8 @@ impl NodeProcess {
     /// # Panics
     /// It does not.
     pub fn until_ready(&mut self) {
-        let child = self.child.as_mut().expect("the node runs");
-        let stdout = child.stdout.take().expect("the output is piped");
-        let (said, hear) = mpsc::channel();
-        thread::spawn(move || {
-            let mut line = String::new();
-            let read = BufReader::new(stdout).read_line(&mut line);
-            let _ = said.send(read.map(|_| line));
-        });
-        let line = match hear.recv_timeout(READY_LIMIT) {
-            Ok(Ok(line)) => line,
-            other => panic!("the node is not ready: {other:?}\n{}", self.tail()),
-        };
-        let ready: serde_json::Value = serde_json::from_str(&line)
-            .unwrap_or_else(|error| panic!("the node said {line:?}: {error}\n{}", self.tail()));
+        let ready = self.child.as_ref().expect("the node runs").ready();
+        let ready = ready.unwrap_or_else(|error| panic!("{error}"));
         let listens = ready["listeners"]["PLAINTEXT"].as_str();
         assert_eq!(listens, Some(&*self.address().to_string()), "{ready}");
         self.ready = ready;
@@ -254,13 +236,13 @@ impl NodeProcess {
     ///
     /// # Panics
     /// It runs already, or cannot be started.
-    pub fn launch(&mut self) -> &mut Child {
+    pub fn launch(&mut self) {
         assert!(self.child.is_none(), "the node runs already");
-        let child = self
-            .command(self.ports, &[])
-            .spawn()
-            .expect("the binary starts");
-        self.child.insert(child)
+        let child = Process::start(
+            &mut self.command(self.ports, &[]),
+            &self.home().join("node.log"),
+        );
+        self.child = Some(child.expect("the binary starts"));
     }
 
     /// The process id.
@@ -283,17 +265,9 @@ impl NodeProcess {
             .stderr(Stdio::piped())
             .spawn()
             .expect("the binary starts");
-        let begun = Instant::now();
-        while child
-            .try_wait()
-            .expect("a child can be waited for")
-            .is_none()
-        {
-            if begun.elapsed() > READY_LIMIT {
-                let _ = child.kill();
-                panic!("the second node runs: {:?}", child.wait_with_output());
-            }
-            thread::sleep(Duration::from_millis(5));
+        if odeon_launcher::poll(READY_LIMIT, || child.try_wait().transpose().ok_or(())).is_err() {
+            let _ = child.kill();
+            panic!("the second node runs: {:?}", child.wait_with_output());
         }
         child
             .wait_with_output()
@@ -323,10 +297,6 @@ impl NodeProcess {
             text.push_str(&format!("{key}={value}\n"));
         }
         fs::write(&config, text).expect("a temporary directory is writable");
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(home.join("node.log"));
         let mut command = match (&self.place.namespace, self.memory_limit_bytes) {
             (None, None) => Command::new(&self.program),
             (None, Some(bytes)) => {
@@ -357,15 +327,7 @@ impl NodeProcess {
             command.env("RUST_LOG", "warn,odeon=info,openraft=error");
         }
         command.stdin(Stdio::null()).stdout(Stdio::piped());
-        command.stderr(log.expect("a temporary directory is writable"));
         command
-    }
-
-    fn tail(&self) -> String {
-        let log = self.log();
-        let from = log.len().saturating_sub(4_000);
-        let from = log.ceil_char_boundary(from);
-        format!("... {}", &log[from..])
     }
 }
 
@@ -375,10 +337,7 @@ impl Drop for NodeProcess {
             // Who waits for a blocked disk does not die either.
             let _ = mount.block(false);
         }
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.child = None;
         if let Some(mount) = &mut self.mount
             && thread::panicking()
         {
@@ -395,6 +354,12 @@ impl Drop for NodeProcess {
             );
         }
     }
+}
+
+/// A node's ports for clients and for the controller.
+fn free_ports() -> [u16; 2] {
+    let port = odeon_launcher::free_port();
+    [port, port + 1]
 }
 
 /// Runs another program to its end.

@@ -6,37 +6,30 @@
 )]
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
 use odeon_client::{Client, ClientConfig, QuorumState, parse_addresses};
-use odeon_tests::process::{binary, free_port_pairs, says};
+use odeon_tests::process::{Process, READY_LIMIT, binary, free_port_pairs, says};
 use serde_json::{Value, json};
 
 use crate::cli::odeon;
 
 /// Nodes that are configured with bootstrap servers. Dropping it kills them.
 struct Cluster {
+    running: BTreeMap<i32, Process>,
     home: tempfile::TempDir,
     /// For each node: its port for clients, which the controller's follows, and its console's port.
     ports: BTreeMap<i32, [u16; 2]>,
-    running: BTreeMap<i32, Child>,
 }
 
 /// Polls until `check` succeeds.
-fn until<T>(mut check: impl FnMut() -> Result<T, String>) -> T {
-    let started = Instant::now();
-    loop {
-        match check() {
-            Ok(value) => return value,
-            Err(state) => assert!(started.elapsed() < Duration::from_secs(60), "{state}"),
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
+fn until<T>(check: impl FnMut() -> Result<T, String>) -> T {
+    odeon_launcher::poll(READY_LIMIT, check).unwrap_or_else(|state| panic!("{state}"))
 }
 
 impl Cluster {
@@ -92,27 +85,20 @@ impl Cluster {
                 "--config",
             ])
             .arg(file);
-        let log = File::create(self.home.path().join(format!("{id}.log"))).unwrap();
-        self.running.insert(
-            id,
-            command.stdout(Stdio::null()).stderr(log).spawn().unwrap(),
-        );
+        let log = self.home.path().join(format!("{id}.log"));
+        fs::write(&log, "").unwrap();
+        self.running
+            .insert(id, Process::start(&mut command, &log).unwrap());
     }
 
     fn kill(&mut self, id: i32) {
-        let mut child = self.running.remove(&id).unwrap();
-        child.kill().unwrap();
-        child.wait().unwrap();
+        self.running.remove(&id).unwrap();
     }
 
     /// Waits until a node exits, and returns whether it succeeded.
     fn exit(&mut self, id: i32) -> bool {
-        let status = until(|| {
-            let status = self.running.get_mut(&id).unwrap().try_wait().unwrap();
-            status.ok_or_else(|| self.log(id))
-        });
-        self.running.remove(&id);
-        status.success()
+        let mut node = self.running.remove(&id).unwrap();
+        node.exit(READY_LIMIT).unwrap().success()
     }
 
     /// Waits until `/health` has this status and contains `text`.
@@ -166,15 +152,6 @@ impl Cluster {
         runtime
             .block_on(Box::pin(describe))
             .map_err(|error| error.to_string())
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for child in self.running.values_mut() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
     }
 }
 

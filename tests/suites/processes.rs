@@ -11,6 +11,7 @@ use bytes::Bytes;
 use odeon_client::{
     Client, ClientConfig, Isolation, NewTopic, ProducerConfig, Record, parse_addresses,
 };
+use odeon_launcher::Process;
 use odeon_tests::process::{ClusterProcess, binary, says};
 use tokio::time::timeout;
 
@@ -168,7 +169,7 @@ fn the_three_commands_of_the_readme_start_a_cluster() {
     let ports = odeon_tests::process::free_port_pairs::<3>();
     let addresses = ports.map(|port| format!("127.0.0.1:{port}"));
     let shown = ["127.0.0.1:9092", "127.0.0.1:9094", "127.0.0.1:9096"];
-    let mut nodes: Vec<Killed> = Vec::new();
+    let mut nodes: Vec<Process> = Vec::new();
     for command in commands {
         let line = shown.iter().zip(&addresses);
         let line = line.fold(command.to_owned(), |line, (old, new)| {
@@ -179,7 +180,7 @@ fn the_three_commands_of_the_readme_start_a_cluster() {
             .args(line.split(' ').skip(1))
             .args(["--console", "off"]);
         process.current_dir(home.path());
-        nodes.push(Killed(process.spawn().expect("the binary starts")));
+        nodes.push(Process::from(process.spawn().expect("the binary starts")));
     }
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let bootstrap = addresses.join(",");
@@ -193,7 +194,7 @@ fn the_three_commands_of_the_readme_start_a_cluster() {
 }
 
 /// Starts a node from a file with these lines, in a directory of its own.
-fn from_file(home: &Path, id: i32, lines: &str) -> Killed {
+fn from_file(home: &Path, id: i32, lines: &str) -> Process {
     let directory = home.join(id.to_string());
     std::fs::create_dir_all(&directory).expect("a temporary directory");
     let file = directory.join("server.properties");
@@ -212,7 +213,7 @@ fn from_file(home: &Path, id: i32, lines: &str) -> Killed {
         .args(["start", "--console", "off", "--config"])
         .arg(file);
     process.stdout(std::process::Stdio::null()).stderr(log);
-    Killed(process.spawn().expect("the binary starts"))
+    Process::from(process.spawn().expect("the binary starts"))
 }
 
 #[test]
@@ -237,7 +238,7 @@ fn controllers_and_brokers_apart_are_a_cluster() {
         };
         from_file(home.path(), id, &lines)
     };
-    let mut nodes: BTreeMap<i32, Killed> = (1..=5).map(|id| (id, start(id))).collect();
+    let mut nodes: BTreeMap<i32, Process> = (1..=5).map(|id| (id, start(id))).collect();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let brokers = format!("{},{}", address(4), address(5));
     runtime.block_on(async {
@@ -328,7 +329,7 @@ fn controllers_that_joined_by_themselves_find_each_other_after_all_were_down() {
     };
     let broker = address(4);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let nodes: Vec<Killed> = (1..=4).map(start).collect();
+    let nodes: Vec<Process> = (1..=4).map(start).collect();
     runtime.block_on(async { create(&at(&broker).await, "joined", 1).await });
     let begun = std::time::Instant::now();
     loop {
@@ -340,18 +341,8 @@ fn controllers_that_joined_by_themselves_find_each_other_after_all_were_down() {
         assert!(begun.elapsed() < Duration::from_secs(60), "{said:?}");
     }
     drop(nodes);
-    let _nodes: Vec<Killed> = (1..=4).map(start).collect();
+    let _nodes: Vec<Process> = (1..=4).map(start).collect();
     runtime.block_on(async { produce(&at(&broker).await, "joined", 0, "one").await });
-}
-
-/// A process that ends with the test.
-struct Killed(std::process::Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 #[test]

@@ -1,63 +1,81 @@
-//! What the targets share. `cargo xtask fuzz` builds and runs them.
+//! The fuzz targets. Each takes arbitrary bytes, and panics if it finds a bug.
+//!
+//! `cargo xtask fuzz` runs them under libFuzzer. `cargo test` runs each on a few seeded inputs.
 
-use bytes::Bytes;
-use odeon_protocol::messages::*;
-use odeon_protocol::{ApiKey, Decoder, Encoder, Message};
+use arbitrary::{Arbitrary, Unstructured};
 
-fn encode<M: Message>(message: &M, version: i16) -> Option<Bytes> {
-    let mut encoder = Encoder::new();
-    message.encode(&mut encoder, version).ok()?;
-    Some(encoder.finish_contiguous())
-}
+mod connect_data;
+#[cfg(feature = "node")]
+mod connection;
+mod journal_replay;
+mod key_stores;
+mod log_recovery;
+mod messages;
+mod principal_rules;
+mod record_batch;
+mod sasl;
 
-/// What reads and can be written, reads again, and is then written to the same bytes.
-fn check<M: Message>(body: Bytes, version: i16) {
-    let Ok(message) = M::decode(&mut Decoder::new(body), version) else {
-        return;
-    };
-    let Some(written) = encode(&message, version) else {
-        return;
-    };
-    let mut decoder = Decoder::new(written.clone());
-    let again = M::decode(&mut decoder, version).expect("what was written can be read");
-    assert_eq!(decoder.finish(), Ok(()));
-    assert_eq!(encode(&again, version), Some(written));
-}
+/// The entry point of a target.
+pub type Check = fn(&[u8]);
 
-macro_rules! dispatch {
-    ($(($key:ident, $request:ident, $response:ident),)*) => {
-        fn request(key: ApiKey, version: i16, body: Bytes) {
-            match key {
-                $(ApiKey::$key => check::<$request>(body, version),)*
-            }
+/// The targets by name. `cargo xtask fuzz` has the feature that each needs.
+pub const TARGETS: &[(&str, Check)] = &[
+    ("connect_data", connect_data::check),
+    #[cfg(feature = "node")]
+    ("connection", connection::check),
+    #[cfg(feature = "connectors")]
+    ("jdbc_url", |data| {
+        for scheme in ["", "jdbc:postgresql://", "jdbc:mysql://"] {
+            odeon_connect_sql::fuzz_url(&format!("{scheme}{}", String::from_utf8_lossy(data)));
         }
+    }),
+    ("journal_replay", |data| typed(data, journal_replay::check)),
+    ("key_stores", key_stores::check),
+    ("log_recovery", |data| typed(data, log_recovery::check)),
+    #[cfg(feature = "connectors")]
+    ("mqtt_frames", odeon_connect_mqtt::fuzz_frames),
+    #[cfg(feature = "connectors")]
+    ("mysql", |data| {
+        odeon_connect_mysql::fuzz::binlog(data);
+        odeon_connect_mysql::fuzz::responses(data);
+        odeon_connect_mysql::fuzz::statements(data);
+    }),
+    #[cfg(feature = "connectors")]
+    ("postgres", odeon_connect_postgres::decode_anything),
+    ("principal_rules", |data| {
+        typed(data, principal_rules::check)
+    }),
+    ("record_batch", record_batch::check),
+    ("request_decode", messages::check_request),
+    ("response_decode", messages::check_response),
+    #[cfg(feature = "connectors")]
+    ("s3_path_format", |data| {
+        typed(data, |(format, time)| {
+            odeon_connect_s3::fuzz_path_format(format, time)
+        });
+    }),
+    ("sasl", sasl::check),
+    #[cfg(feature = "streams")]
+    ("streams", odeon_streams::fuzz::decode),
+];
 
-        fn response(key: ApiKey, version: i16, body: Bytes) {
-            match key {
-                $(ApiKey::$key => check::<$response>(body, version),)*
-            }
+/// Calls `check` with the value that the bytes describe.
+fn typed<'a, T: Arbitrary<'a>>(data: &'a [u8], check: fn(T)) {
+    if let Ok(input) = T::arbitrary_take_rest(Unstructured::new(data)) {
+        check(input);
+    }
+}
+
+#[test]
+fn every_target_passes_on_seeded_inputs() {
+    for (name, check) in TARGETS {
+        for seed in 0..100 {
+            let rng = odeon_kernel::Rng::from_seed(seed);
+            // Small bytes make valid lengths, keys and versions, and those below 128 make valid text.
+            let limit = [2, 4, 128, 256][seed as usize % 4];
+            let data: Vec<_> = (0..seed * 2).map(|_| rng.below(limit) as u8).collect();
+            let result = std::panic::catch_unwind(|| check(&data));
+            assert!(result.is_ok(), "{name} fails on {data:?}");
         }
-    };
-}
-
-odeon_protocol::for_each_api!(dispatch);
-
-/// An API key, a version and a request's body.
-pub fn check_request(data: &[u8]) {
-    with_key(data, request);
-}
-
-/// An API key, a version and a response's body.
-pub fn check_response(data: &[u8]) {
-    with_key(data, response);
-}
-
-fn with_key(data: &[u8], check: fn(ApiKey, i16, Bytes)) {
-    let mut decoder = Decoder::new(Bytes::copy_from_slice(data));
-    let (Ok(code), Ok(version)) = (decoder.i16(), decoder.i16()) else {
-        return;
-    };
-    if let Some(key) = ApiKey::from_code(code) {
-        check(key, version, decoder.rest());
     }
 }

@@ -3,24 +3,11 @@
 // Processes are real, and so are their clocks.
 #![allow(clippy::disallowed_methods)]
 
-use std::process::{Command, ExitStatus};
-use std::thread;
+use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use super::volume::Mount;
-use super::{NodeProcess, STOP_LIMIT};
-
-/// Sends a signal, such as `TERM`, to a process. The shell's built-in needs no `kill` program.
-///
-/// # Panics
-/// The process does not exist.
-pub fn send_signal(pid: u32, signal: &str) {
-    let mut kill = Command::new("/bin/sh");
-    let sent = kill
-        .args(["-c", &format!("kill -s {signal} {pid}")])
-        .status();
-    assert!(sent.is_ok_and(|sent| sent.success()), "{kill:?}");
-}
+use super::{NodeProcess, STOP_LIMIT, send_signal};
 
 impl NodeProcess {
     fn mounted(&mut self) -> &mut Mount {
@@ -56,15 +43,7 @@ impl NodeProcess {
     /// # Panics
     /// It does not run, or has ended by itself.
     pub fn kill(&mut self) {
-        let mut child = self.child.take().expect("the node runs");
-        let ended = child.try_wait().expect("a child can be waited for");
-        assert!(
-            ended.is_none(),
-            "the node ended by itself: {ended:?}\n{}",
-            self.tail()
-        );
-        child.kill().expect("a running process can be killed");
-        child.wait().expect("a killed process ends");
+        self.stop("KILL");
     }
 
     /// Sends the process a signal (`STOP`, `CONT`).
@@ -81,21 +60,16 @@ impl NodeProcess {
     /// # Panics
     /// It does not end in time.
     pub fn stop(&mut self, signal: &str) -> (ExitStatus, Duration) {
-        self.signal(signal);
-        let mut child = self.child.take().expect("the node runs");
         let begun = Instant::now();
-        while begun.elapsed() < STOP_LIMIT {
-            if let Some(status) = child.try_wait().expect("a child can be waited for") {
-                return (status, begun.elapsed());
-            }
-            thread::sleep(Duration::from_millis(5));
-        }
-        let _ = child.kill();
-        let _ = child.wait();
-        panic!(
-            "the node did not stop within {STOP_LIMIT:?}\n{}",
-            self.tail()
-        );
+        let status = self
+            .child
+            .take()
+            .expect("the node runs")
+            .stop(signal, STOP_LIMIT);
+        (
+            status.unwrap_or_else(|error| panic!("{error}")),
+            begun.elapsed(),
+        )
     }
 
     /// Whether its process ended by itself, and how; it is off then.

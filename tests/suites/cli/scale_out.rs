@@ -12,7 +12,7 @@ const MANUAL: &str = include_str!("../../../docs/cluster.md");
 const MANUAL_PORTS: [u16; 4] = [9092, 9094, 9096, 9098];
 
 /// A process that is killed when this is dropped.
-pub struct Running(Child);
+pub struct Running(odeon_launcher::Process);
 
 impl Running {
     fn spawn(mut command: Command) -> Self {
@@ -21,7 +21,8 @@ impl Running {
                 .stdout(Stdio::piped())
                 .stderr(Stdio::null())
                 .spawn()
-                .unwrap(),
+                .unwrap()
+                .into(),
         )
     }
 
@@ -34,13 +35,6 @@ impl Running {
             "the node ended"
         );
         node
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 

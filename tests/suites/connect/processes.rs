@@ -1,17 +1,16 @@
 //! The binary: nodes, `odeon connect` and `odeon connector`.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::Command;
 
-use odeon_tests::process::{binary, example, free_port_pairs};
+use odeon_tests::process::{READY_LIMIT, binary, example, free_port_pairs};
 
 use super::*;
 
 /// A node or a worker, which is killed when this is dropped.
 struct Process {
-    child: Child,
-    output: BufReader<ChildStdout>,
+    child: odeon_launcher::Process,
     ready: Value,
 }
 
@@ -21,34 +20,13 @@ impl Process {
     }
 
     fn start_program(program: &Path, dir: &Path, arguments: &[&str]) -> Self {
-        let log = std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(dir.join("log"))
-            .unwrap();
         let mut command = Command::new(program);
-        command
-            .args(arguments)
-            .arg("--json")
-            .current_dir(dir)
-            .stdout(Stdio::piped())
-            .stderr(log);
-        let mut child = command.spawn().unwrap();
-        let mut process = Self {
-            output: BufReader::new(child.stdout.take().unwrap()),
+        command.args(arguments).arg("--json").current_dir(dir);
+        let child = odeon_launcher::Process::start(&mut command, &dir.join("log")).unwrap();
+        Self {
+            ready: child.ready().unwrap(),
             child,
-            ready: Value::Null,
-        };
-        let line = process.next_line();
-        let failed = |_| panic!("{}", std::fs::read_to_string(dir.join("log")).unwrap());
-        process.ready = serde_json::from_str(&line).unwrap_or_else(failed);
-        process
-    }
-
-    fn next_line(&mut self) -> String {
-        let mut line = String::new();
-        self.output.read_line(&mut line).unwrap();
-        line
+        }
     }
 
     fn address(&self, which: &str) -> &str {
@@ -79,13 +57,6 @@ impl Process {
 
     fn signal(&self, signal: &str) {
         odeon_tests::process::send_signal(self.child.id(), signal);
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -280,7 +251,7 @@ async fn the_custom_sink_example_joins_a_stock_node_and_gets_its_tasks() {
         "--listen",
         "off",
     ];
-    let mut worker = Process::start_program(&example("custom_sink"), dir.path(), &arguments);
+    let worker = Process::start_program(&example("custom_sink"), dir.path(), &arguments);
     let client = Client::connect(node.address("bootstrap")).await.unwrap();
     let producer = client.producer(Default::default()).unwrap();
     producer
@@ -298,7 +269,7 @@ async fn the_custom_sink_example_joins_a_stock_node_and_gets_its_tasks() {
         "--set=topics=greetings",
         "--set=value.converter=StringConverter",
     ]);
-    assert_eq!(worker.next_line(), "HELLO\n");
+    assert_eq!(worker.child.next_line(READY_LIMIT).unwrap(), "HELLO");
 }
 
 #[test]

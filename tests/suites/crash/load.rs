@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::OnceLock;
 
 use serde_json::Value;
@@ -57,7 +57,7 @@ impl Shape {
 
 /// A running load. Dropping it ends it.
 pub(super) struct Load {
-    child: Child,
+    _child: odeon_launcher::Process,
     commands: ChildStdin,
     answers: BufReader<ChildStdout>,
 }
@@ -88,7 +88,7 @@ impl Load {
         let commands = child.stdin.take().expect("it is piped");
         let answers = BufReader::new(child.stdout.take().expect("it is piped"));
         let mut load = Self {
-            child,
+            _child: child.into(),
             commands,
             answers,
         };
@@ -119,13 +119,6 @@ impl Load {
         self.ask("status")[name]
             .as_u64()
             .expect("counts are numbers")
-    }
-}
-
-impl Drop for Load {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

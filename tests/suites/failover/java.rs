@@ -1,7 +1,7 @@
 //! A Java producer at its defaults, with acks=all: when it was acknowledged what.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ const RATE: &str = "100";
 
 /// Kafka's `VerifiableProducer` in a process of its own. Dropping it kills it.
 pub struct Java {
-    child: Child,
+    _child: odeon_launcher::Process,
     acked: Arc<Mutex<Vec<Instant>>>,
 }
 
@@ -41,7 +41,10 @@ impl Java {
                 }
             }
         });
-        Some(Self { child, acked })
+        Some(Self {
+            _child: child.into(),
+            acked,
+        })
     }
 
     /// The longest that nothing was acknowledged, from shortly before `since` until it was again;
@@ -51,12 +54,5 @@ impl Java {
         let first = acked.partition_point(|at| *at < since).checked_sub(1)?;
         let pairs = acked.get(first..)?.windows(2);
         pairs.map(|pair| pair[1] - pair[0]).max()
-    }
-}
-
-impl Drop for Java {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -6,7 +6,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,7 +87,7 @@ fn the_node() {
 
 /// The node's process.
 struct Target {
-    child: Child,
+    child: odeon_launcher::Process,
     address: SocketAddr,
     world: World,
     log: std::path::PathBuf,
@@ -128,7 +128,7 @@ impl Target {
             topic_id: odeon_model::Uuid(id.to_be_bytes()),
         };
         Self {
-            child,
+            child: child.into(),
             address,
             world,
             log,
@@ -170,13 +170,6 @@ impl Target {
             problems.push(format!("it grew from {before_mib} to {after_mib} MiB"));
         }
         problems
-    }
-}
-
-impl Drop for Target {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -27,7 +27,7 @@ async fn a_scram_login_waits_until_a_restarted_controller_has_a_quorum() {
     });
     let mut nodes = start_all(properties).await;
     for node in &mut nodes {
-        node.kill().await;
+        node.kill();
     }
     nodes[0].relaunch();
     let address = ([127, 0, 0, 1], ports[0]).into();

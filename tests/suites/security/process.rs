@@ -2,19 +2,19 @@
 
 #![allow(clippy::disallowed_methods, reason = "processes have real files")]
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::Command;
 
 use odeon_tests::process::{READY_LIMIT, binary};
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::{Child, Command};
+use tokio::task::spawn_blocking;
 
 /// Dropping it kills the process.
 pub struct Process {
-    child: Child,
+    /// Taken while a thread waits for it, because the test's runtime must keep serving its proxies.
+    child: Option<odeon_launcher::Process>,
     home: TempDir,
     /// The ready message; null before it.
     ready: Value,
@@ -34,14 +34,13 @@ impl Process {
 
     /// Stops the node cleanly, and starts it with other properties on the same data.
     pub async fn restart(&mut self, properties: &str) {
-        odeon_tests::process::send_signal(self.child.id().unwrap(), "TERM");
-        self.child.wait().await.unwrap();
+        self.wait(|child| child.stop("TERM", READY_LIMIT)).await;
         self.child = spawn(self.home.path(), properties);
         self.ready().await;
     }
 
-    pub async fn kill(&mut self) {
-        self.child.kill().await.unwrap();
+    pub fn kill(&mut self) {
+        self.child = None;
     }
 
     /// Starts a node that was killed again, without waiting for it.
@@ -50,12 +49,19 @@ impl Process {
     }
 
     pub async fn ready(&mut self) {
-        let mut lines = BufReader::new(self.child.stdout.take().unwrap()).lines();
-        let line = tokio::time::timeout(READY_LIMIT, lines.next_line()).await;
-        let Ok(Ok(Some(line))) = line else {
-            panic!("the node is not ready:\n{}", self.log());
-        };
-        self.ready = serde_json::from_str(&line).unwrap();
+        self.ready = self.wait(|child| child.ready()).await;
+    }
+
+    async fn wait<T: Send + 'static>(
+        &mut self,
+        event: fn(&mut odeon_launcher::Process) -> std::io::Result<T>,
+    ) -> T {
+        let mut child = self.child.take().unwrap();
+        let (result, child) = spawn_blocking(move || (event(&mut child), child))
+            .await
+            .unwrap();
+        self.child = Some(child);
+        result.unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// The address of Connect's REST API.
@@ -65,8 +71,8 @@ impl Process {
 
     /// Waits until the node rejects its configuration, and returns its message.
     pub async fn rejection(mut self) -> String {
-        let status = tokio::time::timeout(READY_LIMIT, self.child.wait()).await;
-        assert_eq!(status.unwrap().unwrap().code(), Some(2), "{}", self.log());
+        let status = self.wait(|child| child.exit(READY_LIMIT)).await;
+        assert_eq!(status.code(), Some(2), "{}", self.log());
         self.log()
     }
 
@@ -92,9 +98,10 @@ pub async fn start_all(properties: impl IntoIterator<Item = String>) -> Vec<Proc
     nodes
 }
 
-fn spawn(home: &Path, properties: &str) -> Child {
+fn spawn(home: &Path, properties: &str) -> Option<odeon_launcher::Process> {
     fs::write(home.join("server.properties"), properties).unwrap();
-    Command::new(binary())
+    let mut command = Command::new(binary());
+    command
         .args([
             "start",
             "--json",
@@ -106,11 +113,7 @@ fn spawn(home: &Path, properties: &str) -> Child {
             "off",
         ])
         .current_dir(home)
-        .env("RUST_LOG", "warn,odeon=debug,openraft=error")
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(File::create(home.join("node.log")).unwrap())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap()
+        .env("RUST_LOG", "warn,odeon=debug,openraft=error");
+    fs::write(home.join("node.log"), "").unwrap();
+    Some(odeon_launcher::Process::start(&mut command, &home.join("node.log")).unwrap())
 }

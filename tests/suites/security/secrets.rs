@@ -3,10 +3,9 @@
 #![expect(clippy::disallowed_methods, reason = "the files are the test's own")]
 
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use odeon::Node;
@@ -38,8 +37,8 @@ fn assert_unmarked(what: &str, text: &str) {
 
 /// A node process that logs at the most verbose level, with its secrets behind all three config providers.
 struct Site {
+    _node: odeon_launcher::Process,
     dir: TempDir,
-    child: Child,
     ready: Value,
 }
 
@@ -83,24 +82,18 @@ impl Site {
         ] {
             fs::write(dir.path().join(name), text).unwrap();
         }
-        let mut child = Command::new(binary())
+        let mut command = Command::new(binary());
+        command
             .args("start -c server.properties --add-scram first --request-log --json".split(' '))
             .args(["--console", "127.0.0.1:0", "--connect", "off"])
             .current_dir(&dir)
-            .envs([("RUST_LOG", "trace"), ("BOB", &format!("{MARK}-bob"))])
-            .stdout(Stdio::piped())
-            .stderr(fs::File::create(dir.path().join("log")).unwrap())
-            .spawn()
-            .unwrap();
-        let line = BufReader::new(child.stdout.take().unwrap()).lines().next();
-        let ready = line.and_then(|line| serde_json::from_str(&line.ok()?).ok());
-        let site = Self {
+            .envs([("RUST_LOG", "trace"), ("BOB", &format!("{MARK}-bob"))]);
+        let node = odeon_launcher::Process::start(&mut command, &dir.path().join("log")).unwrap();
+        Self {
             dir,
-            child,
-            ready: ready.unwrap_or_default(),
-        };
-        assert!(site.ready.is_object(), "{}", site.log());
-        site
+            ready: node.ready().unwrap(),
+            _node: node,
+        }
     }
 
     fn log(&self) -> String {
@@ -130,13 +123,6 @@ impl Site {
         } else {
             Err(errors)
         }
-    }
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

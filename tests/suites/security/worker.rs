@@ -2,35 +2,31 @@
 
 #![allow(clippy::disallowed_methods, reason = "processes have real files")]
 
-use std::process::Stdio;
+use std::process::Command;
 
-use odeon_tests::process::{READY_LIMIT, binary};
+use odeon_tests::process::{Process, binary};
 use odeon_tls::Usage;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::{Child, Command};
 
 use super::http::{Http, builder};
 use super::pki::{Pki, until};
 use crate::cli::odeon;
 
 /// Starts a worker with these properties, and waits until it is ready. Dropping the child kills it.
-async fn start(pki: &Pki, properties: &str) -> (Child, Http) {
-    let mut child = Command::new(binary())
-        .args([
-            "connect",
-            "--json",
-            "--config",
-            &pki.write("worker.properties", properties),
-        ])
-        .current_dir(pki.path(""))
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap();
-    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    let line = tokio::time::timeout(READY_LIMIT, lines.next_line()).await;
-    let ready: Value = serde_json::from_str(&line.unwrap().unwrap().unwrap()).unwrap();
+fn start(pki: &Pki, properties: &str) -> (Process, Http) {
+    let mut command = Command::new(binary());
+    command.args([
+        "connect",
+        "--json",
+        "--config",
+        &pki.write("worker.properties", properties),
+    ]);
+    let child = Process::start(
+        command.current_dir(pki.path("")),
+        pki.path("worker.log").as_ref(),
+    )
+    .unwrap();
+    let ready: Value = child.ready().unwrap();
     (
         child,
         Http::to(ready["connect"].as_str().unwrap().parse().unwrap()),
@@ -65,7 +61,7 @@ async fn a_worker_runs_a_connector_for_a_user_over_https_and_reloads_its_certifi
         pki.write("rest.pem", &pki.key_store("rest", Usage::Server)),
         pki.write("users", "ops:ops-secret"),
     );
-    let (_worker, plain) = start(&pki, &properties).await;
+    let (_worker, plain) = start(&pki, &properties);
     let https = plain.tls(&pki, None);
     for (client, status) in [
         (plain.user("ops"), 400),
@@ -108,7 +104,7 @@ async fn a_required_certificate_is_a_login() {
         client(&pki, &node.bootstrap()),
         pki.write("rest.pem", &pki.key_store("rest", Usage::Node)),
     );
-    let (_worker, plain) = start(&pki, &properties).await;
+    let (_worker, plain) = start(&pki, &properties);
     assert_eq!(plain.get("/connectors").await.status, 400);
     for (issuer, status) in [(None, 0), (Some(&other), 0), (Some(&pki), 200)] {
         let own = issuer.map(|issuer| issuer.key_store("ops", Usage::Client));

@@ -87,6 +87,12 @@ pub(crate) fn power(seeds: u64) -> Result<()> {
     Ok(())
 }
 
+/// Sends the largest request of every API, and checks that the Streams simulation repeats from its seed.
+pub(crate) fn slow_tests() -> Result<()> {
+    sh::run_tests(suite("largest_request").arg("--ignored"))?;
+    sh::run_tests(test(&["--test", "simulated", "streamsim::"]).arg("--ignored"))
+}
+
 /// Runs the tests of `tests/suites` whose names contain `name`.
 pub(crate) fn suite(name: &str) -> Command {
     test(&["--test", "suites", name])

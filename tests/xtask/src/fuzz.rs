@@ -21,6 +21,21 @@ const COVERAGE: [&str; 6] = [
     "--cfg=fuzzing",
 ];
 
+/// The targets of `odeon-fuzz`, by the feature that they need.
+const TARGETS: [(&str, &str); 4] = [
+    (
+        "",
+        "connect_data journal_replay key_stores log_recovery principal_rules record_batch request_decode \
+         response_decode sasl",
+    ),
+    (
+        "connectors",
+        "jdbc_url mqtt_frames mysql postgres s3_path_format",
+    ),
+    ("streams", "streams"),
+    ("node", "connection"),
+];
+
 /// A target that holds more memory than this has failed.
 const MEMORY_LIMIT_MB: u32 = 2048;
 /// An input that takes longer than this has failed.
@@ -44,6 +59,7 @@ const SASL_SEEDS: [&str; 7] = [
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// The target to run [default: all]
+    #[arg(value_parser = targets().map(|(_, name)| name).collect::<Vec<_>>())]
     target: Option<String>,
     /// How long each target runs
     #[arg(long, default_value_t = 60)]
@@ -61,12 +77,13 @@ struct Row {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let targets = targets(arguments.target.as_deref())?;
     write_seeds()?;
     let mut rows = Vec::new();
-    for target in targets {
-        build(&target)?;
-        rows.push(fuzz(target, arguments.seconds)?);
+    for (feature, target) in targets() {
+        if arguments.target.as_ref().is_none_or(|only| only == target) {
+            build(feature)?;
+            rows.push(fuzz(target.to_owned(), arguments.seconds)?);
+        }
     }
     println!("| target | executions | per second | MB after a minute | MB at the end | |");
     println!("|---|---|---|---|---|---|");
@@ -89,21 +106,10 @@ fn folder(name: &str) -> PathBuf {
     sh::root().join("tests/fuzz").join(name)
 }
 
-fn targets(wanted: Option<&str>) -> Result<Vec<String>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(folder("fuzz_targets"))? {
-        let path = entry?.path();
-        names.extend(
-            path.file_stem()
-                .map(|name| name.to_string_lossy().into_owned()),
-        );
-    }
-    names.sort();
-    match wanted {
-        None => Ok(names),
-        Some(name) if names.iter().any(|known| known == name) => Ok(vec![name.to_owned()]),
-        Some(name) => Err(format!("no target {name}: {}", names.join(", ")).into()),
-    }
+/// Returns the feature and the name of each target.
+fn targets() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let groups = TARGETS.into_iter();
+    groups.flat_map(|(feature, names)| names.split(' ').map(move |name| (feature, name)))
 }
 
 fn host() -> Result<String> {
@@ -111,24 +117,22 @@ fn host() -> Result<String> {
 }
 
 /// Naming the host as target keeps the flags away from build scripts.
-fn build(target: &str) -> Result<()> {
+fn build(feature: &str) -> Result<()> {
     let mut cargo = Command::new("cargo");
     cargo.current_dir(folder(""));
     cargo.env("RUSTFLAGS", COVERAGE.join(" "));
-    cargo.args(["build", "--release", "--target", &host()?, "--bin", target]);
-    let features = match target {
-        "connection" => "node",
-        "jdbc_url" | "mqtt_frames" | "mysql" | "postgres" | "s3_path_format" => "connectors",
-        "streams" => "streams",
-        _ => "",
-    };
-    cargo.args(["--features", features]);
+    cargo.args(["build", "--profile=sim", "--target", &host()?]);
+    cargo.args([
+        "--no-default-features",
+        "--features",
+        &format!("libfuzzer libfuzzer-sys/link_libfuzzer {feature}"),
+    ]);
     cargo.arg("--target-dir").arg(sh::target().join("fuzz"));
     sh::run(&mut cargo)
 }
 
 fn fuzz(target: String, seconds: u64) -> Result<Row> {
-    let binary = sh::target().join("fuzz").join(host()?).join("release");
+    let binary = sh::target().join("fuzz").join(host()?).join("sim/fuzz");
     let (corpus, artifacts) = (
         folder("corpus").join(&target),
         folder("artifacts").join(&target),
@@ -137,7 +141,8 @@ fn fuzz(target: String, seconds: u64) -> Result<Row> {
     fs::create_dir_all(&artifacts)?;
     let log = sh::target().join("fuzz").join(format!("{target}.log"));
     println!("{target}: {seconds} s, log in {}", log.display());
-    let mut command = Command::new(binary.join(&target));
+    let mut command = Command::new(binary);
+    command.env("ODEON_FUZZ_TARGET", &target);
     command.arg(format!("-max_total_time={seconds}"));
     command.arg(format!("-rss_limit_mb={MEMORY_LIMIT_MB}"));
     command.arg(format!("-timeout={INPUT_LIMIT_S}"));

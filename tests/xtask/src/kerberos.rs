@@ -34,5 +34,5 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             given_odeon().unwrap_or_else(|| sh::target().join("debug/odeon")),
         );
     }
-    sh::run(checks.args(free_ports(1)?[0].map(|port| port.to_string())))
+    sh::run(checks.args(free_ports(1)[0].map(|port| port.to_string())))
 }

@@ -8,6 +8,7 @@ use clap::{Parser, Subcommand};
 
 mod acls;
 mod adopt;
+mod checks;
 mod codegen;
 mod compat;
 mod connect;
@@ -44,6 +45,10 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// List and run every check that is too long for CI
+    Checks(checks::Arguments),
+    /// Run the tests that `cargo test` skips only because they are slow
+    SlowTests,
     /// Generate the structs of the protocol and of internal records from Kafka's message schemas
     Codegen(codegen::Arguments),
     /// Check the generated codec against Kafka's own classes
@@ -163,7 +168,7 @@ enum Command {
     Tidy,
     /// Check the licences and advisories of dependencies, and that the public API has no breaking change
     Release(release::Arguments),
-    /// Check that the examples of the released commit compile unchanged against the current libraries
+    /// Check that the examples of the released commits compile unchanged against the current libraries
     ReleasedExamples,
     /// Upgrade a cluster from each released commit to the current build, node by node under load
     Upgrade(upgrade::Arguments),
@@ -175,6 +180,8 @@ enum Command {
 
 fn main() -> ExitCode {
     let done = match Arguments::parse().command {
+        Command::Checks(arguments) => checks::run(&arguments),
+        Command::SlowTests => crash::slow_tests(),
         Command::Codegen(arguments) => codegen::run(&arguments),
         Command::Wire => wire::run(),
         Command::Fuzz(arguments) => fuzz::run(&arguments),

@@ -1,12 +1,13 @@
 //! `cargo xtask monitoring`: the metrics, alert rules and dashboard against a real Prometheus.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
+use odeon_launcher::Process;
 use serde_json::Value;
 
 use crate::compat::{self, broker::fresh};
@@ -168,40 +169,19 @@ fn shipped(file: &str) -> PathBuf {
 
 /// Polls until `condition` holds. An error counts as "not yet", because servers are starting and being killed.
 fn until(what: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
-    let start = Instant::now();
-    loop {
-        match condition() {
-            Ok(true) => return Ok(()),
-            _ if start.elapsed() < TIMEOUT => std::thread::sleep(Duration::from_millis(250)),
-            Ok(false) => return Err(format!("timed out waiting for: {what}").into()),
-            Err(error) => return Err(format!("timed out waiting for: {what}: {error}").into()),
-        }
-    }
+    let result = odeon_launcher::poll(TIMEOUT, || -> Result<()> {
+        Ok(condition()?.then_some(()).ok_or("it does not hold")?)
+    });
+    Ok(result.map_err(|error| format!("timed out waiting for: {what}: {error}"))?)
 }
 
-/// A child process that is killed when this is dropped.
-#[derive(Debug)]
-struct Process(Child);
-
-impl Process {
-    /// Its standard input is a pipe, and its standard error is appended to `log`.
-    fn start(command: &mut Command, log: &Path) -> Result<Self> {
-        let log = File::options().create(true).append(true).open(log)?;
-        command.stdin(Stdio::piped()).stdout(Stdio::null());
-        Ok(Self(command.stderr(log).spawn()?))
-    }
-
-    /// Writes its whole input, and waits for its end. Returns whether it succeeded.
-    fn finish(mut self, input: &str) -> Result<bool> {
-        let stdin = self.0.stdin.take();
-        stdin.ok_or("no input")?.write_all(input.as_bytes())?;
-        Ok(self.0.wait()?.success())
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Runs a program with this input, and returns whether it succeeded.
+fn succeeds(command: &mut Command, log: &Path, input: &str) -> Result<bool> {
+    let mut process = Process::start(command.stdin(Stdio::piped()), log)?;
+    process
+        .stdin
+        .take()
+        .ok_or("no input")?
+        .write_all(input.as_bytes())?;
+    Ok(process.wait()?.success())
 }

@@ -79,7 +79,7 @@ impl Nodes {
         let folders = (1..).map(|number| home.join(format!("{}-{count}-{number}", make.folder())));
         let mut folders = folders.skip_while(|folder| folder.exists());
         let folder = fresh(&folders.next().ok_or("all numbers are taken")?)?;
-        let ports = free_ports(count)?;
+        let ports = free_ports(count);
         let voters = voters(&ports);
         for (id, own) in (1..).zip(&ports) {
             let path = folder.join(format!("{id}.properties"));

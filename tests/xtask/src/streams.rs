@@ -5,9 +5,10 @@
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use clap::{Args, Subcommand};
+use odeon_launcher::Process;
 
 use crate::compat::broker::{fresh, kafka_jars};
 use crate::compat::odeon;
@@ -24,26 +25,6 @@ pub(crate) enum Suite {
     Wordcount(wordcount::Arguments),
     /// Measure memory, restarts and a restore with state of ten times the memory budget
     LargeState(large_state::Arguments),
-}
-
-/// A child process that is killed when this is dropped.
-struct Process(Child);
-
-impl Process {
-    fn spawn(command: &mut Command) -> Result<Self> {
-        Ok(Self(command.spawn()?))
-    }
-
-    fn kill(&mut self) {
-        // It may have ended already.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill();
-    }
 }
 
 #[derive(Debug, Args)]

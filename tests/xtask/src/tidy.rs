@@ -2,8 +2,8 @@
 //!
 //! | check | rule |
 //! |---|---|
-//! | dependencies | every crate is listed here and uses only the crates listed for it |
 //! | layers | a layer of `odeon-log` or `odeon-connect` uses only the layers below it |
+//! | dependencies | every published crate is listed here and uses only the crates listed for it |
 //! | locations | no new top-level entries; no `mod.rs` |
 //! | libraries | some libraries, such as the Raft library, are used in one directory only |
 //! | biased | every `select!` in a node is `biased`, so that a simulation repeats from its seed |
@@ -108,37 +108,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "connect-mqtt",
         ],
     ),
-    ("odeon-unruly", &["odeon", "connect"]),
     (
         "odeon-testing",
         &["odeon", "connect", "client", "kernel", "tls"],
     ),
-    (
-        "odeon-tests",
-        &[
-            "odeon",
-            "gateway",
-            "connect",
-            "connect-data",
-            "streams",
-            "client",
-            "actors",
-            "security",
-            "metadata",
-            "log",
-            "mesh",
-            "kernel",
-            "tls",
-            "records",
-            "sasl",
-            "protocol",
-            "schema",
-            "model",
-        ],
-    ),
-    ("odeon-connector-tests", &[]),
-    ("odeon-streams-tests", &["streams", "client"]),
-    ("xtask", &[]),
     ("base2histogram", &[]),
 ];
 
@@ -243,7 +216,9 @@ fn arrows(faults: &mut Vec<String>) -> Result<(), String> {
         .map_err(|error| format!("cargo metadata: {error}"))?;
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout)
         .map_err(|error| format!("cargo metadata: {error}"))?;
-    for package in metadata["packages"].as_array().into_iter().flatten() {
+    // Test programs, which are not published, may use any crate.
+    let packages = metadata["packages"].as_array().into_iter().flatten();
+    for package in packages.filter(|package| package["publish"].is_null()) {
         let dependencies = package["dependencies"].as_array().into_iter().flatten();
         let used = dependencies
             .filter(|dependency| dependency["kind"].is_null())

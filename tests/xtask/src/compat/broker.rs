@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use odeon_launcher::{Process, free_port_pairs, poll};
 
 use super::secure;
 use crate::sh::{self, Result};
@@ -32,7 +33,7 @@ pub(crate) struct Broker {
     pub(crate) log: Option<PathBuf>,
     /// What more a suite may be told: its listeners with security protocols.
     pub(crate) environment: Vec<(&'static str, String)>,
-    children: Vec<Child>,
+    children: Vec<Process>,
 }
 
 impl Broker {
@@ -62,7 +63,7 @@ impl Broker {
         nodes: usize,
     ) -> Result<Self> {
         let folder = fresh(&home.join(format!("node-{suite}")))?;
-        let ports = free_ports(nodes)?;
+        let ports = free_ports(nodes);
         let log = folder.join("node.log");
         let mut broker = Self {
             bootstrap: format!("127.0.0.1:{}", ports[0][0]),
@@ -97,15 +98,10 @@ impl Broker {
             command.arg("--config").arg(&own_config);
             command.env("RUST_LOG", "info,openraft=error");
             command.current_dir(&folder).stdin(Stdio::null());
-            let log = File::options().create(true).append(true).open(&log)?;
-            command.stdout(Stdio::piped()).stderr(log);
-            let child = command.spawn();
-            let child = child.map_err(|error| format!("{}: {error}", binary.display()))?;
-            broker.children.push(child);
+            broker.children.push(Process::start(&mut command, &log)?);
         }
-        for (child, own) in broker.children.iter_mut().zip(&ports) {
-            let stdout = child.stdout.take().ok_or("the node has no output")?;
-            until_ready(stdout, own[0], &log)?;
+        for child in &broker.children {
+            child.ready()?;
         }
         broker.wait()?;
         Ok(broker)
@@ -115,7 +111,7 @@ impl Broker {
     pub(crate) fn kafka(home: &Path) -> Result<Self> {
         let jars = kafka_jars(home)?;
         let folder = fresh(&home.join("node-kafka"))?;
-        let ports = free_ports(1)?[0];
+        let ports = free_ports(1)[0];
         let environment = secure::prepare(&folder, ports)?;
         let config = write_config(
             &folder,
@@ -145,7 +141,7 @@ impl Broker {
             data: Some(folder.join("data")),
             log: Some(log),
             environment,
-            children: vec![command.spawn()?],
+            children: vec![command.spawn()?.into()],
         };
         broker.wait()?;
         Ok(broker)
@@ -172,8 +168,11 @@ impl Broker {
     /// Stops the processes as a person would, one after the other; says what was wrong with that, if
     /// anything.
     pub(crate) fn stop(mut self) -> Option<String> {
-        let children = std::mem::take(&mut self.children);
-        children.into_iter().filter_map(stop).next_back()
+        let stop = |child: &mut Process| match child.stop("TERM", STOP_LIMIT) {
+            Ok(status) => (!status.success()).then(|| format!("the node stopped with {status}")),
+            Err(error) => Some(error.to_string()),
+        };
+        self.children.iter_mut().find_map(stop)
     }
 
     /// Ends the process with SIGKILL.
@@ -182,55 +181,11 @@ impl Broker {
     }
 
     fn wait(&self) -> Result<()> {
-        let end = Instant::now() + START_LIMIT;
-        while self.advertised().is_err() {
-            if Instant::now() > end {
-                let log = self.log.as_deref().unwrap_or(Path::new("its log"));
-                return Err(format!("{} did not start, see {}", self.name, log.display()).into());
-            }
-            sleep(Duration::from_millis(100));
-        }
+        let log = self.log.as_deref().unwrap_or(Path::new("its log"));
+        poll(START_LIMIT, || self.advertised())
+            .map_err(|_| format!("{} did not start, see {}", self.name, log.display()))?;
         Ok(())
     }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        for child in &mut self.children {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
-
-fn stop(mut child: Child) -> Option<String> {
-    if let Ok(Some(status)) = child.try_wait() {
-        return Some(format!("the node ended by itself: {status}"));
-    }
-    let asked = Command::new("kill").arg(child.id().to_string()).status();
-    let end = Instant::now() + STOP_LIMIT;
-    while asked.is_ok() && Instant::now() < end {
-        match child.try_wait() {
-            Ok(Some(status)) if status.success() => return None,
-            Ok(Some(status)) => return Some(format!("the node stopped with {status}")),
-            _ => sleep(Duration::from_millis(50)),
-        }
-    }
-    let _ = child.kill();
-    let _ = child.wait();
-    Some(format!("the node did not stop within {STOP_LIMIT:?}"))
-}
-
-/// Waits for a node's word that it serves, on the port it was told.
-fn until_ready(stdout: ChildStdout, port: u16, log: &Path) -> Result<()> {
-    let mut line = String::new();
-    BufReader::new(stdout).read_line(&mut line)?;
-    let ready: serde_json::Value = serde_json::from_str(&line)
-        .map_err(|error| format!("the node said '{line}': {error}; see {}", log.display()))?;
-    if ready["listeners"]["PLAINTEXT"].as_str() != Some(&format!("127.0.0.1:{port}")) {
-        return Err(format!("the node listens on {ready}, not on port {port}").into());
-    }
-    Ok(())
 }
 
 /// The line of a properties file that names all of them.
@@ -270,16 +225,8 @@ pub(crate) fn fresh(folder: &Path) -> Result<PathBuf> {
 pub(crate) type Ports = [u16; 6];
 
 /// For each node, ports that nobody uses.
-pub(crate) fn free_ports(nodes: usize) -> Result<Vec<Ports>> {
-    let mut ports = vec![[0; 6]; nodes];
-    // Held until all are known, so that none comes twice.
-    let mut holders = Vec::new();
-    for port in ports.iter_mut().flatten() {
-        let holder = TcpListener::bind("127.0.0.1:0")?;
-        *port = holder.local_addr()?.port();
-        holders.push(holder);
-    }
-    Ok(ports)
+pub(crate) fn free_ports(nodes: usize) -> Vec<Ports> {
+    (0..nodes).map(|_| free_port_pairs()).collect()
 }
 
 /// What suites want of a broker, in the words of Kafka's server.properties.

@@ -3,10 +3,10 @@
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::{Process, http, until};
+use super::{Process, http, succeeds, until};
 use crate::compat::broker::{Ports, free_ports, voters};
 use crate::sh::Result;
 
@@ -25,7 +25,7 @@ impl Cluster {
         let mut cluster = Self {
             odeon: odeon.to_owned(),
             home: home.to_owned(),
-            ports: free_ports(3)?,
+            ports: free_ports(3),
             clients: Vec::new(),
             nodes: Default::default(),
         };
@@ -105,7 +105,7 @@ impl Cluster {
             "consumer.log",
         )?;
         let mut producer = self.spawn(&format!("produce orders -K : {brokers}"), "producer.log")?;
-        let mut input = producer.0.stdin.take().ok_or("no input")?;
+        let mut input = producer.stdin.take().ok_or("no input")?;
         // Ends when the producer is killed.
         std::thread::spawn(move || {
             for key in 0_u64.. {
@@ -126,14 +126,25 @@ impl Cluster {
             .collect()
     }
 
-    fn spawn(&self, arguments: &str, log: &str) -> Result<Process> {
+    fn command(&self, arguments: &str) -> Command {
         let mut odeon = Command::new(&self.odeon);
         odeon.current_dir(&self.home).args(arguments.split(' '));
-        Process::start(&mut odeon, &self.home.join(log))
+        odeon
+    }
+
+    fn spawn(&self, arguments: &str, log: &str) -> Result<Process> {
+        Ok(Process::start(
+            self.command(arguments).stdin(Stdio::piped()),
+            &self.home.join(log),
+        )?)
     }
 
     fn run(&self, arguments: &str, input: &str) -> Result<()> {
-        match self.spawn(arguments, "commands.log")?.finish(input)? {
+        match succeeds(
+            &mut self.command(arguments),
+            &self.home.join("commands.log"),
+            input,
+        )? {
             true => Ok(()),
             false => Err(format!("odeon {arguments} failed").into()),
         }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use super::{Process, http, shipped, until};
+use super::{Process, http, shipped, succeeds, until};
 use crate::compat::broker::free_ports;
 use crate::connectors::install::{self, Server};
 use crate::sh::{self, Result};
@@ -49,7 +49,7 @@ pub(super) fn check_rules(bin: &Path) -> Result<()> {
 /// Has promtool parse and lint a node's metrics.
 pub(super) fn check_metrics(bin: &Path, text: &str, log: &Path) -> Result<()> {
     let mut promtool = Command::new(bin.join("promtool"));
-    match Process::start(promtool.args(["check", "metrics"]), log)?.finish(text)? {
+    match succeeds(promtool.args(["check", "metrics"]), log, text)? {
         true => Ok(()),
         false => Err(format!("promtool rejects the metrics: {}", fs::read_to_string(log)?).into()),
     }
@@ -73,7 +73,7 @@ impl Prometheus {
             home.join("prometheus.yml"),
             format!("{before}{targets}{after}"),
         )?;
-        let address = format!("127.0.0.1:{}", free_ports(1)?[0][0]);
+        let address = format!("127.0.0.1:{}", free_ports(1)[0][0]);
         let mut command = Command::new(bin.join("prometheus"));
         command.current_dir(home).args([
             "--config.file=prometheus.yml",

@@ -20,7 +20,7 @@ const ROUNDS: usize = 31;
 const TOLERANCE: Duration = Duration::from_millis(10);
 
 pub(super) fn run(odeon: &Path, home: &Path, partitions: i32) -> Result<()> {
-    let [port, console, ..] = free_ports(1)?[0];
+    let [port, console, ..] = free_ports(1)[0];
     let (broker, console) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{console}"));
     let mut start = Command::new(odeon);
     start.args([

@@ -47,7 +47,7 @@ impl Instance {
 
     /// Prints the time since its start, its CPU time and its peak memory, which it also returns, in bytes.
     fn report(&self, event: &str) -> Result<u64> {
-        let id = self.process.0.id();
+        let id = self.process.id();
         let peak = sh::status_kib(id, "VmHWM:").ok_or("the instance has ended")? * 1024;
         let stat = fs::read_to_string(format!("/proc/{id}/stat"))?;
         let ticks: f64 = stat
@@ -99,15 +99,9 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
             step(&["run", "state"], &[budget, arguments.row_bytes, updates]),
             Instant::now(),
         );
-        let mut process = Process::spawn(command.stdout(Stdio::piped()).stderr(log))?;
-        let output = BufReader::new(
-            process
-                .0
-                .stdout
-                .take()
-                .ok_or("the instance has no output")?,
-        )
-        .lines();
+        let mut process = Process::from(command.stdout(Stdio::piped()).stderr(log).spawn()?);
+        let output =
+            BufReader::new(process.stdout.take().ok_or("the instance has no output")?).lines();
         Ok(Instance {
             process,
             output,

@@ -119,11 +119,12 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
             .create(true)
             .append(true)
             .open(home.join(format!("instance-{number}.log")))?;
-        Process::spawn(
+        Ok(Process::from(
             step("run")
                 .args([format!("state-{number}"), arguments.standbys.to_string()])
-                .stderr(log),
-        )
+                .stderr(log)
+                .spawn()?,
+        ))
     };
     sh::run(&mut step("create"))?;
     let mut instances = (0..INSTANCES).map(start).collect::<Result<Vec<_>>>()?;
@@ -138,9 +139,8 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
             (arguments.seed, round, purpose).hash(&mut hasher);
             hasher.finish() as usize % bound
         };
-        let mut loader = Process::spawn(step("load").stdin(Stdio::piped()))?;
+        let mut loader = Process::from(step("load").stdin(Stdio::piped()).spawn()?);
         loader
-            .0
             .stdin
             .take()
             .ok_or("the loader has no input")?
@@ -149,7 +149,7 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
         let victim = random("victim", INSTANCES);
         if let Some(ended) = instances
             .iter_mut()
-            .find_map(|instance| instance.0.try_wait().ok()?)
+            .find_map(|instance| instance.try_wait().ok()?)
         {
             return Err(format!(
                 "an instance ended by itself with {ended}; see {}",
@@ -175,7 +175,7 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
                     ", which loses its disk",
                 ][kind];
                 println!("kill {}: instance {victim}{how}", round + 1);
-                instances[victim].kill();
+                instances[victim].stop("KILL", odeon_launcher::READY_LIMIT)?;
                 match kind {
                     2 => sleep(LONG_OUTAGE),
                     5 => fs::remove_dir_all(home.join(format!("state-{victim}")))?,
@@ -184,7 +184,7 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
                 instances[victim] = start(victim)?;
             }
         }
-        if !loader.0.wait()?.success() {
+        if !loader.wait()?.success() {
             return Err("the text could not be written".into());
         }
         sleep(Duration::from_secs(2));

@@ -53,7 +53,7 @@ pub(crate) fn program() -> Result<PathBuf> {
     let home = sh::target().join("versus");
     let mut cargo = Command::new("cargo");
     cargo
-        .args(["build", "--release", "--target-dir"])
+        .args(["build", "--release", "--features=bench", "--target-dir"])
         .arg(&home);
     sh::run(cargo.current_dir(sh::root().join("tests/bench/versus")))?;
     Ok(home.join("release/odeon-versus"))

@@ -2,10 +2,8 @@
 //! What passes validation must be readable, and pass again.
 //!
 //! `client/records/fixtures` is a good first corpus.
-#![no_main]
 
 use bytes::Bytes;
-use libfuzzer_sys::fuzz_target;
 use odeon_records::{
     Compression, Limits, TargetCompression, TimestampType, ValidationRules, batch_crc, check_crc,
     records, split_batches, validate,
@@ -18,7 +16,7 @@ const LIMITS: Limits = Limits {
     max_decompressed_bytes: 1 << 20,
 };
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let raw = Bytes::copy_from_slice(data);
     for (_, batch) in split_batches(raw.clone()).flatten() {
         records(&batch, LIMITS).for_each(drop);
@@ -50,7 +48,7 @@ fuzz_target!(|data: &[u8]| {
         let again = validate(stored.clone(), &rules).expect("validated once");
         assert_eq!(again.to_bytes(), stored);
     }
-});
+}
 
 /// The bytes with offset 0, format 2, their own length, and the CRC that belongs to them.
 fn repaired(bytes: &[u8]) -> Bytes {

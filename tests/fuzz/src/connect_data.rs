@@ -1,9 +1,7 @@
 //! Any bytes as a record for every Connect converter, and as the patterns of the transforms that parse one.
 //! Nothing may panic, and a header must keep its bytes.
-#![no_main]
 
 use bytes::Bytes;
-use libfuzzer_sys::fuzz_target;
 use odeon_connect_data::{Properties, Record, converters, transforms};
 
 fn properties(pairs: &[(&str, &str)]) -> Properties {
@@ -13,7 +11,7 @@ fn properties(pairs: &[(&str, &str)]) -> Properties {
     owned.collect()
 }
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let bytes = Bytes::copy_from_slice(data);
     for factory in converters() {
         for schemas in ["true", "false"] {
@@ -46,4 +44,4 @@ fuzz_target!(|data: &[u8]| {
             let _ = transform.apply(Record::to("db.orders").value(input));
         }
     }
-});
+}

@@ -1,13 +1,11 @@
 //! A log directory after any damage, loaded as a killed node's: it is refused, or it is a log whose
 //! offsets rise, that goes on, and that is the same after another restart.
-#![no_main]
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
-use libfuzzer_sys::arbitrary::{self, Arbitrary};
-use libfuzzer_sys::fuzz_target;
+use arbitrary::Arbitrary;
 use odeon_kernel::disk::{Disk, OpenMode, SharedDisk};
 use odeon_kernel::sim::{SimClock, SimDisk};
 use odeon_kernel::{Rng, SharedClock};
@@ -17,7 +15,7 @@ use odeon_records::{BatchBuilder, PreparedBatch, batch_crc, split_batches};
 
 /// What happens to a directory between two lives of a node.
 #[derive(Debug, Arbitrary)]
-struct Damage {
+pub(crate) struct Damage {
     /// Whether the node stopped in order, so that only indexes and tails are looked at.
     clean: bool,
     /// Whether the batches get the checksums that belong to their new bytes.
@@ -163,7 +161,7 @@ fn append(writer: &mut LogWriter, sequence: i32) {
     }
 }
 
-fuzz_target!(|damage: Damage| {
+pub(crate) fn check(damage: Damage) {
     let disk = DISKS[usize::from(!damage.clean)].fork();
     for change in &damage.changes {
         apply(&disk, change);
@@ -189,7 +187,7 @@ fuzz_target!(|damage: Damage| {
     };
     assert!(!damage.changes.is_empty() || log.view().log_end() == end);
     check(&log.reader());
-});
+}
 
 fn load(disk: &SimDisk) -> odeon_log::Result<(LogManager, Option<Log>)> {
     let manager = open(disk)?;

@@ -1,14 +1,12 @@
 //! A log directory with arbitrary journal files. Loading it never panics and writes only to existing segments, and
 //! a second start finds the same log without the journal.
-#![no_main]
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
+use arbitrary::Arbitrary;
 use crc_fast::crc32_iscsi as crc32c;
-use libfuzzer_sys::arbitrary::{self, Arbitrary};
-use libfuzzer_sys::fuzz_target;
 use odeon_kernel::Rng;
 use odeon_kernel::disk::{Disk, OpenMode};
 use odeon_kernel::sim::{SimClock, SimDisk};
@@ -20,7 +18,7 @@ const DIR: &str = "/data";
 const TOPIC_ID: Uuid = Uuid([7; 16]);
 
 #[derive(Debug, Arbitrary)]
-struct Input {
+pub(crate) struct Input {
     files: [Vec<Piece>; 2],
     fences: Option<Vec<u8>>,
 }
@@ -148,7 +146,7 @@ fn ends(manager: LogManager) -> Vec<i64> {
         .collect()
 }
 
-fuzz_target!(|input: Input| {
+pub(crate) fn check(input: Input) {
     let disk = DISK.fork();
     for (index, pieces) in input.files.iter().enumerate() {
         let bytes: Vec<u8> = pieces.iter().flat_map(Piece::encode).collect();
@@ -169,4 +167,4 @@ fuzz_target!(|input: Input| {
     );
     disk.power_cut_losing_all();
     assert_eq!(load(&disk).map(ends).ok(), Some(replayed));
-});
+}

@@ -4,13 +4,11 @@
 //! An input is requests one behind the other, each as key, version, length of the body (`u16`) and
 //! body; frame and header are made here, so that more than the header's checks is reached. A key
 //! with [`RAW`] set sends its body as it is.
-#![no_main]
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
-use libfuzzer_sys::fuzz_target;
 use odeon_gateway::authorizer::{Authorizer, Operation, Requester, Resource, ResourceKind};
 use odeon_gateway::connection::{ConnectionLimits, serve};
 use odeon_gateway::context::Peer;
@@ -79,11 +77,11 @@ static NODE: LazyLock<(Runtime, TestNode)> = LazyLock::new(|| {
     (runtime, node)
 });
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let (runtime, node) = &*NODE;
     let (bytes, requests) = frames(data);
     runtime.block_on(talk(node, bytes, requests));
-});
+}
 
 /// Sends the bytes and goes when every request has its answer: one that goes earlier cancels those
 /// that wait for an actor.

@@ -1,11 +1,9 @@
 //! Any bytes as a SASL message, a bearer token, a key set, JAAS text, Kerberos rules and the text of `--add-scram`.
 //! Nothing may panic, nothing may log in without the secret, and a quoted JAAS value must parse to itself.
-#![no_main]
 
 use std::sync::LazyLock;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use libfuzzer_sys::fuzz_target;
 use odeon_sasl::jaas;
 use odeon_security::sasl::jwt::{Issuer, KeySet, TokenRules};
 use odeon_security::sasl::kerberos_names::NameRules;
@@ -35,7 +33,7 @@ fn rules(is_signed: bool) -> TokenRules {
     }
 }
 
-fuzz_target!(|data: &[u8]| {
+pub(crate) fn check(data: &[u8]) {
     let Some((parser, data)) = data.split_first() else {
         return;
     };
@@ -43,7 +41,10 @@ fuzz_target!(|data: &[u8]| {
     let (first, second) = text.split_once('\n').unwrap_or((&text, ""));
     match parser % 7 {
         6 => {
-            if let Some(user) = NameRules::parse(first).ok().and_then(|rules| rules.user(second, "R")) {
+            if let Some(user) = NameRules::parse(first)
+                .ok()
+                .and_then(|rules| rules.user(second, "R"))
+            {
                 assert!(!user.is_empty() && !user.contains(['/', '@']));
             }
         }
@@ -96,4 +97,4 @@ fuzz_target!(|data: &[u8]| {
             }
         }
     }
-});
+}

@@ -1,0 +1,33 @@
+//! Starts nodes and other programs for the test suites and for `cargo xtask`.
+//!
+//! It depends on no Odeon crate, so it builds in seconds and runs any release's binary.
+
+#![allow(
+    clippy::disallowed_methods,
+    reason = "processes have real files and clocks"
+)]
+
+use std::time::{Duration, Instant};
+
+mod ports;
+mod process;
+
+pub use ports::{free_port, free_port_pairs};
+pub use process::{Process, READY_LIMIT, send_signal};
+
+/// Calls `check` until it succeeds, at growing intervals.
+///
+/// # Errors
+/// The last error of `check`, after `timeout`.
+pub fn poll<T, E>(timeout: Duration, mut check: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+    let start = Instant::now();
+    loop {
+        let result = check();
+        if result.is_ok() || start.elapsed() > timeout {
+            return result;
+        }
+        std::thread::sleep(
+            (start.elapsed() / 20).clamp(Duration::from_millis(5), Duration::from_millis(250)),
+        );
+    }
+}
