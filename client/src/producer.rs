@@ -1,5 +1,5 @@
-//! The producer: records in, batches out, each delivered once and in order, or given up with a
-//! reason.
+//! The producer, which batches records. Each record is written once and in order, or fails with a reason. All clones
+//! share one buffer and one sender task.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -198,21 +198,24 @@ impl Drop for Urgent<'_> {
 ///     let record = Record::to("orders").value(format!("order {number}"));
 ///     deliveries.push(producer.enqueue(record).await?);
 /// }
-/// for mut delivery in deliveries {
-///     delivery.wait().await?;
+/// for delivery in deliveries {
+///     delivery.await?;
 /// }
 /// producer.close().await;
 /// # Ok(())
 /// # }
 /// ```
 ///
-/// Dropping the producer discards unsent records. [`Producer::close`] sends them first.
+/// Clones share the buffer, the connections and the order. [`Producer::close`] closes all of them and sends what is
+/// buffered. Dropping the last clone without it discards unsent records.
+#[derive(Clone)]
 pub struct Producer {
     client: Client,
     config: ProducerConfig,
     shared: Arc<Shared>,
-    routes: Mutex<Routes>,
-    task: TaskGuard<()>,
+    routes: Arc<Mutex<Routes>>,
+    /// The sender task; `None` after it has ended.
+    task: Arc<tokio::sync::Mutex<Option<TaskGuard<()>>>>,
 }
 
 impl fmt::Debug for Producer {
@@ -245,11 +248,11 @@ impl Producer {
         });
         let sender = Sender::new(client.clone(), config.clone(), Arc::clone(&shared));
         Ok(Self {
-            task: TaskGuard::spawn(sender.run()),
+            task: Arc::new(Some(TaskGuard::spawn(sender.run())).into()),
             client,
             config,
             shared,
-            routes: Mutex::default(),
+            routes: Arc::default(),
         })
     }
 
@@ -363,12 +366,18 @@ impl Producer {
         }
     }
 
-    /// Closes the producer and waits until every enqueued record is acknowledged or has failed.
+    /// Closes the producer and all its clones, and waits until every enqueued record is acknowledged or has failed.
+    /// Later records fail with [`ClientError::Closed`]. To finish with only this clone, [`flush`](Self::flush) and
+    /// drop it.
     ///
-    /// Not cancel safe: cancelling discards the unsent records.
-    pub async fn close(mut self) {
+    /// Not cancel safe: cancelling discards the unsent records if this is the last clone.
+    pub async fn close(self) {
         self.shared.lock().closed = true;
         self.shared.wake.notify_one();
-        let _ = self.task.join().await;
+        let mut task = self.task.lock().await;
+        if let Some(task) = &mut *task {
+            task.join().await;
+        }
+        *task = None;
     }
 }

@@ -1,8 +1,9 @@
-//! What a producer is given and what it answers.
+//! Records to produce, and their results. The records of a batch share one result, which is set once.
 
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use odeon_model::{Offset, PartitionId, TopicPartition};
 use odeon_records::RecordHeader;
 use tokio::sync::Notify;
@@ -46,18 +47,30 @@ impl Record {
         }
     }
 
-    /// Sets the key.
+    /// Sets the key. For a borrowed key, use [`key_from`](Self::key_from).
     #[must_use]
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
     }
 
-    /// Sets the value.
+    /// Sets the value. For a borrowed value, use [`value_from`](Self::value_from).
     #[must_use]
     pub fn value(mut self, value: impl Into<Bytes>) -> Self {
         self.value = Some(value.into());
         self
+    }
+
+    /// Sets the key to a copy of borrowed bytes, such as a `&str` or a `&String`.
+    #[must_use]
+    pub fn key_from(self, key: impl AsRef<[u8]>) -> Self {
+        self.key(Bytes::copy_from_slice(key.as_ref()))
+    }
+
+    /// Sets the value to a copy of borrowed bytes.
+    #[must_use]
+    pub fn value_from(self, value: impl AsRef<[u8]>) -> Self {
+        self.value(Bytes::copy_from_slice(value.as_ref()))
     }
 
     /// Sets the partition.
@@ -236,12 +249,21 @@ impl Fate {
 }
 
 /// The pending result of an enqueued record: see [`Producer`](crate::Producer). Dropping it does not cancel the
-/// record.
+/// record. Awaiting it is the same as [`wait`](Self::wait).
 #[derive(Debug)]
 pub struct Delivery {
     pub(super) batch: Arc<Fate>,
     /// Among the batch's records.
     pub(super) index: i32,
+}
+
+impl IntoFuture for Delivery {
+    type Output = Result<RecordMetadata, ClientError>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(mut self) -> Self::IntoFuture {
+        Box::pin(async move { self.wait().await })
+    }
 }
 
 impl Delivery {
