@@ -37,6 +37,10 @@ struct Actors;
 struct Client;
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/typed-consumers.md")]
+struct TypedConsumers;
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/embedding.md")]
 struct Embedding;
 

@@ -16,6 +16,7 @@ use odeon_protocol::Request;
 
 use crate::address::parse_addresses;
 use crate::connection::{Connection, ConnectionOptions};
+use crate::delivery::{self, FailedBatches};
 use crate::pool::Pool;
 use crate::retry::{Backoff, Deadline};
 use crate::{
@@ -68,6 +69,7 @@ struct Inner {
     departures: departures::Departures,
     /// The topics that this client never creates automatically.
     never_created: Mutex<BTreeSet<String>>,
+    failed_batches: FailedBatches,
 }
 
 impl fmt::Debug for Client {
@@ -111,6 +113,7 @@ impl Client {
                 cluster: Mutex::default(),
                 departures: Default::default(),
                 never_created: Mutex::default(),
+                failed_batches: FailedBatches::default(),
                 config,
             }
         });
@@ -198,7 +201,7 @@ impl Client {
     /// # }
     /// ```
     pub fn deliver(&self, config: DeliveryConfig, to: impl Recipient) -> Subscription {
-        Subscription::start(self.clone(), config, to)
+        delivery::start(self.clone(), config, to)
     }
 
     /// Keeps this client and its producers from creating `topic` automatically. Use it for a topic that must not come
@@ -219,6 +222,10 @@ impl Client {
 
     pub(crate) fn clock(&self) -> &SharedClock {
         &self.inner.config.clock
+    }
+
+    pub(crate) fn failed_batches(&self) -> &FailedBatches {
+        &self.inner.failed_batches
     }
 
     pub(crate) fn rng(&self) -> &Rng {

@@ -1,10 +1,12 @@
 //! Committed offsets of a group: read and written at its coordinator.
+//!
+//! A commit names topics by id where it can, so that an offset of a deleted topic is not stored for its successor.
 
 use std::collections::BTreeMap;
 use std::iter::once;
 use std::sync::Arc;
 
-use odeon_model::{LeaderEpoch, Offset, TopicPartition};
+use odeon_model::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use odeon_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -13,10 +15,10 @@ use odeon_protocol::messages::offset_fetch_request::{
 };
 use odeon_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse};
 
-use crate::ClientError;
 use crate::coordinator::Coordinator;
 use crate::error::check;
 use crate::metadata::by_topic;
+use crate::{ClientError, Cluster};
 
 /// The last versions that name topics; later ones have their ids.
 const LAST_VERSION_WITH_NAMES: i16 = 9;
@@ -45,6 +47,8 @@ impl CommittedOffset {
 
 /// Offsets by partition.
 pub(crate) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
+/// The topics that offsets were read from, where known.
+pub(crate) type TopicIds = BTreeMap<TopicPartition, TopicId>;
 /// What a coordinator says of each partition: its offset, if it has one, or why that cannot be told.
 pub(crate) type Answers = BTreeMap<TopicPartition, Result<Option<CommittedOffset>, ClientError>>;
 
@@ -75,6 +79,7 @@ impl Committer {
 pub struct GroupMetadata {
     pub(crate) coordinator: Coordinator,
     pub(crate) committer: Committer,
+    pub(crate) topic_ids: TopicIds,
 }
 
 impl GroupMetadata {
@@ -103,7 +108,13 @@ impl GroupMetadata {
         &self,
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<(), ClientError> {
-        commit(&mut self.coordinator.clone(), &self.committer, offsets).await
+        commit(
+            &mut self.coordinator.clone(),
+            &self.committer,
+            offsets,
+            &self.topic_ids,
+        )
+        .await
     }
 }
 
@@ -246,34 +257,95 @@ fn read(response: OffsetFetchResponse, group: &str) -> Result<Answers, ClientErr
     Ok(answers)
 }
 
-/// Commits offsets; all of them, or the first partition's error.
+/// The offsets of a commit, grouped as in its request.
+#[derive(Default)]
+pub(crate) struct CommitTopics<'a> {
+    /// By topic name and id. The id is zero if it is unknown.
+    pub(crate) topics: BTreeMap<(&'a str, TopicId), Vec<(i32, &'a CommittedOffset)>>,
+    /// A partition that is omitted because its topic was recreated. Older brokers cannot check this themselves.
+    pub(crate) recreated: Option<&'a TopicPartition>,
+}
+
+impl<'a> CommitTopics<'a> {
+    pub(crate) fn new(offsets: &'a Offsets, ids: &TopicIds, cluster: &Cluster) -> Self {
+        let mut commit = Self::default();
+        let needs_ids = offsets.keys().any(|one| ids.contains_key(one));
+        for (partition, offset) in offsets {
+            let cached = cluster.topic_id(&partition.topic).filter(|_| needs_ids);
+            let id = ids.get(partition).copied().or(cached);
+            if cached.is_some() && cached != id {
+                commit.recreated = Some(partition);
+                continue;
+            }
+            let topic = commit
+                .topics
+                .entry((&partition.topic, id.unwrap_or(TopicId::ZERO)));
+            topic.or_default().push((partition.partition, offset));
+        }
+        commit
+    }
+
+    /// The newest version of the request that can carry the topics.
+    pub(crate) fn newest_version(&self, last_with_names: i16) -> i16 {
+        match self.topics.keys().any(|(_, id)| id.is_zero()) {
+            true => last_with_names,
+            false => i16::MAX,
+        }
+    }
+
+    /// Fails if an offset was omitted.
+    pub(crate) fn check(&self, group: &str) -> Result<(), ClientError> {
+        let Some(partition) = self.recreated else {
+            return Ok(());
+        };
+        Err(ClientError::refused(
+            format!("commit {partition} for group '{group}'"),
+            ErrorCode::UnknownTopicOrPartition.code(),
+            Some("the topic was deleted and created again".to_owned()),
+        ))
+    }
+}
+
+/// Gives a deleted topic the same error code in all versions of a commit request.
+pub(crate) fn commit_code(code: i16) -> i16 {
+    match ErrorCode::from_code(code) {
+        ErrorCode::UnknownTopicId => ErrorCode::UnknownTopicOrPartition.code(),
+        _ => code,
+    }
+}
+
+/// Commits offsets, and returns the error of the first partition that failed. The others may be committed.
 pub(crate) async fn commit(
     coordinator: &mut Coordinator,
     committer: &Committer,
     offsets: &Offsets,
+    ids: &TopicIds,
 ) -> Result<(), ClientError> {
-    if offsets.is_empty() {
-        return Ok(());
-    }
     let group = Arc::clone(&coordinator.key);
+    let commit = CommitTopics::new(offsets, ids, &coordinator.client.cluster());
+    if commit.topics.is_empty() {
+        return commit.check(&group);
+    }
     let timeout = coordinator.client.config().request_timeout;
-    let entries = offsets.iter().map(|(partition, committed)| {
-        let entry = OffsetCommitRequestPartition {
-            partition_index: partition.partition,
-            committed_offset: committed.offset,
-            committed_leader_epoch: committed.leader_epoch,
-            committed_metadata: Some(committed.metadata.clone()),
+    let mut topics = Vec::new();
+    for (&(name, topic_id), offsets) in &commit.topics {
+        let partitions = offsets
+            .iter()
+            .map(|(index, committed)| OffsetCommitRequestPartition {
+                partition_index: *index,
+                committed_offset: committed.offset,
+                committed_leader_epoch: committed.leader_epoch,
+                committed_metadata: Some(committed.metadata.clone()),
+                ..Default::default()
+            });
+        topics.push(OffsetCommitRequestTopic {
+            name: name.to_owned(),
+            topic_id,
+            partitions: partitions.collect(),
             ..Default::default()
-        };
-        (partition, entry)
-    });
-    let topics = by_topic(entries).into_iter();
-    let topics = topics.map(|(name, partitions)| OffsetCommitRequestTopic {
-        name: name.to_string(),
-        partitions,
-        ..Default::default()
-    });
-    let topics: Vec<_> = topics.collect();
+        });
+    }
+    let newest = commit.newest_version(LAST_VERSION_WITH_NAMES);
     let request = |version| OffsetCommitRequest {
         group_id: group.to_string(),
         generation_id_or_member_epoch: committer.generation,
@@ -283,7 +355,7 @@ pub(crate) async fn commit(
         ..Default::default()
     };
     let response = coordinator
-        .call::<OffsetCommitRequest>(LAST_VERSION_WITH_NAMES, timeout, request, |response| {
+        .call::<OffsetCommitRequest>(newest, timeout, request, |response| {
             let topics = response.topics.iter();
             let mut codes = topics
                 .flat_map(|topic| &topic.partitions)
@@ -294,11 +366,14 @@ pub(crate) async fn commit(
     for topic in &response.topics {
         for one in &topic.partitions {
             let what = || {
-                let (topic, index) = (&topic.name, one.partition_index);
-                format!("commit {topic}-{index} for group '{group}'")
+                let sent = topics
+                    .iter()
+                    .find(|sent| topic.name.is_empty() && sent.topic_id == topic.topic_id);
+                let name = sent.map_or(&topic.name, |sent| &sent.name);
+                format!("commit {name}-{} for group '{group}'", one.partition_index)
             };
-            check(what, one.error_code, None)?;
+            check(what, commit_code(one.error_code), None)?;
         }
     }
-    Ok(())
+    commit.check(&group)
 }

@@ -1,11 +1,14 @@
-//! The consumer: partitions, assigned by hand or by a group, to records.
+//! The consumer, which reads partitions that are assigned manually or by a group.
+//!
+//! A position advances only when a poll returns records, so polls are cancel safe. From its first fetch, a position
+//! belongs to one topic id, and is never used for another topic with the same name.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_kernel::{TaskGuard, clock};
-use odeon_model::{LeaderEpoch, NodeId, Offset, TopicPartition};
+use odeon_model::{LeaderEpoch, NodeId, Offset, TopicId, TopicPartition};
 use odeon_protocol::messages::FetchResponse;
 use tokio::sync::mpsc;
 
@@ -26,6 +29,8 @@ mod metrics;
 mod rebalancing;
 mod session;
 mod steering;
+mod stream;
+mod topic_ids;
 
 pub use batches::FetchedBatches;
 pub use config::{ConsumedRecord, ConsumerConfig, Isolation, OffsetReset, Start};
@@ -36,32 +41,40 @@ use leader_check::LeaderCheck;
 pub use metrics::ConsumerMetrics;
 use rebalancing::Farewell;
 use session::FetchSession;
+pub use stream::RecordStream;
 
-/// What a poll takes longer than it was told to, at most, where brokers do not answer: with less a slow one
-/// would be asked again and again.
+/// How long a poll waits for unresponsive brokers, even beyond `max_wait`. With less, a slow broker would never get
+/// to respond.
 const TROUBLE: Duration = Duration::from_secs(5);
-/// As good as never: somebody will ask before.
+/// The wait when no retry is scheduled.
 const LONG: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
 struct Position {
-    /// Where it began; exactly so once that is found. `None` is where its group has got to, until that is known.
+    /// The starting position, as an offset once it is resolved. `None` until the committed offset is known.
     start: Option<Start>,
-    /// Where the next poll goes on; `None` until it is found.
+    /// The next offset to return; `None` until the start is resolved.
     next: Option<Offset>,
     /// The leader's epoch of the record before it; -1 when that is not known.
     epoch: LeaderEpoch,
-    /// Behind what was fetched and not polled yet: there the next fetch goes on.
+    /// The end of the prefetched records, where the next fetch starts.
     ahead: Option<Place>,
     high_watermark: Option<Offset>,
     last_stable_offset: Option<Offset>,
     in_flight: bool,
     not_before: Duration,
-    /// The user wants nothing of it for now.
     is_paused: bool,
     leader_check: LeaderCheck,
     /// Set while all fetches fail.
     outage: Option<Outage>,
+    /// The topic that the offsets belong to; `None` before the first fetch.
+    topic_id: Option<TopicId>,
+    /// Whether the topic replaced another one, of which the application may still hold offsets.
+    is_recreated: bool,
+    /// Whether the start must be committed before the first fetch.
+    must_commit_start: bool,
+    /// Whether handlers are processing its records. A rebalance that revokes the partition waits for them.
+    is_in_use: bool,
 }
 
 impl Position {
@@ -81,14 +94,23 @@ impl Position {
             is_paused: false,
             leader_check: LeaderCheck::default(),
             outage: None,
+            topic_id: None,
+            is_recreated: false,
+            must_commit_start: false,
+            is_in_use: false,
         }
     }
 
-    /// Goes on elsewhere. What is under way from the old place is void when it comes.
+    /// Moves the position. The response to a fetch in flight will be discarded.
     fn restart(&mut self, start: Start) {
         *self = Self {
             in_flight: self.in_flight,
             is_paused: self.is_paused,
+            // An offset that is looked up belongs to the topic that has the name now.
+            topic_id: self.topic_id.filter(|_| matches!(start, Start::At(_))),
+            is_recreated: self.is_recreated,
+            must_commit_start: self.must_commit_start,
+            is_in_use: self.is_in_use,
             ..Self::new(Some(start))
         };
     }
@@ -104,7 +126,7 @@ impl Position {
     }
 }
 
-/// A fetch that came back.
+/// A completed fetch.
 #[derive(Debug)]
 struct Done {
     node: NodeId,
@@ -151,9 +173,9 @@ pub struct Consumer {
     config: ConsumerConfig,
     pool: Arc<Pool>,
     positions: BTreeMap<TopicPartition, Position>,
-    /// Brokers with a fetch under way.
+    /// Brokers with a fetch in flight.
     busy: HashSet<NodeId>,
-    /// The first partition that each gave something of, the last time: the next answer begins behind it.
+    /// The first partition with records in each broker's last response. The next request starts after it.
     served: HashMap<NodeId, TopicPartition>,
     sessions: BTreeMap<NodeId, FetchSession>,
     /// When each broker last returned records or had its leadership verified.
@@ -168,11 +190,13 @@ pub struct Consumer {
     committed_at: Duration,
     /// A commit in the background.
     committing: Option<TaskGuard<Result<(), ClientError>>>,
-    /// Whether it has let go of partitions, and not taken yet what it was given instead.
+    /// Whether partitions were revoked and the new assignment is not applied yet.
     is_unsettled: bool,
-    /// The user's listener is at a rebalance.
+    /// The running call of the rebalance listener.
     telling: Option<TaskGuard<()>>,
     metrics: ConsumerMetrics,
+    /// Whether a start that the reset policy chose is committed before it is read.
+    commits_starts: bool,
 }
 
 impl Consumer {
@@ -198,6 +222,7 @@ impl Consumer {
             is_unsettled: false,
             telling: None,
             metrics: ConsumerMetrics::default(),
+            commits_starts: false,
         }
     }
 
@@ -207,6 +232,7 @@ impl Consumer {
             self.former.get_or_insert(farewell);
         }
         self.buffered.clear();
+        self.commits_starts = false;
         let partitions = partitions.into_iter();
         let positions = partitions.map(|(one, start)| (one, Position::new(Some(start))));
         self.positions = positions.collect();
@@ -251,8 +277,8 @@ impl Consumer {
     /// Cancel safe.
     ///
     /// # Errors
-    /// A failure that retrying cannot fix: the topic is not authorized, a position is out of range with
-    /// [`OffsetReset::Error`], a batch is corrupt, or the group rejects the member.
+    /// A failure that retrying cannot fix: the topic is not authorized, a position is out of range or its topic was
+    /// recreated with [`OffsetReset::Error`], a batch is corrupt, or the group rejects the member.
     pub async fn poll(&mut self, max_wait: Duration) -> Result<Vec<ConsumedRecord>, ClientError> {
         let deadline = Deadline::after(self.client.clock(), max_wait);
         let _attending = self.group.as_ref().map(Group::attend);
@@ -282,13 +308,13 @@ impl Consumer {
                     return Ok(records);
                 }
             }
-            // What was there counts first.
+            // Buffered records are returned before an error.
             let next_try = match asked {
                 Ok(asked) => asked?,
                 Err(clock::Elapsed) => Duration::ZERO,
             };
             if was_void {
-                // There is room now for what was not fetched because of it.
+                // Discarding stale responses freed space for another fetch.
                 continue;
             }
             if deadline.is_over() {
@@ -303,7 +329,7 @@ impl Consumer {
                     None => return Err(ClientError::Closed),
                 },
                 () = clock.sleep(pause) => {}
-                // Who has something to lose may want to commit before.
+                // The application may want to commit before partitions are revoked.
                 () = rebalances => if !self.positions.is_empty() || !self.tend_group(&deadline).await? {
                     return Ok(Vec::new());
                 }
@@ -315,6 +341,9 @@ impl Consumer {
     /// this is to be done again.
     async fn ask(&mut self) -> Result<Duration, ClientError> {
         let next_try = self.find_positions().await?;
+        if self.commits_starts {
+            Box::pin(self.commit_starts()).await?;
+        }
         Ok(next_try.min(self.fetch().await?))
     }
 }

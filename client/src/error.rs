@@ -160,6 +160,19 @@ pub enum ClientError {
     /// The client, producer or consumer was closed.
     #[error("the client is closed")]
     Closed,
+    /// An actor or a handler did not process a record. Its offset is not committed.
+    #[error("{partition} was not processed from offset {offset}: {reason}")]
+    Unprocessed {
+        /// The record's partition.
+        partition: TopicPartition,
+        /// The offset of the record, or of the first record of its batch.
+        offset: Offset,
+        /// The cause.
+        reason: Arc<str>,
+    },
+    /// A [`Subscription`](crate::Subscription) panicked, or could not start an actor.
+    #[error("the subscription failed: {0}")]
+    SubscriptionFailed(Arc<str>),
 }
 
 /// The broker's message is at least as specific as the standard text of the code, so it replaces that text.
@@ -187,6 +200,13 @@ impl ClientError {
             what: what.into(),
             code: ErrorCode::from_code(code),
             message: message.filter(|text| !text.is_empty()),
+        }
+    }
+
+    pub(crate) fn timeout(what: impl Into<String>, limit: Duration) -> Self {
+        Self::Timeout {
+            what: what.into(),
+            timeout_ms: limit.as_millis(),
         }
     }
 

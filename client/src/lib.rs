@@ -21,6 +21,7 @@
 //! |---|---|
 //! | Produce records | [`Producer`], [`TransactionalProducer`], [`ProducerActor`] |
 //! | Consume records | [`Consumer`]; [`Client::deliver`] sends them to an actor |
+//! | Handle your own type, with retries and dead letters | [`TypedConsumer`] |
 //! | Manage topics, configs, groups, offsets, quotas and brokers | [`Admin`] |
 //! | Configure TLS, SASL and timeouts | [`ClientConfig`] |
 //! | Join a group with your own assignor | [`membership`] |
@@ -49,6 +50,8 @@ mod retry;
 #[cfg(test)]
 mod scripted;
 mod security;
+mod subscription;
+mod typed;
 
 pub use address::{DEFAULT_PORT, parse_address, parse_addresses};
 pub use admin::ScramCredential;
@@ -65,9 +68,10 @@ pub use committed::{CommittedOffset, GroupMetadata};
 pub use connection::{Session, Transport, TypedRequest};
 pub use consumer::{
     ConsumedRecord, Consumer, ConsumerConfig, ConsumerMetrics, FetchedBatches, GroupConfig,
-    GroupProtocol, Isolation, OffsetReset, Rebalance, RebalanceListener, Rebalanced, Start,
+    GroupProtocol, Isolation, OffsetReset, Rebalance, RebalanceListener, Rebalanced, RecordStream,
+    Start,
 };
-pub use delivery::{Batch, Delivered, DeliveryConfig, Recipient, Subscription};
+pub use delivery::{Batch, Delivered, DeliveryConfig, Recipient};
 pub use error::ClientError;
 pub use metadata::{Broker, Cluster, Partition, Topic};
 pub use odeon_model::acl::{
@@ -90,6 +94,8 @@ pub use producer::{
 #[doc(hidden)]
 pub use security::TokenEndpoint;
 pub use security::{ClientCertificate, Sasl, TlsConfig};
+pub use subscription::Subscription;
+pub use typed::{HandlerError, Reject, TypedConsumer};
 
 /// The former name of [`RecordMetadata`].
 #[deprecated(note = "renamed to `RecordMetadata`")]

@@ -287,6 +287,7 @@ impl Membership {
     /// Returns the member's identity in the generation that it joined last, for reading and committing offsets.
     pub fn metadata(&self) -> GroupMetadata {
         GroupMetadata {
+            topic_ids: Default::default(),
             coordinator: self.for_offsets.clone(),
             committer: self.identity.clone(),
         }

@@ -162,6 +162,16 @@ impl Cluster {
         self.topics.get(name).map(|known| &known.topic)
     }
 
+    /// The id in a topic's newest metadata, if the broker reports ids.
+    pub(crate) fn topic_id(&self, name: &str) -> Option<TopicId> {
+        Some(self.last_known_topic(name)?.id).filter(|id| !id.is_zero())
+    }
+
+    /// Whether `name` is known to belong to a topic other than `id`.
+    pub(crate) fn is_recreated(&self, name: &str, id: TopicId) -> bool {
+        self.topic_id(name).is_some_and(|current| current != id)
+    }
+
     /// A partition's newest metadata, even if it was invalidated.
     pub(crate) fn last_known_partition(&self, of: &TopicPartition) -> Option<&Partition> {
         self.last_known_topic(&of.topic)?.partition(of.partition)

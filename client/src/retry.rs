@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use odeon_kernel::{Rng, SharedClock};
+use odeon_kernel::{Rng, SharedClock, clock};
 
 use crate::ClientError;
 
@@ -30,6 +30,20 @@ impl Deadline {
     /// The time from the start to the deadline.
     pub(crate) fn timeout(&self) -> Duration {
         self.timeout
+    }
+
+    /// Runs `work` until `grace` after the deadline, and for at least `grace`. `what` names it in the timeout error.
+    pub(crate) fn run<T>(
+        &self,
+        grace: Duration,
+        what: &str,
+        work: impl Future<Output = Result<T, ClientError>>,
+    ) -> impl Future<Output = Result<T, ClientError>> {
+        let (limit, work) = (self.left().saturating_add(grace), Box::pin(work));
+        async move {
+            let result = clock::timeout(&*self.clock, limit, work).await;
+            result.unwrap_or_else(|_| Err(ClientError::timeout(what, limit)))
+        }
     }
 
     pub(crate) fn is_over(&self) -> bool {

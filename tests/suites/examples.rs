@@ -47,6 +47,11 @@ fn three_nodes_prints_what_it_says() {
 }
 
 #[test]
+fn typed_consumer_prints_what_it_says() {
+    check("typed_consumer");
+}
+
+#[test]
 fn actor_consumer_prints_what_it_says() {
     check("actor_consumer");
 }

@@ -163,7 +163,13 @@ impl Admin {
         let offsets = offsets
             .map(|(partition, offset)| (partition.clone(), CommittedOffset::at(*offset)))
             .collect();
-        committed::commit(&mut coordinator, &Committer::outsider(), &offsets).await
+        committed::commit(
+            &mut coordinator,
+            &Committer::outsider(),
+            &offsets,
+            &Default::default(),
+        )
+        .await
     }
 
     /// Looks up offsets by position or timestamp. A partition has no offset if all its records are older than

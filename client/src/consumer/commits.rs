@@ -1,16 +1,17 @@
-//! Where a consumer and its group have got to.
+//! A consumer's positions and its group's committed offsets. Only assigned partitions are committed, and at most one
+//! commit is in flight.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odeon_kernel::{TaskGuard, clock};
-use odeon_model::{Offset, TopicPartition};
+use odeon_model::{ErrorCode, Offset, TopicPartition};
 
 use super::group::Ties;
 use super::{Consumer, Start, TROUBLE};
-use crate::ClientError;
 use crate::committed::{self, CommittedOffset, GroupMetadata, Offsets};
 use crate::retry::to_the_end;
+use crate::{ClientError, OffsetSpec};
 
 impl Consumer {
     /// Returns the offset of the next record that a poll will return for a partition, if it is known yet.
@@ -33,7 +34,7 @@ impl Consumer {
     /// Cancel safe, but the commit may still take effect.
     ///
     /// # Errors
-    /// The consumer is not in a group, or the group has rebalanced without it.
+    /// The consumer is not in a group, the group has rebalanced without it, or a topic was deleted.
     pub async fn commit(&mut self) -> Result<(), ClientError> {
         self.commit_at(self.positions()).await
     }
@@ -53,7 +54,9 @@ impl Consumer {
         if let Err(error) = self.end_commit().await {
             tracing::debug!(%error, group = self.group_id(), "the previous offset commit failed");
         }
-        self.begin_commit()?.commit(&offsets).await
+        self.begin_commit()?
+            .commit(&offsets, &self.topic_ids())
+            .await
     }
 
     /// Commits the current positions in the background. First waits for the previous background commit and
@@ -93,7 +96,8 @@ impl Consumer {
         let before = self.end_commit().await;
         let offsets = self.to_commit(self.positions());
         let mut ties = self.begin_commit()?;
-        let commit = async move { ties.commit(&offsets).await };
+        let ids = self.topic_ids();
+        let commit = async move { ties.commit(&offsets, &ids).await };
         self.committing = Some(TaskGuard::spawn(commit));
         before
     }
@@ -115,6 +119,10 @@ impl Consumer {
     ) -> Offsets {
         let offsets = offsets.into_iter().filter_map(|(partition, offset)| {
             let position = self.positions.get(&partition)?;
+            if position.is_recreated && position.next < Some(offset) {
+                // Nothing was read that far, so the offset belongs to the deleted topic.
+                return None;
+            }
             let is_next = position.next == Some(offset);
             let committed = CommittedOffset {
                 leader_epoch: if is_next { position.epoch } else { -1 },
@@ -147,6 +155,7 @@ impl Consumer {
         Ok(GroupMetadata {
             coordinator: group.ties.coordinator.clone(),
             committer: group.ties.committer(),
+            topic_ids: self.topic_ids(),
         })
     }
 
@@ -178,8 +187,53 @@ impl Consumer {
         Ok(())
     }
 
-    /// Asks once where the group has got to in partitions that it has given to this consumer. What cannot be told
-    /// yet, as a transaction is about to commit it, is put off: the others go on meanwhile.
+    /// Commits the starts that the reset policy chose. Otherwise the next owner of a partition would apply the
+    /// policy again, and `Latest` would skip the records in between. A failure delays only its own topic.
+    pub(super) async fn commit_starts(&mut self) -> Result<(), ClientError> {
+        let clock = Arc::clone(self.client.clock());
+        let now = clock.monotonic();
+        let starts: Vec<_> = self
+            .positions
+            .iter()
+            .filter(|(_, one)| one.must_commit_start && one.not_before <= now)
+            .filter_map(|(partition, one)| Some((partition.clone(), one.next?)))
+            .collect();
+        let topics: Vec<_> = starts.chunk_by(|a, b| a.0.topic == b.0.topic).collect();
+        for starts in topics {
+            let limit = TROUBLE / 2;
+            let result = clock::timeout(&*clock, limit, self.commit_at(starts.to_vec())).await;
+            let result = result.unwrap_or_else(|_| {
+                Err(ClientError::timeout(
+                    "the commit of the starting offset",
+                    limit,
+                ))
+            });
+            for (partition, _) in starts {
+                let Some(position) = self.positions.get_mut(partition) else {
+                    continue;
+                };
+                position.must_commit_start = result.is_err();
+                let Err(error) = &result else { continue };
+                if error.code() == Some(ErrorCode::UnknownTopicOrPartition) && position.is_recreated
+                {
+                    // The topic was deleted again.
+                    position.restart(Start::Find(OffsetSpec::Earliest));
+                }
+                self.note_failure(partition, error);
+                self.put_off(partition, self.client.config().retry_backoff_max);
+            }
+            if result
+                .as_ref()
+                .is_err_and(|error| error.code() == Some(ErrorCode::TopicAuthorizationFailed))
+            {
+                return result;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes one attempt to fetch the committed offsets of newly assigned partitions. A partition whose offset an
+    /// open transaction is committing is postponed, and the others continue.
     pub(super) async fn find_committed(
         &mut self,
         wanted: &[TopicPartition],
@@ -191,13 +245,10 @@ impl Consumer {
         let (mut coordinator, asked) = (group.ties.coordinator.clone(), wanted.to_vec());
         let what = format!("offsets of group '{}'", coordinator.key);
         let asked = async move { committed::fetch_now(&mut coordinator, &asked).await };
-        // One that does not answer shall not have the poll give up what others say.
+        // An unresponsive coordinator must not use up the time of the whole poll.
         let (clock, limit) = (Arc::clone(self.client.clock()), TROUBLE / 2);
         let in_time = clock::timeout(&*clock, limit, to_the_end(asked)).await;
-        let answers = in_time.unwrap_or_else(|_| {
-            let timeout_ms = limit.as_millis();
-            Err(ClientError::Timeout { what, timeout_ms })
-        });
+        let answers = in_time.unwrap_or_else(|_| Err(ClientError::timeout(what, limit)));
         let mut failure = Ok(());
         for partition in wanted {
             let answer = match &answers {
@@ -219,7 +270,7 @@ impl Consumer {
         failure
     }
 
-    /// Has a partition begin where the group has got to; where it has not begun, as this consumer is told to.
+    /// Starts a partition at its committed offset, or else by the reset policy.
     fn begin(
         &mut self,
         partition: &TopicPartition,
@@ -231,6 +282,7 @@ impl Consumer {
         };
         if let Some(position) = self.positions.get_mut(partition) {
             position.restart(start);
+            position.must_commit_start = self.commits_starts && committed.is_none();
             position.epoch = committed.map_or(-1, |committed| committed.leader_epoch);
         }
         Ok(())

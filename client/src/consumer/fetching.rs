@@ -1,4 +1,5 @@
-//! Which fetches are under way, and what becomes of their answers.
+//! Sends fetches and applies their responses. Each broker has at most one fetch in flight, and a response for a
+//! position that has moved is discarded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,9 +40,12 @@ impl Consumer {
                 again = again.min(position.not_before.saturating_sub(now));
                 continue;
             }
-            idle.push((partition.clone(), next));
+            match position.must_commit_start {
+                true => again = Duration::ZERO,
+                false => idle.push((partition.clone(), next)),
+            }
         }
-        // Whose leader is known need not wait for what the cluster says of others.
+        // Partitions with a known leader do not wait for the other topics' metadata.
         let is_known = |(one, _): &(TopicPartition, _)| self.client.knows(&one.topic);
         let (known, others): (Vec<_>, Vec<_>) = idle.into_iter().partition(is_known);
         let mut doubtful = Vec::new();
@@ -130,13 +134,13 @@ impl Consumer {
         });
     }
 
-    /// Not to be fetched for a moment.
+    /// Delays the partition's next request by the retry backoff.
     pub(super) fn postpone(&mut self, partition: &TopicPartition) -> Duration {
         let pause = self.client.backoff().next(self.client.rng());
         self.put_off(partition, pause)
     }
 
-    /// Not to be asked for before `pause` is over.
+    /// Delays the partition's next request by `pause`.
     pub(super) fn put_off(&mut self, partition: &TopicPartition, pause: Duration) -> Duration {
         if let Some(position) = self.positions.get_mut(partition) {
             position.not_before = self.client.clock().monotonic() + pause;
@@ -162,7 +166,7 @@ impl Consumer {
             Err(_) if must_resend => return Ok(()),
             Err(error) => return self.fetch_failed(done.node, &done.wanted, error),
         };
-        let results = fetch::take_apart(response, &done.wanted, &done.cluster);
+        let mut results = fetch::take_apart(response, &done.wanted, &done.cluster);
         for fetched in results.iter().filter(|one| one.code.is_none()) {
             session.set_high_watermark(&fetched.partition, fetched.high_watermark);
         }
@@ -172,11 +176,14 @@ impl Consumer {
                 && position.high_watermark.is_none()
             {
                 position.high_watermark = session.high_watermark(partition);
+                if position.high_watermark.is_some() && position.topic_id.is_none() {
+                    position.topic_id = done.cluster.topic_id(&partition.topic);
+                }
             }
         }
         self.metrics.fetches += 1;
         let now = self.client.clock().monotonic();
-        let mut failure = Ok(());
+        let mut failure = self.check_topic_ids(&mut results, &done.cluster);
         let mut has_served = false;
         for fetched in results {
             let Some(position) = self.positions.get_mut(&fetched.partition) else {
@@ -216,7 +223,7 @@ impl Consumer {
                     self.buffered.push_back(fetched);
                 }
             } else if position.next == Some(fetched.asked) {
-                // Those behind it have come all the same.
+                // The remaining partitions of the response are still applied.
                 failure = failure.and(self.refused(&fetched));
             } else {
                 // What came before it is to be polled first.
@@ -269,8 +276,7 @@ impl Consumer {
         .await;
     }
 
-    /// Goes on where the log was cut: a leader was elected that lacked what was read behind that, and has other
-    /// records there by now, or will have.
+    /// Resumes where the log was truncated, after the election of a leader that lacked the later records.
     fn go_back(&mut self, partition: &TopicPartition, cut_at: Offset) -> Result<(), ClientError> {
         if let Some(position) = self.positions.get_mut(partition)
             && position.next.is_some_and(|next| next <= cut_at)
@@ -313,6 +319,7 @@ impl Consumer {
             );
             if let Some(position) = self.positions.get_mut(partition) {
                 position.restart(start);
+                position.must_commit_start = self.commits_starts;
             }
             return Ok(());
         }
@@ -329,7 +336,7 @@ impl Consumer {
         Err(error)
     }
 
-    /// The records of a fetch; none if it is void by now. What is good before a damaged batch comes first.
+    /// Decodes a fetch, unless it is stale. Records before a corrupt batch are returned before the error.
     pub(super) fn read(&mut self, fetched: &Fetched) -> Result<Vec<ConsumedRecord>, ClientError> {
         let Some(position) = self.positions.get_mut(&fetched.partition) else {
             return Ok(Vec::new());

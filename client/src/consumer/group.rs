@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use odeon_kernel::{SharedClock, TaskGuard, watch};
-use odeon_model::Uuid;
+use odeon_model::{TopicPartition, Uuid};
 
 use crate::coordinator::Coordinator;
 use crate::{Client, ClientError};
@@ -107,7 +107,15 @@ impl GroupConfig {
         }
     }
 
-    fn check(&self) -> Result<(), ClientError> {
+    /// Like [`new`](Self::new), for any collection of names: `GroupConfig::for_topics("billing", ["orders"])`.
+    pub fn for_topics(
+        group_id: impl Into<String>,
+        topics: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        Self::new(group_id, topics.into_iter().map(Into::into).collect())
+    }
+
+    pub(crate) fn check(&self) -> Result<(), ClientError> {
         let is_modern = self.topic_pattern.is_some() || self.server_assignor.is_some();
         if is_modern && self.protocol != GroupProtocol::Consumer {
             let message = "topic_pattern and server_assignor require GroupProtocol::Consumer";
@@ -181,6 +189,16 @@ impl Group {
     pub(super) fn must_rebalance(&self) -> bool {
         let ties = &self.ties;
         !ties.standing.borrow().agrees_with(&ties.held.borrow())
+    }
+
+    /// Whether an assigned partition stays assigned at the next poll.
+    pub(super) fn keeps(&self, partition: &TopicPartition) -> bool {
+        let share = &self.ties.standing.borrow().share;
+        self.goes_on(share)
+            && share
+                .partitions
+                .as_ref()
+                .is_some_and(|all| all.contains(partition))
     }
 
     /// Completes when [`Group::must_rebalance`] is true.

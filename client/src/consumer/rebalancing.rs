@@ -1,14 +1,15 @@
-//! How a consumer follows its group, from the first poll to the farewell.
+//! Joining, rebalancing and leaving a group. The assignment changes only during a poll.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use odeon_kernel::{TaskGuard, clock};
-use odeon_model::TopicPartition;
+use odeon_model::{Offset, TopicPartition};
 
 use super::group::Group;
-use super::{Consumer, GroupConfig, Position, Rebalance, TROUBLE};
+use super::{Consumer, GroupConfig, OffsetReset, Position, Rebalance, TROUBLE};
 use crate::ClientError;
-use crate::committed::Offsets;
+use crate::committed::{Offsets, TopicIds};
 use crate::retry::Deadline;
 
 /// What is to be done when a consumer leaves a group.
@@ -18,30 +19,37 @@ pub(super) struct Farewell {
     /// What was read, and how far.
     partitions: Vec<TopicPartition>,
     read: Offsets,
+    topic_ids: TopicIds,
     committing: Option<TaskGuard<Result<(), ClientError>>>,
     telling: Option<TaskGuard<()>>,
 }
 
 impl Farewell {
     async fn say(mut self) -> Result<(), ClientError> {
+        let committed = self.revoke().await;
+        committed.and(self.group.leave().await)
+    }
+
+    /// Commits, and notifies the listener.
+    async fn revoke(&mut self) -> Result<(), ClientError> {
         let mut committed = match &mut self.committing {
             Some(task) => task.join().await.unwrap_or(Err(ClientError::Closed)),
             None => Ok(()),
         };
         if self.group.config.auto_commit_interval.is_some() {
-            committed = self.group.ties.commit(&self.read).await;
+            committed = self.group.ties.commit(&self.read, &self.topic_ids).await;
         }
         if let Some(task) = &mut self.telling {
             task.join().await;
         }
         let change = match self.group.ties.is_member() {
-            true => Rebalance::Revoked(self.partitions),
-            false => Rebalance::Lost(self.partitions),
+            true => Rebalance::Revoked(self.partitions.clone()),
+            false => Rebalance::Lost(self.partitions.clone()),
         };
         if let Some(mut task) = self.group.tell(change) {
             task.join().await;
         }
-        committed.and(self.group.leave().await)
+        committed
     }
 }
 
@@ -50,7 +58,32 @@ impl Consumer {
     /// joins this one.
     pub fn subscribe(&mut self, group: GroupConfig) {
         self.assign([]);
+        self.commits_starts =
+            group.auto_commit_interval.is_some() && self.config.reset == OffsetReset::Latest;
         self.group = Some(Group::new(self.client.clone(), group));
+    }
+
+    /// Subscribes on behalf of a [`Subscription`](crate::Subscription), which commits only processed records.
+    pub(crate) fn subscribe_managed(&mut self, group: &GroupConfig) {
+        self.subscribe(GroupConfig {
+            auto_commit_interval: None,
+            ..group.clone()
+        });
+        self.commits_starts = true;
+    }
+
+    /// While a partition is in use, polls postpone a rebalance that [revokes](Self::is_revoked) it.
+    pub(crate) fn set_in_use(&mut self, partition: &TopicPartition, is_in_use: bool) {
+        if let Some(position) = self.positions.get_mut(partition) {
+            position.is_in_use = is_in_use;
+        }
+    }
+
+    /// Whether the group is taking an assigned partition away.
+    pub(crate) fn is_revoked(&self, partition: &TopicPartition) -> bool {
+        self.group
+            .as_ref()
+            .is_some_and(|group| !group.keeps(partition))
     }
 
     pub(super) fn part(&mut self) -> Option<Farewell> {
@@ -58,6 +91,7 @@ impl Consumer {
         Some(Farewell {
             read: self.to_commit(self.positions()),
             partitions: self.assignment(),
+            topic_ids: self.topic_ids(),
             group: self.group.take()?,
             committing: self.committing.take(),
             telling: self.telling.take(),
@@ -104,6 +138,36 @@ impl Consumer {
         left
     }
 
+    /// Commits `offsets` and leaves the group, less than 5 s after `deadline`. Each step is tried even if the one
+    /// before timed out. Failures are logged.
+    pub(crate) async fn close_by(
+        mut self,
+        offsets: Vec<(TopicPartition, Offset)>,
+        deadline: &Deadline,
+    ) {
+        const GRACE: Duration = Duration::from_secs(1);
+        let group = self.group_id().map(str::to_owned);
+        if self.is_member()
+            && let Err(error) = deadline
+                .run(2 * GRACE, "the coordinator", self.commit_at(offsets))
+                .await
+        {
+            tracing::warn!(%error, group, "the last offset commit failed; records may be delivered again");
+        }
+        if let Some(mut farewell) = self.part() {
+            let revoked = deadline
+                .run(GRACE, "the rebalance listener", farewell.revoke())
+                .await;
+            let left = deadline
+                .run(GRACE, "the coordinator", farewell.group.leave())
+                .await;
+            if let Err(error) = revoked.and(left) {
+                tracing::warn!(%error, group, "failed to leave the consumer group cleanly");
+            }
+        }
+        Box::pin(self.close_sessions()).await;
+    }
+
     /// Returns why the group's coordinator is unavailable, once it has been for
     /// [`ClientConfig::api_timeout`](crate::ClientConfig::api_timeout). The error includes the broker's message.
     ///
@@ -126,7 +190,7 @@ impl Consumer {
         self.group.as_ref().is_none_or(Group::has_share) && !self.must_rebalance()
     }
 
-    /// Whether it has a place in its group.
+    /// Whether the consumer is a member of its group, and so may commit.
     pub(crate) fn is_member(&self) -> bool {
         let group = self.group.as_ref();
         group.is_some_and(|group| group.ties.is_member())
@@ -148,7 +212,7 @@ impl Consumer {
         }
     }
 
-    /// Commits what is due, and goes by what the group has for this member. False if that has to be tried again.
+    /// Commits if that is due, and applies a new assignment. Returns `false` if the next poll must retry.
     pub(super) async fn tend_group(&mut self, deadline: &Deadline) -> Result<bool, ClientError> {
         if self.former.is_some() || self.leaving.is_some() {
             let clock = Arc::clone(self.client.clock());
@@ -219,13 +283,20 @@ impl Consumer {
         }
     }
 
-    /// Lets go of what the group has for others, and takes what is new.
+    /// Revokes the partitions that move, and adds the new ones.
     async fn rebalance(&mut self) -> Result<(), ClientError> {
         while let Some(group) = &mut self.group {
             let share = group.share()?;
             let goes_on = group.goes_on(&share);
             let partitions = share.partitions.clone().unwrap_or_default();
             let is_kept = |one: &TopicPartition| goes_on && partitions.contains(one);
+            if self
+                .positions
+                .iter()
+                .any(|(one, position)| position.is_in_use && !is_kept(one))
+            {
+                break;
+            }
             let gone = self.positions.keys().filter(|one| !is_kept(one));
             let gone = gone.cloned().collect();
             self.is_unsettled = true;
@@ -263,7 +334,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Has the user's listener hear of a change, and waits for its answer; if that is dropped, the next poll does.
+    /// Notifies the listener and waits for it. If this is cancelled, the next poll waits instead.
     async fn tell(&mut self, change: Rebalance) {
         self.telling = self.group.as_ref().and_then(|group| group.tell(change));
         self.end_telling().await;

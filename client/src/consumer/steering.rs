@@ -1,15 +1,22 @@
-//! What the user decides while partitions are read: where to go on, and which to leave alone for now.
+//! Seeking, pausing and resuming. A seek discards prefetched records, and a pause keeps them.
 
 use odeon_model::TopicPartition;
 
 use super::fetch::Fetched;
-use super::{Consumer, Start};
+use super::{Consumer, OffsetReset, Start};
 
 impl Consumer {
     /// Moves the position of an assigned partition. Does nothing for any other partition.
     pub fn seek(&mut self, partition: &TopicPartition, start: Start) {
         if let Some(position) = self.positions.get_mut(partition) {
             position.restart(start);
+            if self.config.reset == OffsetReset::Error {
+                // Seeking is how the application accepts a recreated topic.
+                let cluster = self.client.cluster();
+                position
+                    .topic_id
+                    .take_if(|id| cluster.is_recreated(&partition.topic, *id));
+            }
             self.buffered.retain(|one| one.partition != *partition);
         }
     }
@@ -68,7 +75,7 @@ impl Consumer {
         position.is_some_and(|position| position.is_paused)
     }
 
-    /// The first that was fetched of what is wanted.
+    /// Takes the oldest buffered response of a partition that is not paused.
     pub(super) fn next_fetched(&mut self) -> Option<Fetched> {
         let mut fetched = self.buffered.iter();
         let first = fetched.position(|one| !self.is_paused(&one.partition))?;

@@ -5,7 +5,7 @@ use odeon_model::ErrorCode;
 
 use super::{Share, Standing};
 use crate::ClientError;
-use crate::committed::{self, Committer, Offsets};
+use crate::committed::{self, Committer, Offsets, TopicIds};
 use crate::coordinator::Coordinator;
 
 /// See the module.
@@ -43,7 +43,11 @@ impl Ties {
     }
 
     /// Commits offsets of what the consumer reads; all of them, or the first partition's error.
-    pub(crate) async fn commit(&mut self, offsets: &Offsets) -> Result<(), ClientError> {
+    pub(crate) async fn commit(
+        &mut self,
+        offsets: &Offsets,
+        ids: &TopicIds,
+    ) -> Result<(), ClientError> {
         loop {
             if !offsets.is_empty() && !self.is_member() {
                 let what = format!("commit offsets for group '{}'", self.coordinator.key);
@@ -51,7 +55,7 @@ impl Ties {
                 return Err(ClientError::refused(what, code, None));
             }
             let committer = self.committer();
-            match committed::commit(&mut self.coordinator, &committer, offsets).await {
+            match committed::commit(&mut self.coordinator, &committer, offsets, ids).await {
                 // The group has moved on meanwhile; what this member reads is its own all the same.
                 Err(error)
                     if error.code().is_some_and(is_of_the_past)

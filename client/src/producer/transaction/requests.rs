@@ -12,10 +12,9 @@ use odeon_protocol::messages::{
     InitProducerIdRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
-use crate::committed::Offsets;
+use crate::committed::{CommitTopics, Offsets, commit_code};
 use crate::coordinator::Coordinator;
 use crate::error::check;
-use crate::metadata::by_topic;
 use crate::producer::batch::{Identity, TransactionVersion};
 use crate::retry::millis;
 use crate::{ClientError, GroupMetadata};
@@ -123,11 +122,19 @@ pub(super) async fn commit_offsets(
     group: &GroupMetadata,
     offsets: &Offsets,
 ) -> Result<(), ClientError> {
+    let commit = CommitTopics::new(
+        offsets,
+        &group.topic_ids,
+        &group.coordinator.client.cluster(),
+    );
+    commit
+        .check(group.group_id())
+        .map_err(ClientError::aborts)?;
     let newest = match identity.transactions {
         Some(TransactionVersion::Classic) => LAST_CLASSIC_COMMIT,
-        _ => LAST_COMMIT_WITH_NAMES,
+        _ => commit.newest_version(LAST_COMMIT_WITH_NAMES),
     };
-    let topics = topics(offsets);
+    let topics = topics(&commit);
     let request = |_| TxnOffsetCommitRequest {
         transactional_id: transactional_id.to_owned(),
         group_id: group.group_id().to_owned(),
@@ -149,25 +156,26 @@ pub(super) async fn commit_offsets(
         .call_patiently::<TxnOffsetCommitRequest>(newest, request, code)
         .await?;
     let what = || format!("commit offsets of group '{}'", group.group_id());
-    judge(what, code(&answer))
+    judge(what, commit_code(code(&answer)))
 }
 
-fn topics(offsets: &Offsets) -> Vec<TxnOffsetCommitRequestTopic> {
-    let entries = offsets.iter().map(|(partition, committed)| {
-        let entry = TxnOffsetCommitRequestPartition {
-            partition_index: partition.partition,
-            committed_offset: committed.offset,
-            committed_leader_epoch: committed.leader_epoch,
-            committed_metadata: Some(committed.metadata.clone()),
+fn topics(commit: &CommitTopics<'_>) -> Vec<TxnOffsetCommitRequestTopic> {
+    let topics = commit.topics.iter().map(|(&(name, topic_id), offsets)| {
+        let partitions = offsets
+            .iter()
+            .map(|(index, committed)| TxnOffsetCommitRequestPartition {
+                partition_index: *index,
+                committed_offset: committed.offset,
+                committed_leader_epoch: committed.leader_epoch,
+                committed_metadata: Some(committed.metadata.clone()),
+                ..Default::default()
+            });
+        TxnOffsetCommitRequestTopic {
+            name: name.to_owned(),
+            topic_id,
+            partitions: partitions.collect(),
             ..Default::default()
-        };
-        (partition, entry)
-    });
-    let topics = by_topic(entries).into_iter();
-    let topics = topics.map(|(name, partitions)| TxnOffsetCommitRequestTopic {
-        name: name.to_string(),
-        partitions,
-        ..Default::default()
+        }
     });
     topics.collect()
 }

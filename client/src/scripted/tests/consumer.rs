@@ -375,6 +375,32 @@ fn a_commit_that_timed_out_at_the_coordinator_is_retried() {
 }
 
 #[test]
+fn a_stop_is_bounded_when_neither_the_handler_nor_the_brokers_respond() {
+    scripted(|brokers| async move {
+        serve_logs(&brokers);
+        brokers.respond::<MetadataRequest>([metadata(2, 1)]);
+        drop(member(&brokers, 1).await);
+        let group = GroupConfig {
+            protocol: GroupProtocol::Consumer,
+            ..GroupConfig::for_topics("g", ["t"])
+        };
+        let (started, mut offsets) = mpsc::unbounded_channel();
+        let consumer = brokers.client().await.typed_consumer(group);
+        let subscription = consumer.start_with_records(move |record| {
+            started.send(record.offset).unwrap();
+            std::future::pending()
+        });
+        let subscription = subscription.await.unwrap();
+        assert_eq!(offsets.recv().await, Some(20));
+        (1..=3).for_each(|broker| brokers.make_unresponsive(broker));
+        let before = brokers.now();
+        subscription.stop().await;
+        assert!((10 * SECOND..15 * SECOND).contains(&(brokers.now() - before)));
+        assert_eq!(offsets.recv().await, None, "the handler is dropped");
+    });
+}
+
+#[test]
 fn polled_batches_advance_the_position_and_lag_ends_at_the_last_stable_offset() {
     scripted(|brokers| async move {
         let mut response = record_at(3);

@@ -1,0 +1,212 @@
+//! Typed consumers: a function handles each record, with retries and dead letters.
+//!
+//! ```text
+//! member (polls, commits) --> queue --> partition actor --> handler, one task for each record
+//! ```
+//!
+//! An offset is committed only when all earlier records of its partition were handled or written as dead letters.
+//! Only this file is generic over the user's types.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_kernel::supervisor::Backoff;
+use serde::de::DeserializeOwned;
+
+use crate::{
+    Client, ClientError, ConsumedRecord, ConsumerConfig, GroupConfig, Isolation, OffsetReset,
+    Subscription,
+};
+
+mod dead_letters;
+mod handler;
+mod member;
+mod partition;
+mod queue;
+
+/// The error of a handler. `?` converts any error or string to it. It is retried, unless it is a [`Reject`].
+pub type HandlerError = Box<dyn std::error::Error + Send + Sync>;
+
+/// A handler's error that retrying cannot fix. The record goes to the dead letter topic immediately.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct Reject(HandlerError);
+
+impl Reject {
+    /// Wraps an error or a message: `return Err(Reject::because("the amount is negative"))`.
+    pub fn because(reason: impl Into<HandlerError>) -> HandlerError {
+        Box::new(Self(reason.into()))
+    }
+}
+
+impl ConsumedRecord {
+    /// Decodes the value as JSON. A tombstone is read as `null`, so an `Option<T>` accepts it.
+    ///
+    /// # Errors
+    /// The value is not a `T`.
+    pub fn json<T: DeserializeOwned>(&self) -> Result<T, Reject> {
+        let value = self.value.as_deref().unwrap_or(b"null");
+        serde_json::from_slice(value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value))
+            .map_err(|error| Reject(format!("cannot decode the value: {error}").into()))
+    }
+}
+
+/// Builds a consumer that calls a handler for each record, at least once. Each partition has a supervised actor, so a
+/// slow or failing partition does not stall the others.
+///
+/// ```no_run
+/// # async fn example(client: odeon_client::Client) -> Result<(), odeon_client::ClientError> {
+/// use odeon_client::GroupConfig;
+///
+/// #[derive(serde::Deserialize)]
+/// struct Order { cents: u64 }
+///
+/// let billing = client
+///     .typed_consumer(GroupConfig::for_topics("billing", ["orders"]))
+///     .dead_letters("orders.dead")
+///     .start(|order: Order| async move {
+///         println!("billed {} cents", order.cents);
+///         Ok(())
+///     })
+///     .await?;
+/// billing.stop().await;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+#[must_use = "call `start` to run the consumer"]
+pub struct TypedConsumer {
+    client: Client,
+    group: GroupConfig,
+    consumer: ConsumerConfig,
+    concurrency: usize,
+    retries: u32,
+    backoff: Backoff,
+    timeout: Duration,
+    dead_letters: Option<String>,
+}
+
+impl Client {
+    /// Returns the builder of a [`TypedConsumer`]. It commits handled records at the group's `auto_commit_interval`.
+    pub fn typed_consumer(&self, group: GroupConfig) -> TypedConsumer {
+        TypedConsumer {
+            client: self.clone(),
+            group,
+            consumer: ConsumerConfig {
+                reset: OffsetReset::Earliest,
+                isolation: Isolation::ReadCommitted,
+                // A resumed partition waits for the fetch of the idle ones.
+                max_wait: Duration::from_millis(100),
+                ..Default::default()
+            },
+            concurrency: 1,
+            retries: 3,
+            backoff: Backoff::new(Duration::from_millis(100), Duration::from_secs(30)),
+            timeout: Duration::from_secs(300),
+            dead_letters: None,
+        }
+    }
+}
+
+impl TypedConsumer {
+    /// Sets how many records of each partition are handled concurrently, from 1 to 10,000. Records with the same key
+    /// stay in order; records without a key do not. Default: 1, which keeps the whole partition in order.
+    pub fn concurrency(mut self, concurrency: usize) -> Self {
+        self.concurrency = concurrency;
+        self
+    }
+
+    /// Sets how often a record is retried after an error, a panic or a timeout. Default: 3.
+    pub fn retries(mut self, retries: u32) -> Self {
+        self.retries = retries;
+        self
+    }
+
+    /// Sets the wait before the first retry, which doubles up to `max`. Default: 100 ms and 30 s.
+    pub fn backoff(mut self, initial: Duration, max: Duration) -> Self {
+        self.backoff = Backoff::new(initial, max);
+        self
+    }
+
+    /// Sets how long one call of the handler may take before it is cancelled and counts as failed. Default: 5 min.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Sets the topic for records that are rejected or have used up their retries. Without one, such a record is
+    /// retried indefinitely and [blocks](Subscription::blocked_records) its partition.
+    pub fn dead_letters(mut self, topic: impl Into<String>) -> Self {
+        self.dead_letters = Some(topic.into());
+        self
+    }
+
+    /// Changes the consumer's configuration. It starts as the default with [`OffsetReset::Earliest`],
+    /// [`Isolation::ReadCommitted`] and a `max_wait` of 100 ms.
+    pub fn configure(mut self, change: impl FnOnce(&mut ConsumerConfig)) -> Self {
+        change(&mut self.consumer);
+        self
+    }
+
+    /// Starts the consumer with a handler of [JSON values](ConsumedRecord::json). A value that cannot be decoded is
+    /// rejected. The consumer runs until the subscription is stopped or dropped.
+    ///
+    /// # Errors
+    /// [`ClientError::InvalidConfig`], or the dead letter topic does not exist and is not created automatically.
+    pub async fn start<T, F>(
+        self,
+        handler: impl Fn(T) -> F + Send + Sync + 'static,
+    ) -> Result<Subscription, ClientError>
+    where
+        T: DeserializeOwned,
+        F: Future<Output = Result<(), HandlerError>> + Send + 'static,
+    {
+        self.start_with_records(move |record| {
+            let handling = record.json().map(&handler);
+            async move { handling?.await }
+        })
+        .await
+    }
+
+    /// Like [`start`](Self::start), for a handler that needs the key, the headers or another format.
+    ///
+    /// # Errors
+    /// As `start`.
+    pub async fn start_with_records<F>(
+        self,
+        handler: impl Fn(ConsumedRecord) -> F + Send + Sync + 'static,
+    ) -> Result<Subscription, ClientError>
+    where
+        F: Future<Output = Result<(), HandlerError>> + Send + 'static,
+    {
+        member::start(self, Arc::new(move |record| Box::pin(handler(record)))).await
+    }
+
+    fn check(&self) -> Result<(), ClientError> {
+        let group = &self.group;
+        let problem = if !(1..=queue::MAX_RECORDS).contains(&self.concurrency) {
+            "a concurrency from 1 to 10000"
+        } else if self.timeout.is_zero() {
+            "a timeout above zero"
+        } else if self.backoff.initial > self.backoff.max {
+            "an initial backoff that does not exceed the maximum"
+        } else if group.group_id.is_empty()
+            || group.topics.is_empty() && group.topic_pattern.is_none()
+        {
+            "a group id and at least one topic"
+        } else if group.auto_commit_interval.is_none() {
+            "an auto_commit_interval, at which it commits the handled records"
+        } else if self
+            .dead_letters
+            .as_ref()
+            .is_some_and(|topic| group.topics.contains(topic))
+        {
+            "a dead letter topic that is not one of its inputs"
+        } else {
+            return group.check();
+        };
+        Err(ClientError::InvalidConfig(format!(
+            "a typed consumer requires {problem}"
+        )))
+    }
+}
