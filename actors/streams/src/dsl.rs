@@ -8,7 +8,6 @@ pub(crate) mod cogroup;
 pub(crate) mod foreign_key;
 pub(crate) mod graph;
 pub(crate) mod grouped;
-pub(crate) mod keeper;
 pub(crate) mod map_async;
 pub(crate) mod plan;
 pub(crate) mod processor;
@@ -22,7 +21,8 @@ pub(crate) mod stream_table_join;
 pub(crate) mod suppress;
 pub(crate) mod table;
 pub(crate) mod table_join;
-pub(crate) mod window_keeper;
+pub(crate) mod table_store;
+pub(crate) mod window_store;
 pub(crate) mod windowed;
 pub(crate) mod windows;
 

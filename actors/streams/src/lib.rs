@@ -48,7 +48,7 @@ pub use dsl::stream::Stream;
 pub use dsl::stream_table_join::GlobalTable;
 pub use dsl::suppress::{Suppress, WhenFull};
 pub use dsl::table::Table;
-pub use dsl::window_keeper::WindowedTable;
+pub use dsl::window_store::WindowedTable;
 pub use dsl::windowed::WindowedStream;
 pub use dsl::windows::{FixedWindows, Hopping, JoinWindow, Sessions, Sliding, Tumbling, Windows};
 pub use engine::{Counters, DropReason};

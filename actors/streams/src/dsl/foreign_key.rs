@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::build::push;
 use super::graph::PortId;
-use super::keeper::flush_silently;
 use super::regroup::Present;
 use super::stream_join::Joiner;
-use super::table::{NEWEST, keep_in_store};
+use super::table::{Lookup, NEWEST, keep_in_store};
+use super::table_store::flush_silently;
 use crate::engine::program::{Flow, Out};
 use crate::engine::task::Task;
 use crate::record::Change;
@@ -94,13 +94,13 @@ impl<'p, K: Key, L: Data> Table<'p, K, L> {
         let (requests, results) = (graph.port(true), graph.port(false));
         drop(graph);
         let table = keep_in_store(Stream::<K, Option<W>>::new(plan, results), name, Some);
-        let (lefts, joined) = (self.lookup(), table.lookup());
-        let sender = Sender {
+        let sender = Arc::new(LeftSide {
             pointers,
             kept,
-            foreign_key: Arc::clone(&foreign_key),
-            join: Arc::clone(&join),
-        };
+            foreign_key,
+            join,
+        });
+        let (resolver, tables) = (Arc::clone(&sender), (self.lookup(), table.lookup()));
         plan.operator(
             "subscribe",
             (self.port, &[requests, results]),
@@ -126,62 +126,62 @@ impl<'p, K: Key, L: Data> Table<'p, K, L> {
             "resolve",
             (responses.port, &[results]),
             &[pointers.store],
-            move |out, _| {
-                push(
-                    move |Record {
-                              key,
-                              value: response,
-                              timestamp,
-                          }: Record<K, Response<R>>,
-                          task| {
-                        let Some(key) = key else {
-                            return Ok(());
-                        };
-                        let pointer = pointers
-                            .get(&key, task)?
-                            .map(|(pointer, _)| pointer.clone());
-                        let row = match pointer {
-                            Some((_, version)) if version != response.version => return Ok(()),
-                            Some((Some(target), _)) => {
-                                // If the cache holds a newer left row that points elsewhere, its subscription follows.
-                                let current =
-                                    |left: &L| foreign_key(left).is_some_and(|key| target.is(&key));
-                                let right = response.right.as_ref().map(|(right,)| right);
-                                let row = lefts.find(&key, NEWEST, task, |left, _| {
-                                    current(left).then(|| join(Some(left), right))
-                                })?;
-                                let Some(row) = row.flatten() else {
-                                    return Ok(());
-                                };
-                                row
-                            }
-                            // The left row is gone or points at nothing. A left join has handled that by itself.
-                            _ if kept => return Ok(()),
-                            _ => None,
-                        };
-                        if row.is_none()
-                            && !response.deletes
-                            && joined.find(&key, NEWEST, task, |_, _| ())?.is_none()
-                        {
-                            return Ok(());
-                        }
-                        out.send(Record::new(key, row, timestamp), task)
-                    },
-                )
-            },
+            move |out, _| push(move |record, task| resolver.resolve(record, &tables, &out, task)),
         );
         table
     }
 }
 
-struct Sender<L, F, R, W> {
+/// The operators in the tasks of the left table.
+struct LeftSide<L, F, R, W> {
     pointers: Rows<Pointer<F>>,
     kept: bool,
     foreign_key: ForeignKey<L, F>,
     join: Joiner<L, R, W>,
 }
 
-impl<L: Data, F: Key, R, W: Data> Sender<L, F, R, W> {
+impl<L: Data, F: Key, R, W: Data> LeftSide<L, F, R, W> {
+    /// Joins a response with its left row, unless that row has changed since it subscribed.
+    fn resolve<K: Key>(
+        &self,
+        record: Record<K, Response<R>>,
+        (lefts, joined): &(Lookup<K, L>, Lookup<K, W>),
+        out: &Out<K, Option<W>>,
+        task: &mut Task<'_>,
+    ) -> Flow {
+        let (Some(key), response) = (record.key, record.value) else {
+            return Ok(());
+        };
+        let pointer = self.pointers.get(&key, task)?;
+        let row = match pointer.map(|(pointer, _)| pointer.clone()) {
+            Some((_, version)) if version != response.version => return Ok(()),
+            Some((Some(target), _)) => {
+                // If the cache holds a newer left row that points elsewhere, its subscription follows.
+                let current =
+                    |left: &L| (self.foreign_key)(left).is_some_and(|key| target.is(&key));
+                let right = response.right.as_ref().map(|(right,)| right);
+                let row = lefts.find(&key, NEWEST, task, |left, _| {
+                    current(left).then(|| (self.join)(Some(left), right))
+                })?;
+                let Some(row) = row.flatten() else {
+                    return Ok(());
+                };
+                row
+            }
+            // The left row is gone or points at nothing. A left join has handled that by itself.
+            _ if self.kept => return Ok(()),
+            _ => None,
+        };
+        if row.is_none()
+            && !response.deletes
+            && joined.find(&key, NEWEST, task, |_, _| ())?.is_none()
+        {
+            return Ok(());
+        }
+        out.send(Record::new(key, row, record.timestamp), task)
+    }
+
+    /// Moves the subscription of a left row that has changed.
     fn update<K: Key>(
         &self,
         Record {
@@ -257,51 +257,7 @@ impl<F: Key, R: Stored> Table<'_, F, R> {
             (requests.port, &[responses]),
             &[store],
             move |out, _| {
-                push(
-                    move |Record {
-                              key,
-                              value: request,
-                              timestamp,
-                          }: Record<F, Subscription<K>>,
-                          task| {
-                        let Some(key) = key else {
-                            return Ok(());
-                        };
-                        let mut row = task.buffer();
-                        put_sized(&mut row, &key);
-                        request.left.0.encode(&mut row);
-                        let version = request
-                            .version
-                            .filter(|_| request.subscribe)
-                            .map(i64::to_be_bytes);
-                        task.open.put(
-                            store,
-                            &row,
-                            version.as_ref().map(|version| &version[..]),
-                            timestamp,
-                        );
-                        task.recycle(row);
-                        let Some(version) = request.version else {
-                            return Ok(());
-                        };
-                        let (right, written) = rights
-                            .find(&key, NEWEST, task, |right, at| ((right.clone(),), at))?
-                            .unzip();
-                        let response = Response {
-                            version,
-                            right: right.filter(|_| request.subscribe),
-                            deletes: request.deletes,
-                        };
-                        out.send(
-                            Record::new(
-                                request.left.0,
-                                response,
-                                timestamp.max(written.unwrap_or(0)),
-                            ),
-                            task,
-                        )
-                    },
-                )
+                push(move |record, task| register::<K, F, R>(record, store, &rights, &out, task))
             },
         );
         plan.operator(
@@ -309,39 +265,76 @@ impl<F: Key, R: Stored> Table<'_, F, R> {
             (self.port, &[responses]),
             &[store],
             move |out, _| {
-                push(
-                    move |Record {
-                              key,
-                              value: change,
-                              timestamp,
-                          }: Record<F, Change<R>>,
-                          task| {
-                        let Some(key) = key.filter(|_| change.is_newest) else {
-                            return Ok(());
-                        };
-                        let mut prefix = Vec::new();
-                        put_sized(&mut prefix, &key);
-                        task.for_each(
-                            store,
-                            (&prefix, prefix_end(&prefix).as_deref()),
-                            &mut |task, row, version| {
-                                let read = K::decode(&row[prefix.len()..])
-                                    .and_then(|left| Ok((left, Reader(version).time()?)));
-                                let (left, version) =
-                                    read.map_err(|error| task.corrupt(store, error))?;
-                                let response = Response {
-                                    version,
-                                    right: change.new.clone().map(|right| (right,)),
-                                    deletes: true,
-                                };
-                                out.send(Record::new(left, response, timestamp), task)
-                                    .map(|()| true)
-                            },
-                        )
-                    },
-                )
+                push(move |record, task| notify_subscribers::<K, F, R>(record, store, &out, task))
             },
         );
         responses
     }
+}
+
+/// Stores or removes a subscription, and responds with the right row if the request has a version.
+fn register<K: Key, F: Key, R: Stored>(
+    record: Record<F, Subscription<K>>,
+    store: StoreId,
+    rights: &Lookup<F, R>,
+    out: &Out<K, Response<R>>,
+    task: &mut Task<'_>,
+) -> Flow {
+    let (Some(key), request) = (record.key, record.value) else {
+        return Ok(());
+    };
+    let mut row = task.buffer();
+    put_sized(&mut row, &key);
+    request.left.0.encode(&mut row);
+    let version = request
+        .version
+        .filter(|_| request.subscribe)
+        .map(i64::to_be_bytes);
+    let value = version.as_ref().map(|version| &version[..]);
+    task.open.put(store, &row, value, record.timestamp);
+    task.recycle(row);
+    let Some(version) = request.version else {
+        return Ok(());
+    };
+    let (right, written) = rights
+        .find(&key, NEWEST, task, |right, at| ((right.clone(),), at))?
+        .unzip();
+    let response = Response {
+        version,
+        right: right.filter(|_| request.subscribe),
+        deletes: request.deletes,
+    };
+    let timestamp = record.timestamp.max(written.unwrap_or(0));
+    out.send(Record::new(request.left.0, response, timestamp), task)
+}
+
+/// Sends a changed right row to each left row that subscribes to it.
+fn notify_subscribers<K: Key, F: Key, R: Stored>(
+    record: Record<F, Change<R>>,
+    store: StoreId,
+    out: &Out<K, Response<R>>,
+    task: &mut Task<'_>,
+) -> Flow {
+    let Some(key) = record.key.filter(|_| record.value.is_newest) else {
+        return Ok(());
+    };
+    let mut prefix = Vec::new();
+    put_sized(&mut prefix, &key);
+    let end = prefix_end(&prefix);
+    task.for_each(
+        store,
+        (&prefix, end.as_deref()),
+        &mut |task, row, version| {
+            let read = K::decode(&row[prefix.len()..])
+                .and_then(|left| Ok((left, Reader(version).time()?)));
+            let (left, version) = read.map_err(|error| task.corrupt(store, error))?;
+            let response = Response {
+                version,
+                right: record.value.new.clone().map(|right| (right,)),
+                deletes: true,
+            };
+            out.send(Record::new(left, response, record.timestamp), task)
+                .map(|()| true)
+        },
+    )
 }

@@ -1,7 +1,7 @@
 //! Streams that are grouped by key, and their aggregations without windows.
 
 use super::build::push;
-use super::keeper::Keeper;
+use super::table_store::TableStore;
 use crate::{Data, DropReason, Key, Record, Stored, Stream, Table};
 
 /// A stream that is ready to be aggregated by key (Kafka Streams: `KGroupedStream`). The handle is `Copy`.
@@ -82,9 +82,9 @@ pub(crate) fn fold_by_key<'p, K: Key, V: Data, A: Stored>(
         (stream.port, &[port]),
         &[store],
         move |out, wiring| {
-            let keeper = Keeper::new((store, port), out, wiring);
+            let table = TableStore::new((store, port), out, wiring);
             push(move |record: Record<K, V>, task| match &record.key {
-                Some(key) => keeper.fold(key, record.timestamp, task, |row| {
+                Some(key) => table.fold(key, record.timestamp, task, |row| {
                     fold(key, row, &record.value)
                 }),
                 None => task.drop_record(DropReason::NullKey),

@@ -11,7 +11,7 @@ pub use schedules::{Every, Schedule};
 
 use self::schedules::Schedules;
 use super::build::{Wiring, push};
-use super::keeper::flush_silently;
+use super::table_store::flush_silently;
 use crate::engine::program::{Event, Flow, NodeId, Out, catch, failed};
 use crate::engine::task::Task;
 use crate::state::rows::Rows;

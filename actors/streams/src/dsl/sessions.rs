@@ -5,8 +5,8 @@
 
 use smallvec::SmallVec;
 
-use super::keeper::flush_silently;
-use super::window_keeper::{WindowInput, WindowKeeper, WindowSpec, aggregate_windows};
+use super::table_store::flush_silently;
+use super::window_store::{WindowInput, WindowSpec, WindowStore, aggregate_windows};
 use crate::engine::program::Flow;
 use crate::engine::task::Task;
 use crate::state::codec::{put_time, put_window};
@@ -50,7 +50,7 @@ pub(crate) fn fold_sessions<'p, K: Key, V: Data, A: Stored>(
     };
     aggregate_windows(input, name, spec, move |wiring| {
         flush_silently(index.rows, wiring);
-        move |keeper: &WindowKeeper<K, A>,
+        move |windows: &WindowStore<K, A>,
               (key, value, time): (&K, &V, i64),
               now: i64,
               task: &mut Task<'_>| {
@@ -59,13 +59,13 @@ pub(crate) fn fold_sessions<'p, K: Key, V: Data, A: Stored>(
                 (start.min(other.0), end.max(other.1))
             };
             let merged = near.iter().fold((time, time), widen);
-            if !keeper.is_open(merged.1, now) {
+            if !windows.is_open(merged.1, now) {
                 return Ok(false);
             }
             let (rows, mut row, mut replaced) =
-                (keeper.changes.rows, None, SmallVec::<[_; 2]>::new());
+                (windows.changes.rows, None, SmallVec::<[_; 2]>::new());
             for (_, session) in &near {
-                let at = keeper.load(key, *session, task)?;
+                let at = windows.load(key, *session, task)?;
                 let other = match task.may_skip() {
                     true => rows.at(at, task).map(|(value, _)| value.clone()),
                     false => rows.edit(at, task).value.take(),
@@ -82,7 +82,7 @@ pub(crate) fn fold_sessions<'p, K: Key, V: Data, A: Stored>(
                 .into_iter()
                 .for_each(|(at, end)| rows.set(at, None, end, task));
             if merged != (time, time) {
-                keeper.changes.updated(task)?;
+                windows.changes.updated(task)?;
             }
             let mut encoded = task.buffer();
             put_window(&mut encoded, key, merged);
@@ -92,7 +92,7 @@ pub(crate) fn fold_sessions<'p, K: Key, V: Data, A: Stored>(
                 true => rows.set(at, Some(row), merged.1, task),
                 false => rows.put_back(at, row, merged.1, task),
             }
-            keeper.will_close(merged.1, task);
+            windows.will_close(merged.1, task);
             index.replace(key, &near, merged, now, task).map(|()| true)
         }
     })

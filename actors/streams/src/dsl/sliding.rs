@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::window_keeper::{WindowInput, WindowKeeper, WindowSpec, aggregate_windows};
+use super::window_store::{WindowInput, WindowSpec, WindowStore, aggregate_windows};
 use crate::engine::program::Flow;
 use crate::engine::task::Task;
 use crate::state::codec::Reader;
@@ -47,8 +47,8 @@ pub(crate) fn fold_sliding<'p, K: Key, V: Stored, A: Stored>(
         helper,
     };
     aggregate_windows(input, name, spec, move |_| {
-        move |keeper: &WindowKeeper<K, A>, record: (&K, &V, i64), now: i64, task: &mut Task<'_>| {
-            slider.add(keeper, record, now, task)
+        move |windows: &WindowStore<K, A>, record: (&K, &V, i64), now: i64, task: &mut Task<'_>| {
+            slider.add(windows, record, now, task)
         }
     })
 }
@@ -63,12 +63,12 @@ struct Slider<K, V, A> {
 impl<K: Key, V: Stored, A: Stored> Slider<K, V, A> {
     fn add(
         &self,
-        keeper: &WindowKeeper<K, A>,
+        windows: &WindowStore<K, A>,
         (key, value, time): (&K, &V, i64),
         now: i64,
         task: &mut Task<'_>,
     ) -> Flow<bool> {
-        let (difference, store, rows) = (self.difference, self.records.store, keeper.changes.rows);
+        let (difference, store, rows) = (self.difference, self.records.store, windows.changes.rows);
         // Older records are in no open window, and create none.
         let oldest = now - self.grace - difference - 1;
         task.open.expire(store, oldest);
@@ -102,9 +102,9 @@ impl<K: Key, V: Stored, A: Stored> Slider<K, V, A> {
         let mut counted = false;
         for start in starts
             .into_iter()
-            .filter(|start| keeper.is_open(start + difference, now))
+            .filter(|start| windows.is_open(start + difference, now))
         {
-            let index = keeper.load(key, (start, start + difference), task)?;
+            let index = windows.load(key, (start, start + difference), task)?;
             if rows.at(index, task).is_none() {
                 let (mut row, mut newest) = (None, 0);
                 for (_, time, value) in near.iter().filter(|(_, time, _)| holds(start, *time)) {

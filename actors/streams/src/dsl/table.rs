@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::build::push;
 use super::graph::{PortId, TablePort};
-use super::keeper::Keeper;
+use super::table_store::TableStore;
 use crate::engine::program::Flow;
 use crate::engine::task::Task;
 use crate::key::SameKey;
@@ -312,11 +312,11 @@ pub(crate) fn keep_in_store<'p, K: Key, R: Data, V: Stored>(
         (stream.port, &[port]),
         &[store],
         move |out, wiring| {
-            let keeper = Keeper::new((store, port), out, wiring);
+            let table = TableStore::new((store, port), out, wiring);
             push(
                 move |record: Record<K, R>, task| match (&record.key, update(record.value)) {
                     (None, _) => task.drop_record(DropReason::NullKey),
-                    (Some(key), Some(value)) => keeper.set(key, value, record.timestamp, task),
+                    (Some(key), Some(value)) => table.set(key, value, record.timestamp, task),
                     (Some(_), None) => Ok(()),
                 },
             )

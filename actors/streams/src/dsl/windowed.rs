@@ -4,7 +4,7 @@ use super::graph::PortId;
 use super::grouped::{aggregating, counting, reducing};
 use super::sessions::fold_sessions;
 use super::sliding::fold_sliding;
-use super::window_keeper::{WindowInput, WindowKeeper, WindowSpec, aggregate_windows};
+use super::window_store::{WindowInput, WindowSpec, WindowStore, aggregate_windows};
 use super::windows::Fixed;
 use crate::engine::task::Task;
 use crate::{
@@ -176,16 +176,16 @@ pub(crate) fn fold_hopping<'p, K: Key, V: Data, A: Stored>(
         helper: None,
     };
     aggregate_windows(input, name, spec, move |_| {
-        move |keeper: &WindowKeeper<K, A>,
+        move |windows: &WindowStore<K, A>,
               (key, value, time): (&K, &V, i64),
               now: i64,
               task: &mut Task<'_>| {
             let mut start = (time - size + advance).max(0) / advance * advance;
             let mut counted = false;
             while start <= time {
-                if keeper.is_open(start + size, now) {
-                    let index = keeper.load(key, (start, start + size), task)?;
-                    keeper
+                if windows.is_open(start + size, now) {
+                    let index = windows.load(key, (start, start + size), task)?;
+                    windows
                         .changes
                         .rows
                         .fold(index, time, task, |row| Some(fold(key, row, value)));

@@ -40,19 +40,22 @@ pub(super) type Outcome = Result<Vec<(StoreId, i64)>, ClientError>;
 #[derive(Debug)]
 pub(super) struct Link {
     task: TaskId,
-    lease: u64,
+    ownership: u64,
     outcomes: mpsc::UnboundedSender<Outcome>,
     is_rejected: AtomicBool,
 }
 
 impl Link {
     /// When the receiver is dropped, so are the bundles that are not being committed yet.
-    pub(super) fn new(task: TaskId, lease: u64) -> (Arc<Self>, mpsc::UnboundedReceiver<Outcome>) {
+    pub(super) fn new(
+        task: TaskId,
+        ownership: u64,
+    ) -> (Arc<Self>, mpsc::UnboundedReceiver<Outcome>) {
         let (outcomes, receiver) = mpsc::unbounded_channel();
         (
             Arc::new(Self {
                 task,
-                lease,
+                ownership,
                 outcomes,
                 is_rejected: false.into(),
             }),
@@ -94,13 +97,13 @@ pub(super) async fn run(instance: Arc<Instance>) -> Result<(), Error> {
         let mut assignments = instance.assignment.subscribe();
         let group = {
             let assignment = assignments.borrow_and_update();
-            let holds_lease = |link: &Link| {
+            let is_owner = |link: &Link| {
                 assignment
                     .active
                     .get(&link.task)
-                    .is_some_and(|one| one.number == link.lease)
+                    .is_some_and(|one| one.number == link.ownership)
             };
-            queue.retain(|pending| pending.link.is_open() && holds_lease(&pending.link));
+            queue.retain(|pending| pending.link.is_open() && is_owner(&pending.link));
             assignment.group.clone()
         };
         let (Some(group), Some(first)) = (group, queue.front().map(|pending| pending.link.task))

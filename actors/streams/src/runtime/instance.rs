@@ -30,17 +30,17 @@ pub(super) struct Context {
 
 /// The right to commit for a task. A task gets a new number whenever another instance may have run it meanwhile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Lease {
+pub(super) struct Ownership {
     pub(super) number: u64,
     /// The task is moving. It may still commit, and should stop.
     pub(super) is_ending: bool,
 }
 
-/// The instance's tasks. The leases are valid in the generation of `group`, so the two are read together.
+/// The instance's tasks. The ownerships are valid in the generation of `group`, so the two are read together.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Assignment {
     pub(super) group: Option<GroupMetadata>,
-    pub(super) active: BTreeMap<TaskId, Lease>,
+    pub(super) active: BTreeMap<TaskId, Ownership>,
     /// Standbys, warm-up copies, and tasks that are about to move here.
     pub(super) copies: BTreeSet<TaskId>,
     pub(super) peers: Vec<Peer>,
@@ -52,8 +52,8 @@ pub(super) struct Assignment {
 #[derive(Debug, Clone, Default)]
 pub(super) struct TaskReport {
     pub(super) status: TaskStatus,
-    /// The lease under which it runs.
-    pub(super) lease: Option<u64>,
+    /// The ownership under which it runs.
+    pub(super) ownership: Option<u64>,
     /// The changelog positions of its file while it is idle; empty without a file. `None` until it has looked.
     pub(super) stored: Option<Vec<Option<i64>>>,
     /// Failures since its last commit that a retry is unlikely to fix.
@@ -96,7 +96,7 @@ pub(super) struct Totals {
     pub(super) commits: AtomicU64,
     pub(super) failed_commits: AtomicU64,
     pub(super) records_written: AtomicU64,
-    pub(super) leases: AtomicU64,
+    pub(super) ownerships: AtomicU64,
 }
 
 /// Waits until a watched value meets a condition. Cancel safe.
@@ -259,7 +259,7 @@ impl Instance {
             let is_warm = report.status.is_warm(acceptable);
             (
                 report.status.phase,
-                report.lease,
+                report.ownership,
                 report.stored.is_some(),
                 report.strikes,
                 is_warm,

@@ -1,7 +1,7 @@
 //! The member joins the application's group, assigns the tasks when it leads, and publishes the assignment.
 //!
 //! - Supervised by: the instance. Everything else restarts with it.
-//! - Owns: the group membership, and the leases of the instance's tasks.
+//! - Owns: the group membership, and the ownerships of the instance's tasks.
 //! - Receives: the tasks' reports, requests for a rebalance, and the request to leave.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use odeon_client::membership::{
 use odeon_kernel::TaskGuard;
 
 use super::group::{self, Grant, Report, Rules, Task};
-use super::instance::{Departure, Instance, Lease, until};
+use super::instance::{Departure, Instance, Ownership, until};
 use super::layout::log_ranges;
 use super::{Guarantee, Phase, committer};
 use crate::{Error, TaskId};
@@ -276,26 +276,26 @@ impl Member {
         instance.assignment.send_modify(|assignment| {
             let before = std::mem::take(&mut assignment.active);
             for id in known(&grant.active) {
-                let number = before.get(&id).map(|lease| lease.number);
+                let number = before.get(&id).map(|ownership| ownership.number);
                 let number = number
-                    .unwrap_or_else(|| instance.totals.leases.fetch_add(1, Ordering::Relaxed));
+                    .unwrap_or_else(|| instance.totals.ownerships.fetch_add(1, Ordering::Relaxed));
                 assignment.active.insert(
                     id,
-                    Lease {
+                    Ownership {
                         number,
                         is_ending: false,
                     },
                 );
             }
-            for (id, lease) in before
+            for (id, ownership) in before
                 .into_iter()
                 .filter(|(id, _)| grant.release.contains(&task_of(id)))
             {
                 assignment.active.insert(
                     id,
-                    Lease {
+                    Ownership {
                         is_ending: true,
-                        ..lease
+                        ..ownership
                     },
                 );
             }
@@ -348,13 +348,15 @@ impl Member {
                 .collect();
 
             let released = instance
-                .until_reports(|reports| ending.iter().all(|id| reports[id].lease.is_none()));
+                .until_reports(|reports| ending.iter().all(|id| reports[id].ownership.is_none()));
             instance
                 .within(instance.config().stop_timeout, released)
                 .await;
-            return instance
-                .assignment
-                .send_modify(|assignment| assignment.active.retain(|_, lease| !lease.is_ending));
+            return instance.assignment.send_modify(|assignment| {
+                assignment
+                    .active
+                    .retain(|_, ownership| !ownership.is_ending)
+            });
         }
         let warmups: Vec<TaskId> = self.grant.warmup.iter().map(task_id).collect();
         let has_warmed_up = async {

@@ -27,14 +27,14 @@ const MAX_STRIKES: u32 = 3;
 enum Role {
     Idle,
     Copy,
-    /// With the number of its lease.
+    /// With the number of its ownership.
     Active(u64),
 }
 
 fn role(assignment: &Assignment, id: TaskId) -> Role {
     match assignment.active.get(&id) {
         _ if assignment.is_stopping => Role::Idle,
-        Some(lease) if !lease.is_ending => Role::Active(lease.number),
+        Some(ownership) if !ownership.is_ending => Role::Active(ownership.number),
         _ if assignment.copies.contains(&id) => Role::Copy,
         _ => Role::Idle,
     }
@@ -137,7 +137,7 @@ impl Stored {
 
 pub(super) async fn run(instance: Arc<Instance>, id: TaskId, spec: StateSpec) -> Result<(), Error> {
     let stored = Stored::new(Arc::clone(&instance), Some(id), spec).await;
-    instance.report(id, |report| report.lease = None);
+    instance.report(id, |report| report.ownership = None);
     let outcome = follow_assignment(&stored, id).await;
     if let Err(error) = &outcome {
         stored.set_readable(false);
@@ -146,7 +146,7 @@ pub(super) async fn run(instance: Arc<Instance>, id: TaskId, spec: StateSpec) ->
             report.status.failures += 1;
             report.status.error = Some(error.clone());
             report.stored.get_or_insert_default();
-            if report.lease.take().is_some() {
+            if report.ownership.take().is_some() {
                 (report.status.phase, report.status.lag) = (Phase::Restoring, None);
             }
         });
@@ -156,9 +156,9 @@ pub(super) async fn run(instance: Arc<Instance>, id: TaskId, spec: StateSpec) ->
 
 async fn follow_assignment(stored: &Stored, id: TaskId) -> Result<(), Error> {
     let instance = &stored.instance;
-    let enter = |phase, lease| {
+    let enter = |phase, ownership| {
         instance.report(id, |report| {
-            (report.status.phase, report.status.lag, report.lease) = (phase, None, lease);
+            (report.status.phase, report.status.lag, report.ownership) = (phase, None, ownership);
             (report.status.stream_time, report.status.held_until) = (None, None);
             report.stored.get_or_insert_default();
         });
@@ -169,7 +169,7 @@ async fn follow_assignment(stored: &Stored, id: TaskId) -> Result<(), Error> {
         let strikes = instance.reports.borrow()[&id].strikes;
         match current {
             Role::Idle => {
-                instance.report(id, |report| (report.lease, report.strikes) = (None, 0));
+                instance.report(id, |report| (report.ownership, report.strikes) = (None, 0));
                 let positions = stored.close().await?;
                 let has_file = !positions.is_empty();
                 instance.report(id, |report| report.stored = Some(positions));
@@ -206,9 +206,9 @@ async fn follow_assignment(stored: &Stored, id: TaskId) -> Result<(), Error> {
                     () = instance.until_reports(|reports| reports[&id].strikes == 0) => {}
                 }
             }
-            Role::Active(lease) => {
-                enter(Phase::Restoring, Some(lease));
-                Box::pin(active::run(stored, id, lease)).await?;
+            Role::Active(ownership) => {
+                enter(Phase::Restoring, Some(ownership));
+                Box::pin(active::run(stored, id, ownership)).await?;
             }
         }
     }

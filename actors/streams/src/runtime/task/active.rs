@@ -33,17 +33,17 @@ struct Active<'a> {
     feed: Feed,
 }
 
-pub(super) async fn run(stored: &Stored, id: TaskId, lease: u64) -> Result<(), Error> {
+pub(super) async fn run(stored: &Stored, id: TaskId, ownership: u64) -> Result<(), Error> {
     let instance = &stored.instance;
     let (processing, feed) = tokio::select! {
         biased;
-        () = instance.until_assignment(|assignment| role(assignment, id) != Role::Active(lease)) => return Ok(()),
+        () = instance.until_assignment(|assignment| role(assignment, id) != Role::Active(ownership)) => return Ok(()),
         started = Box::pin(start(stored, id)) => started?,
     };
     instance.report(id, |report| {
         (report.status.phase, report.status.lag) = (Phase::Running, None)
     });
-    let (link, outcomes) = Link::new(id, lease);
+    let (link, outcomes) = Link::new(id, ownership);
     let mut active = Active {
         stored,
         instance,
@@ -58,13 +58,13 @@ pub(super) async fn run(stored: &Stored, id: TaskId, lease: u64) -> Result<(), E
         assignment
             .active
             .get(&id)
-            .is_none_or(|one| one.number != lease)
+            .is_none_or(|one| one.number != ownership)
     });
     tokio::select! {
         biased;
         () = is_lost => Ok(()),
         outcome = async {
-            let outcome = active.process(Box::new(processing), lease).await;
+            let outcome = active.process(Box::new(processing), ownership).await;
             // What was sealed before a failure is good. It would be dropped if the task ended before its commit.
             while active.in_flight > 0 && active.outcomes.recv().await.is_some_and(|outcome| outcome.is_ok()) {
                 active.in_flight -= 1;
@@ -197,11 +197,15 @@ impl Active<'_> {
         self.instance.context.seams.clock.monotonic()
     }
 
-    async fn process(&mut self, mut processing: Box<Processing>, lease: u64) -> Result<(), Error> {
+    async fn process(
+        &mut self,
+        mut processing: Box<Processing>,
+        ownership: u64,
+    ) -> Result<(), Error> {
         let (instance, id) = (self.instance, self.id);
         let (mut commit_at, mut is_finishing) = (None, false);
         loop {
-            is_finishing |= role(&instance.assignment.borrow(), id) != Role::Active(lease);
+            is_finishing |= role(&instance.assignment.borrow(), id) != Role::Active(ownership);
             let goal = match commit_at {
                 _ if is_finishing => Goal::Finish,
                 Some(at) if at <= self.now() => Goal::Commit,
@@ -237,8 +241,8 @@ impl Active<'_> {
                 .into_iter()
                 .flatten()
                 .fold(instance.config().checkpoint_interval, Duration::min);
-            let role_changed =
-                instance.until_assignment(|assignment| role(assignment, id) != Role::Active(lease));
+            let role_changed = instance
+                .until_assignment(|assignment| role(assignment, id) != Role::Active(ownership));
             let Processing { engine, .. } = &mut *processing;
             let updates = tokio::select! {
                 biased;

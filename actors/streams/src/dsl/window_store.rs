@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::build::{Wiring, push};
 use super::graph::PortId;
-use super::keeper::Changes;
 use super::table::Lookup;
+use super::table_store::Changes;
 use crate::engine::program::{Event, Flow, Out};
 use crate::engine::task::{Clock, Task};
 use crate::state::codec::{Reader, put_window, timed_value, window_key};
@@ -57,7 +57,7 @@ pub(crate) struct WindowSpec {
     pub(crate) helper: Option<StoreId>,
 }
 
-pub(crate) struct WindowKeeper<K, A> {
+pub(crate) struct WindowStore<K, A> {
     pub(crate) changes: Changes<Windowed<K>, A>,
     finals: Out<Windowed<K>, A>,
     delay: i64,
@@ -77,7 +77,7 @@ pub(crate) fn aggregate_windows<'p, K: Key, V: Data, A: Stored, F>(
     make: impl FnOnce(&mut Wiring<'_>) -> F + 'static,
 ) -> WindowedTable<'p, K, A>
 where
-    F: Fn(&WindowKeeper<K, A>, (&K, &V, i64), i64, &mut Task<'_>) -> Flow<bool>
+    F: Fn(&WindowStore<K, A>, (&K, &V, i64), i64, &mut Task<'_>) -> Flow<bool>
         + Send
         + Sync
         + 'static,
@@ -122,7 +122,7 @@ where
                 late.map(|late| wiring.out::<K, V>(late)),
             );
             let changes = Changes::new((store, port), out, window_key, wiring);
-            let keeper = Arc::new(WindowKeeper {
+            let windows = Arc::new(WindowStore {
                 changes,
                 finals,
                 delay,
@@ -130,7 +130,7 @@ where
                 time,
                 emitted,
             });
-            let (own, add) = (Arc::clone(&keeper), make(wiring));
+            let (own, add) = (Arc::clone(&windows), make(wiring));
             wiring.hook(move |event, task| match event {
                 Event::Flush | Event::Release => own.close(task),
                 Event::Advance(to) => {
@@ -144,13 +144,13 @@ where
                     return task.drop_record(DropReason::NullKey);
                 };
                 let now = task.observe(time, record.timestamp);
-                if !add(&keeper, (key, &record.value, record.timestamp), now, task)? {
+                if !add(&windows, (key, &record.value, record.timestamp), now, task)? {
                     task.drop_record(DropReason::Late)?;
                     return late.as_ref().map_or(Ok(()), |late| late.send(record, task));
                 }
                 // With a cache, windows close at the next flush. That is before the bundle is sealed.
                 if task.config.cache_bytes == 0 {
-                    keeper.close(task)
+                    windows.close(task)
                 } else {
                     Ok(())
                 }
@@ -160,7 +160,7 @@ where
     WindowedTable { table, finals }
 }
 
-impl<K: Key, A: Stored> WindowKeeper<K, A> {
+impl<K: Key, A: Stored> WindowStore<K, A> {
     #[inline]
     pub(crate) fn is_open(&self, end: i64, now: i64) -> bool {
         end + self.delay > now

@@ -57,13 +57,13 @@ impl<K: Data, V: Stored> Changes<K, V> {
     }
 }
 
-pub(crate) struct Keeper<K, V> {
+pub(crate) struct TableStore<K, V> {
     changes: Changes<K, V>,
     /// The timers and the lifetime of `expire_after`.
     expiry: Option<(DueQueue, i64)>,
 }
 
-impl<K: Key, V: Stored> Keeper<K, V> {
+impl<K: Key, V: Stored> TableStore<K, V> {
     pub(crate) fn new(
         table: (StoreId, PortId),
         out: Out<K, Change<V>>,
@@ -75,20 +75,20 @@ impl<K: Key, V: Stored> Keeper<K, V> {
             .iter()
             .find(|(store, ..)| *store == table.0);
         let expiry = expiry.map(|(_, timers, lifetime)| (*timers, *lifetime));
-        let keeper = Arc::new(Self {
+        let table = Arc::new(Self {
             changes: Changes::new(table, out, K::decode, wiring),
             expiry,
         });
         if expiry.is_some() {
             wiring.use_timers();
         }
-        let own = Arc::clone(&keeper);
+        let own = Arc::clone(&table);
         wiring.hook(move |event, task| match event {
             Event::Flush => own.changes.flush(task),
             Event::Expire | Event::StreamTime | Event::Release => own.expire(task),
             _ => Ok(()),
         });
-        keeper
+        table
     }
 
     /// Replaces or deletes a row.
