@@ -16,6 +16,7 @@ use odeon_streams::{BigEndian, Config, Phase, Plan, Text, Topic, Topology};
 use odeon_tests::cluster::{ClusterBuilder, TestCluster};
 
 mod faults;
+mod inputs;
 mod operations;
 mod process;
 mod scaling;

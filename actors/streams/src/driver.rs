@@ -330,7 +330,7 @@ impl Driver {
     /// Processes what has piled up. Tasks choose among their inputs by time, and a cache combines updates.
     pub fn resume(&mut self) -> Result<(), Error> {
         self.paused = false;
-        self.settle()
+        self.run(Cluster::catch_up)
     }
 
     /// Kills and restarts all tasks. Their state comes back from the changelogs, and their processors start

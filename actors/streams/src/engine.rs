@@ -1,4 +1,4 @@
-//! The engine of a task: records and time in, bundles out. It does no I/O and reads no clock.
+//! The engine of a task: records and time in, bundles out. It does no I/O.
 //!
 //! Applications do not need this module. The runtime and the test [`Driver`](crate::Driver) are built on it.
 
@@ -7,11 +7,13 @@ pub(crate) mod calls;
 mod failures;
 pub(crate) mod open;
 pub(crate) mod output;
+mod pacing;
 pub(crate) mod program;
 pub(crate) mod source;
 mod stores;
 pub(crate) mod task;
 pub(crate) mod times;
+mod watermarks;
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,11 +24,14 @@ pub(crate) use bundle::Headers;
 pub use bundle::{
     Bundle, Counters, DropReason, Input, Output, RowChange, StoreChanges, expiry_notice,
 };
+pub(crate) use failures::WarningLimit;
 pub use stores::{MemoryStores, Stores};
+pub(crate) use watermarks::Watermark;
 
 use self::program::{Event, Program};
 use self::source::Source;
 use self::task::{Task, TaskState};
+use self::times::Times;
 use crate::time::millis;
 use crate::{Error, PartitionCounts, TaskId, Topology};
 
@@ -47,7 +52,7 @@ pub struct EngineConfig {
     pub advance_when_idle: Option<Duration>,
     /// A record whose time is further ahead of the wall clock goes to the error handler. Default: one hour.
     pub max_future: Option<Duration>,
-    /// An output record that is larger goes to the error handler, in bytes. Default: 1 MiB.
+    /// A record whose result or row is larger goes to the error handler, in bytes. Default: 1 MiB.
     pub max_record_bytes: usize,
 }
 
@@ -100,6 +105,9 @@ pub struct Engine {
     idle_since: Option<(i64, i64)>,
     /// Whether a position or a time has changed since the last seal.
     moved: bool,
+    /// Whether the last bundle left results that were due.
+    sealed_backlog: bool,
+    watermarks: watermarks::Watermarks,
 }
 
 impl fmt::Debug for Engine {
@@ -123,10 +131,9 @@ impl Engine {
         config: EngineConfig,
     ) -> Self {
         let program = Arc::clone(&topology.programs[id.sub_topology]);
-        let mut state = TaskState::new(topology, id, partitions.clone(), config);
-        for text in metadata {
-            times::restore(text, &program.clocks, &mut state.clocks);
-        }
+        let times = Times::decode(metadata, &program.clocks);
+        let sealed_backlog = times.has_backlog;
+        let state = TaskState::new(topology, id, partitions.clone(), config, times);
         let sources = program
             .sources
             .iter()
@@ -140,6 +147,8 @@ impl Engine {
             waiting_since: None,
             idle_since: None,
             moved: false,
+            sealed_backlog,
+            watermarks: watermarks::Watermarks::default(),
         }
     }
 
@@ -177,7 +186,7 @@ impl Engine {
                 task.backlog = false;
                 self.program.notify(Event::Release, task)?;
             }
-            if task.is_full() || task.commit_requested {
+            if task.is_full() || task.backlog || task.must_flush() || task.commit_requested {
                 return Ok(Progress::Full);
             }
             if task.calls.is_saturated() {
@@ -190,27 +199,15 @@ impl Engine {
             (self.moved, self.idle_since) = (true, None);
             self.sources[next].process_next(&self.program, task)?;
             task.limit_cache(&self.program)?;
+            if task.pacing.is_turn_over() {
+                break;
+            }
         }
         Ok(Progress::More)
     }
 
     fn idle(&mut self, stores: &dyn Stores) -> Result<Progress, Error> {
-        let (now, stream_time) = (self.state.now, self.state.stream_time());
-        // Without hooks, no operator depends on time.
-        let after = self
-            .state
-            .config
-            .advance_when_idle
-            .filter(|_| !self.program.hooks.is_empty());
-        match after.filter(|_| stream_time >= 0 && self.sources.iter().all(Source::is_idle)) {
-            None => self.idle_since = None,
-            Some(after) => {
-                let (since, from) = *self.idle_since.get_or_insert((now, stream_time));
-                if now - since >= millis(after) {
-                    self.advance_stream_time(stores, from.saturating_add(now - since))?;
-                }
-            }
-        }
+        self.advance_if_idle(stores)?;
         Ok(if self.state.is_full() {
             Progress::Full
         } else {
@@ -228,6 +225,10 @@ impl Engine {
         let time = time.min(crate::time::MAX_TIME);
         self.moved |= time > task.stream_time();
         task.observe(task::STREAM_TIME, time);
+        for limit in &mut task.limits {
+            self.moved |= time > *limit;
+            *limit = time.max(*limit);
+        }
         self.program.notify(Event::Expire, task)?;
         self.program.notify(Event::Advance(time), task)?;
         self.program.notify(Event::StreamTime, task)
@@ -244,11 +245,17 @@ impl Engine {
         if task.calls.is_empty() {
             task.flush(&self.program)?;
         }
+        if task.calls.is_empty() {
+            self.apply_watermarks(stores)?;
+        }
+        let task = &mut Task::new(&mut self.state, stores);
         if !task.calls.is_empty() {
             return Ok(Sealed::Calls);
         }
         task.limit_cache(&self.program)?;
         task.commit_requested = false;
+        // Downstream tasks wait for a commit without a backlog.
+        self.moved |= self.sealed_backlog && !task.backlog;
         if !std::mem::take(&mut self.moved) && task.open.is_empty() {
             return Ok(Sealed::Empty);
         }
@@ -266,9 +273,25 @@ impl Engine {
             }
         }
         bundle.offsets = self.sources.iter().filter_map(Source::position).collect();
-        bundle.metadata = times::encode(&self.program.clocks, &task.clocks);
+        let times = Times {
+            clocks: task.clocks.clone(),
+            limits: task.limits.clone(),
+            has_backlog: task.backlog,
+            has_misplaced_keys: task.has_misplaced_keys,
+        };
+        bundle.metadata = times.encode(&self.program.clocks);
+        self.sealed_backlog = task.backlog;
         bundle.counters = std::mem::take(&mut task.counters);
         Ok(Sealed::Bundle(Box::new(bundle)))
+    }
+
+    /// Makes the next seal return a bundle, even if it has only the positions.
+    pub(crate) fn commit_positions(&mut self) {
+        self.moved = true;
+    }
+
+    pub(crate) fn has_misplaced_keys(&self) -> bool {
+        self.state.has_misplaced_keys
     }
 
     /// Drives the calls of `map_async`. It is ready when `process` or `seal` has a result to pass on, and

@@ -56,14 +56,14 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Json {
     }
 }
 
-/// MessagePack with field names, for any serde type. Stores and repartition topics use it.
+/// MessagePack with field names, for any serde type.
 #[derive(Debug, Clone, Copy)]
 pub struct MessagePack;
 
 #[diagnostic::do_not_recommend]
 impl<T: Serialize + DeserializeOwned> Format<T> for MessagePack {
     fn encode(&self, value: &T, buffer: &mut Vec<u8>) -> Result<(), BoxError> {
-        crate::state::codec::put_value(buffer, value)
+        Ok(rmp_serde::encode::write_named(buffer, value)?)
     }
 
     fn decode(&self, bytes: &Bytes) -> Result<T, BoxError> {

@@ -10,5 +10,5 @@ pub fn decode(data: &[u8]) {
     _ = Windowed::<(String, (i64, bool))>::decode(data);
     _ = window_key::<(Vec<u8>, u16)>(data);
     _ = timed_value::<(KeyBytes<String>, serde_json::Value)>(data);
-    times::restore(&String::from_utf8_lossy(data), &[0, 1], &mut [-1, -1]);
+    times::Times::decode([&*String::from_utf8_lossy(data)], &[0, 1]);
 }

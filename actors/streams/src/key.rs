@@ -14,6 +14,7 @@ use crate::{BoxError, Data};
 /// | `String` | UTF-8 | `String` |
 /// | `i16`, `i32`, `i64`, `u16`, `u32`, `u64` | big-endian | `Short`, `Integer`, `Long` |
 /// | `bool` | one byte | `Boolean` |
+/// | `uuid::Uuid` | 36 characters, in lower case with hyphens | `UUID` |
 /// | `Vec<u8>`, `Bytes` | as they are | `ByteArray` |
 /// | `()` | nothing; reading ignores the key's bytes | |
 /// | `(A, B)` | the length of `A` (4 bytes), `A`, `B` | |
@@ -22,7 +23,7 @@ use crate::{BoxError, Data};
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be used as a key",
     label = "a key needs exactly one encoding",
-    note = "keys are `String`, `i16` to `i64`, `u16` to `u64`, `bool`, `Vec<u8>`, `Bytes`, `()` and pairs of keys",
+    note = "keys are `String`, integers of 16 to 64 bits, `bool`, `Uuid`, `Vec<u8>`, `Bytes`, `()` and pairs of keys",
     note = "wrap a serde type in `JsonKey`, or implement `odeon_streams::Key` for it"
 )]
 pub trait Key: Data {
@@ -92,6 +93,19 @@ impl Key for Bytes {
 
     fn decode(bytes: &[u8]) -> Result<Self, BoxError> {
         Ok(Self::copy_from_slice(bytes))
+    }
+}
+
+impl Key for uuid::Uuid {
+    fn encode(&self, buffer: &mut Vec<u8>) {
+        buffer.extend_from_slice(self.hyphenated().encode_lower(&mut [0; 36]).as_bytes());
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, BoxError> {
+        // Another spelling of the same UUID would be in another partition.
+        let is_canonical = bytes.len() == 36 && !bytes.iter().any(u8::is_ascii_uppercase);
+        let parsed = Self::try_parse_ascii(bytes).ok().filter(|_| is_canonical);
+        Ok(parsed.ok_or("expected a UUID of 36 characters, in lower case with hyphens")?)
     }
 }
 

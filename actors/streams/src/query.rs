@@ -1,9 +1,10 @@
 //! Typed reads of a task's stores. The runtime and the test driver supply the stores, and choose the task.
 
-use std::any::{TypeId, type_name};
+use std::any::{Any, TypeId, type_name};
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -12,9 +13,10 @@ use crate::engine::output::key_hash;
 use crate::key::encoded;
 use crate::state::codec::{Reader, timed_value, undecodable, window_key};
 use crate::state::versions::{version, versions_until};
+use crate::topic::KeyPartitioner;
 use crate::topology::QueryKind;
 use crate::{
-    BoxError, Error, Key, PartitionCounts, StoreId, StoreInfo, Stored, Topic, Topology, Windowed,
+    BoxError, Error, Key, PartitionCounts, StoreId, StoreInfo, Stored, Topology, Windowed,
 };
 
 /// How many rows a query reads at a time.
@@ -42,12 +44,13 @@ macro_rules! query {
         pub struct $name<K, V> {
             id: StoreId,
             info: StoreInfo,
+            partitioner: Option<Arc<dyn Any + Send + Sync>>,
             types: PhantomData<fn() -> (K, V)>,
         }
 
         impl<K, V> Clone for $name<K, V> {
             fn clone(&self) -> Self {
-                Self { id: self.id, info: self.info.clone(), types: PhantomData }
+                Self { id: self.id, info: self.info.clone(), partitioner: self.partitioner.clone(), types: PhantomData }
             }
         }
 
@@ -65,7 +68,9 @@ macro_rules! query {
             pub fn $method<K: Key, V: Stored>(&self, name: &str) -> Result<$name<K, V>, Error> {
                 let types = (TypeId::of::<(K, V)>(), type_name::<(K, V)>());
                 let id = self.queryable(name, QueryKind::$kind, types)?;
-                Ok($name { id, info: self.description.stores[id].clone(), types: PhantomData })
+                let info = self.description.stores[id].clone();
+                let partitioner = self.description.topics[info.keyed_like].partitioner.clone();
+                Ok($name { id, info, partitioner, types: PhantomData })
             }
         }
 
@@ -77,7 +82,9 @@ macro_rules! query {
 
             /// The partition of the task that has a key.
             pub fn partition(&self, key: &K, partitions: &PartitionCounts) -> i32 {
-                (key_hash(K::partition_bytes(&encoded(key))) % partitions.of_topic(self.info.keyed_like)).cast_signed()
+                let declared = self.partitioner.as_ref().and_then(|any| any.downcast_ref::<KeyPartitioner<K>>());
+                let hash = declared.map_or_else(|| key_hash(K::partition_bytes(&encoded(key))), |choose| choose(key));
+                (hash % partitions.of_topic(self.info.keyed_like)).cast_signed()
             }
 
             fn decoded<T>(&self, result: Result<T, BoxError>) -> Result<T, Error> {
@@ -133,12 +140,7 @@ impl Topology {
 
 impl<K: Key, V: Stored> KeyValueQuery<K, V> {
     fn value(&self, bytes: &Bytes) -> Result<V, BoxError> {
-        match self
-            .info
-            .global
-            .as_ref()
-            .and_then(|topic| topic.downcast_ref::<Topic<K, V>>())
-        {
+        match self.info.global_topic::<K, V>() {
             Some(topic) => topic.format.decode(bytes),
             None => timed_value(bytes).map(|(value, _)| value),
         }

@@ -8,6 +8,7 @@
 //! |- Reader          fetches the inputs of active tasks
 //! |- Restorer        fetches changelogs and global tables
 //! |- Global          keeps the global tables up to date
+//! |- Watermarks      finds how far time may advance after a repartition, and whether input is idle
 //! `- Tasks           one_for_one with backoff: an actor for each task of the application, idle unless assigned
 //! ```
 
@@ -29,7 +30,9 @@ mod reset;
 mod state;
 mod status;
 mod task;
+mod topic_configs;
 mod tree;
+mod watermarks;
 
 pub use application::Application;
 pub use config::{Config, Guarantee, StartFrom};

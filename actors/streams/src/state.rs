@@ -6,4 +6,5 @@ pub(crate) mod due_queue;
 pub(crate) mod growth;
 pub(crate) mod rows;
 pub(crate) mod timeline;
+pub(crate) mod value;
 pub(crate) mod versions;

@@ -1,5 +1,6 @@
 //! Tests of the operators and the engine through the public API. `tests/streams` compares them with Kafka Streams.
 
+mod backlogs;
 mod calls;
 mod differences;
 mod failures;
@@ -8,6 +9,7 @@ mod plans;
 mod processors;
 mod tables;
 mod tasks;
+mod values;
 
 use std::time::Duration;
 

@@ -13,6 +13,14 @@ use crate::{BoxError, Format, Key, TopicId};
 type TimeFunction<V> = Arc<dyn Fn(Timing<'_, V>) -> i64 + Send + Sync>;
 type Partitioner<K, V> = Arc<dyn Fn(Option<&K>, Option<&V>) -> u32 + Send + Sync>;
 
+/// The declared partitioner of an input topic, as queries use it.
+pub(crate) type KeyPartitioner<K> = Box<dyn Fn(&K) -> u32 + Send + Sync>;
+
+/// The hash with which librdkafka places a key.
+pub(crate) fn crc32<K: Key>(key: &K) -> u32 {
+    crc32fast::hash(K::partition_bytes(&crate::key::encoded(key)))
+}
+
 /// The name of a topic, the type of its keys, and the type and format of its values.
 pub struct Topic<K, V> {
     pub(crate) name: String,
@@ -86,6 +94,8 @@ impl<K: Key, V: 'static> Topic<K, V> {
     /// Writes each record to the partition that the function returns, modulo the number of partitions
     /// (`StreamPartitioner`). By default a key is placed by murmur2, as Java's producer places it, and a
     /// record without a key goes to the partition with the task's number.
+    ///
+    /// On an input topic, this declares how its producers place keys. Queries then call it without a value.
     #[must_use]
     pub fn partitioned_by(
         mut self,
@@ -93,6 +103,12 @@ impl<K: Key, V: 'static> Topic<K, V> {
     ) -> Self {
         self.partitioner = Some(Arc::new(choose));
         self
+    }
+
+    /// Places keys by CRC32, as librdkafka and the clients built on it do by default. See [`Topic::partitioned_by`].
+    #[must_use]
+    pub fn partitioned_by_crc32(self) -> Self {
+        self.partitioned_by(|key, _| key.map_or(0, crc32))
     }
 
     /// Appends a record's key.

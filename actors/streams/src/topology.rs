@@ -1,13 +1,17 @@
 //! A built topology and its description as plain data.
 
+mod global;
 mod partitions;
 mod render;
+mod upstream;
 
 use std::any::{Any, TypeId};
 use std::fmt;
 use std::sync::Arc;
 
+pub(crate) use global::GlobalRows;
 pub use partitions::PartitionCounts;
+pub(crate) use upstream::Upstream;
 
 use crate::engine::program::Program;
 
@@ -103,6 +107,8 @@ pub struct TopicInfo {
     pub partitions: Option<u32>,
     /// The settings with which an internal topic is created.
     pub configs: Vec<(String, String)>,
+    /// The `KeyPartitioner` of an input topic that declares one.
+    pub(crate) partitioner: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 /// The role of a topic.
@@ -150,7 +156,7 @@ pub struct StoreInfo {
     /// How a query reads it, with the key and value types.
     pub(crate) query: Option<(QueryKind, TypeId)>,
     /// The `Topic` of a global table, whose format decodes its rows.
-    pub(crate) global: Option<Arc<dyn Any + Send + Sync>>,
+    pub(crate) global: Option<Arc<dyn global::GlobalTopic>>,
 }
 
 /// The layouts that queries can read.

@@ -9,7 +9,9 @@ use odeon_streams::{Calls, Config, Error, Phase, Plan, ResetTo, Text, Topic, Top
 
 use super::{SECOND, Simulation, lines, simulate, text, word_count};
 
-fn copy_with(map: impl Fn(String) -> Result<String, String> + Send + Sync + 'static) -> Topology {
+pub fn copy_with(
+    map: impl Fn(String) -> Result<String, String> + Send + Sync + 'static,
+) -> Topology {
     let plan = Plan::new("app");
     plan.stream(&lines())
         .try_map_values(map)
@@ -17,7 +19,7 @@ fn copy_with(map: impl Fn(String) -> Result<String, String> + Send + Sync + 'sta
     plan.build().unwrap()
 }
 
-async fn until_copies(simulation: &Simulation, expected: &[&str]) {
+pub async fn until_copies(simulation: &Simulation, expected: &[&str]) {
     let copies = || async {
         let mut copies: Vec<_> = simulation
             .read("copies")
@@ -118,7 +120,7 @@ fn an_output_that_is_too_large_stops_only_its_task() {
     });
 }
 
-fn counting(store: &str, is_windowed: bool) -> Topology {
+pub fn counting(store: &str, is_windowed: bool) -> Topology {
     let plan = Plan::new("app");
     let grouped = plan.stream(&lines()).group_by_key();
     match is_windowed {

@@ -1,7 +1,10 @@
-//! Restoring a window store from its changelog.
+//! Windows across restores and repartitions.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use odeon_client::Record;
-use odeon_streams::{Config, Plan, Topology, Tumbling};
+use odeon_streams::{BigEndian, Config, Phase, Plan, Topic, Topology, Tumbling};
 
 use super::process::Process;
 use super::{SECOND, Simulation, lines, simulate};
@@ -63,4 +66,83 @@ fn a_restore_keeps_the_open_windows_of_old_input_and_drops_expired_ones() {
         until_windows(&simulation, &second, &[(900_000, 13)]).await;
         assert!(second.restored() > 0);
     });
+}
+
+/// Counts the lines of each second after one or two repartitions. The line `gate` fails until `is_open` is set.
+fn regrouped(hops: usize, is_open: Arc<AtomicBool>) -> Topology {
+    let plan = Plan::new("app");
+    let mut stream = plan.stream(&lines()).try_map_values(move |line| {
+        match line != "gate" || is_open.load(Ordering::Relaxed) {
+            true => Ok(line),
+            false => Err("closed"),
+        }
+    });
+    if hops == 2 {
+        stream = stream.repartition("first");
+    }
+    stream
+        .group_by("all", |_, _| true)
+        .windowed(Tumbling::of(SECOND))
+        .count("seconds")
+        .when_closed()
+        .select_key(|window, _| window.unwrap().start.to_string())
+        .to(&Topic::new("counts", BigEndian));
+    plan.build().unwrap()
+}
+
+#[test]
+fn windows_after_a_repartition_wait_for_a_lagging_task_but_not_for_an_idle_one() {
+    for hops in [1, 2] {
+        simulate(1, 0, async move |simulation| {
+            let send = async |partition: i32, second: i64, line: &'static str| {
+                let record = Record::to("lines")
+                    .partition(partition)
+                    .key(second.to_string())
+                    .value(line);
+                simulation
+                    .producer
+                    .send(record.timestamp_ms(second * 1000))
+                    .await
+                    .unwrap();
+            };
+            let expect = async |expected: &[i64]| {
+                simulation
+                    .until("the windows have closed", || async {
+                        simulation.counts().await.len() >= expected.len()
+                    })
+                    .await;
+                assert_eq!(
+                    Vec::from_iter(simulation.counts().await.into_values()),
+                    expected
+                );
+            };
+            let is_open = Arc::new(AtomicBool::new(false));
+            let topology = regrouped(hops, Arc::clone(&is_open));
+            let first = simulation
+                .site("a")
+                .start(&topology, Config::default())
+                .await
+                .unwrap();
+            for second in 1..=2 {
+                send(1, second, "").await;
+            }
+            expect(&[1]).await;
+            send(1, 3, "gate").await;
+            for second in 3..=6 {
+                send(0, second, "").await;
+            }
+            simulation
+                .until("a task has stopped", || async {
+                    first.tasks_in(Phase::Failed) == 1
+                })
+                .await;
+            simulation.clock.sleep(2 * SECOND).await;
+            expect(&[1]).await;
+
+            let site = first.kill();
+            is_open.store(true, Ordering::Relaxed);
+            let _second = site.start(&topology, Config::default()).await.unwrap();
+            expect(&[1, 1, 2, 1, 1]).await;
+        });
+    }
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::engine::{
     Bundle, Counters, Engine, EngineConfig, Input, MemoryStores, Progress, Sealed, Stores,
 };
+use crate::topology::GlobalRows;
 use crate::{Error, PartitionCounts, StoreId, TaskId, TopicId, Topology};
 
 /// A task's stores and the global tables, as one.
@@ -46,6 +47,8 @@ impl Stores for View<'_> {
     }
 }
 
+type Advance = dyn Fn(&mut Engine, &View<'_>) -> Result<(), Error>;
+
 /// What survives a crash of a task.
 #[derive(Default)]
 struct Committed {
@@ -71,6 +74,7 @@ pub(super) struct Cluster {
     /// Each topic's partitions and offsets, in the order in which they were written.
     pub(super) order: Vec<Vec<(usize, usize)>>,
     globals: MemoryStores,
+    global_rows: Option<GlobalRows>,
     tasks: Vec<(TaskId, Committed, Running)>,
     pub(super) counters: Counters,
 }
@@ -89,6 +93,7 @@ impl Cluster {
                 .collect(),
             order: topics.map(|_| Vec::new()).collect(),
             globals: MemoryStores::default(),
+            global_rows: GlobalRows::new(&topology),
             tasks: Vec::new(),
             counters: Counters::default(),
             topology,
@@ -132,21 +137,33 @@ impl Cluster {
     pub(super) fn restart(&mut self) {
         for index in 0..self.tasks.len() {
             self.tasks[index].2 = self.start(self.tasks[index].0, &self.tasks[index].1);
+            self.tasks[index].2.engine.hold_time(false);
         }
     }
 
     pub(super) fn append(&mut self, topic: TopicId, partition: usize, mut record: Input) {
+        record.offset = self.logs[topic][partition].len() as i64;
         for (id, store) in self.topology.description.stores.iter().enumerate() {
             if let Some(key) = record
                 .key
                 .as_ref()
                 .filter(|_| store.topic == topic && store.sub_topology.is_none())
             {
-                self.globals.put(id, key, record.value.as_deref());
+                let (at, row) = (
+                    (partition as i32, record.offset),
+                    (&key[..], record.value.as_ref()),
+                );
+                if !self
+                    .global_rows
+                    .as_mut()
+                    .is_some_and(|rows| rows.skips(id, at, row, 0))
+                {
+                    self.globals.put(id, key, record.value.as_deref());
+                }
             }
         }
         let log = &mut self.logs[topic][partition];
-        record.offset = log.len() as i64;
+
         self.order[topic].push((partition, log.len()));
         log.push(record);
     }
@@ -199,8 +216,26 @@ impl Cluster {
         }
     }
 
-    /// Advances the time of each sub-topology in turn, so that results reach the next before its time advances.
+    /// Processes a backlog. As in an application, time after a repartition waits for the upstream tasks.
+    pub(super) fn catch_up(&mut self, now: i64) -> Result<(), Error> {
+        for (id, _, task) in &mut self.tasks {
+            let upstream = self.topology.upstream(id.sub_topology, &self.partitions);
+            task.engine.hold_time(upstream.holds_time);
+        }
+        self.in_order(now, &|engine, _| {
+            engine.hold_time(false);
+            Ok(())
+        })
+    }
+
     pub(super) fn advance(&mut self, time: i64, now: i64) -> Result<(), Error> {
+        self.in_order(now, &move |engine, view| {
+            engine.advance_stream_time(view, time)
+        })
+    }
+
+    /// Advances the time of each sub-topology in turn, so that results reach the next before its time advances.
+    fn in_order(&mut self, now: i64, advance: &Advance) -> Result<(), Error> {
         let plan = std::sync::Arc::clone(&self.topology.description);
         let subs = &plan.sub_topologies;
         let mut waiting: Vec<usize> = (0..subs.len()).collect();
@@ -227,7 +262,7 @@ impl Cluster {
                     own: &task.stores,
                     globals: &self.globals,
                 };
-                task.engine.advance_stream_time(&view, time)?;
+                advance(&mut task.engine, &view)?;
             }
         }
         self.run(now, true)

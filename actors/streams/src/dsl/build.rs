@@ -304,6 +304,9 @@ pub(super) fn build(mut graph: Graph) -> Result<Topology, Error> {
             .extend(hooks[node].drain(..).map(|hook| (node, hook)));
         program.has_timers |= timers.contains(&node);
     }
+    for (clock, port) in graph.operator_clocks {
+        programs[of_port[port]].operator_clocks.push(clock);
+    }
     sources.sort_by_key(|source| source.node);
     for source in sources {
         programs[plan.operators[source.node].sub_topology]

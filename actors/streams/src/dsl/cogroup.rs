@@ -52,6 +52,18 @@ impl<K, A> fmt::Debug for Cogrouped<'_, K, A> {
 
 impl<'p, K: Key, V: Stored> Grouped<'p, K, V> {
     /// Starts an aggregation of several streams. The function adds a value of this stream to the row.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let orders = plan.stream(&Topic::<String, i64>::new("orders", Json));
+    /// # let payments = plan.stream(&Topic::<String, i64>::new("payments", Json));
+    /// let owed = orders
+    ///     .group_by_key()
+    ///     .cogroup(|owed: &mut i64, price| *owed += price)
+    ///     .cogroup(payments.group_by_key(), |owed, paid| *owed -= paid)
+    ///     .aggregate("owed", || 0);
+    /// # plan.build().unwrap();
+    /// ```
     pub fn cogroup<A: Stored>(
         self,
         add: impl Fn(&mut A, &V) + Send + Sync + 'static,

@@ -53,6 +53,14 @@ type ForeignKey<L, F> = Arc<dyn Fn(&L) -> Option<F> + Send + Sync>;
 /// `NAME-subscription-response-topic`.
 impl<'p, K: Key, L: Data> Table<'p, K, L> {
     /// Joins each row with the row of `right` whose key `foreign_key` returns. Rows without one have no result.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let countries = plan.table("countries", &Topic::<String, String>::new("countries", Text));
+    /// let rates = plan.table("rates", &Topic::<String, f64>::new("tax-rates", Json));
+    /// let user_rates = countries.join_by("user-rates", rates, |country| Some(country.clone()), |_, rate| *rate);
+    /// # plan.build().unwrap();
+    /// ```
     pub fn join_by<F: Key, R: Stored, W: Stored>(
         self,
         name: &str,

@@ -65,6 +65,8 @@ pub(crate) struct Graph {
     pub(crate) meetings: Vec<Vec<PortId>>,
     /// The name of each clock after those of the task, and a port of its sub-topology.
     pub(crate) clocks: Vec<(String, PortId)>,
+    /// The clocks that decide whether a record is late.
+    pub(crate) operator_clocks: Vec<(Clock, PortId)>,
     /// The stores with `expire_after`: their timers, and the lifetime of a row.
     pub(crate) expiries: Vec<(StoreId, DueQueue, i64)>,
     pub(crate) handler: Option<ErrorHandler>,
@@ -83,6 +85,13 @@ impl Graph {
     pub(crate) fn clock(&mut self, name: String, port: PortId) -> Clock {
         self.clocks.push((name, port));
         TASK_CLOCKS.len() + self.clocks.len() - 1
+    }
+
+    /// Adds a clock that decides whether a record is late. After a repartition, it follows the watermarks.
+    pub(crate) fn operator_clock(&mut self, name: String, port: PortId) -> Clock {
+        let clock = self.clock(name, port);
+        self.operator_clocks.push((clock, port));
+        clock
     }
 
     /// Records a mistake, which `build` reports.
@@ -113,6 +122,7 @@ impl Graph {
             name: name.into(),
             kind,
             partitions: None,
+            partitioner: None,
             configs,
         });
         self.description.topics.len() - 1

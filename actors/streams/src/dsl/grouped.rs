@@ -27,6 +27,13 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     }
 
     /// Groups the records by a new key, through the topic `APPLICATION-NAME-repartition`.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let clicks = plan.stream(&Topic::<String, String>::new("clicks", Text));
+    /// let views = clicks.group_by("by-page", |_user, page| page.clone()).count("views");
+    /// # plan.build().unwrap();
+    /// ```
     pub fn group_by<L: Key>(
         self,
         name: &str,
@@ -96,11 +103,25 @@ pub(crate) fn fold_by_key<'p, K: Key, V: Data, A: Stored>(
 
 impl<'p, K: Key, V: Stored> Grouped<'p, K, V> {
     /// Counts the records of each key.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let clicks = plan.stream(&Topic::<String, String>::new("clicks", Text));
+    /// clicks.group_by_key().count("counts").to(&Topic::new("clicks-per-user", Json));
+    /// # plan.build().unwrap();
+    /// ```
     pub fn count(self, name: &str) -> Table<'p, K, i64> {
         self.fold(name, |key, count, value| Some(counting(key, count, value)))
     }
 
     /// Combines the values of each key. The first value is the row, and the function adds each later one.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let payments = plan.stream(&Topic::<String, i64>::new("payments", Json));
+    /// let totals = payments.group_by_key().reduce("totals", |total, cents| *total += cents);
+    /// # plan.build().unwrap();
+    /// ```
     pub fn reduce(
         self,
         name: &str,
@@ -111,6 +132,13 @@ impl<'p, K: Key, V: Stored> Grouped<'p, K, V> {
     }
 
     /// Adds the values of each key to a row that starts as `initial()`.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let clicks = plan.stream(&Topic::<String, String>::new("clicks", Text));
+    /// let visited = clicks.group_by_key().aggregate("visited", Vec::new, |pages, page| pages.push(page.clone()));
+    /// # plan.build().unwrap();
+    /// ```
     pub fn aggregate<A: Stored>(
         self,
         name: &str,
@@ -123,6 +151,15 @@ impl<'p, K: Key, V: Stored> Grouped<'p, K, V> {
 
     /// The most general aggregation: the function receives the key, the row if there is one, and the value. It
     /// returns the new row, or `None` to delete it.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let payments = plan.stream(&Topic::<String, i64>::new("payments", Json));
+    /// let unsettled = payments.group_by_key().fold("unsettled", |_account, balance, cents| {
+    ///     Some(balance.unwrap_or(0) + cents).filter(|balance| *balance != 0)
+    /// });
+    /// # plan.build().unwrap();
+    /// ```
     pub fn fold<A: Stored>(
         self,
         name: &str,

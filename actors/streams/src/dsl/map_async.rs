@@ -36,6 +36,14 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     ///
     /// A task commits only when no call is in flight. After a crash, calls may be repeated, but with
     /// exactly-once processing each result counts once.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let lines = plan.stream(&Topic::<String, String>::new("lines", Text));
+    /// # async fn translate(line: String) -> std::io::Result<String> { Ok(line) }
+    /// let translated = lines.map_async(Calls::at_once(64).timeout(2 * SECOND), translate);
+    /// # plan.build().unwrap();
+    /// ```
     pub fn map_async<W: Data, E: Into<BoxError>, F>(
         self,
         Calls(limits): Calls,

@@ -11,9 +11,10 @@ use crate::engine::program::{FaultKind, Flow, NodeId, Out, Push};
 use crate::engine::source::{Decoder, SourceSpec};
 use crate::engine::task::Task;
 use crate::engine::{DropReason, Input};
+use crate::topic::KeyPartitioner;
 use crate::{
-    Data, Error, Failure, Key, MessagePack, OnError, Record, Stage, StoreId, Stored, Stream, Table,
-    Timing, Topic, TopicId, Topology,
+    Data, Error, Failure, Key, OnError, Record, Stage, StoreId, Stored, Stream, Table, Timing,
+    Topic, TopicId, Topology,
 };
 
 /// Collects the operators of an application (Kafka Streams: `StreamsBuilder`).
@@ -186,7 +187,7 @@ impl Plan {
         suffix: &str,
     ) -> (TopicId, Stream<'_, K, V>) {
         let id = self.graph().repartition_topic(name, suffix);
-        let topic = Topic::<K, V>::new(name, MessagePack);
+        let topic = Topic::<K, V>::new(name, crate::state::value::Internal);
         self.sink(input, (id, topic.clone()), |value: &V| Some(value));
         (id, self.source(id, topic, |value, _| value))
     }
@@ -205,15 +206,16 @@ impl Plan {
                 "topic {name} is read twice; read it once and use the handle twice"
             ));
         }
+        if let Some(choose) = topic.partitioner.clone() {
+            let choose: KeyPartitioner<K> = Box::new(move |key| choose(Some(key), None));
+            graph.description.topics[id].partitioner = Some(Arc::new(choose));
+        }
         let port = graph.port(false);
-        let clock = graph.clock(format!("topic/{name}"), port);
+        let clock = graph.clock(crate::engine::times::source_clock(&name), port);
         drop(graph);
         let make = move |wiring: &mut Wiring<'_>| -> Box<dyn std::any::Any> {
             let out = wiring.out(port);
-            let placed_by = topic
-                .partitioner
-                .is_none()
-                .then_some(K::partition_bytes as fn(&[u8]) -> &[u8]);
+
             let decoder = Box::new(move || -> Box<dyn Decoder> {
                 Box::new(TopicDecoder {
                     topic: topic.clone(),
@@ -227,7 +229,7 @@ impl Plan {
                 topic: id,
                 clock,
                 decoder,
-                placed_by,
+                placed_by: K::partition_bytes,
             });
             Box::new(())
         };

@@ -102,6 +102,34 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     /// aggregation or join repartitions the results.
     ///
     /// The input is not repartitioned. If its keys have changed, call [`Stream::repartition`] first.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let orders = plan.stream(&Topic::<String, i64>::new("orders", Json));
+    /// struct FirstOfKey(Store<String, ()>);
+    ///
+    /// impl Processor<String, i64> for FirstOfKey {
+    ///     type Key = String;
+    ///     type Value = i64;
+    ///
+    ///     fn process(
+    ///         &mut self,
+    ///         record: Record<String, i64>,
+    ///         context: &mut Context<'_, String, i64>,
+    ///     ) -> Result<(), BoxError> {
+    ///         let key = record.key.as_ref().ok_or("an order needs a key")?;
+    ///         if context.get(self.0, key)?.is_none() {
+    ///             context.put(self.0, key, ())?;
+    ///             context.forward(record)?;
+    ///         }
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// let seen = plan.store("seen");
+    /// let first_orders = orders.process(&[seen.any()], move || FirstOfKey(seen));
+    /// # plan.build().unwrap();
+    /// ```
     pub fn process<P: Processor<K, V>>(
         self,
         stores: &[AnyStore],

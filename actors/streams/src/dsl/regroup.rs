@@ -27,6 +27,13 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
     /// Gives each row a group and a value, and sends them through the topic `APPLICATION-NAME-repartition`.
     ///
     /// The result of a table join does not know its old rows, so grouping it adds the store `NAME-input`.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let countries = plan.table("countries", &Topic::<String, String>::new("countries", Text));
+    /// let users = countries.group_by("by-country", |_user, country| (country.clone(), ())).count("users");
+    /// # plan.build().unwrap();
+    /// ```
     pub fn group_by<L: Key, W: Stored>(
         self,
         name: &str,

@@ -17,12 +17,19 @@ impl<K: Key, V: Stored> Stream<'_, K, V> {
     ///
     /// Before a join with a versioned table, this gives the table's updates time to arrive
     /// (`Joined.withGracePeriod`). The table's history must be longer than the grace.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let clicks = plan.stream(&Topic::<String, String>::new("clicks", Text));
+    /// let sorted = clicks.reorder("sorted", 5 * SECOND);
+    /// # plan.build().unwrap();
+    /// ```
     pub fn reorder(self, name: &str, grace: Duration) -> Self {
         let (input, grace) = (self.keyed(name).port, millis(grace));
         let mut graph = self.plan.graph();
         let queue = DueQueue(graph.store(name, "reorder".to_owned(), None));
         let (clock, output) = (
-            graph.clock(format!("store/{name}"), input),
+            graph.operator_clock(format!("store/{name}"), input),
             graph.port(false),
         );
         drop(graph);
@@ -33,7 +40,7 @@ impl<K: Key, V: Stored> Stream<'_, K, V> {
             move |out: Out<K, V>, wiring| {
                 let next = out.clone();
                 let release = Arc::new(move |task: &mut Task<'_>| {
-                    queue.release(task.clocks[clock], task, &mut |_, row, task| {
+                    queue.release(task.time(clock), task, &mut |_, row, task| {
                         let read = || {
                             let mut row = Reader(row);
                             let (time, key) = (row.time()?, K::decode(row.sized()?)?);
@@ -59,6 +66,11 @@ impl<K: Key, V: Stored> Stream<'_, K, V> {
                     put_time(&mut row, record.timestamp);
                     put_sized(&mut row, key);
                     put_value(&mut row, &record.value).map_err(failed)?;
+                    task.check_row(
+                        queue.0,
+                        &sequence.to_be_bytes(),
+                        size_of::<i64>() + row.len(),
+                    )?;
                     queue.push(
                         record.timestamp + grace,
                         &sequence.to_be_bytes(),

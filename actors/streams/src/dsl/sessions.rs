@@ -2,6 +2,9 @@
 //!
 //! The rows are laid out like those of other windows, by their end. To find a key's sessions without a scan,
 //! the store `NAME-index` has a row for each key and segment of time, which lists the sessions that end in it.
+//!
+//! After a repartition, records can be far ahead of the operator's time. Each segment with such a record has a row,
+//! even if it is empty, so no session extends across a segment without a row and a search can stop there.
 
 use smallvec::SmallVec;
 
@@ -54,7 +57,7 @@ pub(crate) fn fold_sessions<'p, K: Key, V: Data, A: Stored>(
               (key, value, time): (&K, &V, i64),
               now: i64,
               task: &mut Task<'_>| {
-            let near = index.near(key, time, now, task)?;
+            let near = index.near(key, time, (now, windows.newest(task)), task)?;
             let widen = |(start, end): Session, (_, other): &(usize, Session)| {
                 (start.min(other.0), end.max(other.1))
             };
@@ -78,6 +81,14 @@ pub(crate) fn fold_sessions<'p, K: Key, V: Data, A: Stored>(
                 replaced.push((at, session.1));
             }
             let row = fold(key, row, value);
+            rows.check(
+                |buffer, _| put_window(buffer, key, merged),
+                Some(&row),
+                task,
+            )?;
+            if time > now {
+                index.ensure_row(key, time, task)?;
+            }
             replaced
                 .into_iter()
                 .for_each(|(at, end)| rows.set(at, None, end, task));
@@ -115,27 +126,40 @@ impl Index {
         self.rows.load_with(write, task)
     }
 
+    fn ensure_row(self, key: &impl Key, time: i64, task: &mut Task<'_>) -> Flow {
+        let list = self.load(key, time, task)?;
+        if self.rows.at(list, task).is_none() {
+            self.rows.set(list, Some(Vec::new()), time, task);
+        }
+        Ok(())
+    }
+
     /// The open sessions that are at most the gap away from `time`, in order, each after its list's index.
     fn near(
         self,
         key: &impl Key,
         time: i64,
-        now: i64,
+        (now, newest): (i64, i64),
         task: &mut Task<'_>,
     ) -> Flow<SmallVec<[(usize, Session); 2]>> {
         let lowest_end = (time - self.gap).max(now - self.delay + 1).max(0);
         let (mut near, mut from) = (SmallVec::new(), lowest_end);
-        while from <= now {
+        while from <= newest {
             let list = self.load(key, from, task)?;
-            let sessions = self
-                .rows
-                .at(list, task)
-                .map_or(&[][..], |(sessions, _)| sessions);
+            let row = self.rows.at(list, task);
+            let sessions = row.map_or(&[][..], |(sessions, _)| sessions);
+            let is_last = match sessions.last() {
+                Some((_, end)) => *end > now.max(time + self.gap),
+                None => row.is_none() && from > now.max(time + self.gap),
+            };
             let sessions = &sessions[sessions.partition_point(|(_, end)| *end < lowest_end)..];
             let sessions = sessions
                 .iter()
                 .take_while(|(start, _)| *start <= time + self.gap);
             near.extend(sessions.map(|session| (list, *session)));
+            if is_last {
+                break;
+            }
             from = segment_end(from, self.segment) + 1;
         }
         Ok(near)

@@ -78,7 +78,7 @@ impl<K: Key, V: Stored, A: Stored> Slider<K, V, A> {
         let mut near: Vec<(i64, i64, V)> = Vec::new();
         let times = (
             (time - difference - 1).max(oldest),
-            (time + 1 + difference).min(now),
+            (time + 1 + difference).min(windows.newest(task)),
         );
         self.records
             .visit(key, times, task, &mut |time, sequence, value, task| {
@@ -111,11 +111,12 @@ impl<K: Key, V: Stored, A: Stored> Slider<K, V, A> {
                     (row, newest) = (Some((self.fold)(key, row, value)), newest.max(*time));
                 }
                 if row.is_some() {
+                    rows.check_at(index, row.as_ref(), task)?;
                     rows.set(index, row, newest, task);
                 }
             }
             if holds(start, time) {
-                rows.fold(index, time, task, |row| Some((self.fold)(key, row, value)));
+                rows.fold(index, time, task, |row| Some((self.fold)(key, row, value)))?;
                 counted = true;
             }
         }

@@ -63,6 +63,13 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     }
 
     /// Keeps the records for which the function returns true.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let payments = plan.stream(&Topic::<String, i64>::new("payments", Json));
+    /// let refunds = payments.filter(|_account, cents| *cents < 0);
+    /// # plan.build().unwrap();
+    /// ```
     pub fn filter(self, keep: impl Fn(Option<&K>, &V) -> bool + Send + Sync + 'static) -> Self {
         self.stateless("filter", false, move |record, out, task| {
             if keep(record.key.as_ref(), &record.value) {
@@ -91,6 +98,13 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     }
 
     /// Replaces each value.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let lines = plan.stream(&Topic::<String, String>::new("lines", Text));
+    /// lines.map_values(|line| line.len()).to(&Topic::new("lengths", Json));
+    /// # plan.build().unwrap();
+    /// ```
     pub fn map_values<W: Data>(
         self,
         map: impl Fn(V) -> W + Send + Sync + 'static,
@@ -129,6 +143,13 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     }
 
     /// Replaces each value, with a function that can fail. An error goes to the error handler.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let lines = plan.stream(&Topic::<String, String>::new("lines", Text));
+    /// let numbers = lines.try_map_values(|line| line.parse::<i64>());
+    /// # plan.build().unwrap();
+    /// ```
     pub fn try_map_values<W: Data, E: Into<BoxError>>(
         self,
         map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static,
@@ -156,6 +177,13 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     }
 
     /// Replaces each value with any number of values. Return an `Option` to map and filter in one step.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let lines = plan.stream(&Topic::<String, String>::new("lines", Text));
+    /// let words = lines.flat_map_values(|line| line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+    /// # plan.build().unwrap();
+    /// ```
     pub fn flat_map_values<I>(
         self,
         map: impl Fn(V) -> I + Send + Sync + 'static,
@@ -218,6 +246,13 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     }
 
     /// Replaces each key and value. The next aggregation or join repartitions the stream.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let clicks = plan.stream(&Topic::<String, String>::new("clicks", Text));
+    /// let users_by_page = clicks.map(|user, page| (page, user));
+    /// # plan.build().unwrap();
+    /// ```
     pub fn map<L: Data, W: Data>(
         self,
         map: impl Fn(Option<K>, V) -> (L, W) + Send + Sync + 'static,
@@ -269,6 +304,13 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
 
     /// Splits the stream into the records for which the function returns true, and the rest. For more
     /// branches, split the rest again.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let payments = plan.stream(&Topic::<String, i64>::new("payments", Json));
+    /// let (refunds, charges) = payments.branch(|_account, cents| *cents < 0);
+    /// # plan.build().unwrap();
+    /// ```
     pub fn branch(
         self,
         test: impl Fn(Option<&K>, &V) -> bool + Send + Sync + 'static,
@@ -383,7 +425,10 @@ impl<'p, K: Data, V: Data> Stream<'p, K, Option<V>> {
                     },
                     task,
                 ),
-                None => task.drop_record(DropReason::NullValue),
+                None => {
+                    task.count_drop(DropReason::NullValue);
+                    Ok(())
+                }
             },
         )
     }

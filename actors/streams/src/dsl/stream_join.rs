@@ -20,6 +20,14 @@ pub(crate) type Joiner<L, R, W> = Arc<dyn Fn(Option<&L>, Option<&R>) -> Option<W
 impl<'p, K: Key, L: Stored> Stream<'p, K, L> {
     /// Joins the records of two streams that have equal keys and are close in time. Records without a key are
     /// dropped.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let orders = plan.stream(&Topic::<String, i64>::new("orders", Json));
+    /// # let payments = plan.stream(&Topic::<String, i64>::new("payments", Json));
+    /// let owed = orders.join("paid", payments, JoinWindow::of(HOUR), |price, paid| price - paid);
+    /// # plan.build().unwrap();
+    /// ```
     pub fn join<R: Stored, W: Data>(
         self,
         name: &str,
@@ -177,7 +185,7 @@ impl Layout {
                 graph.keep_null_keys(inputs[side]);
             }
             let store = graph.store(&format!("{name}-{suffix}"), layout.clone(), Some(retention));
-            let newest = graph.clock(format!("store/{name}-{suffix}"), inputs[0]);
+            let newest = graph.operator_clock(format!("store/{name}-{suffix}"), inputs[0]);
             Side {
                 records: Timeline {
                     store,
@@ -200,7 +208,7 @@ impl Layout {
             .map(|side| side.records.store)
             .chain(unmatched)
             .collect();
-        let time = graph.clock(format!("join/{name}"), inputs[0]);
+        let time = graph.operator_clock(format!("join/{name}"), inputs[0]);
         (
             Self {
                 sides,
@@ -269,7 +277,7 @@ impl<K: Key, L: Stored, R: Stored, W: Data> Join<K, L, R, W> {
         };
         let (newest, mut matched) = (task.clocks[other.newest], false);
         let times = (
-            (time - other.reach).max(newest - layout.retention + 1),
+            (time - other.reach).max(task.time(other.newest) - layout.retention + 1),
             (time + own.reach).min(newest),
         );
         other.records.visit(
@@ -325,7 +333,7 @@ impl<K: Key, L: Stored, R: Stored, W: Data> Join<K, L, R, W> {
         let Some(unmatched) = self.layout.unmatched else {
             return Ok(());
         };
-        unmatched.release(task.clocks[self.layout.time], task, &mut |_, row, task| {
+        unmatched.release(task.time(self.layout.time), task, &mut |_, row, task| {
             let read = || {
                 let mut row = Reader(row);
                 let (side, time, key) = (row.take(1)?[0], row.time()?, K::decode(row.sized()?)?);

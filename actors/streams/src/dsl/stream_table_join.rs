@@ -4,10 +4,10 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::build::push;
-use crate::engine::program::FaultKind;
+
 use crate::key::SameKey;
 use crate::topology::QueryKind;
-use crate::{Data, DropReason, Key, Plan, Record, Stage, StoreId, Stored, Stream, Table, Topic};
+use crate::{Data, DropReason, Key, Plan, Record, StoreId, Stored, Stream, Table, Topic};
 
 /// A table that every instance holds whole (Kafka Streams: `GlobalKTable`). The handle is `Copy`.
 ///
@@ -59,6 +59,14 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     /// table is versioned. Records without a key or a row are dropped.
     ///
     /// If the stream's keys may have changed, it is repartitioned under the name `TABLE-join`.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let orders = plan.stream(&Topic::<String, i64>::new("orders", Json));
+    /// # let countries = plan.table("countries", &Topic::<String, String>::new("countries", Text));
+    /// let located = orders.join_table(countries, |cents, country| (country.clone(), *cents));
+    /// # plan.build().unwrap();
+    /// ```
     pub fn join_table<R: Data, W: Data>(
         self,
         table: Table<'p, impl SameKey<K>, R>,
@@ -151,6 +159,14 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     }
 
     /// Joins each record with the row of a global table that `select` names. Records without a row are dropped.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let clicks = plan.stream(&Topic::<String, String>::new("clicks", Text));
+    /// let titles = plan.global_table("titles", &Topic::<String, String>::new("titles", Text));
+    /// let read = clicks.join_global(titles, |_user, page| Some(page.clone()), |_page, title| title.clone());
+    /// # plan.build().unwrap();
+    /// ```
     pub fn join_global<G: Key, R: Data, W: Data>(
         self,
         table: GlobalTable<'p, G, R>,
@@ -177,10 +193,10 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         join: impl Fn(&V, Option<&R>) -> Option<W> + Send + Sync + 'static,
     ) -> Stream<'p, K, W> {
         self.plan.assert_same(plan);
-        let topic = plan.graph().description.stores[store].global.clone();
-        let topic = topic
-            .and_then(|topic| topic.downcast::<Topic<G, R>>().ok())
-            .expect("the table's own types");
+        let topic = plan.graph().description.stores[store]
+            .global_topic::<G, R>()
+            .expect("the table's own types")
+            .clone();
         let output = self.next_port(false);
         plan.operator(
             "join-global",
@@ -202,11 +218,10 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
                             .map(|bytes| topic.format.decode(&bytes))
                             .transpose()
                             .map_err(|error| {
-                                let error = format!(
-                                    "invalid row in the global table of topic {}: {error}",
-                                    topic.name
-                                );
-                                Box::new(FaultKind::Record(Stage::Decode, error.into()))
+                                // The record that joins is not at fault, so the error handler does not get it.
+                                let error =
+                                    format!("invalid record in topic {}: {error}", topic.name);
+                                task.corrupt(store, error.into())
                             })?;
                         join(&value, row.as_ref()).map_or(Ok(()), |value| {
                             out.send(

@@ -59,6 +59,13 @@ impl<K: Key, V: Stored> Table<'_, K, V> {
     /// wait in the stores `name` and `NAME-timers`.
     ///
     /// For one result for each window, use [`WindowedTable::when_closed`](crate::WindowedTable::when_closed).
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let balances = plan.table("balances", &Topic::<String, i64>::new("balances", Json));
+    /// balances.suppress("held", Suppress::for_time(MINUTE)).to(&Topic::new("report", Json));
+    /// # plan.build().unwrap();
+    /// ```
     #[must_use]
     pub fn suppress(self, name: &str, settings: Suppress) -> Self {
         let (input, knows_old, current) = (self.port, self.knows_old(), self.lookup());
@@ -137,11 +144,16 @@ impl<K: Key, V: Stored> Buffer<K, V> {
             return Ok(());
         };
         let index = self.rows.load(&key, task)?;
-        let (old, added) = match self.rows.edit(index, task).value.take() {
+        let before = match task.may_skip() {
+            true => self.rows.at(index, task).map(|(held, _)| held.clone()),
+            false => self.rows.edit(index, task).value.take(),
+        };
+        let (old, added) = match before {
             Some((_, old)) => (old, false),
             None => (change.old.map(|old| (old,)), true),
         };
         let held = (change.new.map(|new| (new,)), old);
+        self.rows.check_at(index, Some(&held), task)?;
         match added {
             true => self.rows.set(index, Some(held), timestamp, task),
             false => self.rows.put_back(index, held, timestamp, task),

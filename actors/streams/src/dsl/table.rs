@@ -165,6 +165,13 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
     }
 
     /// The rows for which the function returns true. A row that stops matching is deleted.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let balances = plan.table("balances", &Topic::<String, i64>::new("balances", Json));
+    /// let overdrawn = balances.filter(|_account, cents| *cents < 0);
+    /// # plan.build().unwrap();
+    /// ```
     #[must_use]
     pub fn filter(self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> Self {
         let (keep, all, knows_old, input) =
@@ -275,6 +282,13 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
     ///
     /// It applies to the table's own store, wherever the handle is used, and adds the store `NAME-expiry`. A
     /// table without a key-value store needs [`Table::materialize`] first.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let clicks = plan.stream(&Topic::<String, String>::new("clicks", Text));
+    /// let last_page = clicks.to_table("last-page").expire_after(DAY);
+    /// # plan.build().unwrap();
+    /// ```
     pub fn expire_after(self, lifetime: Duration) -> Self {
         let (store, name) = (self.with_port(|port| port.store), self.name());
         let mut graph = self.plan.graph();
@@ -350,7 +364,7 @@ impl<'p, K: Key, V: Stored> Stream<'p, K, Option<V>> {
         graph.expose::<K, V>(store, QueryKind::Versioned);
         let versions = Versions {
             store,
-            clock: graph.clock(format!("store/{name}"), input),
+            clock: graph.operator_clock(format!("store/{name}"), input),
             history: millis(history),
         };
         drop(graph);
@@ -375,7 +389,7 @@ impl<'p, K: Key, V: Stored> Stream<'p, K, Option<V>> {
                         let Some(key) = key else {
                             return task.drop_record(DropReason::NullKey);
                         };
-                        if timestamp < task.clocks[versions.clock] - versions.history {
+                        if timestamp < task.time(versions.clock) - versions.history {
                             return task.drop_record(DropReason::Late);
                         }
                         let newest = if out.is_empty() {

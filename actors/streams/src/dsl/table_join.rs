@@ -14,6 +14,14 @@ use crate::{Data, Key, Record, Table};
 /// so the function must always give the same result; see [`Table::materialize`].
 impl<'p, K: Key, L: Data> Table<'p, K, L> {
     /// A row for each key that both tables have.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let balances = plan.table("balances", &Topic::<String, i64>::new("balances", Json));
+    /// # let countries = plan.table("countries", &Topic::<String, String>::new("countries", Text));
+    /// let accounts = balances.join(countries, |cents, country| (country.clone(), *cents));
+    /// # plan.build().unwrap();
+    /// ```
     #[must_use]
     pub fn join<R: Data, W: Data>(
         self,

@@ -94,6 +94,7 @@ impl<K: Key, V: Stored> TableStore<K, V> {
     /// Replaces or deletes a row.
     pub(crate) fn set(&self, key: &K, value: Option<V>, time: i64, task: &mut Task<'_>) -> Flow {
         let rows = self.changes.rows;
+        rows.check(|row, _| key.encode(row), value.as_ref(), task)?;
         let index = if rows.send_old || self.expiry.is_some() {
             self.load(key, time, task)?
         } else {
@@ -117,7 +118,7 @@ impl<K: Key, V: Stored> TableStore<K, V> {
         fold: impl FnOnce(Option<V>) -> Option<V>,
     ) -> Flow {
         let index = self.load(key, time, task)?;
-        self.changes.rows.fold(index, time, task, fold);
+        self.changes.rows.fold(index, time, task, fold)?;
         self.changes.updated(task)
     }
 

@@ -93,7 +93,7 @@ where
     let mut graph = stream.plan.graph();
     let store = graph.store(name, layout, Some(reach + delay + retain));
     graph.expose::<K, A>(store, QueryKind::Windows);
-    let time = graph.clock(format!("store/{name}"), stream.port);
+    let time = graph.operator_clock(format!("store/{name}"), stream.port);
     let emitted = graph.clock(format!("emitted/{name}"), stream.port);
     let finals = graph.port(false);
     drop(graph);
@@ -145,8 +145,11 @@ where
                 };
                 let now = task.observe(time, record.timestamp);
                 if !add(&windows, (key, &record.value, record.timestamp), now, task)? {
-                    task.drop_record(DropReason::Late)?;
-                    return late.as_ref().map_or(Ok(()), |late| late.send(record, task));
+                    let Some(late) = late.as_ref().filter(|late| !late.is_empty()) else {
+                        return task.drop_record(DropReason::Late);
+                    };
+                    task.count_drop(DropReason::Late);
+                    return late.send(record, task);
                 }
                 // With a cache, windows close at the next flush. That is before the bundle is sealed.
                 if task.config.cache_bytes == 0 {
@@ -174,6 +177,11 @@ impl<K: Key, A: Stored> WindowStore<K, A> {
             .load_with(|buffer| put_window(buffer, key, window), task)
     }
 
+    /// The time of the newest record. After a repartition, it can be ahead of the operator's time.
+    pub(crate) fn newest(&self, task: &Task<'_>) -> i64 {
+        task.clocks[self.time]
+    }
+
     /// Notes that there is a window with this end.
     #[inline]
     pub(crate) fn will_close(&self, end: i64, task: &mut Task<'_>) {
@@ -186,7 +194,7 @@ impl<K: Key, A: Stored> WindowStore<K, A> {
     /// Flushes the cache, passes on the windows that have closed, and expires those that are past retention.
     fn close(&self, task: &mut Task<'_>) -> Flow {
         self.changes.flush(task)?;
-        let (store, now) = (self.changes.rows.store, task.clocks[self.time]);
+        let (store, now) = (self.changes.rows.store, task.time(self.time));
         let closed = now - self.delay;
         let waiting = !self.finals.is_empty() && task.first_due[store] <= now;
         let emitted = if waiting {
@@ -202,13 +210,14 @@ impl<K: Key, A: Stored> WindowStore<K, A> {
 
     /// Passes on the windows up to the end `closed`, and returns the end up to which it got.
     ///
-    /// If the bundle becomes full, it writes a marker: a row whose key is only an end, and whose value is the key
+    /// If the task must pause, it writes a marker: a row whose key is only an end, and whose value is the key
     /// of that end's first row that has not been passed on.
     fn emit_finals(&self, closed: i64, task: &mut Task<'_>) -> Flow<i64> {
         let (store, mut reached) = (self.changes.rows.store, closed);
         let first = (task.clocks[self.emitted] + 1).to_be_bytes();
         let marker = task.get(store, &first)?;
         task.first_due[store] = i64::MAX;
+        let mut has_emitted = false;
         task.for_each(
             store,
             (marker.as_deref().unwrap_or(&first), None),
@@ -219,7 +228,7 @@ impl<K: Key, A: Stored> WindowStore<K, A> {
                 if key.len() == first.len() {
                     return Ok(true);
                 }
-                if end > closed || task.is_full() {
+                if end > closed || task.must_pause(&mut has_emitted) {
                     task.first_due[store] = end + self.delay;
                     if end <= closed {
                         (reached, task.backlog) = (end - 1, true);

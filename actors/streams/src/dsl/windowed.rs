@@ -36,6 +36,15 @@ impl<K, V, W: Copy> Copy for WindowedStream<'_, K, V, W> {}
 
 impl<'p, K: Key, V: Stored> Grouped<'p, K, V> {
     /// Splits each group into windows.
+    ///
+    /// ```
+    /// # use odeon_streams::*; let plan = Plan::new("app");
+    /// # let clicks = plan.stream(&Topic::<String, String>::new("clicks", Text));
+    /// let minutes = clicks.group_by_key().windowed(Tumbling::of(MINUTE).grace(5 * SECOND));
+    /// minutes.count("per-minute").when_closed().to(&Topic::new("clicks-per-minute", Json));
+    /// minutes.late().to(&Topic::new("late-clicks", Text));
+    /// # plan.build().unwrap();
+    /// ```
     pub fn windowed<W: Windows>(self, windows: W) -> WindowedStream<'p, K, V, W> {
         WindowedStream {
             stream: self.stream,
@@ -188,7 +197,7 @@ pub(crate) fn fold_hopping<'p, K: Key, V: Data, A: Stored>(
                     windows
                         .changes
                         .rows
-                        .fold(index, time, task, |row| Some(fold(key, row, value)));
+                        .fold(index, time, task, |row| Some(fold(key, row, value)))?;
                     counted = true;
                 }
                 start += advance;

@@ -178,7 +178,7 @@ pub struct Counters {
     pub processed: u64,
     /// Records written to the dead-letter topic.
     pub dead_letters: u64,
-    /// Sampled input keys of joins that were not in the partition that murmur2 gives them.
+    /// Sampled input keys of joins and stores that were not in the partition that murmur2 gives them.
     pub misplaced_keys: u64,
     /// Reads that the cache of decoded values served.
     pub cache_hits: u64,

@@ -1,4 +1,4 @@
-//! What a task does with a record that fails: it consults the error handler, and writes the dead letter.
+//! Records that fail or are dropped: the error handler, dead letters, counts and rate-limited warnings.
 
 use std::sync::Arc;
 
@@ -6,14 +6,74 @@ use odeon_client::RecordHeader;
 
 use super::DropReason;
 use super::output::Placement;
-use super::program::{Fault, FaultKind, Flow, NodeId, catch};
+use super::program::{Fault, FaultKind, Flow, NodeId, Program, catch};
 use super::task::{Raw, TaskState};
 use crate::{Error, Failure, OnError, RecordPosition, TopicId};
 
 /// The longest error message in a dead letter, in bytes.
 const MAX_MESSAGE: usize = 4096;
 
+/// The most warnings for one reason in each period.
+const WARNINGS_PER_PERIOD: u32 = 5;
+const PERIOD_MS: u64 = 60_000;
+
+/// Limits the rate of a repeated warning.
+#[derive(Debug, Default)]
+pub(crate) struct WarningLimit {
+    total: u64,
+    period_start: i64,
+    warnings: u32,
+}
+
+impl WarningLimit {
+    /// Counts an event. Returns the total so far if this one is to be logged.
+    pub(crate) fn count(&mut self, now: i64) -> Option<u64> {
+        if now.abs_diff(self.period_start) >= PERIOD_MS {
+            (self.period_start, self.warnings) = (now, 0);
+        }
+        self.total += 1;
+        self.warnings = self.warnings.saturating_add(1);
+        // Powers of ten show the size of a burst that ends within its period.
+        let is_round = self.total == 10_u64.pow(self.total.ilog10());
+        (self.warnings <= WARNINGS_PER_PERIOD || is_round).then_some(self.total)
+    }
+}
+
+impl Program {
+    /// Whether the error handler skips a failed record.
+    pub(crate) fn skips(&self, failure: &Failure) -> bool {
+        self.handler
+            .as_ref()
+            .is_some_and(|handler| matches!(catch(|| Ok(handler(failure))), Ok(OnError::Skip)))
+    }
+}
+
 impl TaskState {
+    /// Counts a record that the plan drops on purpose, or handles itself.
+    pub(crate) fn count_drop(&mut self, reason: DropReason) {
+        self.counters.dropped[reason as usize] += 1;
+    }
+
+    /// Counts and logs a dropped record.
+    pub(crate) fn drop_record(&mut self, reason: DropReason) -> Flow {
+        self.count_drop(reason);
+        if let Some(total) = self.drop_warnings[reason as usize].count(self.now) {
+            let at = self.position();
+            tracing::warn!(
+                application = self.description.application,
+                task = %self.id,
+                reason = reason.name(),
+                topic = at.as_ref().map(|at| &*at.topic),
+                offset = at.as_ref().map(|at| at.offset),
+                timestamp = self.raw.as_ref().map(|raw| raw.timestamp),
+                stream_time = self.stream_time(),
+                total,
+                "stream task dropped a record"
+            );
+        }
+        Ok(())
+    }
+
     pub(crate) fn position(&self) -> Option<RecordPosition> {
         self.origin.at.map(|(topic, offset)| RecordPosition {
             topic: Arc::clone(&self.description.topics[topic].name),
@@ -42,18 +102,12 @@ impl TaskState {
                 cause: cause.into(),
             },
         };
-        let decision = self
-            .program
-            .handler
-            .as_ref()
-            .map(|handler| catch(|| Ok(handler(&failure))).unwrap_or(OnError::Fail));
-        if decision != Some(OnError::Skip) {
+        if !self.program.skips(&failure) {
             return Err(Error::Record(Box::new(failure)));
         }
-        self.counters.dropped[DropReason::Failed as usize] += 1;
-        self.failures += 1;
-        if self.failures <= 100 || self.failures.is_power_of_two() {
-            let (task, skipped, error) = (self.id, self.failures, failure.to_string());
+        self.count_drop(DropReason::Failed);
+        if let Some(skipped) = self.drop_warnings[DropReason::Failed as usize].count(self.now) {
+            let (task, error) = (self.id, failure.to_string());
             tracing::warn!(%task, skipped, ?error, "stream task skipped a record that failed");
         }
         if let Some(topic) = self.description.dead_letters {

@@ -105,6 +105,8 @@ pub(crate) struct Open {
     pub(super) other_bytes: usize,
     /// The estimated size of the changes that the cache holds back.
     pub(crate) dirty_bytes: usize,
+    /// How many rows have changed in the caches since the last flush.
+    pub(crate) cached_updates: usize,
 }
 
 impl Open {
@@ -116,6 +118,7 @@ impl Open {
             buffer: BytesMut::new(),
             other_bytes: 0,
             dirty_bytes: 0,
+            cached_updates: 0,
         }
     }
 

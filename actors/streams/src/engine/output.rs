@@ -1,14 +1,29 @@
-//! Adds records for other topics to the open bundle.
+//! Adds records for other topics to the open bundle, and checks the sizes of records and rows.
 
 use super::bundle::{OutputEntry, header_weight};
 use super::program::{Flow, failed};
 use super::task::TaskState;
-use crate::{BoxError, TopicId};
+use crate::{BoxError, StoreId, TopicId};
 
 /// What a batch adds to its only record, rounded up.
 const BATCH_OVERHEAD: usize = 100;
 
 impl TaskState {
+    /// Fails the record in progress if a row does not fit into a changelog record.
+    #[inline]
+    pub(crate) fn check_row(&self, store: StoreId, key: &[u8], value_bytes: usize) -> Flow {
+        let size = key.len() + value_bytes + BATCH_OVERHEAD;
+        let limit = self.config.max_record_bytes;
+        if size <= limit {
+            return Ok(());
+        }
+        let store = &self.description.stores[store].name;
+        let key = key[..key.len().min(100)].escape_ascii();
+        Err(failed(format!(
+            "the row \"{key}\" of store {store} takes {size} bytes, but `max_record_bytes` is {limit}"
+        )))
+    }
+
     /// Adds an output with the current headers. `key` writes the key and returns the hash that places the
     /// record, and `value` writes the value and returns whether there is one.
     #[inline]

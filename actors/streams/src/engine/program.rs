@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use super::source::SourceSpec;
-use super::task::Task;
+use super::task::{Clock, Task};
 use crate::{BoxError, Error, Failure, OnError, Record, Stage};
 
 /// The index of an operator in the plan.
@@ -122,6 +122,8 @@ pub(crate) struct Program {
     pub(crate) has_timers: bool,
     /// The names of the committed clocks.
     pub(crate) clocks: Vec<u32>,
+    /// The clocks that decide whether a record is late.
+    pub(crate) operator_clocks: Vec<Clock>,
     /// The name of each node of the plan.
     pub(crate) names: Arc<[String]>,
     pub(crate) handler: Option<ErrorHandler>,

@@ -10,6 +10,9 @@ use super::{DropReason, Input};
 use crate::time::{MAX_TIME, millis};
 use crate::{Error, Stage, TopicId, TopicKind};
 
+/// How many keys of each batch are checked for their partition.
+const SAMPLED_KEYS: usize = 4;
+
 /// The typed part of a source. It holds the decoded first record of the queue.
 pub(crate) trait Decoder: Send {
     /// Decodes a record and returns its time, or `None` if the record is to be dropped for a negative time.
@@ -28,8 +31,8 @@ pub(crate) struct SourceSpec {
     /// The highest time of the partition.
     pub(crate) clock: Clock,
     pub(crate) decoder: Box<dyn Fn() -> Box<dyn Decoder> + Send + Sync>,
-    /// The part of an encoded key that places it, if the topic's keys are expected to be placed by murmur2.
-    pub(crate) placed_by: Option<PartitionBytes>,
+    /// The part of an encoded key that places it.
+    pub(crate) placed_by: PartitionBytes,
 }
 
 pub(super) struct Source {
@@ -37,8 +40,9 @@ pub(super) struct Source {
     topic: TopicId,
     clock: Clock,
     decoder: Box<dyn Decoder>,
-    /// Set if keys are sampled, because this topic is joined with another.
+    /// Set if keys are sampled, because this topic is joined with another or feeds a store that can be queried.
     placed_by: Option<PartitionBytes>,
+    is_queried: bool,
     external: bool,
     warned: bool,
     queue: VecDeque<Input>,
@@ -54,16 +58,23 @@ impl Source {
     pub(super) fn new(spec: &SourceSpec, task: &TaskState) -> Self {
         let plan = &task.description;
         let external = plan.topics[spec.topic].kind == TopicKind::External;
+        let is_murmur2 = |topic: &TopicId| plan.topics[*topic].partitioner.is_none();
         let joined = plan
             .copartition_groups
             .iter()
-            .any(|group| group.contains(&spec.topic));
+            .any(|group| group.contains(&spec.topic) && group.iter().any(is_murmur2));
+        let is_queried = is_murmur2(&spec.topic)
+            && plan
+                .stores
+                .iter()
+                .any(|store| store.query.is_some() && store.keyed_like == spec.topic);
         Self {
             node: spec.node,
             topic: spec.topic,
             clock: spec.clock,
             decoder: (spec.decoder)(),
-            placed_by: spec.placed_by.filter(|_| external && joined),
+            placed_by: Some(spec.placed_by).filter(|_| external && (joined || is_queried)),
+            is_queried,
             external,
             warned: false,
             queue: VecDeque::new(),
@@ -83,12 +94,15 @@ impl Source {
         );
         if let Some(last) = self.queue.back().filter(|_| self.queue.len() > before) {
             self.fetched = self.fetched.max(Some(last.offset + 1));
-            self.sample_key(task);
+            let length = self.queue.len();
+            for index in before.max(length.saturating_sub(SAMPLED_KEYS))..length {
+                self.sample_key(index, task);
+            }
         }
     }
 
-    fn sample_key(&mut self, task: &mut TaskState) {
-        let Some((placed_by, input)) = self.placed_by.zip(self.queue.back()) else {
+    fn sample_key(&mut self, index: usize, task: &mut TaskState) {
+        let Some((placed_by, input)) = self.placed_by.zip(self.queue.get(index)) else {
             return;
         };
         let partitions = task.partitions.of_topic(self.topic);
@@ -100,14 +114,16 @@ impl Source {
             expected.filter(|expected| expected.cast_signed() != task.id.partition)
         {
             task.counters.misplaced_keys += 1;
+            task.has_misplaced_keys |= self.is_queried;
             if !std::mem::replace(&mut self.warned, true) {
                 tracing::warn!(
                     topic = &*task.description.topics[self.topic].name,
                     partition = task.id.partition,
                     offset = input.offset,
                     expected,
-                    "a joined topic is not partitioned by murmur2, so the join may miss matches; \
-                     change its producer's partitioner or call `repartition` before the join"
+                    "an input topic is not partitioned by murmur2, so joins may miss matches and queries may fail; \
+                     call `repartition` on it, or for queries alone declare its partitioner with \
+                     `Topic::partitioned_by_crc32` or `partitioned_by`"
                 );
             }
         }

@@ -9,8 +9,10 @@ use bytes::Bytes;
 
 use super::calls::CallQueues;
 use super::open::Open;
+use super::pacing::Pacing;
 use super::program::{Event, Fault, Flow, NodeId, Program};
-use super::{Counters, DropReason, EngineConfig, Headers, Stores};
+use super::times::Times;
+use super::{Counters, DropReason, EngineConfig, Headers, Stores, WarningLimit};
 use crate::state::cache::AnyCache;
 use crate::{BoxError, Description, Error, PartitionCounts, StoreId, TaskId, TopicId, Topology};
 
@@ -46,7 +48,13 @@ pub(crate) struct TaskState {
     pub(crate) config: EngineConfig,
     /// The wall clock.
     pub(crate) now: i64,
+    /// The highest time that each clock has observed.
     pub(crate) clocks: Vec<i64>,
+    /// The limit that watermarks have set for each clock, or `i64::MAX`.
+    pub(super) limits: Vec<i64>,
+    /// Whether a key of a store that can be queried was outside the partition that murmur2 gives it.
+    pub(super) has_misplaced_keys: bool,
+    pub(super) pacing: Pacing,
     pub(crate) open: Open,
     pub(crate) counters: Counters,
     pub(crate) origin: Origin,
@@ -67,8 +75,8 @@ pub(crate) struct TaskState {
     /// The next wall-clock punctuation of each processor that has one.
     pub(crate) punctuations: BTreeMap<NodeId, i64>,
     buffers: Vec<Vec<u8>>,
-    /// How many records were skipped since the task started.
-    pub(super) failures: u64,
+    /// Limits the warnings for each reason to drop a record.
+    pub(super) drop_warnings: [WarningLimit; DropReason::ALL.len()],
 }
 
 impl TaskState {
@@ -77,6 +85,7 @@ impl TaskState {
         id: TaskId,
         partitions: PartitionCounts,
         config: EngineConfig,
+        times: Times,
     ) -> Self {
         let program = Arc::clone(&topology.programs[id.sub_topology]);
         let stores = topology.description.stores.len();
@@ -86,7 +95,10 @@ impl TaskState {
             partitions,
             config,
             now: 0,
-            clocks: vec![-1; program.clocks.len()],
+            clocks: times.clocks,
+            limits: times.limits,
+            has_misplaced_keys: times.has_misplaced_keys,
+            pacing: Pacing::default(),
             open: Open::new(stores),
             counters: Counters::default(),
             origin: Origin::default(),
@@ -100,7 +112,7 @@ impl TaskState {
             processors: program.names.iter().map(|_| None).collect(),
             punctuations: BTreeMap::new(),
             buffers: Vec::new(),
-            failures: 0,
+            drop_warnings: Default::default(),
             program,
         }
     }
@@ -110,12 +122,17 @@ impl TaskState {
         self.clocks[STREAM_TIME]
     }
 
-    /// Raises a clock to `time`, and returns the clock.
+    /// The time of a clock: the highest that it has observed, but at most the watermark.
+    #[inline]
+    pub(crate) fn time(&self, clock: Clock) -> i64 {
+        self.clocks[clock].min(self.limits[clock])
+    }
+
+    /// Raises a clock to `time`, and returns its [time](Self::time).
     #[inline]
     pub(crate) fn observe(&mut self, clock: Clock, time: i64) -> i64 {
-        let clock = &mut self.clocks[clock];
-        *clock = time.max(*clock);
-        *clock
+        self.clocks[clock] = time.max(self.clocks[clock]);
+        self.time(clock)
     }
 
     pub(crate) fn next_sequence(&mut self) -> i64 {
@@ -133,12 +150,6 @@ impl TaskState {
     #[inline]
     pub(crate) fn may_skip(&self) -> bool {
         self.program.handler.is_some()
-    }
-
-    #[inline]
-    pub(crate) fn drop_record(&mut self, reason: DropReason) -> Flow {
-        self.counters.dropped[reason as usize] += 1;
-        Ok(())
     }
 
     /// An empty buffer. [`TaskState::recycle`] saves its allocation for the next use.
@@ -163,6 +174,15 @@ impl TaskState {
             .copied()
             .filter(|due| (1..i64::MAX).contains(due))
             .min()
+    }
+
+    /// The error for a cached row that cannot be written.
+    #[cold]
+    pub(crate) fn unwritable(&self, store: StoreId, fault: &Fault) -> Error {
+        Error::Store {
+            store: self.description.stores[store].name.clone(),
+            reason: format!("a row cannot be written: {fault}"),
+        }
     }
 
     /// The fatal fault for a row that does not decode.
@@ -251,11 +271,13 @@ impl<'a> Task<'a> {
     /// Passes on every change that the cache holds back.
     pub(super) fn flush(&mut self, program: &Program) -> Result<(), Error> {
         (self.origin, self.raw) = (Origin::default(), None);
+        let started = self.pacing.elapsed();
         program.notify(Event::Flush, self)?;
         // A store that processors share may have been written again after its own flush.
         while self.caches.iter().flatten().any(|cache| cache.is_dirty()) {
             program.notify(Event::Flush, self)?;
         }
+        self.record_flush(started);
         Ok(())
     }
 

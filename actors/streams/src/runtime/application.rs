@@ -7,7 +7,7 @@ use odeon_client::Client;
 use odeon_kernel::supervisor::{RootExit, RootSupervisor};
 use odeon_kernel::{Seams, TaskGuard, watch};
 
-use super::directory::StateDirectory;
+use super::directory::{self, StateDirectory};
 use super::instance::{Context, Departure, Instance, until};
 use super::layout::Layout;
 use super::{Config, Phase, Status, metrics, tree};
@@ -55,14 +55,16 @@ impl Topology {
         };
         let claim = context.clone();
         let claim = move || {
-            StateDirectory::claim(
-                &claim.seams,
-                &claim.config.state_dir,
-                claim.topology.application(),
-            )
+            let (seams, application) = (&claim.seams, claim.topology.application());
+            match &claim.config.state_dir {
+                Some(root) => StateDirectory::claim(seams, root, application),
+                None => {
+                    StateDirectory::claim_default(seams, directory::user_state_home(), application)
+                }
+            }
         };
         let directory = Arc::new(context.seams.blocking.run(claim).await?);
-        let (instance, root) = Box::pin(launch(&context, &directory)).await?;
+        let (instance, root) = Box::pin(launch(&context, &directory, None)).await?;
         let shared = Arc::new(Shared {
             instance: watch::Sender::new(instance),
             stop: watch::Sender::new(false),
@@ -147,8 +149,10 @@ impl Application {
 async fn launch(
     context: &Context,
     directory: &Arc<StateDirectory>,
+    previous: Option<&Layout>,
 ) -> Result<(Arc<Instance>, RootSupervisor), Error> {
-    let layout = Box::pin(Layout::establish(context)).await?;
+    let mut layout = Box::pin(Layout::establish(context)).await?;
+    Box::pin(layout.find_latest(context, previous)).await?;
     let instance = Arc::new(Instance::new(
         context.clone(),
         layout,
@@ -206,7 +210,13 @@ async fn drive(
             ),
         }
         let launched = loop {
-            match Box::pin(launch(&instance.context, &directory)).await {
+            match Box::pin(launch(
+                &instance.context,
+                &directory,
+                Some(&instance.layout),
+            ))
+            .await
+            {
                 Err(Error::Client(error)) if error.is_retriable() && !*shared.stop.borrow() => {
                     tracing::warn!(application = instance.application(), %error, "failed to restart; retrying");
                     instance.sleep(Duration::from_secs(1)).await;
@@ -263,6 +273,8 @@ async fn topics_changed(instance: &Instance) {
 
 async fn shut_down(instance: &Instance, root: RootSupervisor, end: &End) {
     let config = instance.config();
+    let clock = &instance.context.seams.clock;
+    let deadline = clock.monotonic().saturating_add(config.stop_timeout);
     instance
         .assignment
         .send_modify(|assignment| assignment.is_stopping = true);
@@ -294,9 +306,11 @@ async fn shut_down(instance: &Instance, root: RootSupervisor, end: &End) {
     // Closes what is still open, which releases the state directory.
     let slots: Vec<_> = instance.slots.values().chain([&instance.global]).collect();
     for slot in slots {
+        // A function that does not return keeps its task's state locked.
+        let left = deadline.saturating_sub(clock.monotonic());
         let (Some(mut state), now) = (
             instance
-                .within(config.stop_timeout, Arc::clone(&slot.state).lock_owned())
+                .within(left, Arc::clone(&slot.state).lock_owned())
                 .await,
             instance.now_ms(),
         ) else {

@@ -26,7 +26,7 @@ pub enum StartFrom {
     /// At its first record.
     #[default]
     Earliest,
-    /// After its last record. Sub-topologies with stores are no exception, so their tables start empty.
+    /// After the last record that it had when the instance started. Tables are no exception, so they start empty.
     Latest,
 }
 
@@ -41,7 +41,7 @@ pub enum StartFrom {
 #[must_use]
 pub struct Config {
     pub(super) guarantee: Guarantee,
-    pub(super) state_dir: PathBuf,
+    pub(super) state_dir: Option<PathBuf>,
     pub(super) memory_bytes: usize,
     pub(super) cache: bool,
     pub(super) commit_interval: Duration,
@@ -71,7 +71,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             guarantee: Guarantee::default(),
-            state_dir: std::env::temp_dir().join("odeon-streams"),
+            state_dir: None,
             memory_bytes: 256 << 20,
             cache: true,
             commit_interval: Duration::from_millis(100),
@@ -104,10 +104,11 @@ impl Config {
     }
 
     /// Sets the directory for state files (`state.dir`). Applications and instances can share it. Default:
-    /// `odeon-streams` in the system's temporary directory.
+    /// `odeon-streams` in `$XDG_STATE_HOME` or `~/.local/state`. It is in the system's temporary directory if the
+    /// application already has state there, or if the other cannot be used.
     pub fn state_dir(self, directory: impl Into<PathBuf>) -> Self {
         Self {
-            state_dir: directory.into(),
+            state_dir: Some(directory.into()),
             ..self
         }
     }
@@ -247,8 +248,8 @@ impl Config {
         }
     }
 
-    /// Sets the size of the largest output record or state row, in bytes (`max.request.size`). The topics'
-    /// `max.message.bytes` must allow it too. Default: 1 MiB.
+    /// Sets the size of the largest output record or state row, in bytes (`max.request.size`). The instance raises
+    /// the `max.message.bytes` of its internal topics to it; that of output topics must allow it too. Default: 1 MiB.
     pub fn max_record_bytes(mut self, max_record_bytes: usize) -> Self {
         self.engine.max_record_bytes = max_record_bytes;
         Self {

@@ -17,6 +17,8 @@ use super::memory::Budget;
 use super::reader::Subscribe;
 use super::state::{Committed, StateSpec, TaskState};
 use super::{Config, Status, TaskStatus};
+use crate::engine::Watermark;
+use crate::topology::GlobalRows;
 use crate::{Error, TaskId, Topology};
 
 /// What does not depend on the topics.
@@ -58,6 +60,9 @@ pub(super) struct TaskReport {
     pub(super) stored: Option<Vec<Option<i64>>>,
     /// Failures since its last commit that a retry is unlikely to fix.
     pub(super) strikes: u32,
+    /// The highest time for which it waits for a watermark.
+    pub(super) held_time: Option<i64>,
+    pub(super) has_misplaced_keys: bool,
 }
 
 /// An actor's requests. The queue outlives the actor's restarts.
@@ -122,6 +127,8 @@ pub(super) struct Instance {
     pub(super) assignment: watch::Sender<Assignment>,
     pub(super) reports: watch::Sender<BTreeMap<TaskId, TaskReport>>,
     pub(super) slots: BTreeMap<TaskId, StateSlot>,
+    /// The newest watermark of each task.
+    pub(super) watermarks: BTreeMap<TaskId, watch::Sender<Watermark>>,
     pub(super) global: StateSlot,
     /// What the global tables lack, in offsets; 0 once they are loaded.
     pub(super) global_lag: watch::Sender<u64>,
@@ -158,6 +165,11 @@ impl Instance {
                 .counts
                 .tasks()
                 .map(|id| (id, StateSlot::default()))
+                .collect(),
+            watermarks: layout
+                .counts
+                .tasks()
+                .map(|id| (id, watch::Sender::new(Watermark::default())))
                 .collect(),
             global: StateSlot::default(),
             global_lag: watch::Sender::new(u64::from(has_globals)),
@@ -247,12 +259,15 @@ impl Instance {
             directory: Arc::clone(directory),
             name: task.map_or_else(|| "global".to_owned(), |task| task.to_string()),
             logs: self.layout.logs(&self.context.topology, task),
+            global_rows: GlobalRows::new(&self.context.topology)
+                .filter(|_| task.is_none())
+                .map(|rows| Arc::new(rows.into())),
             page_cache_bytes: self.budget.page_cache(files),
             view: Arc::clone(&self.slot(task).view),
         }
     }
 
-    /// Changes a task's report. It wakes those who wait for reports only if more than counts has changed.
+    /// Changes a task's report. A change of counts or times alone wakes no waiting actor.
     pub(super) fn report(&self, task: TaskId, change: impl FnOnce(&mut TaskReport)) {
         let acceptable = self.config().acceptable_lag;
         let summary = |report: &TaskReport| {

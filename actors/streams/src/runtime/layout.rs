@@ -5,16 +5,18 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use odeon_client::{
-    Client, ClientError, ErrorCode, Isolation, NewTopic, OffsetSpec, Topic, TopicPartition,
+    Client, ClientError, CommittedOffset, ErrorCode, Isolation, NewTopic, OffsetSpec, Topic,
+    TopicPartition,
 };
 
 use super::group::{Shape, SubShape};
 use super::instance::Context;
 use super::registry::{self, Entry, Registry};
 use super::state::Log;
-use crate::{Error, PartitionCounts, TaskId, TopicKind, Topology};
-
-const DEFAULT_DELETE_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
+use super::{StartFrom, topic_configs};
+use crate::engine::times;
+use crate::topology::GlobalRows;
+use crate::{Description, Error, PartitionCounts, TaskId, TopicId, TopicKind, Topology};
 
 pub(super) type Topics = BTreeMap<Arc<str>, Arc<Topic>>;
 
@@ -26,6 +28,8 @@ pub(super) struct Layout {
     /// All topics of the topology.
     topics: Topics,
     delete_retentions_ms: BTreeMap<Arc<str>, i64>,
+    /// With `StartFrom::Latest`, where the input partitions ended when the instance started.
+    pub(super) latest: BTreeMap<TopicPartition, i64>,
 }
 
 impl Layout {
@@ -63,7 +67,12 @@ impl Layout {
             .filter(|(_, topic)| !topics.contains_key(&topic.name));
         let missing = missing.map(|(id, topic)| NewTopic {
             partitions: Some(counts.of_topic(id).cast_signed()),
-            configs: topic.configs.clone(),
+            configs: topic
+                .configs
+                .iter()
+                .cloned()
+                .chain(topic_configs::size_limit(context))
+                .collect(),
             ..NewTopic::named(&*topic.name)
         });
         let missing: Vec<NewTopic> = missing.collect();
@@ -86,32 +95,70 @@ impl Layout {
         let entries: BTreeMap<String, Entry> = entries.collect();
         recorded.update(context, entries).await?;
 
-        let mut delete_retentions_ms = BTreeMap::new();
-        for store in &description.stores {
-            let topic = &description.topics[store.topic].name;
-            // Without the right to describe configs, Kafka's default is assumed.
-            let configs = client
-                .admin()
-                .topic_configs(topic)
-                .await
-                .unwrap_or_default();
-            let value = configs
-                .into_iter()
-                .find(|entry| entry.name == "delete.retention.ms")
-                .and_then(|entry| entry.value);
-            delete_retentions_ms.extend(
-                value
-                    .and_then(|value| value.parse().ok())
-                    .map(|ms: i64| (Arc::clone(topic), ms)),
-            );
-        }
         Ok(Self {
             counts,
             shape,
             found_at_ms: context.seams.clock.now_ms(),
             topics,
-            delete_retentions_ms,
+            delete_retentions_ms: topic_configs::reconcile(context).await?,
+            latest: BTreeMap::new(),
         })
+    }
+
+    /// Fixes the offsets of `StartFrom::Latest`. A partition that has appeared since the `previous` layout gets none,
+    /// because all its records were written after the instance started.
+    pub(super) async fn find_latest(
+        &mut self,
+        context: &Context,
+        previous: Option<&Self>,
+    ) -> Result<(), Error> {
+        if let Some(previous) = previous {
+            self.latest.clone_from(&previous.latest);
+            self.latest
+                .retain(|at, _| self.topics[&at.topic].id == previous.topics[&at.topic].id);
+        } else if context.config.start_from == StartFrom::Latest {
+            let plan = context.topology.description();
+            let sources = plan
+                .sub_topologies
+                .iter()
+                .flat_map(|sub| sub.sources.clone());
+            let inputs =
+                Vec::from_iter(sources.filter(|id| plan.topics[*id].kind == TopicKind::External));
+            let partitions = self.partitions(plan, &inputs).into_iter();
+            let wanted = partitions
+                .map(|partition| (partition, OffsetSpec::Latest))
+                .collect();
+            let admin = context.client.admin();
+            for (partition, found) in admin
+                .list_offsets(&wanted, Isolation::ReadCommitted)
+                .await?
+            {
+                let found = found.ok_or_else(|| ClientError::NoLeader(partition.clone()))?;
+                self.latest.insert(partition, found.offset);
+            }
+        }
+        Ok(())
+    }
+
+    /// All partitions of some topics.
+    pub(super) fn partitions(&self, plan: &Description, topics: &[TopicId]) -> Vec<TopicPartition> {
+        let all = topics.iter().flat_map(|topic| {
+            let name = &plan.topics[*topic].name;
+            (0..self.counts.of_topic(*topic).cast_signed())
+                .map(|index| TopicPartition::new(Arc::clone(name), index))
+        });
+        all.collect()
+    }
+
+    /// A topic of the topology, as it was when the layout was found.
+    pub(super) fn topic(&self, name: &str) -> &Topic {
+        &self.topics[name]
+    }
+
+    /// Whether an offset belongs to this layout's topic, not to another of that name. One without a topic id does.
+    pub(super) fn is_current(&self, partition: &TopicPartition, commit: &CommittedOffset) -> bool {
+        let ids = times::topic_id(&commit.metadata).zip(self.topics.get(&partition.topic));
+        ids.is_none_or(|(id, topic)| id == topic.id.to_string())
     }
 
     /// Whether a topic has got more partitions, or was deleted.
@@ -137,6 +184,9 @@ impl Layout {
         let stores = description.stores.iter().enumerate();
         let stores =
             stores.filter(|(_, store)| store.sub_topology == task.map(|task| task.sub_topology));
+        // A file that was written without the error handler may hold bad rows, so it must not match.
+        let is_checked = task.is_none() && GlobalRows::new(topology).is_some();
+        let suffix = if is_checked { "/checked" } else { "" };
         let logs = stores.flat_map(|(id, store)| {
             let topic = &self.topics[&description.topics[store.topic].name];
             let all = 0..partitions(topic).cast_signed();
@@ -145,7 +195,7 @@ impl Layout {
                     store: id,
                     store_name: store.name.clone(),
                     partition: TopicPartition::new(Arc::clone(&topic.name), partition),
-                    topic_id: topic.id.to_string(),
+                    topic_id: format!("{}{suffix}", topic.id),
                     retention_ms: store.retention_ms,
                 })
         });
@@ -154,10 +204,7 @@ impl Layout {
 
     /// How long a store's topic keeps tombstones.
     pub(super) fn delete_retention_ms(&self, topic: &str) -> i64 {
-        self.delete_retentions_ms
-            .get(topic)
-            .copied()
-            .unwrap_or(DEFAULT_DELETE_RETENTION_MS)
+        self.delete_retentions_ms[topic]
     }
 }
 

@@ -11,7 +11,8 @@ use super::member::task_of;
 use super::{Application, Phase};
 use crate::engine::Stores;
 use crate::{
-    Error, Key, KeyValueQuery, StoreId, Stored, TaskId, VersionedQuery, WindowQuery, Windowed,
+    Error, Key, KeyValueQuery, StoreId, Stored, TaskId, TopicKind, VersionedQuery, WindowQuery,
+    Windowed,
 };
 
 /// The result of a query.
@@ -52,6 +53,8 @@ pub struct Found<T> {
 /// Reads a store of a running application. It stays valid when tasks move or restart.
 ///
 /// It sees committed state only. Its methods fail if a row does not decode, the disk fails, or the instance has ended.
+/// They also fail if a key may be on another instance, because the input has a partitioner that its
+/// [`Topic`](crate::Topic) does not declare.
 #[derive(Debug, Clone)]
 pub struct StoreHandle<Q> {
     application: Application,
@@ -127,6 +130,52 @@ impl<Q: Send + Sync + 'static> StoreHandle<Q> {
 
     fn sub_topology(&self, instance: &Instance) -> Option<usize> {
         instance.context.topology.description().stores[self.store].sub_topology
+    }
+
+    /// Reads a key's partition. If the key is absent, it also searches where another partitioner may have put it.
+    async fn read_key<K: Key, T: Send + 'static>(
+        &self,
+        (key, partition): (K, i32),
+        is_absent: fn(&T) -> bool,
+        read: impl FnOnce(&Q, &dyn Stores, &K) -> Result<T, Error> + Clone + Send + 'static,
+    ) -> Result<Answer<T>, Error> {
+        let crc32 = crate::topic::crc32(&key);
+        let read = move |query: &Q, stores: &dyn Stores| read(query, stores, &key);
+        let first = self.read(partition, read.clone()).await?;
+        let instance = self.application.instance();
+        let plan = instance.context.topology.description();
+        let store = &plan.stores[self.store];
+        let topic = &plan.topics[store.keyed_like];
+        let is_assumed = store.global.is_none()
+            && topic.kind == TopicKind::External
+            && topic.partitioner.is_none();
+        if !is_assumed || !matches!(&first, Answer::Here(found) if is_absent(&found.value)) {
+            return Ok(first);
+        }
+        let is_misplaced = instance.reports.borrow().iter().any(|(id, report)| {
+            Some(id.sub_topology) == store.sub_topology && report.has_misplaced_keys
+        });
+        let count = instance.layout.counts.of_topic(store.keyed_like);
+        let candidates = (0..count).filter(|other| is_misplaced || *other == crc32 % count);
+        let candidates: Vec<i32> = candidates
+            .map(u32::cast_signed)
+            .filter(|other| *other != partition)
+            .collect();
+        let mut result = Ok(first);
+        for other in candidates {
+            result = match self.read(other, read.clone()).await {
+                Ok(Answer::Here(found)) if is_absent(&found.value) => continue,
+                found @ Ok(Answer::Here(_)) => return found,
+                _ if !is_misplaced => continue,
+                Ok(Answer::Elsewhere(_)) => Err(Error::Usage(format!(
+                    "cannot locate a key of store {}: topic {} is not partitioned by murmur2; declare its partitioner \
+                     with `Topic::partitioned_by_crc32` or `partitioned_by`",
+                    store.name, topic.name
+                ))),
+                unavailable => unavailable,
+            };
+        }
+        result
     }
 
     async fn read<T: Send + 'static>(
@@ -210,7 +259,7 @@ impl<K: Key, V: Stored> StoreHandle<KeyValueQuery<K, V>> {
         let partition = self
             .query
             .partition(&key, &self.application.instance().layout.counts);
-        self.read(partition, move |query, stores| query.get(stores, &key))
+        self.read_key((key, partition), Option::is_none, KeyValueQuery::get)
             .await
     }
 
@@ -244,9 +293,12 @@ impl<K: Key, V: Stored> StoreHandle<WindowQuery<K, V>> {
         let partition = self
             .query
             .partition(&key, &self.application.instance().layout.counts);
-        self.read(partition, move |query, stores| {
-            query.fetch(stores, &key, starts)
-        })
+        let starts = (starts.start_bound().cloned(), starts.end_bound().cloned());
+        self.read_key(
+            (key, partition),
+            Vec::is_empty,
+            move |query, stores, key| query.fetch(stores, key, starts),
+        )
         .await
     }
 
@@ -284,9 +336,11 @@ impl<K: Key, V: Stored> StoreHandle<VersionedQuery<K, V>> {
         let partition = self
             .query
             .partition(&key, &self.application.instance().layout.counts);
-        self.read(partition, move |query, stores| {
-            query.get_as_of(stores, &key, time)
-        })
+        self.read_key(
+            (key, partition),
+            Option::is_none,
+            move |query, stores, key| query.get_as_of(stores, key, time),
+        )
         .await
     }
 }

@@ -106,6 +106,7 @@ struct Subscribed {
 }
 
 struct Reader {
+    instance: Arc<Instance>,
     consumer: Consumer,
     partitions: BTreeMap<TopicPartition, Subscribed>,
     sinks: BTreeMap<u64, mpsc::UnboundedSender<Vec<Update>>>,
@@ -134,6 +135,7 @@ pub(super) async fn run(instance: Arc<Instance>, purpose: Purpose) -> Result<(),
         ..ConsumerConfig::default()
     };
     let mut reader = Reader {
+        instance: Arc::clone(&instance),
         consumer: instance.context.client.consumer(config),
         partitions: BTreeMap::new(),
         sinks: BTreeMap::new(),
@@ -196,11 +198,29 @@ impl Reader {
         Ok(())
     }
 
+    /// Fails if a topic was deleted and created again: the tasks' offsets mean nothing in the new one.
+    async fn check_topic_id(&mut self, name: &str) -> Result<(), Error> {
+        let (instance, client) = (&self.instance, &self.instance.context.client);
+        let cached = client.cluster().topic(name).map(|topic| topic.id);
+        let id = match cached {
+            Some(id) => id,
+            None => Box::pin(client.topic(name, false)).await?.id,
+        };
+        if id == instance.layout.topic(name).id {
+            return Ok(());
+        }
+        instance.recheck.notify_one();
+        Err(Error::Runtime(format!(
+            "topic {name} was deleted and created again"
+        )))
+    }
+
     /// Sends the polled batches, all others that are ready, and the lags that have changed.
     async fn deliver(&mut self, mut polled: Option<FetchedBatches>) -> Result<(), Error> {
         let mut updates: BTreeMap<u64, Vec<Update>> = BTreeMap::new();
         while let Some(batches) = polled {
             let partition = batches.partition().clone();
+            self.check_topic_id(&partition.topic).await?;
             if let Some(subscribed) = self.partitions.get_mut(&partition) {
                 let queue = Arc::clone(&subscribed.queue);
                 queue

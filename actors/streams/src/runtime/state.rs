@@ -12,7 +12,7 @@ mod runs;
 mod tests;
 
 use std::path::PathBuf;
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use odeon_client::{FetchedBatches, TopicPartition};
@@ -23,6 +23,7 @@ use self::file::{Checkpoint, Position, StateFile};
 use self::runs::Runs;
 use super::directory::StateDirectory;
 use crate::engine::{Bundle, expiry_notice};
+use crate::topology::GlobalRows;
 use crate::{Error, StoreId};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
@@ -47,6 +48,8 @@ pub(super) struct StateSpec {
     /// The task's id, or `global`.
     pub(super) name: String,
     pub(super) logs: Vec<Log>,
+    /// Set for the global tables of a plan with an error handler.
+    pub(super) global_rows: Option<Arc<Mutex<GlobalRows>>>,
     pub(super) page_cache_bytes: usize,
     /// Where the state is published for the engine and for queries.
     pub(super) view: Arc<RwLock<Committed>>,
@@ -76,6 +79,7 @@ impl StateSpec {
 
     /// Deletes the files of a state that is not open.
     pub(super) fn delete(&self) -> Result<(), Error> {
+        self.directory.ensure().map_err(|error| self.error(error))?;
         let disk = self.directory.disk();
         for path in [self.path(), self.runs_path()] {
             if disk.exists(&path) {
@@ -128,10 +132,18 @@ impl TaskState {
         Ok(state)
     }
 
+    /// Starts without sorted runs, in a directory that exists.
+    fn reset_runs(&mut self) -> Result<(), Error> {
+        let spec = &self.spec;
+        spec.directory.ensure().map_err(|error| spec.error(error))?;
+        self.runs = Runs::new(Arc::clone(spec.directory.disk()), spec.runs_path());
+        self.runs.clear().map_err(|error| spec.error(error))
+    }
+
     /// Returns why the file cannot be used, if it cannot.
     fn load(&mut self) -> Result<Option<String>, Error> {
+        self.reset_runs()?;
         let spec = &self.spec;
-        self.runs.clear().map_err(|error| spec.error(error))?;
         let opened = StateFile::open(&spec.directory, &spec.path(), spec.page_cache_bytes)
             .and_then(|file| Ok((file.checkpoint()?, file.snapshot(&spec.logs)?, file)));
         let (checkpoint, snapshot, file) = match opened {
@@ -143,7 +155,7 @@ impl TaskState {
             for position in &checkpoint.positions {
                 let Some(index) = spec.logs.iter().position(|log| position.is_of(log)) else {
                     return Ok(Some(format!(
-                        "store {} is of another topic or task",
+                        "store {} is of another topic, task or error handling",
                         position.store
                     )));
                 };
@@ -220,11 +232,25 @@ impl TaskState {
         &mut self,
         index: usize,
         batches: &mut FetchedBatches,
+        now_ms: i64,
     ) -> Result<(), Error> {
         let log = &self.spec.logs[index];
         // Decoded first, so that nothing of a corrupt batch is applied.
         let mut records = Vec::new();
         batches.read_batch(|record| records.push(record))?;
+        if let Some(rows) = &self.spec.global_rows {
+            let mut rows = locks::lock(rows);
+            records.retain(|record| {
+                let (at, value) = (
+                    (log.partition.partition, record.offset),
+                    record.value.as_ref(),
+                );
+                record
+                    .key
+                    .as_ref()
+                    .is_some_and(|key| !rows.skips(log.store, at, (key, value), now_ms))
+            });
+        }
         let mut view = locks::write(&self.spec.view);
         for record in &records {
             let Some(key) = &record.key else { continue };
@@ -243,6 +269,9 @@ impl TaskState {
     pub(super) fn spill_if_full(&mut self, limit_bytes: usize, now_ms: i64) -> Result<(), Error> {
         if self.changed_bytes < limit_bytes {
             return Ok(());
+        }
+        if self.runs.is_empty() {
+            self.reset_runs()?;
         }
         if self.runs.is_full() {
             return self.checkpoint(now_ms);

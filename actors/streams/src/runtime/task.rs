@@ -6,6 +6,7 @@
 
 mod active;
 mod follower;
+mod positions;
 mod processing;
 mod thread;
 

@@ -14,7 +14,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use super::directory::StateDirectory;
 use super::instance::Instance;
 use super::reader::Purpose;
-use super::{committer, member, purger, reader, task};
+use super::{committer, member, purger, reader, task, watermarks};
 use crate::Error;
 
 type Work = BoxFuture<'static, Result<(), Error>>;
@@ -149,6 +149,9 @@ pub(super) async fn start(
         }),
         worker("Global", instance, move |instance| {
             task::run_global(instance, global.clone()).boxed()
+        }),
+        worker("Watermarks", instance, |instance| {
+            watermarks::run(instance).boxed()
         }),
         Supervisor::child(
             &SupervisorHandle::new(Arc::clone(clock)),

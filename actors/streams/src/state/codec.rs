@@ -3,10 +3,8 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub(crate) use super::value::put_value;
 use crate::{BoxError, Error, Key, Windowed};
-
-/// The deepest nesting of a stored value. It is above that of `Json`, so that what was read can be stored.
-const MAX_DEPTH: usize = 256;
 
 /// Appends a time, which sorts in numeric order if it is not negative.
 #[inline]
@@ -22,14 +20,6 @@ pub(crate) fn put_sized(buffer: &mut Vec<u8>, key: &impl Key) {
     key.encode(buffer);
     let length = (buffer.len() - start - 4) as u32;
     buffer[start..start + 4].copy_from_slice(&length.to_be_bytes());
-}
-
-#[inline]
-pub(crate) fn put_value<V: Serialize + ?Sized>(
-    buffer: &mut Vec<u8>,
-    value: &V,
-) -> Result<(), BoxError> {
-    Ok(rmp_serde::encode::write_named(buffer, value)?)
 }
 
 /// Appends the key of a window's row. Windows sort by their end, which is the order in which they close.
@@ -98,9 +88,7 @@ impl<'a> Reader<'a> {
     /// Reads a value from the rest of the bytes.
     #[inline]
     pub(crate) fn value<V: DeserializeOwned>(self) -> Result<V, BoxError> {
-        let mut deserializer = rmp_serde::Deserializer::from_read_ref(self.0);
-        deserializer.set_max_depth(MAX_DEPTH);
-        Ok(V::deserialize(&mut deserializer)?)
+        super::value::read_value(self.0)
     }
 }
 

@@ -39,7 +39,7 @@ impl DueQueue {
         Ok(())
     }
 
-    /// Removes and releases the rows that are due at `now`, earliest first. When the bundle is full it stops
+    /// Removes and releases the rows that are due at `now`, earliest first. If the task must pause, it stops
     /// and sets the task's backlog.
     #[inline]
     pub(crate) fn release(self, now: i64, task: &mut Task<'_>, release: Release<'_>) -> Flow {
@@ -59,14 +59,14 @@ impl DueQueue {
     ) -> Flow {
         // Starting at the first due time skips the tombstones of the rows that were released before.
         let from = std::mem::replace(&mut task.first_due[self.0], i64::MAX).to_be_bytes();
-        let forced = count < usize::MAX;
+        let (forced, mut has_released) = (count < usize::MAX, false);
         task.for_each(
             self.0,
             (&from, Some(&[OTHER_ROWS])),
             &mut |task, key, value| {
                 let mut suffix = Reader(key);
                 let due = suffix.time().map_err(|error| task.corrupt(self.0, error))?;
-                let postponed = due <= now && !forced && task.is_full();
+                let postponed = due <= now && !forced && task.must_pause(&mut has_released);
                 if due > now || count == 0 || postponed {
                     task.backlog |= postponed;
                     task.first_due[self.0] = task.first_due[self.0].min(due);

@@ -8,7 +8,7 @@ use super::codec::{put_time, put_value, timed_value};
 use crate::engine::program::{Flow, catch, failed};
 use crate::engine::task::{Task, TaskState};
 use crate::record::Change;
-use crate::{Error, StoreId, Stored};
+use crate::{StoreId, Stored};
 
 /// What a changed row adds to a bundle besides its key and value.
 const DIRTY_OVERHEAD: usize = 96;
@@ -166,7 +166,48 @@ impl<V: Stored> Rows<V> {
             cache.dirty[entry.dirty as usize].origin = origin;
         }
         task.open.dirty_bytes += added;
+        task.open.cached_updates += usize::from(added > 0);
         &mut self.cache(task).entries[index]
+    }
+
+    /// Fails the record in progress if it would make a row too large. Call it before changing anything.
+    ///
+    /// Without an error handler the task stops either way, so the check is left to the flush, which costs nothing.
+    #[inline]
+    pub(crate) fn check(
+        self,
+        write_key: impl FnOnce(&mut Vec<u8>, &mut TaskState),
+        value: Option<&V>,
+        task: &mut TaskState,
+    ) -> Flow {
+        let Some(value) = value.filter(|_| task.may_skip()) else {
+            return Ok(());
+        };
+        let mut row = task.buffer();
+        write_key(&mut row, task);
+        let length = row.len();
+        rmp_serde::encode::write_named(&mut row, value).map_err(failed)?;
+        // The stored form can be a few times as long, but finding it costs a decode.
+        if row.len() > task.config.max_record_bytes / 8 {
+            row.truncate(length);
+            put_value(&mut row, value).map_err(failed)?;
+        }
+        task.check_row(
+            self.store,
+            &row[..length],
+            size_of::<i64>() + row.len() - length,
+        )?;
+        task.recycle(row);
+        Ok(())
+    }
+
+    /// Like [`Rows::check`], for a loaded row.
+    #[inline]
+    pub(crate) fn check_at(self, index: usize, value: Option<&V>, task: &mut TaskState) -> Flow {
+        let write_key = |row: &mut Vec<u8>, task: &mut TaskState| {
+            row.extend_from_slice(&self.cache(task).entries.keys()[index]);
+        };
+        self.check(write_key, value, task)
     }
 
     /// Replaces a loaded row.
@@ -223,7 +264,7 @@ impl<V: Stored> Rows<V> {
         task.open.dirty_bytes += bytes;
     }
 
-    /// Folds a record into a loaded row, which gets the larger of the two times. If `fold` panics and the task
+    /// Folds a record into a loaded row, which gets the larger of the two times. If the record fails and the task
     /// continues, the row is unchanged.
     #[inline]
     pub(crate) fn fold(
@@ -232,13 +273,16 @@ impl<V: Stored> Rows<V> {
         time: i64,
         task: &mut TaskState,
         fold: impl FnOnce(Option<V>) -> Option<V>,
-    ) {
+    ) -> Flow {
         if task.may_skip() {
             let (value, before) = self
                 .at(index, task)
                 .map(|(value, time)| (value.clone(), time))
                 .unzip();
-            return self.set(index, fold(value), before.unwrap_or(time).max(time), task);
+            let value = fold(value);
+            self.check_at(index, value.as_ref(), task)?;
+            self.set(index, value, before.unwrap_or(time).max(time), task);
+            return Ok(());
         }
         self.update(index, task, |entry| {
             entry.timestamp = match entry.value {
@@ -247,6 +291,7 @@ impl<V: Stored> Rows<V> {
             };
             entry.value = fold(entry.value.take());
         });
+        Ok(())
     }
 
     /// Writes the changed rows to the open bundle, and gives them to `emit` in the order of their times.
@@ -302,10 +347,8 @@ impl<V: Stored> Rows<V> {
             let after = weight::<V>(length, value.len());
             let before = std::mem::replace(&mut entry.weight, after);
             task.cache_used = task.cache_used + after as usize - before as usize;
-            let new = encoded.map_err(|fault| Error::Store {
-                store: task.description.stores[self.store].name.clone(),
-                reason: format!("a row does not encode: {fault}"),
-            })?;
+            let checked = task.check_row(self.store, key, value.len()).and(encoded);
+            let new = checked.map_err(|fault| task.unwritable(self.store, &fault))?;
             if stored || was_stored {
                 task.open
                     .append(self.store, key, stored.then_some(value), timestamp);
@@ -334,7 +377,9 @@ fn input_size(task: &TaskState) -> usize {
 fn encoded_size<V: Stored>(entry: &Entry<V>) -> usize {
     let mut buffer = Vec::new();
     if let Some(value) = &entry.value {
-        drop(catch(|| put_value(&mut buffer, value).map_err(failed)));
+        drop(catch(|| {
+            rmp_serde::encode::write_named(&mut buffer, value).map_err(failed)
+        }));
     }
     buffer.len()
 }

@@ -40,6 +40,7 @@ impl Timeline {
         put_time(&mut row, sequence);
         let length = row.len();
         put_value(&mut row, value).map_err(failed)?;
+        task.check_row(self.store, &row[..length], row.len() - length)?;
         task.open
             .put(self.store, &row[..length], Some(&row[length..]), time);
         task.recycle(row);

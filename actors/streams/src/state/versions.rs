@@ -63,7 +63,7 @@ impl Versions {
         time: i64,
         task: &mut Task<'_>,
     ) -> Flow<Option<(V, i64)>> {
-        let forgotten = time < task.clocks[self.clock] - self.history;
+        let forgotten = time < task.time(self.clock) - self.history;
         let found = self.find(key, if forgotten { i64::MAX } else { time }, task)?;
         Ok(found.and_then(|(value, written)| Some((value?, written)).filter(|_| written <= time)))
     }
@@ -88,16 +88,14 @@ impl Versions {
     ) -> Flow {
         let mut encoded = task.buffer();
         value
-            .iter()
+            .into_iter()
             .try_for_each(|value| put_value(&mut encoded, value))
             .map_err(failed)?;
+        let row = versions_until(key, time).0;
+        task.check_row(self.store, &row, encoded.len())?;
         let is_undone = value.is_none() && self.is_only_live_version(key, time, task)?;
-        task.open.put(
-            self.store,
-            &versions_until(key, time).0,
-            (!is_undone).then_some(&encoded),
-            time,
-        );
+        task.open
+            .put(self.store, &row, (!is_undone).then_some(&encoded), time);
         task.recycle(encoded);
         let oldest = task.observe(self.clock, time) - self.history;
         if oldest < 0 {

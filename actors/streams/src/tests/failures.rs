@@ -182,3 +182,33 @@ fn an_output_that_is_too_large_fails_and_a_dead_letter_that_is_loses_its_bytes()
         [(Some(500), Some("1")), (None, Some("2"))]
     );
 }
+
+#[test]
+fn a_bad_global_row_is_skipped_or_stops_the_task_and_never_costs_a_good_record() {
+    for decision in [OnError::Skip, OnError::Fail] {
+        let mut driver = driver(|plan| {
+            plan.dead_letters("dead");
+            plan.on_error(move |_| decision);
+            let table = plan.global_table("g", &Topic::<String, i64>::new("b", Json));
+            plan.stream(&text("a"))
+                .join_global(table, |key, _| key.cloned(), |_, row| *row)
+                .to(&numbers("out"));
+        });
+        driver.send_raw("b", raw("1")).unwrap();
+        driver.send_raw("b", raw("{")).unwrap();
+        let joined = driver.send_raw("a", raw(""));
+        match decision {
+            OnError::Skip => assert_eq!(read(&mut driver, &numbers("out")), ["k=1"]),
+            OnError::Fail => assert!(matches!(joined, Err(Error::Store { .. }))),
+        }
+        assert_eq!(driver.read_raw("dead").unwrap(), []);
+    }
+}
+
+#[test]
+fn warnings_are_limited_in_each_minute() {
+    let mut limit = crate::engine::WarningLimit::default();
+    let logged = Vec::from_iter((0..500).filter_map(|now| limit.count(now)));
+    assert_eq!(logged, [1, 2, 3, 4, 5, 10, 100]);
+    assert_eq!(limit.count(60_000), Some(501));
+}

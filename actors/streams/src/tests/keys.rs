@@ -70,3 +70,24 @@ fn records_are_placed_as_by_javas_producer_and_windows_with_their_key() {
         assert_eq!(driver.read_raw("chosen").unwrap()[0].partition, Some(3));
     }
 }
+
+#[test]
+fn a_uuid_key_has_the_bytes_of_javas_serde_and_no_other_spelling() {
+    let text = "67e55044-10b1-426f-9247-bb680e5fe0c8";
+    let key = uuid::Uuid::decode(text.as_bytes()).unwrap();
+    assert_eq!(encoded(&key), text.as_bytes());
+    for other in [text.to_uppercase(), text.replace('-', "")] {
+        assert!(uuid::Uuid::decode(other.as_bytes()).is_err());
+    }
+}
+
+#[test]
+fn a_query_uses_the_declared_partitioner() {
+    let plan = Plan::new("test");
+    plan.table("s", &text("a").partitioned_by_crc32());
+    let topology = plan.build().unwrap();
+    let counts = topology.partition_counts(&|_| Some(1000)).unwrap();
+    let query = topology.key_value_store::<String, String>("s").unwrap();
+    // The check value of CRC-32 is 3,421,780,262.
+    assert_eq!(query.partition(&"123456789".to_owned(), &counts), 262);
+}

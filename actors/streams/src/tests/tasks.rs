@@ -1,5 +1,8 @@
 //! The engine as the runtime sees it: the choice of inputs, bundles and memory.
 
+mod time;
+mod upgrade;
+
 use super::*;
 use crate::engine::{Bundle, Engine, EngineConfig, Input, MemoryStores, Progress, Sealed};
 use crate::{Bytes, TaskId, Topology, Tumbling};

@@ -117,7 +117,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
     /// Sets the value of a key.
     ///
     /// # Errors
-    /// As for [`Context::get`].
+    /// As for [`Context::get`], or if the row exceeds `max_record_bytes` and the plan has an error handler.
     pub fn put<L: Key, W: Stored>(
         &mut self,
         store: Store<L, W>,
@@ -142,6 +142,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         value: Option<W>,
     ) -> Result<(), Error> {
         self.with_rows(store, |rows, task| {
+            rows.check(|row, _| key.encode(row), value.as_ref(), task)?;
             let (index, time) = (
                 rows.reserve(&crate::key::encoded(key), true, task),
                 task.stream_time(),

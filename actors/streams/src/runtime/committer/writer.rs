@@ -10,6 +10,7 @@ use odeon_client::{
 };
 
 use super::Pending;
+use crate::engine::times::with_topic_id;
 use crate::runtime::Guarantee;
 use crate::runtime::instance::Instance;
 use crate::{Description, Error, StoreId};
@@ -28,6 +29,8 @@ enum Sink<'a> {
 
 /// The pending writes of one bundle, each with its store if it is for a changelog.
 type Writes = Vec<(Option<StoreId>, Deliveries)>;
+
+type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 
 fn transactional(
     instance: &Instance,
@@ -89,9 +92,14 @@ impl Writer {
         round: &mut [Pending],
     ) -> Result<Result<(), ClientError>, Error> {
         let description = instance.context.topology.description();
+        let offsets = offsets(instance, round);
         let outcome = match self {
-            Self::Plain(producer) => commit_plainly(producer, description, group, round).await,
-            Self::Transactional(producer) => transact(producer, description, group, round).await?,
+            Self::Plain(producer) => {
+                commit_plainly(producer, description, (group, offsets), round).await
+            }
+            Self::Transactional(producer) => {
+                transact(producer, description, (group, offsets), round).await?
+            }
         };
         match outcome {
             Err(error @ ClientError::ProducerFenced(_)) => Err(error.into()),
@@ -103,7 +111,7 @@ impl Writer {
 async fn commit_plainly(
     producer: &Producer,
     description: &Description,
-    group: &GroupMetadata,
+    (group, offsets): (&GroupMetadata, Offsets),
     round: &mut [Pending],
 ) -> Result<(), ClientError> {
     let mut writes = Vec::new();
@@ -122,13 +130,13 @@ async fn commit_plainly(
     {
         pending.written = Some(ends);
     }
-    group.commit(&offsets(description, round)).await
+    group.commit(&offsets).await
 }
 
 async fn transact(
     producer: &mut TransactionalProducer,
     description: &Description,
-    group: &GroupMetadata,
+    (group, offsets): (&GroupMetadata, Offsets),
     round: &mut [Pending],
 ) -> Result<Result<(), ClientError>, ClientError> {
     let transaction = producer.begin().await?;
@@ -138,9 +146,7 @@ async fn transact(
             writes.push(enqueue(Sink::Transaction(&transaction), description, pending).await?);
         }
         // The group rejects the offsets of an old generation, which is what fences a former owner of these tasks.
-        transaction
-            .send_offsets_with_metadata(group, offsets(description, round))
-            .await
+        transaction.send_offsets_with_metadata(group, offsets).await
     };
     if let Err(error) = sent.await {
         transaction.abort().await?;
@@ -209,10 +215,8 @@ async fn changelog_ends(writes: Writes) -> Result<Vec<(StoreId, i64)>, ClientErr
 }
 
 /// The offsets of each task's last bundle.
-fn offsets(
-    description: &Description,
-    round: &[Pending],
-) -> BTreeMap<TopicPartition, CommittedOffset> {
+fn offsets(instance: &Instance, round: &[Pending]) -> Offsets {
+    let description = instance.context.topology.description();
     let mut offsets = BTreeMap::new();
     for Pending { link, bundle, .. } in round {
         for (topic, offset) in &bundle.offsets {
@@ -220,10 +224,11 @@ fn offsets(
                 Arc::clone(&description.topics[*topic].name),
                 link.task.partition,
             );
+            let id = instance.layout.topic(&partition.topic).id;
             offsets.insert(
                 partition,
                 CommittedOffset {
-                    metadata: bundle.metadata.clone(),
+                    metadata: with_topic_id(&bundle.metadata, id),
                     ..CommittedOffset::at(*offset)
                 },
             );

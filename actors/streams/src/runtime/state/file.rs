@@ -143,7 +143,7 @@ impl StateFile {
         let is_new = !disk.exists(path);
         let file = disk.open(path, OpenMode::Create)?;
         if is_new {
-            disk.sync_dir(directory.path())?;
+            disk.sync_dir(&directory.path())?;
         }
         guarded(|| {
             let database = Database::builder()

@@ -23,6 +23,7 @@ fn spec() -> StateSpec {
             topic_id: "BwcHBwcHBwcHBwcHBwcHBw".to_owned(),
             retention_ms: None,
         }],
+        global_rows: None,
         page_cache_bytes: 64 << 10,
         view: Arc::default(),
     }
@@ -277,4 +278,40 @@ fn a_file_of_format_1_is_read() {
         serde_json::to_string(&state.next_checkpoint()).unwrap(),
         CHECKPOINT
     );
+}
+
+#[test]
+fn a_deleted_directory_is_claimed_again_and_never_shared() {
+    let spec = spec();
+    let (root, disk) = (Path::new("/state"), Arc::clone(spec.directory.disk()));
+    disk.remove_dir_all(root).unwrap();
+    let other = StateDirectory::claim(
+        &Seams {
+            disk,
+            ..Seams::real()
+        },
+        root,
+        "app",
+    )
+    .unwrap();
+    write_one_row(&spec);
+    assert_ne!(other.path(), spec.directory.path());
+    assert_eq!(TaskState::open(spec, 0).unwrap().positions(), [Some(42)]);
+}
+
+#[test]
+fn the_default_directory_is_temporary_only_for_an_application_that_has_state_there() {
+    let seams = Seams {
+        disk: Arc::clone(spec().directory.disk()),
+        ..Seams::real()
+    };
+    let old = std::env::temp_dir().join("odeon-streams/old/0");
+    seams.disk.create_dir_all(&old).unwrap();
+    let path = |application| {
+        StateDirectory::claim_default(&seams, Some("/home".into()), application)
+            .unwrap()
+            .path()
+    };
+    assert_eq!(path("old"), old);
+    assert_eq!(path("new"), Path::new("/home/odeon-streams/new/0"));
 }

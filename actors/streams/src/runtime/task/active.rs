@@ -1,24 +1,22 @@
 //! One run of an active task: it restores its state, processes until its role changes, and commits what is left.
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_client::{Isolation, OffsetSpec, TopicPartition};
-use odeon_kernel::locks;
+use odeon_kernel::{locks, watch};
 use tokio::sync::{mpsc, oneshot};
 
 use super::follower::Follower;
 use super::processing::{Goal, Processing, Wait};
-use super::{Role, Stored, role};
-use crate::engine::Engine;
+use super::{Role, Stored, positions, role};
+use crate::engine::{Engine, Watermark};
+use crate::runtime::Phase;
 use crate::runtime::committer::{Link, Outcome, Request};
 use crate::runtime::instance::{Instance, until};
 use crate::runtime::reader::{self, Feed};
 use crate::runtime::state::TaskState;
-use crate::runtime::{Phase, StartFrom};
-use crate::{Error, TaskId, TopicKind};
+use crate::{Error, TaskId};
 
 struct Active<'a> {
     stored: &'a Stored,
@@ -31,6 +29,7 @@ struct Active<'a> {
     /// Bundles whose outcome has not been received.
     in_flight: usize,
     feed: Feed,
+    watermarks: watch::Receiver<Watermark>,
 }
 
 pub(super) async fn run(stored: &Stored, id: TaskId, ownership: u64) -> Result<(), Error> {
@@ -53,6 +52,7 @@ pub(super) async fn run(stored: &Stored, id: TaskId, ownership: u64) -> Result<(
         received: Vec::new(),
         in_flight: 0,
         feed,
+        watermarks: instance.watermarks[&id].subscribe(),
     };
     let is_lost = instance.until_assignment(|assignment| {
         assignment
@@ -89,89 +89,35 @@ async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed), Error>
         .await
         .map_err(|_| Error::Runtime("the committer has stopped".to_owned()))?;
 
-    let sources = description.sub_topologies[id.sub_topology]
-        .sources
-        .iter()
-        .enumerate();
-    let sources =
-        sources.filter(|(_, topic)| id.partition.cast_unsigned() < counts.of_topic(**topic));
-    let partition = |topic: usize| {
-        TopicPartition::new(Arc::clone(&description.topics[topic].name), id.partition)
-    };
-    let sources: Vec<_> = sources
-        .map(|(index, topic)| (index, *topic, partition(*topic)))
-        .collect();
-    let partitions: Vec<_> = sources
-        .iter()
-        .map(|(_, _, partition)| partition.clone())
-        .collect();
-    let group = instance.assignment.borrow().group.clone();
-    let group =
-        group.ok_or_else(|| Error::Runtime("the instance is not in its group".to_owned()))?;
-    let committed = group.committed(&partitions).await?;
-
-    let unread = sources
-        .iter()
-        .filter(|(_, _, partition)| !committed.contains_key(partition));
-    let unread = unread.map(|(_, topic, partition)| {
-        match (
-            description.topics[*topic].kind,
-            instance.config().start_from,
-        ) {
-            (TopicKind::External, StartFrom::Latest) => (partition.clone(), OffsetSpec::Latest),
-            _ => (partition.clone(), OffsetSpec::Earliest),
-        }
-    });
-    let unread: BTreeMap<_, _> = unread.collect();
-    let first = match unread.is_empty() {
-        true => BTreeMap::new(),
-        false => {
-            instance
-                .context
-                .client
-                .admin()
-                .list_offsets(&unread, Isolation::ReadCommitted)
-                .await?
-        }
-    };
+    let found = Box::pin(positions::find(instance, id)).await?;
     if instance.is_stateful(id) {
         Follower::start(stored).await?.catch_up().await?;
     }
     until(&instance.global_lag, |lag| *lag == 0).await;
 
-    let mut positions = vec![None; description.sub_topologies[id.sub_topology].sources.len()];
-    let (mut wanted, mut offsets) = (Vec::new(), Vec::new());
-    for (index, topic, partition) in sources {
-        let first = || {
-            first
-                .get(&partition)
-                .and_then(Option::as_ref)
-                .map_or(0, |found| found.offset)
-        };
-        let offset = committed
-            .get(&partition)
-            .map_or_else(first, |committed| committed.offset);
-        positions[index] = Some(offset);
-        offsets.push((topic, offset));
-        wanted.push((index, partition, offset));
+    let sources = &description.sub_topologies[id.sub_topology].sources;
+    let (mut positions, mut offsets) = (vec![None; sources.len()], Vec::new());
+    for (index, _, offset) in &found.sources {
+        positions[*index] = Some(*offset);
+        offsets.push((sources[*index], *offset));
     }
-    stored.set_readable(true);
-    locks::write(&stored.spec.view).set_input_offsets(&offsets);
     let mut config = instance.config().engine.clone();
     config.bundle_bytes = instance
         .budget
         .bundle(instance.assignment.borrow().active.len());
     config.cache_bytes = cache_bytes(instance);
-    let engine = Engine::new(
-        topology,
-        id,
-        counts,
-        committed.values().map(|one| &*one.metadata),
-        config,
-    );
+    let metadata = found.metadata.iter().map(String::as_str);
+    let mut engine = Engine::new(topology, id, counts, metadata, config);
+    engine.expect_watermarks();
+    engine.hold_time(topology.upstream(id.sub_topology, counts).holds_time);
+    instance.report(id, |report| {
+        report.has_misplaced_keys = engine.has_misplaced_keys()
+    });
+    stored.set_readable(true);
+    locks::write(&stored.spec.view).set_input_offsets(&offsets);
     Ok((
-        Processing::new(engine, &positions),
-        reader::subscribe(&instance.reader, wanted),
+        Processing::new(engine, &positions, found.must_commit),
+        reader::subscribe(&instance.reader, found.sources),
     ))
 }
 
@@ -243,6 +189,7 @@ impl Active<'_> {
                 .fold(instance.config().checkpoint_interval, Duration::min);
             let role_changed = instance
                 .until_assignment(|assignment| role(assignment, id) != Role::Active(ownership));
+            let mut watermarks = self.watermarks.clone();
             let Processing { engine, .. } = &mut *processing;
             let updates = tokio::select! {
                 biased;
@@ -252,6 +199,7 @@ impl Active<'_> {
                 }
                 updates = reader::next(&mut self.feed), if wait == Wait::Input => Some(updates?),
                 () = poll_fn(|context| engine.poll_calls(context)), if wait != Wait::Commit => None,
+                Ok(()) = watermarks.changed() => None,
                 () = role_changed, if !is_finishing => None,
                 () = instance.sleep(pause) => None,
             };
@@ -277,6 +225,10 @@ impl Active<'_> {
     ) -> Result<(Box<Processing>, Wait), Error> {
         while let Ok(outcome) = self.outcomes.try_recv() {
             self.note(outcome);
+        }
+        if matches!(self.watermarks.has_changed(), Ok(true)) {
+            let watermark = self.watermarks.borrow_and_update().clone();
+            processing.engine.push_watermark(watermark);
         }
         let mut committed = Vec::new();
         for outcome in self.received.drain(..) {
@@ -322,6 +274,8 @@ impl Active<'_> {
         }
         self.instance.report(self.id, |report| {
             report.status.lag = processing.lag();
+            report.held_time = processing.engine.held_time();
+            report.has_misplaced_keys = processing.engine.has_misplaced_keys();
             report.status.stream_time = processing.engine.stream_time();
             report.status.held_until = processing.engine.held_until();
         });

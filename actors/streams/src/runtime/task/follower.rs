@@ -137,7 +137,7 @@ impl<'a> Follower<'a> {
                 .filter_map(|one| Some((one.index, one.fetched?)))
             {
                 while !fetched.batches.is_exhausted() {
-                    state.replay(index, &mut fetched.batches)?;
+                    state.replay(index, &mut fetched.batches, now)?;
                     if is_restoring {
                         state.spill_if_full(limit, now)?;
                     }

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, RwLock};
-use std::time::Duration;
 
 use odeon_kernel::SharedClock;
 
@@ -12,10 +11,9 @@ use crate::runtime::memory::MAX_SEALED;
 use crate::runtime::reader::{Fetched, Update};
 use crate::runtime::state::{Committed, Layers};
 
-/// How many records the engine processes between two looks at the clock.
+/// How many records the engine processes between two readings of the wall clock.
 const RECORDS_PER_ROUND: usize = 128;
-/// A turn ends after this long or this many rounds, so that the task notices commits and rebalances.
-const TURN: Duration = Duration::from_millis(20);
+/// A turn ends after this many rounds even if no time passes, as in a simulation.
 const ROUNDS_PER_TURN: usize = 512;
 
 /// What has been fetched of one source and not given to the engine yet.
@@ -61,7 +59,10 @@ pub(super) struct Processing {
 }
 
 impl Processing {
-    pub(super) fn new(mut engine: Engine, positions: &[Option<i64>]) -> Self {
+    pub(super) fn new(mut engine: Engine, positions: &[Option<i64>], must_commit: bool) -> Self {
+        if must_commit {
+            engine.commit_positions();
+        }
         for (index, position) in positions.iter().enumerate() {
             position.inspect(|position| engine.set_position(index, *position, false));
         }
@@ -73,7 +74,7 @@ impl Processing {
             engine,
             sealed: VecDeque::new(),
             sources: sources.collect(),
-            must_seal: false,
+            must_seal: must_commit,
             is_clean: false,
         }
     }
@@ -150,8 +151,8 @@ impl Processing {
         clock: &SharedClock,
     ) -> Result<(Wait, Option<Arc<Bundle>>), Error> {
         let mut wait = Wait::Nothing;
+        self.engine.start_turn(clock);
         if !self.must_seal && goal != Goal::Finish {
-            let deadline = clock.monotonic() + TURN;
             self.is_clean = false;
             self.feed()?;
             for _ in 0..ROUNDS_PER_TURN {
@@ -167,7 +168,7 @@ impl Processing {
                 if !self.feed()? && progress == Progress::Idle {
                     wait = Wait::Input;
                 }
-                if self.must_seal || wait == Wait::Input || clock.monotonic() >= deadline {
+                if self.must_seal || wait == Wait::Input || self.engine.is_turn_over() {
                     break;
                 }
             }
