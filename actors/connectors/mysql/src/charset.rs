@@ -181,11 +181,12 @@ fn conversions(charset: &str, form: &[RangeInclusive<u8>]) -> String {
         tables.push(format!("({}) b{index}", values.join(" UNION ALL ")));
         bytes.push(format!("b{index}.n"));
     }
-    let text = format!("CHAR({} USING {})", bytes.join(", "), quote(charset));
+    let code = format!("CHAR({})", bytes.join(", "));
+    // The conversion changes a code that is not valid in the set.
+    let text = format!("CONVERT({code} USING {})", quote(charset));
     format!(
-        "SELECT HEX({text}), CONVERT({text} USING utf8mb4) FROM {} WHERE LENGTH({text}) = {}",
-        tables.join(", "),
-        form.len()
+        "SELECT HEX({code}), CONVERT({text} USING utf8mb4) FROM {} WHERE HEX({text}) = HEX({code})",
+        tables.join(", ")
     )
 }
 

@@ -28,8 +28,8 @@ pub(crate) struct Server {
 pub(crate) struct Catalog {
     /// With the default character set and collation.
     pub(crate) databases: BTreeMap<String, (String, String)>,
-    /// With the estimated number of rows.
-    pub(crate) tables: BTreeMap<TableName, u64>,
+    /// With the estimated number of rows, and the creation time.
+    pub(crate) tables: BTreeMap<TableName, (u64, String)>,
 }
 
 /// A table's `CREATE TABLE` statement, and what it defines.
@@ -220,15 +220,18 @@ impl Server {
         Ok(client.query_row(PENDING).await?.get(1).parse().unwrap_or(0) <= later)
     }
 
-    /// Whether a table exists and keeps its rows when the server restarts.
-    pub(crate) async fn is_durable(client: &mut Client, name: &TableName) -> Result<bool> {
+    /// A column of `information_schema.TABLES`, or the empty string if there is no such table.
+    pub(crate) async fn table_property(
+        client: &mut Client,
+        name: &TableName,
+        column: &str,
+    ) -> Result<String> {
         let [database, table] =
             [&name.database, &name.table].map(|part| literal("utf8mb4", part.as_bytes()));
         let sql = format!(
-            "SELECT 1 FROM information_schema.TABLES \
-             WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {table} AND ENGINE <> 'MEMORY'"
+            "SELECT {column} FROM information_schema.TABLES WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {table}"
         );
-        Ok(!client.query(&sql).await?.is_empty())
+        Ok(client.query_row(&sql).await?.get(0).to_owned())
     }
 
     pub(crate) async fn catalog(client: &mut Client, options: &Options) -> Result<Catalog> {
@@ -245,7 +248,7 @@ impl Server {
                 (row.get(1).to_owned(), row.get(2).to_owned()),
             );
             let sql = format!(
-                "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_ROWS, TABLE_TYPE FROM information_schema.TABLES \
+                "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_ROWS, TABLE_TYPE, CREATE_TIME FROM information_schema.TABLES \
                  WHERE TABLE_SCHEMA = {} AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')",
                 literal("utf8mb4", database.as_bytes())
             );
@@ -257,7 +260,10 @@ impl Server {
             {
                 let name = TableName::new(database, row.get(1));
                 if row.get(3) == "BASE TABLE" {
-                    catalog.tables.insert(name, row.get(2).parse().unwrap_or(0));
+                    catalog.tables.insert(
+                        name,
+                        (row.get(2).parse().unwrap_or(0), row.get(4).to_owned()),
+                    );
                 } else if options.captures(&name) {
                     return Err(ConnectError::fatal(format!(
                         "the table {name} is system-versioned, which is not supported; add it to table.exclude.list"

@@ -24,8 +24,9 @@ use crate::table::TableName;
 pub(crate) use query::TableQuery;
 pub(crate) use start::{add_definitions, prepare_session};
 
-/// The server's error for a table that was rebuilt after the transaction began.
+/// The server's errors for a table that was rebuilt, or has lost an index, since the transaction began.
 const TABLE_REBUILT: u16 = 1412;
+const NO_SUCH_INDEX: u16 = 1176;
 
 /// Takes a new snapshot, or with `no_data` only the definitions, and returns where streaming starts.
 pub(crate) async fn take(capture: &mut Capture, client: &mut Client) -> Result<Checkpoint> {
@@ -90,14 +91,14 @@ async fn copy(
         position: position.clone(),
         table_number: 0,
         tables: tables.len(),
-        estimate: tables.iter().map(|(_, rows)| **rows).sum(),
+        estimate: tables.iter().map(|(_, (rows, _))| *rows).sum(),
         checkpoint,
         capture,
     };
-    for (name, _) in tables {
+    for (name, (_, created)) in tables {
         copy.table_number += 1;
         if let Some(after) = position.remaining(&name.to_string()) {
-            copy.table(client, name, after).await?;
+            copy.table(client, name, after, Some(created)).await?;
         } else if copy.capture.definitions.table(name).is_some() {
             copy.complete.insert(name.clone());
         }
@@ -147,59 +148,78 @@ impl Copy<'_> {
                 .keys()
             {
                 if is_read(self.capture, name) && !self.complete.contains(name) {
-                    self.table(client, name, &[]).await?;
+                    self.table(client, name, &[], None).await?;
                 }
             }
         }
         Ok(())
     }
 
+    /// `created` is the table's creation time when the transaction began.
     async fn table(
         &mut self,
         client: &mut Client,
         name: &TableName,
         after: &[String],
+        created: Option<&str>,
     ) -> Result<()> {
-        self.report(&name.to_string());
-        client.query("SAVEPOINT before_table").await?;
-        let mut copied = self.rows(client, name, after).await;
-        if copied
-            .as_ref()
-            .is_err_and(|failure| failure.code == Some(TABLE_REBUILT))
-        {
-            self.is_ahead = true;
-            start::transaction(client, &self.capture.server).await?;
-            client.query("SAVEPOINT before_table").await?;
-            copied = self.rows(client, name, after).await;
-        }
-        copied.map_err(|failure| {
+        let context = |failure: Failure| {
             in_context(
                 format_args!("failed to read the table {name}"),
                 &failure.error,
             )
-        })?;
+        };
+        self.report(&name.to_string());
+        client.query("SAVEPOINT before_table").await?;
+        let is_read = match self.rows(client, name, after, created).await {
+            Err(failure) if matches!(failure.code, Some(TABLE_REBUILT | NO_SUCH_INDEX)) => false,
+            result => result.map_err(context)?,
+        };
         // This releases the table, so that an `ALTER TABLE` does not have to wait for the whole snapshot.
         client.query("ROLLBACK TO SAVEPOINT before_table").await?;
+        if !is_read {
+            // Only this table is read in its current state. The others keep the snapshot's.
+            self.is_ahead = true;
+            let mut current = self.capture.connect().await?;
+            prepare_session(&mut current, &self.capture.server).await?;
+            current.query("START TRANSACTION").await?;
+            self.rows(&mut current, name, after, None)
+                .await
+                .map_err(context)?;
+            current.close().await;
+        }
         Ok(())
     }
 
+    /// Returns false, and reads nothing, if the name may belong to another table than the one that was `created`. The
+    /// transaction would see that table's old rows, including those deleted before it got this name.
     async fn rows(
         &mut self,
         client: &mut Client,
         name: &TableName,
         after: &[String],
-    ) -> Result<(), Failure> {
+        created: Option<&str>,
+    ) -> Result<bool, Failure> {
         client.set_timeout(LONG_TIMEOUT);
         let Some(shown) = self.capture.server.locked_definition(client, name).await? else {
             self.is_ahead = true;
-            return Ok(());
+            return Ok(true);
         };
         let query = Arc::new(TableQuery::new(self.capture, client, name, shown).await?);
-        self.is_ahead |= !self
+        let is_known = self
             .capture
             .definitions
             .table(name)
             .is_some_and(|known| query.agrees_with(known));
+        if let Some(created) = created {
+            // In the transaction, MySQL shows the catalog as it was at the start.
+            let mut other = self.capture.connect().await?;
+            let is_same = Server::table_property(&mut other, name, "CREATE_TIME").await? == created;
+            other.close().await;
+            if !(is_known && is_same) {
+                return Ok(false);
+            }
+        }
         self.complete.insert(name.clone());
         client.start_query(&query.sql(after, None)).await?;
         let (mut starts_table, mut next) = (after.is_empty(), client.next_row().await?);
@@ -213,7 +233,7 @@ impl Copy<'_> {
             }
             (starts_table, next) = (false, client.next_row().await?);
         }
-        Ok(())
+        Ok(true)
     }
 
     fn emit(&mut self, (query, bytes): &Row, mark: SnapshotMark) -> Result<()> {

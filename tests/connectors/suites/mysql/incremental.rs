@@ -186,6 +186,11 @@ async fn tables_that_change_during_a_snapshot_or_are_added_later_end_with_their_
             ))
             .await;
         }
+        // The copy has a row that is deleted before the swap.
+        db.sql(
+            "CREATE TABLE ghost (id int PRIMARY KEY, n bigint); INSERT INTO ghost VALUES (3, 0)",
+        )
+        .await;
         let proxy = Proxy::to(db.port).await;
         proxy.block_responses_after(2_000_000);
         odeon
@@ -201,7 +206,7 @@ async fn tables_that_change_during_a_snapshot_or_are_added_later_end_with_their_
         })
         .await;
         db.sql(
-            "RENAME TABLE renamed TO earlier; CREATE TABLE ghost LIKE swapped; \
+            "RENAME TABLE renamed TO earlier; DELETE FROM ghost; \
              INSERT INTO ghost SELECT * FROM swapped; \
              RENAME TABLE swapped TO old, ghost TO swapped; DROP TABLE old; \
              UPDATE widened SET n = 1; ALTER TABLE widened CHANGE n was int, ADD n int DEFAULT 7",
