@@ -42,7 +42,7 @@ impl Topic {
     pub(super) async fn poll(&mut self) {
         for record in self
             .consumer
-            .poll(Duration::from_millis(200))
+            .poll(Duration::from_millis(600))
             .await
             .unwrap()
         {

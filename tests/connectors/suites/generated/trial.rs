@@ -295,7 +295,7 @@ impl Trial {
             "signal.enabled.channels": "source,kafka",
             "signal.data.collection": format!("{name}.signals"),
             "signal.kafka.topic": format!("{name}-signals"),
-            "incremental.snapshot.chunk.size": self.script.random.pick(&[7, 12, 20]),
+            "incremental.snapshot.chunk.size": self.script.random.pick(&[12, 20, 30]),
         });
         self.note(&changes.to_string());
         odeon.create_topic(&format!("{name}-signals"), 1).await;

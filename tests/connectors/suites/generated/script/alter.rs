@@ -45,10 +45,11 @@ impl Script {
     }
 
     /// PostgreSQL's log does not name the parent of a partition or child. If one is created and dropped while the
-    /// connector lags, nothing tells to which table its changes belong.
+    /// connector lags, nothing tells to which table its changes belong. With `publish_via_partition_root`, the log
+    /// names the parent, but does not show that it was renamed.
     fn can_drop_parts(&self, table: &Table) -> bool {
         let needs_catalog = match (self.dialect, table.layout) {
-            (Dialect::Postgres, Layout::Ranges) => !self.publishes_via_root,
+            (Dialect::Postgres, Layout::Ranges) => true,
             (_, Layout::Inherited) => table.listed_child().is_none(),
             _ => false,
         };
@@ -96,7 +97,10 @@ impl Script {
         let (path, namespace, part) = (table.path(), &table.namespace, &table.parts[index]);
         self.ddl(match self.dialect {
             Dialect::MySql => format!("ALTER TABLE {path} TRUNCATE PARTITION {part}"),
-            Dialect::Postgres if self.random.one_in(2) || !self.can_drop_parts(table) => {
+            Dialect::Postgres
+                if self.random.one_in(2)
+                    || !(self.publishes_via_root || self.can_drop_parts(table)) =>
+            {
                 format!("TRUNCATE {namespace}.{part}")
             }
             Dialect::Postgres => format!(
@@ -120,7 +124,11 @@ impl Script {
             .values
             .iter()
             .find(|value| !value.contains(['#', '{']));
-        if let Some(value) = constant.filter(|_| self.random.one_in(2)) {
+        let allows_default = self.dialect == Dialect::Postgres
+            || !["blob", "json", "long"]
+                .iter()
+                .any(|large| clause.contains(large));
+        if let Some(value) = constant.filter(|_| self.random.one_in(2) && allows_default) {
             clause += &format!(" DEFAULT {value}");
         }
         if self.dialect == Dialect::MySql {
