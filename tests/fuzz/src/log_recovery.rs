@@ -172,7 +172,7 @@ pub(crate) fn check(damage: Damage) {
     let Ok((manager, Some(log))) = load(&disk) else {
         return;
     };
-    check(&log.reader());
+    check_log(&log.reader());
     let Ok(mut writer) = log.take_lease(lease(1_000)) else {
         return;
     };
@@ -186,7 +186,7 @@ pub(crate) fn check(damage: Damage) {
         return;
     };
     assert!(!damage.changes.is_empty() || log.view().log_end() == end);
-    check(&log.reader());
+    check_log(&log.reader());
 }
 
 fn load(disk: &SimDisk) -> odeon_log::Result<(LogManager, Option<Log>)> {
@@ -197,7 +197,7 @@ fn load(disk: &SimDisk) -> odeon_log::Result<(LogManager, Option<Log>)> {
 }
 
 /// Reads all there is; what cannot be read is an error, never a panic and never an older offset.
-fn check(reader: &LogReader) {
+fn check_log(reader: &LogReader) {
     let (mut offset, end) = (reader.view().log_start(), reader.view().log_end());
     assert!(offset <= end);
     let _ = reader.max_timestamp(i64::MAX);

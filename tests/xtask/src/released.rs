@@ -125,7 +125,9 @@ fn libraries() -> Result<BTreeMap<String, String>> {
         let message: Value = serde_json::from_str(line)?;
         let name = message["target"]["name"].as_str().unwrap_or_default();
         let file = message["filenames"][0].as_str().unwrap_or_default();
-        if IMPORTS.contains(&name) && file.ends_with(".rlib") {
+        // Procedural macros have their own build of serde, without `derive`.
+        let is_host = name == "serde" && !message["features"].to_string().contains("\"derive\"");
+        if IMPORTS.contains(&name) && file.ends_with(".rlib") && !is_host {
             libraries.insert(name.to_owned(), file.to_owned());
         }
     }

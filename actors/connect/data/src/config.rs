@@ -120,7 +120,14 @@ pub fn parse<C: Config>(properties: &Properties) -> Result<C, Vec<ConfigError>> 
     };
     for field in &definition.fields {
         let accepts = |text: &Json| error_of(&field.serde_name, text.clone()).is_none();
-        match field.read(properties, &accepts) {
+        let mut own = std::borrow::Cow::Borrowed(properties);
+        if field.key.name.ends_with(".*") {
+            // A map does not take the keys of other fields that share its prefix.
+            let is_field = |key: &str| definition.fields.iter().any(|one| one.key.is_named(key));
+            own.to_mut()
+                .retain(|key, _| field.key.is_named(key) || !is_field(key));
+        }
+        match field.read(&own, &accepts) {
             Ok(Some(value)) => given.push((field, value)),
             Ok(None) => {}
             Err(error) => errors.push(error),

@@ -7,8 +7,8 @@ pub type Result<T, E = ConnectError> = std::result::Result<T, E>;
 
 /// Why a connector's call failed.
 ///
-/// `?` converts any standard error, a `Box<dyn Error>`, an `anyhow::Error` or a string into a retriable one. A
-/// `Box<dyn Error + Send + Sync>` needs [`ConnectError::boxed`].
+/// `?` converts any standard error into a retriable one. [`ConnectError::boxed`] converts a boxed error, an
+/// `anyhow::Error` or a string.
 ///
 /// A problem with a single record is not an error of the call:
 /// see [`SinkRecord::reject`](crate::SinkRecord::reject) and [`SourceBatch::reject`](crate::SourceBatch::reject).
@@ -37,9 +37,9 @@ impl ConnectError {
 
     /// Converts a boxed error, as in `.map_err(ConnectError::boxed)?`. It is retriable unless it holds a fatal
     /// `ConnectError`.
-    pub fn boxed(error: Box<dyn std::error::Error + Send + Sync>) -> Self {
-        let error: Box<dyn std::error::Error> = error;
-        Self::from_boxed(&*error).unwrap_or_else(|| error.into())
+    pub fn boxed(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        let error = error.into();
+        Self::from_boxed(&*error).unwrap_or_else(|| Self::from(&*error))
     }
 
     /// Whether the task stays failed.
@@ -54,11 +54,10 @@ impl fmt::Display for ConnectError {
     }
 }
 
-// `ConnectError` does not implement `Error` itself, because that would conflict with this conversion. A bound
-// with `Send + Sync` would conflict with the next one.
-impl<'a, E: Into<Box<dyn std::error::Error + 'a>>> From<E> for ConnectError {
+// `ConnectError` does not implement `Error` itself, because that would conflict with this conversion. A wider
+// bound, which would cover boxed errors, could conflict with conversions in users' crates.
+impl<E: std::error::Error> From<E> for ConnectError {
     fn from(error: E) -> Self {
-        let error: Box<dyn std::error::Error + 'a> = error.into();
         let mut message = error.to_string();
         for cause in std::iter::successors(error.source(), |cause| cause.source()) {
             let cause = cause.to_string();
@@ -93,22 +92,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strings_boxes_and_borrowing_errors_are_retriable_and_a_boxed_fatal_error_stays_fatal() {
-        fn generic(error: impl std::error::Error) -> ConnectError {
-            error.into()
-        }
-        let (local, boxed) = (
-            std::io::Error::other("no"),
-            Box::<dyn std::error::Error>::from("no"),
-        );
-        for error in [
-            "no".into(),
-            boxed.into(),
-            generic(&local),
-            ConnectError::boxed("no".into()),
-        ] {
-            assert_eq!(error, ConnectError::retriable("no"));
-        }
-        assert!(ConnectError::boxed(ConnectError::fatal("no").into()).is_fatal());
+    fn a_boxed_error_is_retriable_unless_it_holds_a_fatal_one() {
+        assert_eq!(ConnectError::boxed("no"), ConnectError::retriable("no"));
+        assert!(ConnectError::boxed(ConnectError::fatal("no")).is_fatal());
     }
 }

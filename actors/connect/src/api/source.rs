@@ -20,7 +20,7 @@ use crate::access::Access;
 /// # Examples
 ///
 /// ```
-/// use odeon_connect::{Data, Plugin, Record, Result, Source, SourceBatch, TaskContext, json};
+/// use odeon_connect::{ConnectError, Data, Plugin, Record, Result, Source, SourceBatch, TaskContext, json};
 ///
 /// #[derive(serde::Deserialize, schemars::JsonSchema)]
 /// struct Config {
@@ -41,7 +41,7 @@ use crate::access::Access;
 ///
 ///     async fn open(config: Config, task: &TaskContext) -> Result<Self> {
 ///         let next = match task.position(&json!({"input": "tickets"})) {
-///             Some(offset) => offset["next"].as_u64().ok_or("the stored position is invalid")?,
+///             Some(offset) => offset["next"].as_u64().ok_or(ConnectError::fatal("the stored position is invalid"))?,
 ///             None => 0,
 ///         };
 ///         Ok(Self(next..config.limit))

@@ -227,6 +227,12 @@ impl<'a> Rows<'a> {
         }
         let (setting, form) = (self.options.decimal_comma, Form::of(&cell));
         let has_comma = matches!(form, Form::Comma | Form::AmbiguousComma);
+        if has_comma
+            && setting == Some(true)
+            && let Some(decided) = self.decimal_commas.get_mut(column)
+        {
+            *decided = Some(true);
+        }
         let problem = match self
             .decimal_commas
             .get(column)
@@ -239,7 +245,7 @@ impl<'a> Rows<'a> {
             Some(true) if form == Form::Other && setting.is_none() => {
                 "does not fit the decimal commas of earlier rows"
             }
-            decided if decided == Some(true) || has_comma && setting == Some(true) => {
+            Some(true) => {
                 return Ok(
                     numbers::with_decimal_point(&cell).map_or_else(|| cell.into(), Value::from)
                 );

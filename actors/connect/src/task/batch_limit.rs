@@ -1,7 +1,7 @@
 //! Sizes a sink's calls by how long earlier ones took, so that a slow sink makes progress on a backlog.
 //!
-//! A call should take a tenth of its timeout. The limit shrinks only after a call that took over half of it, because
-//! smaller batches do not help a sink whose time is mostly a fixed latency.
+//! A call should take a tenth of its timeout. The limit shrinks only after a call that exceeded it or failed late,
+//! because smaller batches do not help a sink whose time is mostly a fixed latency.
 
 use std::time::Duration;
 
@@ -28,9 +28,10 @@ impl BatchLimit {
         has_succeeded: bool,
     ) {
         let fitting = (records as f64 * (timeout / 10).div_duration_f64(elapsed)) as usize;
-        if elapsed > timeout / 2 && records > 0 {
+        let allowed = if has_succeeded { timeout } else { timeout / 2 };
+        if elapsed > allowed && records > 0 {
             self.0 = fitting.max(1);
-        } else if has_succeeded && elapsed < timeout / 4 {
+        } else if has_succeeded && elapsed < timeout * 2 / 5 {
             let recovered = (records * 2).min(FIRST_RECORDS);
             self.0 = self.0.max(fitting.clamp(recovered, records * MAX_GROWTH));
         }
@@ -57,14 +58,14 @@ mod tests {
     fn batches_settle_at_a_size_that_meets_the_deadline() {
         assert_eq!(settle(BatchLimit::FIRST_PUT, 0, 0), (10_000, 0));
         assert_eq!(settle(BatchLimit::FIRST_PUT, 0, 5), (600, 0));
-        assert_eq!(settle(BatchLimit::FIRST_PUT, 0, 1_000), (10, 2));
+        assert_eq!(settle(BatchLimit::FIRST_PUT, 0, 1_000), (20, 2));
         assert_eq!(settle(BatchLimit::FIRST_PUT, 0, 20_000), (1, 3));
         assert_eq!(settle(BatchLimit::FIRST_FLUSH, 0, 5), (1_000, 1));
     }
 
     #[test]
     fn fixed_latency_does_not_keep_batches_small() {
-        assert_eq!(settle(BatchLimit::FIRST_PUT, 12_000, 0), (500, 0));
+        assert_eq!(settle(BatchLimit::FIRST_PUT, 20_000, 0), (500, 0));
         assert_eq!(settle(BatchLimit(1), 5_000, 0), (500, 0));
         assert_eq!(settle(BatchLimit(1), 1_000, 0), (10_000, 0));
     }

@@ -15,6 +15,8 @@ async fn keys_constraints_and_names_do_not_change_the_rows(kind: Kind) {
         "CREATE TABLE tree (id int PRIMARY KEY, n int, FOREIGN KEY (n) REFERENCES tree (id) ON DELETE CASCADE);
          INSERT INTO tree VALUES (1, NULL), (2, NULL), (3, 1), (4, 3), (9, NULL);
          CREATE TABLE wide (id int, n int, PRIMARY KEY (id, n));
+         CREATE TABLE several (id int, n int, m int, PRIMARY KEY (id, n));
+         INSERT INTO several VALUES (1, 1, 0), (1, 2, 0);
          CREATE TABLE base (id int PRIMARY KEY, n int); CREATE VIEW viewed AS SELECT * FROM base;
          CREATE TABLE twice (id int PRIMARY KEY, n int UNIQUE, m int);
          CREATE TABLE padded (id varchar(255) {padded} PRIMARY KEY, n int);
@@ -30,6 +32,7 @@ async fn keys_constraints_and_names_do_not_change_the_rows(kind: Kind) {
             "2|NULL,3|2,4|3",
         ),
         ("wide", versions.clone(), "1|2"),
+        ("several", json!([[1, {"m": 5}]]), "1|1|0,1|2|0"),
         ("viewed", versions, "1|2"),
         (
             "twice",
@@ -84,7 +87,7 @@ async fn keys_constraints_and_names_do_not_change_the_rows(kind: Kind) {
         assert_eq!(rows.join(","), expected, "{table}");
     }
     let dead = setup.odeon.consume_all("dead").await;
-    assert_eq!(dead.len(), setup.pick(1, 2), "{dead:?}");
+    assert_eq!(dead.len(), setup.pick(2, 3), "{dead:?}");
     for letter in dead {
         let reason = letter.headers["__connect.errors.exception.message"].to_string();
         assert!(reason.contains("unique"), "{reason}");

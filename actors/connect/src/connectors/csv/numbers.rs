@@ -3,6 +3,8 @@
 //! A column is decided once, from the rows at and after its first value with a comma or a point. The decision is stored
 //! with the position, so all values of a column follow one rule.
 
+use std::collections::HashSet;
+
 use super::sample::Row;
 
 /// What separates thousands in any notation.
@@ -89,10 +91,17 @@ pub(super) fn decide(columns: &mut [Option<bool>], rows: &[Row], is_configured: 
         .filter(|(_, column)| column.is_none())
     {
         let cells = rows.iter().filter_map(|row| row.cells.get(index));
+        // Each word counts once, so that a frequent placeholder such as `n/a` does not make a column text.
+        let mut words = HashSet::new();
         let forms: Vec<_> = cells
             .filter(|cell| !cell.is_empty())
-            .map(|cell| Form::of(cell))
+            .filter_map(|cell| {
+                Some(Form::of(cell)).filter(|form| *form != Form::Text || words.insert(&**cell))
+            })
             .collect();
+        if !forms.iter().any(|form| form.needs_decision()) {
+            continue;
+        }
         let has = |form| forms.contains(&form);
         let is_text = forms.iter().filter(|form| **form == Form::Text).count() * 2 > forms.len();
         if is_configured && (has(Form::Comma) || has(Form::AmbiguousComma)) {

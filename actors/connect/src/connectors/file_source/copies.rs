@@ -95,7 +95,7 @@ impl FileSource {
                 .filter(is_eligible)
                 .map(|it| &self.files[*it]);
             let mut eligible: Vec<_> = eligible.map(|it| (it.path.clone(), it.stamp)).collect();
-            if is_overwritten {
+            if is_overwritten && !self.files[index].content.is_rewritten {
                 eligible.extend(self.unlisted_copies(index, listing)?);
             }
             let Some(copy) = self.find_copy(read, eligible, is_overwritten)? else {

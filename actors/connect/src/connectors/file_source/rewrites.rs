@@ -71,6 +71,7 @@ impl Content {
         position: u64,
         budget: u64,
         now: Duration,
+        changing_files: u64,
     ) -> io::Result<u64> {
         let mut comparison = self.comparison.take().unwrap_or_else(|| {
             self.is_modified = false;
@@ -81,6 +82,9 @@ impl Content {
                 crc: 0,
             }
         });
+        if comparison.expected.is_none() {
+            comparison.length = position;
+        }
         let size = budget.min(comparison.length - comparison.done);
         comparison.crc = extended(
             comparison.crc,
@@ -91,9 +95,10 @@ impl Content {
             self.comparison = Some(comparison);
         } else if let Some(expected) = comparison.expected {
             self.is_rewritten |= comparison.crc != expected;
-            // A log changes all the time. This limits the reads for it to 1 MB a second.
-            self.not_before = now + Duration::from_micros(comparison.length);
-        } else if comparison.length == position {
+            // Logs change all the time. This limits the task's reads for them to 1 MB a second.
+            self.not_before =
+                now + Duration::from_micros(comparison.length.saturating_mul(changing_files));
+        } else {
             self.crc = Some(comparison.crc);
         }
         Ok(size)
@@ -104,6 +109,11 @@ impl FileSource {
     /// Continues the comparisons that are due.
     pub(super) fn find_rewrites(&mut self) -> io::Result<()> {
         let (now, mut budget) = (self.clock.monotonic(), BYTES_PER_POLL);
+        let changing = self
+            .files
+            .iter()
+            .filter(|file| file.content.is_unverified())
+            .count() as u64;
         for file in &mut self.files {
             let is_due = file.content.is_unverified() && now >= file.content.not_before;
             if !is_due || budget == 0 || file.seen.is_none() || file.is_rotated() {
@@ -115,7 +125,7 @@ impl FileSource {
             let known = file.content.crc;
             let size = file
                 .content
-                .compare(&handle, file.read.length, budget, now)?;
+                .compare(&handle, file.read.length, budget, now, changing)?;
             budget = budget.saturating_sub(size.max(BYTES_PER_FILE));
             if file.content.is_rewritten {
                 (file.seen, self.listing) = (None, None);

@@ -102,6 +102,7 @@ fn all_numbers_of_a_column_follow_one_rule() {
         ("x", "12.000 1,234 n/a 1.234,5", "12000 1.234 n/a 1234.5"),
         ("x", "0,125 1.000.000", "0.125 1000000"),
         ("1,5", "1,234", "1.234"),
+        ("x", "n/a n/a 2,5", "n/a n/a 2.5"),
     ] {
         assert_eq!(column(other, written, &[]), (sent.into(), 0));
     }

@@ -11,7 +11,7 @@ use super::change::Change;
 use super::plan;
 use super::row::Operation;
 use super::statements::Writer as Sql;
-use crate::database::{Database, STATEMENT_TIMEOUT, SqlResult};
+use crate::database::{Database, STATEMENT_TIMEOUT, SqlError, SqlResult};
 use crate::dialect::Dialect;
 use crate::table::Batching;
 
@@ -86,6 +86,23 @@ async fn groups<'a>(
 /// Updates a row, and returns whether it exists.
 async fn update(database: &mut Database, change: &Change, task: &TaskContext) -> SqlResult<bool> {
     task.extend_call(STATEMENT_TIMEOUT);
+    if !change.table.is_unique(change.key_columns()) {
+        let (sql, params) = Sql::new(&[change]).exists();
+        match database
+            .query(&format!("{sql} LIMIT 2"), &params)
+            .await?
+            .len()
+        {
+            0 => return Ok(false),
+            1 => {}
+            _ => {
+                return Err(SqlError::Data(format!(
+                    "several rows of {} have the record's key; add the other columns of its unique index to the key",
+                    change.table.name
+                )));
+            }
+        }
+    }
     if change.columns.len() > change.key_length {
         let (sql, params) = Sql::new(&[change]).update();
         if database.execute(&sql, &params).await? > 0 {
