@@ -111,6 +111,10 @@ pub struct TopicInfo {
     pub(crate) partitioner: Option<Arc<dyn Any + Send + Sync>>,
 }
 
+// The released type has these traits, and the partitioner is never changed.
+impl std::panic::UnwindSafe for TopicInfo {}
+impl std::panic::RefUnwindSafe for TopicInfo {}
+
 /// The role of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

@@ -63,8 +63,9 @@ impl Consumer {
         self.group = Some(Group::new(self.client.clone(), group));
     }
 
-    /// Subscribes on behalf of a [`Subscription`](crate::Subscription), which commits only processed records.
-    pub(crate) fn subscribe_managed(&mut self, group: &GroupConfig) {
+    /// Subscribes on behalf of a [`Subscription`](crate::Subscription) or a sink, which commit only processed records.
+    #[doc(hidden)]
+    pub fn subscribe_managed(&mut self, group: &GroupConfig) {
         self.subscribe(GroupConfig {
             auto_commit_interval: None,
             ..group.clone()

@@ -118,6 +118,10 @@ impl<'a> Sink<'a> {
         self.group.topics.clone_from(&self.subscription.topics);
         match self.group.topics.is_empty() {
             true => self.consumer.assign([]),
+            // This commits the starting offsets, so that a restart before the first flush skips nothing.
+            false if self.config.consumer.config().reset == odeon_client::OffsetReset::Latest => {
+                self.consumer.subscribe_managed(&self.group);
+            }
             false => self.consumer.subscribe(self.group.clone()),
         }
     }
@@ -221,6 +225,10 @@ impl<'a> Sink<'a> {
             rights.check_read(&same[0].partition.topic)?;
         }
         self.run.task.used_topic(&partition.topic);
+        if self.committed.get(&partition) > Some(&records[0].offset) {
+            // The topic was recreated or truncated.
+            self.committed.remove(&partition);
+        }
         let (run, mut records) = (self.run, records.into_iter());
         let poll_due = run.now() + self.call_timeout() / 3;
         while let Some(next) = records.as_slice().first() {

@@ -58,7 +58,9 @@ impl TaskState {
         let rows = std::mem::take(&mut self.open.cached_updates);
         if rows > 0 {
             let took = self.pacing.elapsed().saturating_sub(started);
-            self.pacing.max_rows = ((rows as f64 * BURST.div_duration_f64(took)) as usize).max(1);
+            let most = rows.saturating_mul(8).max(self.pacing.max_rows);
+            self.pacing.max_rows =
+                ((rows as f64 * BURST.div_duration_f64(took)) as usize).clamp(1, most);
         }
     }
 

@@ -158,7 +158,7 @@ impl Layout {
     /// Whether an offset belongs to this layout's topic, not to another of that name. One without a topic id does.
     pub(super) fn is_current(&self, partition: &TopicPartition, commit: &CommittedOffset) -> bool {
         let ids = times::topic_id(&commit.metadata).zip(self.topics.get(&partition.topic));
-        ids.is_none_or(|(id, topic)| id == topic.id.to_string())
+        ids.is_none_or(|(id, topic)| topic.id.is_zero() || id == topic.id.to_string())
     }
 
     /// Whether a topic has got more partitions, or was deleted.

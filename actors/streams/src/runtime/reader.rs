@@ -150,7 +150,8 @@ pub(super) async fn run(instance: Arc<Instance>, purpose: Purpose) -> Result<(),
             Some(request) = mailbox.recv() => reader.subscribe(request)?,
             () = reader.drained.notified() => {}
             polled = reader.consumer.poll_batches(Duration::from_secs(1)), if !reader.partitions.is_empty() => {
-                reader.deliver(polled?).await?;
+                let polled = polled.inspect_err(|_| reader.instance.recheck.notify_one())?;
+                reader.deliver(polled).await?;
             }
         }
     }
@@ -199,14 +200,10 @@ impl Reader {
     }
 
     /// Fails if a topic was deleted and created again: the tasks' offsets mean nothing in the new one.
-    async fn check_topic_id(&mut self, name: &str) -> Result<(), Error> {
-        let (instance, client) = (&self.instance, &self.instance.context.client);
-        let cached = client.cluster().topic(name).map(|topic| topic.id);
-        let id = match cached {
-            Some(id) => id,
-            None => Box::pin(client.topic(name, false)).await?.id,
-        };
-        if id == instance.layout.topic(name).id {
+    fn check_topic_id(&self, partition: &TopicPartition) -> Result<(), Error> {
+        let (instance, name) = (&self.instance, &partition.topic);
+        let id = self.consumer.topic_id(partition);
+        if id.is_none_or(|id| id == instance.layout.topic(name).id) {
             return Ok(());
         }
         instance.recheck.notify_one();
@@ -220,7 +217,7 @@ impl Reader {
         let mut updates: BTreeMap<u64, Vec<Update>> = BTreeMap::new();
         while let Some(batches) = polled {
             let partition = batches.partition().clone();
-            self.check_topic_id(&partition.topic).await?;
+            self.check_topic_id(&partition)?;
             if let Some(subscribed) = self.partitions.get_mut(&partition) {
                 let queue = Arc::clone(&subscribed.queue);
                 queue

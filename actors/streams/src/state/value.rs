@@ -2,7 +2,7 @@
 //!
 //! Types such as `IpAddr` have a compact and a human-readable form. Inside a tagged or untagged enum or a flattened
 //! field, serde writes the compact form but reads only the other. A value is therefore written in the human-readable
-//! form if, and only if, its compact form does not decode. So whatever version 0.1.0 can read keeps its bytes.
+//! form only if its compact form does not decode whole. So whatever version 0.1.0 can read keeps its bytes.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -33,13 +33,30 @@ impl<V: Stored> Format<V> for Internal {
 pub(crate) fn put_value<V: Stored>(buffer: &mut Vec<u8>, value: &V) -> Result<(), BoxError> {
     let start = buffer.len();
     rmp_serde::encode::write_named(buffer, value)?;
-    let is_text = std::any::TypeId::of::<V>() == std::any::TypeId::of::<String>();
-    if !is_text && read_compact::<V>(&buffer[start..]).is_err() {
-        buffer.truncate(start);
-        buffer.extend(human_readable(value).map_err(|error| {
+    if std::any::TypeId::of::<V>() == std::any::TypeId::of::<String>() {
+        return Ok(());
+    }
+    let end = buffer.len();
+    let replacement = match read_compact::<V>(&buffer[start..]) {
+        // A flattened `Option` reads what it cannot decode as `None`.
+        Ok(read) => {
+            let is_whole = rmp_serde::encode::write_named(buffer, &read).is_ok()
+                && buffer.len() - end == end - start;
+            buffer.truncate(end);
+            if is_whole {
+                None
+            } else {
+                human_readable(value).ok()
+            }
+        }
+        Err(_) => Some(human_readable(value).map_err(|error| {
             let name = std::any::type_name::<V>();
             format!("the type {name} cannot deserialize what it serializes: {error}")
-        })?);
+        })?),
+    };
+    if let Some(bytes) = replacement {
+        buffer.truncate(start);
+        buffer.extend(bytes);
     }
     Ok(())
 }

@@ -49,6 +49,20 @@ fn only_a_value_whose_compact_form_is_unreadable_changes_its_bytes() {
     );
 }
 
+#[test]
+fn an_address_in_a_flattened_option_is_kept() {
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    struct Row {
+        #[serde(flatten)]
+        event: Option<Event>,
+    }
+    let ip = Ipv4Addr::LOCALHOST.into();
+    let row = Row {
+        event: Some(Event::Login { ip }),
+    };
+    assert_eq!(read_value::<Row>(&stored(&row)).unwrap(), row);
+}
+
 proptest! {
     #[test]
     fn addresses_are_read_from_old_and_new_rows_and_corrupt_rows_never_panic(

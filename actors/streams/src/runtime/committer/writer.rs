@@ -228,7 +228,10 @@ fn offsets(instance: &Instance, round: &[Pending]) -> Offsets {
             offsets.insert(
                 partition,
                 CommittedOffset {
-                    metadata: with_topic_id(&bundle.metadata, id),
+                    metadata: match id.is_zero() {
+                        true => bundle.metadata.clone(),
+                        false => with_topic_id(&bundle.metadata, id),
+                    },
                     ..CommittedOffset::at(*offset)
                 },
             );
