@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 mod actors;
 mod cluster;
+mod latest;
 mod processes;
 mod rebalances;
 mod records;

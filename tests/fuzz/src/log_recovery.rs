@@ -154,10 +154,11 @@ fn append(writer: &mut LogWriter, sequence: i32) {
     }
     let batch = builder.build().expect("a batch has records");
     let batch = PreparedBatch::from_trusted(batch.into()).expect("it is whole");
-    if writer.stage(batch, Origin::Client).is_ok() && writer.write().is_ok() {
-        if let Ok(Some(job)) = writer.sync_job() {
-            let _ = writer.complete_sync(job.run());
-        }
+    if writer.stage(batch, Origin::Client).is_ok()
+        && writer.write().is_ok()
+        && let Ok(Some(job)) = writer.sync_job()
+    {
+        let _ = writer.complete_sync(job.run());
     }
 }
 

@@ -1,5 +1,6 @@
 //! Runs the target that `ODEON_FUZZ_TARGET` names under libFuzzer.
 #![no_main]
+#![allow(clippy::disallowed_methods, reason = "the macro writes a debug file")]
 
 use std::sync::LazyLock;
 
