@@ -105,6 +105,7 @@ impl Client {
                     if target.method == Method::DELETE
                         && matches!(it.status.as_u16(), 404 | 410) =>
                 {
+                    task.count_event("deletes not found", 1);
                     return Ok(Outcome::Accepted);
                 }
                 Ok(it) => (

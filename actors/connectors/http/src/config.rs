@@ -229,7 +229,7 @@ fn base64() -> String {
 }
 
 fn retried() -> String {
-    "408,425,429,500-".to_owned()
+    "408,409,425,429,500-".to_owned()
 }
 
 fn rejected() -> String {

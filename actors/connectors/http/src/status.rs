@@ -47,7 +47,7 @@ pub(crate) fn retry_after(headers: &HeaderMap, now_ms: i64) -> Option<Duration> 
     let date = |name| httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok();
     let now = date(DATE).unwrap_or(UNIX_EPOCH + Duration::from_millis(now_ms.unsigned_abs()));
     let delay = match date(RETRY_AFTER) {
-        Some(time) => time.duration_since(now).ok()?,
+        Some(time) => time.duration_since(now).unwrap_or_default(),
         None => Duration::try_from_secs_f64(headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?)
             .ok()?,
     };

@@ -90,6 +90,7 @@ async fn run(settings: &str, values: serde_json::Value, script: &[&str]) -> Run 
         sink.flush(delivered).await
     };
     let result = tokio::select! {
+        biased;
         () = serving => unreachable!(),
         result = Box::pin(sending) => result,
     };
@@ -206,6 +207,7 @@ async fn retry_after_delays_a_retry_and_also_a_restart() {
         ("Thu, 01 Jan 1970 00:01:00 GMT", Some(50)),
         ("99999", Some(3_600)),
         ("-1", None),
+        ("Thu, 01 Jan 1970 00:00:01 GMT", Some(0)),
     ] {
         let headers = [(reqwest::header::RETRY_AFTER, text.parse().unwrap())]
             .into_iter()
