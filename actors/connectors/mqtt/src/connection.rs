@@ -12,6 +12,7 @@ use odeon_connect::tls::rustls::pki_types::ServerName;
 use odeon_connect::{ConfigError, ConnectError, Result, TaskContext};
 use rumqttc::tokio_rustls::TlsConnector;
 use rumqttc::{Connect, Packet};
+use socket2::{SockRef, Socket};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -41,6 +42,9 @@ pub(crate) struct Login {
 
 pub(crate) struct Connection {
     stream: Box<dyn Stream>,
+    /// The socket below `stream`, for its options.
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code))]
+    socket: Socket,
     pub(crate) server: Server,
     /// Whether the broker had the session.
     pub(crate) has_resumed: bool,
@@ -99,8 +103,11 @@ impl Connection {
             match connection.handshake(config, login).await {
                 Ok(0) => return Ok(connection),
                 // Brokers without MQTT 5 close the connection, or respond with a code of 3.1.1.
-                Ok(1..=5 | 0x84) | Err(_) if login.version.is_none() && version == Version::V5 => {
-                    version = Version::V3
+                Ok(1 | 2 | 4 | 5 | 0x84) | Err(_)
+                    if login.version.is_none() && version == Version::V5 =>
+                {
+                    tracing::info!(%server, "the MQTT broker did not accept MQTT 5; the source tries 3.1.1");
+                    version = Version::V3;
                 }
                 response => break response.map_err(|error| unreachable(server, error))?,
             }
@@ -136,9 +143,13 @@ impl Connection {
         task: &TaskContext,
     ) -> Result<Self, ConfigError> {
         let tcp = TcpStream::connect((&*server.host, server.port)).await;
-        let tcp = tcp.and_then(|tcp| tcp.set_nodelay(true).map(|()| tcp));
-        let mut stream: Box<dyn Stream> =
-            Box::new(tcp.map_err(|error| unreachable(server, error))?);
+        let opened = tcp.and_then(|tcp| {
+            tcp.set_nodelay(true)?;
+            let socket = SockRef::from(&tcp).try_clone()?;
+            Ok((tcp, socket))
+        });
+        let (tcp, socket) = opened.map_err(|error| unreachable(server, error))?;
+        let mut stream: Box<dyn Stream> = Box::new(tcp);
         if server.uses_tls {
             let connector = TlsConnector::from(config.tls(task.access())?.shared_client_config()?);
             let name = ServerName::try_from(server.host.clone())
@@ -152,6 +163,7 @@ impl Connection {
         }
         Ok(Self {
             stream,
+            socket,
             server: server.clone(),
             has_resumed: false,
             version,
@@ -254,6 +266,9 @@ impl Connection {
         if self.stream.read_buf(&mut self.decoder.input).await? == 0 {
             return Err(io::Error::other("the broker closed the connection"));
         }
+        // With Nagle's algorithm, the broker holds back the rest of a window until its first message has a TCP ACK.
+        #[cfg(target_os = "linux")]
+        drop(self.socket.set_tcp_quickack(true));
         self.unanswered_since = None;
         Ok(())
     }

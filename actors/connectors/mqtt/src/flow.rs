@@ -8,8 +8,9 @@ use std::time::Duration;
 
 /// A smaller number of unacknowledged messages repeats by chance.
 const MIN_WINDOW: usize = 8;
-/// Ten commits with a full window, or five full batches.
+/// Ten commits with a full window.
 const PRESSURE_AT_LIMIT: u32 = 20;
+const FULL_BATCHES_AT_LIMIT: u32 = 5;
 /// After this many consecutive packet ids, the broker is assumed to number messages in sequence.
 const MIN_SEQUENCE: usize = 16;
 const MOSQUITTO_PACKET_LIMIT: usize = 1_000;
@@ -20,7 +21,10 @@ const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 pub(crate) struct Flow {
     /// The most unacknowledged messages at a commit. If commits keep reaching exactly this, it is the broker's window.
     pub(crate) peak: usize,
+    /// The unacknowledged messages at the last commit.
+    previous: usize,
     pressure: u32,
+    consecutive_full_batches: u32,
     last_id: Option<u16>,
     consecutive_ids: usize,
     /// Whether the broker reuses ids out of sequence, so that a gap means nothing.
@@ -48,15 +52,26 @@ impl Flow {
     }
 
     pub(crate) fn committed(&mut self, unacknowledged: usize) {
-        self.pressure = match unacknowledged == self.peak && self.peak >= MIN_WINDOW {
+        let previous = std::mem::replace(&mut self.previous, unacknowledged);
+        // A window can arrive in two parts. Equal parts are more likely a steady rate.
+        let is_full = unacknowledged == self.peak
+            || previous != unacknowledged && previous + unacknowledged == self.peak;
+        self.pressure = match is_full && self.peak >= MIN_WINDOW {
             true => self.pressure + 2,
             false => self.pressure.saturating_sub(1),
         };
         self.peak = self.peak.max(unacknowledged);
     }
 
-    pub(crate) fn filled_batch(&mut self) {
-        self.pressure += 4;
+    pub(crate) fn polled(&mut self, is_full: bool) {
+        self.consecutive_full_batches = if is_full {
+            self.consecutive_full_batches + 1
+        } else {
+            0
+        };
+        if self.consecutive_full_batches >= FULL_BATCHES_AT_LIMIT {
+            self.pressure = 2 * PRESSURE_AT_LIMIT;
+        }
     }
 
     /// The source had to wait for messages, so the broker had none queued.
@@ -67,7 +82,9 @@ impl Flow {
     /// Returns whether the source is at its limit, and then starts to count again.
     pub(crate) fn take_limit(&mut self) -> bool {
         let is_reached = self.pressure >= PRESSURE_AT_LIMIT;
-        self.pressure %= PRESSURE_AT_LIMIT;
+        if is_reached {
+            self.pressure = 0;
+        }
         is_reached
     }
 
@@ -94,7 +111,7 @@ mod tests {
                 .for_each(|count| flow.committed(count));
             flow.take_limit()
         };
-        assert!(is_at_limit(&[20]) && is_at_limit(&[20, 7]));
+        assert!(is_at_limit(&[20]) && is_at_limit(&[20, 1, 19, 1, 19]));
         assert!(!is_at_limit(&[1]) && !is_at_limit(&[250, 249, 251, 248]));
     }
 

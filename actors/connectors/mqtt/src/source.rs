@@ -200,9 +200,6 @@ impl MqttSource {
                 Frame::Packet(Packet::PingResp | Packet::UnsubAck(_)) => {}
                 _ => return Err(self.connection.lost("it sent an unexpected packet")),
             }
-            if bytes >= SourceBatch::TARGET_BYTES {
-                self.flow.filled_batch();
-            }
             if bytes >= SourceBatch::TARGET_BYTES || count == self.config.max_batch_size {
                 break;
             }
@@ -211,6 +208,7 @@ impl MqttSource {
                 Err(error) => (None, Some(error)),
             };
         }
+        self.flow.polled(bytes >= SourceBatch::TARGET_BYTES);
         if !completions.is_empty() {
             self.connection.send(completions).await?;
         }
