@@ -47,7 +47,9 @@ impl OpenSearch {
             ),
         };
         let home = installed(&format!("{prefix}/{home}"));
-        fs::create_dir(directory.file("config")).unwrap();
+        for name in ["config", "tmp"] {
+            fs::create_dir(directory.file(name)).unwrap();
+        }
         for name in [
             "jvm.options",
             "log4j2.properties",
@@ -72,7 +74,7 @@ impl OpenSearch {
             &installed(&format!("{prefix}/lib/jvm")),
         );
         process.set_env(&format!("{env}_PATH_CONF"), &directory.file("config"));
-        process.set_env(&format!("{env}_TMPDIR"), &directory.file(""));
+        process.set_env(&format!("{env}_TMPDIR"), &directory.file("tmp"));
         // A short-lived JVM uses much less CPU time without the optimizing compiler and with the simplest collector.
         let options = "-Xms512m -Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
         process.set_env(&format!("{env}_JAVA_OPTS"), options);

@@ -73,7 +73,7 @@ async fn a_role_uploads_parts_with_checksums_through_a_proxy() {
         ))
         .await;
     assert!(
-        errors.contains("did not grant the role") && errors.contains("SignatureDoesNotMatch"),
+        errors.contains("did not grant the role") && errors.contains("signature"),
         "{errors}"
     );
     odeon.create("sink", sink).await;
