@@ -163,7 +163,7 @@ impl Capture {
         self.definitions
             .retain(|database| are_valid && self.options.tracks(database));
         if self.stored_state.is_none() {
-            self.state.lists.clone_from(&lists);
+            self.state.lists = vec![lists.clone()];
             self.definitions.mark_unknown_labels();
         }
         if self.stored_state.is_none() || !are_valid {
@@ -172,7 +172,10 @@ impl Capture {
             })
             .await?;
         }
-        if self.state.lists != lists
+        if !self.state.lists.contains(&lists) {
+            self.state.lists.push(lists);
+        }
+        if self.state.lists.len() > 1
             && self.options.common.snapshot_mode != SnapshotMode::InitialOnly
         {
             let mut change = ListChange::new(&self.state.lists)?;
@@ -185,7 +188,7 @@ impl Capture {
 
     /// Forgets what a new snapshot makes obsolete.
     pub(crate) fn reset_state(&mut self) {
-        self.state.lists = state::lists(self.task.properties());
+        self.state.lists = vec![state::lists(self.task.properties())];
         (
             self.state.snapshot_end,
             self.state.xa_written_before,
@@ -214,13 +217,23 @@ impl Capture {
             .as_ref()
             .is_some_and(|change| is_reached(&change.at));
         if is_due {
-            for name in self.definitions.names() {
-                if self.options.captures(name) && self.is_being_added(name) {
-                    self.incremental
-                        .repair(name.id(), "the table was added to the captured tables")?;
-                }
-            }
-            (self.state.lists, self.list_change) = (state::lists(self.task.properties()), None);
+            let added = self
+                .definitions
+                .names()
+                .filter(|name| self.options.captures(name) && self.is_being_added(name));
+            let added: Vec<_> = added.map(TableName::id).collect();
+            let reason = "the table was added to the captured tables";
+            let queued = added
+                .iter()
+                .try_for_each(|table| self.incremental.repair(table.clone(), reason));
+            // A full queue must not be stored, or shorter lists would not fit either.
+            queued.inspect_err(|_| {
+                added
+                    .iter()
+                    .for_each(|table| self.incremental.rename(table, None))
+            })?;
+            (self.state.lists, self.list_change) =
+                (vec![state::lists(self.task.properties())], None);
         }
         Ok(is_due)
     }

@@ -96,6 +96,14 @@ impl<const MARIADB: bool> Source for BinlogSource<MARIADB> {
         match (self.batches.try_recv(), &self.outcome) {
             (Ok(batch), _) => Ok(batch),
             (_, Some(Err(error))) => Err(error.clone()),
+            (_, Some(Ok(()))) => {
+                let mut batch = SourceBatch::new();
+                if let Some(signal) = self.task.next_signal() {
+                    let reason = "with snapshot.mode=initial_only, this connector takes no incremental snapshots";
+                    batch.acknowledge(&signal, Err(reason.to_owned()));
+                }
+                Ok(batch)
+            }
             _ => Ok(SourceBatch::new()),
         }
     }

@@ -15,8 +15,9 @@ pub(crate) type Lists = BTreeMap<String, String>;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct State {
-    /// The lists whose tables have been read, or are queued for an incremental snapshot.
-    pub(crate) lists: Lists,
+    /// The lists that have been in use since the stream last caught up with a change of them. A table that one of them
+    /// leaves out may lack events.
+    pub(crate) lists: Vec<Lists>,
     /// A snapshot has read rows as they were at this later position, so the stream may still write older states.
     pub(crate) snapshot_end: Option<BinlogPosition>,
     /// XA transactions that were prepared before this position were written then, and not at their commit.
@@ -75,34 +76,43 @@ pub(crate) fn lists(properties: &Properties) -> Lists {
 /// A change of the lists that the stream has not reached.
 #[derive(Debug)]
 pub(crate) struct ListChange {
-    old_databases: NameFilter,
-    old_tables: NameFilter,
+    old_databases: Vec<NameFilter>,
+    old_tables: Vec<NameFilter>,
     /// The end of the binlog when the task started. The tables that the change adds are read from there on.
     pub(crate) at: BinlogPosition,
 }
 
 impl ListChange {
-    pub(crate) fn new(old: &Lists) -> Result<Self> {
-        let filter = |kind: &str| {
+    pub(crate) fn new(old: &[Lists]) -> Result<Self> {
+        let filter = |old: &Lists, kind: &str| {
             let list = |name: &str| old.get(&format!("{kind}.{name}.list")).map(String::as_str);
             NameFilter::new(kind, list("include"), list("exclude"))
                 .map_err(|error| stored::unreadable("lists", error))
         };
+        let filters = |kind| {
+            old.iter()
+                .map(|old| filter(old, kind))
+                .collect::<Result<Vec<_>>>()
+        };
         Ok(Self {
-            old_databases: filter("database")?,
-            old_tables: filter("table")?,
+            old_databases: filters("database")?,
+            old_tables: filters("table")?,
             at: BinlogPosition::default(),
         })
     }
 
     /// Whether the old lists left out a database.
     pub(crate) fn adds_database(&self, database: &str) -> bool {
-        !self.old_databases.accepts(database)
+        self.old_databases.iter().any(|old| !old.accepts(database))
     }
 
     /// Whether the old lists left out a table.
     pub(crate) fn adds(&self, name: &TableName) -> bool {
-        self.adds_database(&name.database) || !self.old_tables.accepts(&name.to_string())
+        self.adds_database(&name.database)
+            || self
+                .old_tables
+                .iter()
+                .any(|old| !old.accepts(&name.to_string()))
     }
 }
 
@@ -113,7 +123,7 @@ mod tests {
     #[test]
     fn the_stored_form_is_read_back_and_an_unreadable_one_is_fatal() {
         let offset = json!({
-            "lists": r#"{"database.include.list":"shop"}"#, "snapshot_end": r#"{"file":"b.1","pos":9}"#,
+            "lists": r#"[{},{"database.include.list":"shop"}]"#, "snapshot_end": r#"{"file":"b.1","pos":9}"#,
             "xa_written_before": null, "keeps_booleans": true,
         });
         let state = State::read(&offset).unwrap();
@@ -123,7 +133,7 @@ mod tests {
             ["shop", "crm"].map(|database| change.adds(&TableName::new(database, "t"))),
             [false, true]
         );
-        for offset in [json!({}), json!({"lists": "{}", "snapshot_end": "{}"})] {
+        for offset in [json!({}), json!({"lists": "[]", "snapshot_end": "{}"})] {
             assert!(State::read(&offset).unwrap_err().is_fatal());
         }
     }

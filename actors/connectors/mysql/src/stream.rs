@@ -7,7 +7,7 @@ mod statements;
 mod tracker;
 mod xa;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ use crate::lookahead::Lookahead;
 use crate::position::Checkpoint;
 use crate::protocol::Client;
 use crate::reader::lossy;
+use crate::table::TableName;
 use incremental::ChunkReader;
 use row_changes::MappedTable;
 use tracker::Tracker;
@@ -144,6 +145,8 @@ struct Stream<'a> {
     /// By the id that the server has given the table.
     tables: HashMap<u64, MappedTable>,
     lookahead: Lookahead,
+    /// The tables whose unknown labels this run has looked up. A lookup may scan the table.
+    searched_labels: BTreeSet<TableName>,
     chunks: ChunkReader,
     xa: xa::Transactions,
     /// How far the current file has been read. It is unknown until the first commit or heartbeat, because a server
@@ -166,6 +169,7 @@ impl<'a> Stream<'a> {
             reported_id: None,
             tables: HashMap::new(),
             lookahead: Lookahead::default(),
+            searched_labels: BTreeSet::new(),
             chunks: ChunkReader::default(),
             xa: xa::Transactions::default(),
             read_to: None,

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use odeon_connect::{Result, Value};
+use odeon_connect_cdc::SnapshotMode;
 
 use super::order::Order;
 use crate::capture::Capture;
@@ -36,10 +37,12 @@ impl TableQuery {
         shown: Table,
     ) -> Result<Self, Failure> {
         let mut table = shown.clone();
-        labels::resolve(client, &capture.server, name, &mut table).await?;
-        if let Some(known) = capture.definitions.table(name) {
+        // If the labels have changed since the stored definition, the stream reads the table again.
+        let streams = capture.options.common.snapshot_mode != SnapshotMode::InitialOnly;
+        if let Some(known) = capture.definitions.table(name).filter(|_| streams) {
             table.learn_from(known);
         }
+        labels::resolve(client, &capture.server, name, &mut table).await?;
         let kinds = table
             .columns
             .iter()

@@ -24,10 +24,9 @@ impl Stream<'_> {
             .clone()
             .filter(|table| map.matches(table) && map.has_key_of(table));
         let fitting = fitting.map(|table| map.correct(table));
-        if fitting
-            .as_ref()
-            .is_some_and(|table| !table.has_unknown_labels())
-        {
+        if fitting.as_ref().is_some_and(|table| {
+            !table.has_unknown_labels() || !self.searched_labels.insert(name.clone())
+        }) {
             return Ok(fitting);
         }
         let mut client = self.capture.connect().await?;
@@ -91,6 +90,7 @@ impl Stream<'_> {
         };
         // Once a table has events, none of its changes can be skipped, and a later one might not be decodable.
         if (successor.name != *name || !successor.alterations.is_empty())
+            && self.capture.is_being_added(name)
             && self.can_read_later(name)
         {
             return Ok(None);

@@ -81,6 +81,8 @@ impl Stream<'_> {
                 self.capture
                     .incremental
                     .repair(name.id(), "the columns of its earlier changes are unknown")?;
+                let event = "skips changes with unknown columns, and reads the table instead; deletes get no events";
+                self.warn(event, name);
                 return Ok(Err(Undecodable::ReadLater));
             }
             let message = format!(
@@ -171,9 +173,13 @@ impl Stream<'_> {
         (self.origin.row, self.has_rows) = (0, true);
         while !reader.is_empty() {
             let change = decoder.change(&rows, &mut reader, &mut cells)?;
+            // An error must occur before the position has moved past the signal.
+            let signal = match self.capture.incremental.signal_in(&table.events, &change) {
+                Some(signal) => Some((signal, Box::pin(self.captured_tables()).await?)),
+                None => None,
+            };
             if self.tracker.next_row() {
-                if let Some(signal) = self.capture.incremental.signal_in(&table.events, &change) {
-                    let tables = Box::pin(self.captured_tables()).await?;
+                if let Some((signal, tables)) = signal {
                     self.capture.incremental.apply_row(&signal, &tables);
                 }
                 self.emit_change(table, change)?;

@@ -85,6 +85,7 @@ impl Stream<'_> {
                     self.capture.definitions.set_table(name, None, None);
                 }
                 self.tables.retain(|_, mapped| mapped.name != *name);
+                self.searched_labels.remove(name);
                 self.discard_chunk(name);
                 if self.capture.options.captures(name) && !matches!(effect, Effect::Dropped(_)) {
                     changed.push(name.clone());
