@@ -129,10 +129,15 @@ impl Incremental {
             has_changed: false,
             next_log: Duration::ZERO,
         };
-        if !incremental.queue.jobs.is_empty() {
+        if !incremental.is_idle() {
             incremental.changed();
         }
         Ok(incremental)
+    }
+
+    /// Whether no snapshot is queued.
+    pub fn is_idle(&self) -> bool {
+        self.queue.jobs.is_empty()
     }
 
     /// Adds the unfinished snapshots to an offset, which must be a JSON object. Every stored offset needs them.

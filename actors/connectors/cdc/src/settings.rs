@@ -220,10 +220,11 @@ impl Settings {
             || self.is_signal_table(namespace, table)
     }
 
-    /// Whether the rows that are inserted into this table are signals.
+    /// Whether the rows that are inserted into this table are signals. The case must match, because a table whose
+    /// name differs in case may have other privileges.
     pub fn is_signal_table(&self, namespace: &str, table: &str) -> bool {
         let name = self.signals.table.as_ref();
-        name.is_some_and(|name| name.eq_ignore_ascii_case(&format!("{namespace}.{table}")))
+        name.is_some_and(|name| *name == format!("{namespace}.{table}"))
     }
 
     /// `signal.kafka.topic`, if that channel is enabled.

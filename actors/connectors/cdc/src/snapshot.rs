@@ -132,11 +132,6 @@ impl SnapshotPosition {
         }))
     }
 
-    /// As [`Self::parse`], but an unreadable snapshot starts again.
-    pub fn read(offset: &Json) -> Option<Self> {
-        Self::parse(offset).unwrap_or_else(|_| Some(Self::default()))
-    }
-
     /// Adds the position to an offset, which must be a JSON object.
     pub fn write(&self, offset: &mut Json) {
         offset["snapshot"] = "INITIAL".into();

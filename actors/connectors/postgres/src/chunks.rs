@@ -27,48 +27,28 @@ pub(crate) struct Chunks {
 }
 
 impl Chunks {
-    /// Reads a chunk in the session's transaction, and has `reader.incremental` hold it. It does nothing if the table
-    /// has been altered since the transaction began.
+    /// Reads a chunk in the session's transaction, and has `reader.incremental` hold it. Returns false if the table
+    /// has been altered since the layout was read.
     pub(crate) async fn read(
         &mut self,
         reader: &mut Reader,
         session: &mut Session,
         layout: &Layout,
         request: &ChunkRequest,
-    ) -> Result<()> {
-        let (first, mut cursor) = match request.after.split_first() {
+    ) -> Result<bool> {
+        let (first, cursor) = match request.after.split_first() {
             Some((oid, cursor)) => (oid.parse()?, cursor),
             None => (0, &[][..]),
         };
         let tables = members(layout, request);
-        let Some(last) = tables.last() else {
+        if tables.is_empty() {
             follow_rename(reader, layout, &request.table);
-            return Ok(());
-        };
-        let mut remaining = tables.iter().filter(|table| table.oid >= first);
-        let mut table = *remaining.next().unwrap_or(last);
-        let mut following = remaining.next().map(|next| vec![next.oid.to_string()]);
-        // Through their parent, each query of one partition might scan all the others.
-        let is_indirect = tables.len() > 1 && tables.iter().any(|table| !table.is_readable);
-        let parent = layout
-            .root(table)
-            .filter(|root| is_indirect && root.is_partitioned);
-        if let Some(parent) = parent
-            && !scan::sort_columns(session, parent.oid).await?.is_empty()
-        {
-            (table, following) = (parent, None);
-        } else if layout
-            .table(first)
-            .is_some_and(|earlier| earlier.is_partitioned)
-        {
-            (table, following, cursor) = (
-                tables[0],
-                tables.get(1).map(|next| vec![next.oid.to_string()]),
-                &[],
-            );
+            return Ok(true);
         }
-        let Some(locked) = scan::lock(session, layout, table).await? else {
-            return Ok(());
+        let (table, following) = position_in(session, layout, &tables, first).await?;
+        let locked = scan::lock(session, layout, table).await?;
+        let Some(locked) = locked.filter(|locked| locked.version == table.version) else {
+            return Ok(false);
         };
         let identity = (table.oid, locked.version);
         let mut scan = match self.scan.take() {
@@ -106,8 +86,37 @@ impl Chunks {
         });
         reader.incremental.hold(chunk, next.or(following));
         self.scan = Some((identity, scan));
-        Ok(())
+        Ok(true)
     }
+}
+
+/// The table to read at a cursor with the OID `first`, and the cursor after that table. `tables` is not empty.
+async fn position_in<'a>(
+    session: &mut Session,
+    layout: &'a Layout,
+    tables: &[&'a TableInfo],
+    first: u32,
+) -> Result<(&'a TableInfo, Option<Vec<String>>)> {
+    // Through their parent, each query of one partition might scan all the others, so the parent is read as a whole.
+    let is_indirect = tables.len() > 1 && tables.iter().any(|table| !table.is_readable);
+    let parent = layout
+        .root(tables[0])
+        .filter(|root| is_indirect && root.is_partitioned);
+    if let Some(parent) = parent
+        && !scan::sort_columns(session, parent.oid).await?.is_empty()
+    {
+        return Ok((parent, None));
+    }
+    let was_whole = layout
+        .table(first)
+        .is_some_and(|earlier| earlier.is_partitioned);
+    let index = tables
+        .partition_point(|table| !was_whole && table.oid < first)
+        .min(tables.len() - 1);
+    Ok((
+        tables[index],
+        tables.get(index + 1).map(|next| vec![next.oid.to_string()]),
+    ))
 }
 
 /// Handles a request that no table matches any more.

@@ -47,13 +47,15 @@ pub(crate) struct Entry {
     pub(crate) is_partitioned: bool,
     pub(crate) columns: Vec<String>,
     pub(crate) key: Vec<String>,
+    /// See [`Layout::membership`].
+    pub(crate) membership: Option<[u32; 2]>,
     /// [`TableInfo::version`] at the start of the initial snapshot, until the snapshot has read the table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) version: Option<i64>,
 }
 
 impl Entry {
-    pub(crate) fn new(table: &TableInfo, root: &TableInfo, state: State) -> Self {
+    pub(crate) fn new(layout: &Layout, table: &TableInfo, root: &TableInfo, state: State) -> Self {
         Self {
             name: root.name.clone(),
             root: root.oid,
@@ -61,6 +63,7 @@ impl Entry {
             is_partitioned: table.is_partitioned,
             columns: table.columns.clone(),
             key: table.key.clone(),
+            membership: layout.membership(table),
             version: None,
         }
     }
@@ -159,9 +162,9 @@ impl Inventory {
                     .map(|root| match !table.is_partitioned && is_unread(table) {
                         true => Entry {
                             version: Some(table.version),
-                            ..Entry::new(table, root, State::Missing)
+                            ..Entry::new(layout, table, root, State::Missing)
                         },
-                        false => Entry::new(table, root, settled(layout, table)),
+                        false => Entry::new(layout, table, root, settled(layout, table)),
                     });
             self.set(table.oid, entry);
         }
@@ -174,7 +177,7 @@ impl Inventory {
         table: &TableInfo,
         root: &TableInfo,
     ) -> Option<Entry> {
-        let mut entry = Entry::new(table, root, settled(layout, table));
+        let mut entry = Entry::new(layout, table, root, settled(layout, table));
         let known = self.get(table.oid);
         let same = known.filter(|known| known.name == root.name);
         if same.is_some_and(|same| same.state != State::Missing) {
@@ -196,6 +199,7 @@ impl Inventory {
     pub(crate) fn observe(&mut self, oid: u32, mut entry: Option<Entry>) {
         if let Some(entry) = &mut entry {
             self.mark_missing(|other| other.state == State::Ahead && other.name == entry.name);
+            entry.membership = self.get(oid).and_then(|known| known.membership);
             entry.state = self.state_as(oid, &entry.name);
             self.needs_review |= entry.state != State::Complete;
         }
@@ -236,8 +240,12 @@ impl Inventory {
                     .iter()
                     .any(|oid| self.state_as(*oid, &root.name) == State::Complete)
             };
+            let membership = self.get(table.oid).and_then(|known| known.membership);
             match (settled(layout, table), self.state_as(table.oid, &root.name)) {
                 (State::Unpublished, _) => State::Unpublished,
+                _ if membership.is_some() && membership != layout.membership(table) => {
+                    State::Missing
+                }
                 (_, State::Complete | State::Ahead) => State::Complete,
                 // The log has all rows of a table that was published from its creation on. `SET LOGGED` rewrites.
                 (_, State::New)
@@ -253,7 +261,7 @@ impl Inventory {
         let entry = |table| {
             layout
                 .root(table)
-                .map(|root| Entry::new(table, root, state(table, root)))
+                .map(|root| Entry::new(layout, table, root, state(table, root)))
         };
         layout
             .tables

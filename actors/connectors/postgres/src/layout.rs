@@ -94,6 +94,19 @@ impl Layout {
             .is_some_and(|publication| publication.entry(table).is_some())
     }
 
+    /// Changes when a table leaves its parent or the publication and returns, so that its topic may have a gap.
+    pub(crate) fn membership(&self, table: &TableInfo) -> Option<[u32; 2]> {
+        let publication = self.publication.as_ref()?;
+        let mut lineage = std::iter::once(&table.oid).chain(&table.ancestor_oids);
+        let addition = lineage.find_map(|oid| publication.additions.get(oid).copied());
+        let is_independent = self.roots.get(&table.oid) == Some(&table.oid)
+            && (publication.has_all_tables || publication.additions.contains_key(&table.oid));
+        Some([
+            addition.unwrap_or(0),
+            table.attach_xid.filter(|_| !is_independent).unwrap_or(0),
+        ])
+    }
+
     /// The table itself if the user may read it, or else the nearest ancestor through which the user may.
     pub(crate) fn readable(&self, table: &TableInfo) -> Option<&TableInfo> {
         let lineage = std::iter::once(&table.oid).chain(&table.ancestor_oids);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use odeon_connect::{ConnectError, Result};
 use odeon_connect_cdc::ChunkRequest;
+use postgres_protocol::escape::escape_literal;
 
 use crate::chunks::Chunks;
 use crate::connection::code;
@@ -45,13 +46,16 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    /// An earlier task may have streamed a commit that still waits for a synchronous standby.
-    pub(crate) async fn start(&mut self, session: &mut Session) -> Result<()> {
-        self.unconfirmed = visibility::writers(
-            session,
-            "current_setting('synchronous_standby_names') <> ''",
-        )
-        .await?;
+    /// An earlier task may have streamed a commit that still waits for a synchronous standby. Or it queued a
+    /// snapshot of a newly published table, to which an open transaction wrote before that.
+    pub(crate) async fn start(&mut self, reader: &Reader, session: &mut Session) -> Result<()> {
+        let condition = format!(
+            "(current_setting('synchronous_standby_names') <> ''
+                OR {} AND EXISTS (SELECT FROM pg_publication WHERE pubname = {} AND NOT puballtables))",
+            !reader.incremental.is_idle(),
+            escape_literal(&reader.options.publication)
+        );
+        self.unconfirmed = visibility::writers(session, &condition).await?;
         Ok(())
     }
 
@@ -113,28 +117,7 @@ impl Monitor {
     /// Leaves the session in a transaction.
     async fn query(&mut self, reader: &mut Reader, session: &mut Session) -> Result<()> {
         let mut view = self.begin(reader, session).await?;
-        let started = reader.now();
-        // The fingerprint does not cover the columns, which a review stores.
-        if view.fingerprint != self.fingerprint
-            || reader.inventory.needs_review && self.review.is_none()
-        {
-            let layout = Layout::read(session, &reader.options).await?;
-            review::warn(reader, &self.layout, &layout);
-            (self.layout, self.fingerprint, self.chunks) =
-                (layout.into(), view.fingerprint.clone(), Chunks::default());
-        }
-        self.next_check =
-            reader.now() + ((reader.now() - started) * IDLE_FACTOR).clamp(INTERVAL, MAX_INTERVAL);
-        let is_review_due = self.reviewed != self.fingerprint || reader.inventory.needs_review;
-        if is_review_due && self.review.is_none() && self.layout.publication.is_some() {
-            (self.reviewed, reader.inventory.needs_review) = (self.fingerprint.clone(), false);
-            let dropped = reader.inventory.dropped(&self.layout);
-            self.review = Some(Review {
-                layout: Arc::clone(&self.layout),
-                view: view.clone(),
-                dropped,
-            });
-        }
+        self.check_catalog(reader, session, &view).await?;
         if let Some(signal) = self.signal.take() {
             let outcome = reader
                 .incremental
@@ -154,14 +137,51 @@ impl Monitor {
         }
         view.tighten(&self.chunk_view);
         self.chunk_view = view;
-        if let Err(error) = self
+        match self
             .chunks
             .read(reader, session, &self.layout, &request)
             .await
         {
-            chunk_failed(reader, &request, error)?;
-            while session.next_row().await?.is_some() {}
-            self.next_chunk = reader.now() + INTERVAL;
+            Ok(true) => {}
+            Ok(false) => self.fingerprint.clear(),
+            Err(error) => {
+                chunk_failed(reader, &request, error)?;
+                while session.next_row().await?.is_some() {}
+                self.next_chunk = reader.now() + INTERVAL;
+            }
+        }
+        Ok(())
+    }
+
+    /// Brings the layout up to date, and starts a review if one is due.
+    async fn check_catalog(
+        &mut self,
+        reader: &mut Reader,
+        session: &mut Session,
+        view: &View,
+    ) -> Result<()> {
+        let is_due = reader.now() >= self.next_check;
+        let is_requested = is_due && reader.inventory.needs_review && self.review.is_none();
+        // The fingerprint does not cover the columns, which a review stores.
+        if view.fingerprint != self.fingerprint || is_requested {
+            let layout = Layout::read(session, &reader.options).await?;
+            review::warn(reader, &self.layout, &layout);
+            (self.layout, self.chunks) = (layout.into(), Chunks::default());
+            self.fingerprint.clone_from(&view.fingerprint);
+        }
+        if is_due {
+            let idle = (reader.now() - view.taken) * IDLE_FACTOR;
+            self.next_check = reader.now() + idle.clamp(INTERVAL, MAX_INTERVAL);
+        }
+        let has_changed = self.reviewed != self.fingerprint && self.review.is_none();
+        if (has_changed || is_requested) && self.layout.publication.is_some() {
+            (self.reviewed, reader.inventory.needs_review) = (self.fingerprint.clone(), false);
+            let dropped = reader.inventory.dropped(&self.layout);
+            self.review = Some(Review {
+                layout: Arc::clone(&self.layout),
+                view: view.clone(),
+                dropped,
+            });
         }
         Ok(())
     }

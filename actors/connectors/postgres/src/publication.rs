@@ -24,6 +24,8 @@ pub(crate) struct Publication {
     /// Whether updates or deletes are published, and whether stored generated columns are.
     has_updates: bool,
     has_generated: bool,
+    /// For each table that was added by name, the OID that the addition got.
+    pub(crate) additions: BTreeMap<u32, u32>,
     /// The tables under whose names changes are sent: partitions, or with `publish_via_partition_root` their roots.
     #[serde(skip)]
     pub(crate) tables: BTreeMap<TableName, Published>,
@@ -43,7 +45,9 @@ impl Publication {
         let name = escape_literal(name);
         let sql = format!(
             "SELECT puballtables AS has_all_tables, pubupdate OR pubdelete AS has_updates,
-                coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false) AS has_generated
+                coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false) AS has_generated,
+                (SELECT coalesce(json_object_agg(prrelid, r.oid::int8), '{{}}') FROM pg_publication_rel r
+                    WHERE prpubid = p.oid) AS additions
             FROM pg_publication p WHERE pubname = {name}"
         );
         let Some(publication) = session.select::<Self>(&sql).await?.pop() else {

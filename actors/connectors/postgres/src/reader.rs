@@ -162,8 +162,14 @@ impl Reader {
                 self.position.snapshot.as_ref(),
             );
             self.inventory.reset(&layout, |table| {
-                snapshot
-                    .is_some_and(|snapshot| snapshot.remaining(&table.name.to_string()).is_some())
+                // Release 0.1.0 did not read the children of a parent by `INHERITS`.
+                let parent = layout
+                    .root(table)
+                    .and_then(|root| table.inherited_root(root.oid));
+                is_owner_stored && parent.is_some()
+                    || snapshot.is_some_and(|snapshot| {
+                        snapshot.remaining(&table.name.to_string()).is_some()
+                    })
             });
             self.position.has_inventory = true;
         }

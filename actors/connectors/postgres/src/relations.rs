@@ -247,6 +247,7 @@ async fn describe(
             .map(|cell| columns[cell].name.clone())
             .collect(),
         columns: columns.into_iter().map(|column| column.name).collect(),
+        membership: None,
         version: None,
     };
     // No consumer can match events without a key to the rows, which have one by now.

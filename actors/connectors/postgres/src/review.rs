@@ -9,7 +9,7 @@ use odeon_connect_cdc::Loss;
 
 use crate::catalog::{TableName, list};
 use crate::chunks::ONLY_TABLE;
-use crate::connection::quote;
+use crate::connection::{has_code, quote};
 use crate::inventory::State;
 use crate::layout::Layout;
 use crate::publication;
@@ -139,7 +139,9 @@ async fn extend_publication(reader: &mut Reader, layout: &Layout) -> Result<bool
         layout.publication.as_ref(),
         &layout.tables,
     );
-    // The tables that cannot be added have been reported as unpublished.
+    if let Err(error) = &plan {
+        tracing::warn!(connector = reader.task.connector(), reason = ?error.message, "cannot extend the publication");
+    }
     let Ok(Some(statement)) = plan else {
         return Ok(false);
     };
@@ -150,8 +152,14 @@ async fn extend_publication(reader: &mut Reader, layout: &Layout) -> Result<bool
         "extending the publication"
     );
     let result = session
-        .query(&format!("SET LOCAL lock_timeout = '5s'; {statement}"))
+        .query(&format!("SET LOCAL lock_timeout = 100; {statement}"))
         .await;
+    // A vacuum or an index build holds the table. The other tables continue to stream.
+    if result.as_ref().is_err_and(|error| has_code(error, "55P03")) {
+        reader.inventory.needs_review = true;
+        session.close().await;
+        return Ok(true);
+    }
     // The layout may be out of date, and the next start plans again.
     result.map_err(|error| {
         ConnectError::retriable(format!("failed to extend the publication: {error}"))
@@ -187,8 +195,8 @@ pub(crate) fn warn(reader: &Reader, previous: &Layout, layout: &Layout) {
     );
     report(
         "published_tables_without_identity",
-        "PostgreSQL rejects UPDATE and DELETE on some published tables; give each a replica identity without \
-         generated columns, or remove it from the publication",
+        "PostgreSQL rejects UPDATE and DELETE on some published tables; give each a replica identity, and if that has \
+         a generated column, run ALTER PUBLICATION ... SET (publish_generated_columns = stored)",
         &|layout| {
             layout
                 .publication

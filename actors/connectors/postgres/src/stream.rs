@@ -106,7 +106,7 @@ impl Stream {
         let mut catalog = self.reader.take_session().await?;
         let slot = Slot::read(&mut catalog, &options.slot).await?;
         let end = catalog::server(&mut catalog).await?.lsn;
-        self.monitor.start(&mut catalog).await?;
+        self.monitor.start(&self.reader, &mut catalog).await?;
         self.reader.keep_session(catalog);
         if let Some(cause) = slot::gap(&options, slot.as_ref(), &position, end) {
             // The next start decides whether this is fatal.

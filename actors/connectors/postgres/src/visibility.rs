@@ -34,7 +34,7 @@ pub(crate) struct View {
     /// The time within which the server flushes an asynchronous commit.
     flush_delay_ms: u64,
     #[serde(skip)]
-    taken: Duration,
+    pub(crate) taken: Duration,
     /// Changes with the tables, their keys and the publications.
     pub(crate) fingerprint: String,
 }

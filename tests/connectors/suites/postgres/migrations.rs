@@ -132,6 +132,10 @@ async fn a_publication_follows_swaps_or_the_task_says_why_not() {
         .await;
     converges(&database, &odeon, "kept").await;
     converges(&database, &odeon, "t").await;
+    let gap = "alter publication dbz_publication drop table t; insert into t values (9);
+        alter publication dbz_publication add table t";
+    database.sql(gap).await;
+    converges(&database, &odeon, "t").await;
 
     stop(&database, &odeon).await;
     odeon.create("pg", with_mode("disabled")).await;

@@ -94,7 +94,7 @@ fn the_stored_form_is_stable_and_a_corrupt_one_is_fatal() {
     inventory.store("p", &mut batch);
     let entry = json!({
         "schema": "s", "name": "a", "root": 1, "state": "missing", "is_partitioned": false, "columns": [], "key": [],
-        "version": 0,
+        "membership": [0, 0], "version": 0,
     });
     let mut pages = [Position {
         partition: json!({"tables_of": "p", "tables_page": 0}),
