@@ -252,14 +252,20 @@ async fn describe(
     };
     // No consumer can match events without a key to the rows, which have one by now.
     let lacks_key = entry.key.is_empty() && is_key_later && !key_cells(&current).is_empty();
+    let is_replaced = info.map_or(!reader.inventory.contains(oid), |info| {
+        is_key_later && info.key != entry.key
+    });
+    if lacks_key || is_replaced && relation.identity != b'd' {
+        reader.task.count_event("keys_not_in_log", 1);
+        tracing::warn!(
+            connector = reader.task.connector(),
+            table = ?table.events.name(),
+            key = ?entry.key,
+            "the log does not name the key that a table had before later DDL; its changes get the last known key"
+        );
+    }
     reader.inventory.observe(oid, Some(entry));
     if lacks_key {
-        let (connector, table) = (reader.task.connector(), table.events.name());
-        tracing::warn!(
-            connector,
-            ?table,
-            "changes from before the table got its key are written without a key"
-        );
         reader.inventory.mark_missing(|entry| entry.root == root);
     }
     Ok(table)
