@@ -78,9 +78,10 @@ pub(super) struct Table {
     pub(super) parts_created_at: usize,
     pub(super) has_full_identity: bool,
     pub(super) key: &'static [Role],
+    pub(super) key_created_at: usize,
     /// The clause of `ALTER TABLE` that drops the key.
     pub(super) drop_key: Option<String>,
-    /// Each earlier key, with the step that replaced it.
+    /// Each earlier key, with the step from which no event may have it.
     pub(super) former_keys: Vec<(&'static [Role], usize)>,
     pub(super) ids: BTreeSet<usize>,
     /// The step and the id of each row version that was committed.

@@ -72,7 +72,16 @@ impl Script {
     /// Chooses a key, and returns its clause.
     pub(super) fn new_key(&mut self, table: &mut Table) -> String {
         let (step, is_mysql) = (self.next_step(), self.dialect == Dialect::MySql);
+        // With the full identity, PostgreSQL's log does not mark the key. If a key is created and replaced within one
+        // lag, the connector cannot know it, and its events have an earlier key or none.
+        if table.has_full_identity && table.key_created_at > self.caught_up_at {
+            table.former_keys.push((&[], step));
+            for (_, until) in &mut table.former_keys {
+                *until = step;
+            }
+        }
         table.former_keys.push((table.key, step));
+        table.key_created_at = step;
         table.key = match table.layout {
             Layout::Ranges | Layout::Hashed => self.random.pick(&KEYS[..3]),
             _ => self.random.pick(&KEYS),
