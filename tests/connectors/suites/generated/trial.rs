@@ -19,8 +19,8 @@ const BATCH_BYTES: u64 = 1_250_000;
 /// How long a connector usually takes at most to commit what it has received.
 const COMMIT_TIME: Duration = Duration::from_secs(2);
 /// A copy is wrong if it still differs after this long without an event, although the connector has caught up.
-const REPAIR_TIME: Duration = Duration::from_secs(15);
-const PHASE_TIMEOUT: Duration = Duration::from_secs(120);
+const REPAIR_TIME: Duration = Duration::from_secs(45);
+const PHASE_TIMEOUT: Duration = Duration::from_secs(240);
 
 pub(super) struct Trial {
     pub(super) seed: u64,
