@@ -55,7 +55,8 @@ impl Transport {
     }
 
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (head, body) = HttpService::call(&self.client, request).await?.into_parts();
+        let response = HttpService::call(&self.client, request).await;
+        let (head, body) = response.map_err(retriable)?.into_parts();
         let (mut chunks, mut bytes) = (body.bytes_stream(), Vec::new());
         while let Some(chunk) = chunks.try_next().await? {
             bytes.extend_from_slice(&chunk);
@@ -67,6 +68,17 @@ impl Transport {
             }
         }
         Ok(HttpResponse::from_parts(head, bytes.into()))
+    }
+}
+
+/// Makes `object_store` retry after a lost connection, which it does not do for a conditional write. That is safe
+/// because the sink handles an object that exists. A replay needs it: MinIO resets connections after such conflicts.
+fn retriable(error: HttpError) -> HttpError {
+    match error.kind() {
+        HttpErrorKind::Interrupted | HttpErrorKind::Unknown => {
+            HttpError::new(HttpErrorKind::Request, error)
+        }
+        _ => error,
     }
 }
 
