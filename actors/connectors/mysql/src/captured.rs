@@ -100,7 +100,9 @@ impl CapturedTable {
             let value = converter
                 .as_ref()
                 .map_or(Ok(Value::Null), |one| one.convert(cell, input, &mut loss));
-            values.push(value.map_err(|error| in_context(format_args!("column {name}"), &error))?);
+            values.push(value.map_err(|error| {
+                in_context(format_args!("column {}.{name}", self.events.name()), &error)
+            })?);
             if let Some(loss) = loss {
                 self.losses.count(loss, self.events.name(), name);
             }

@@ -122,8 +122,9 @@ async fn values(
     name: &TableName,
     column: &Column,
 ) -> Result<Vec<TextRow>, Failure> {
-    const SELECT: &str = "SELECT DISTINCT CAST(v AS UNSIGNED), CONVERT(v USING utf8mb4)";
     let (is_set, value) = (column.kind() == Some(Kind::Set), quote(&column.name));
+    let select =
+        format!("SELECT DISTINCT CAST({value} AS UNSIGNED), CONVERT({value} USING utf8mb4)");
     let number = |at: &usize| {
         if is_set {
             1 << (at % 64)
@@ -136,15 +137,12 @@ async fn values(
         .iter()
         .map(|at| format!("SELECT {} n", number(at)))
         .collect();
-    let (numbers, rows) = (
-        selects.join(" UNION ALL "),
-        format!("SELECT {value} v FROM {}", name.quoted()),
-    );
+    let (numbers, table) = (selects.join(" UNION ALL "), name.quoted());
     if server.is_mariadb {
         // The first part of a recursive query sets the type, so the numbers become labels.
         let sql = format!(
-            "WITH RECURSIVE r (step, v) AS (SELECT 0, t.{value} FROM {} UNION ALL \
-             SELECT 1, n FROM r, ({numbers}) numbers WHERE step = 0) {SELECT} FROM r",
+            "WITH RECURSIVE r (`odeon step`, {value}) AS (SELECT 0, t.{value} FROM {} UNION ALL \
+             SELECT 1, numbers.n FROM r, ({numbers}) numbers WHERE `odeon step` = 0) {select} FROM r",
             null_row(name)
         );
         return client.query(&sql).await;
@@ -153,16 +151,18 @@ async fn values(
     if server.version() >= (8, 0) && server.variable("binlog_format") == "ROW" {
         let copy = TableName::new(&name.database, "odeon labels").quoted();
         match client
-            .query(&format!("CREATE TEMPORARY TABLE {copy} {rows} LIMIT 0"))
+            .query(&format!(
+                "CREATE TEMPORARY TABLE {copy} SELECT {value} FROM {table} LIMIT 0"
+            ))
             .await
         {
             Err(failure) if failure.code.is_some() => {}
             created => {
                 created?;
                 client
-                    .query(&format!("INSERT INTO {copy} (v) {numbers}"))
+                    .query(&format!("INSERT INTO {copy} ({value}) {numbers}"))
                     .await?;
-                let values = client.query(&format!("{SELECT} FROM {copy}")).await?;
+                let values = client.query(&format!("{select} FROM {copy}")).await?;
                 client
                     .query(&format!("DROP TEMPORARY TABLE {copy}"))
                     .await?;
@@ -172,7 +172,7 @@ async fn values(
     }
     let timeout = client.set_timeout(LONG_TIMEOUT);
     let values = client
-        .query(&format!("{SELECT} FROM ({rows}) t LIMIT 65536"))
+        .query(&format!("{select} FROM {table} LIMIT 65536"))
         .await;
     client.set_timeout(timeout);
     values
