@@ -168,10 +168,10 @@ pub(crate) fn plan(
     let has_generated = existing.is_none_or(|existing| existing.has_generated);
     // A child by `INHERITS` does not inherit a key. Unless the lists name it, it is left out with a warning.
     let is_left_out = |table: &TableInfo| {
-        options.autocreate == Autocreate::Filtered
-            && !table.is_partition
-            && !options.captures(&table.name.schema, &table.name.name)
-            && !(table.is_owned && can_update(server, table, has_generated))
+        let is_required =
+            table.is_partition || options.captures(&table.name.schema, &table.name.name);
+        let is_safe = table.is_owned && can_update(server, table, has_generated);
+        options.autocreate == Autocreate::Filtered && !is_required && !is_safe
     };
     let logged = || {
         tables

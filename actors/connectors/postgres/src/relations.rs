@@ -241,7 +241,11 @@ async fn describe(
         name,
         root,
         state: State::New,
-        is_partitioned: info.is_some_and(|info| info.is_partitioned),
+        is_partitioned: info.is_some_and(|info| info.is_partitioned)
+            || reader
+                .inventory
+                .get(oid)
+                .is_some_and(|known| known.is_partitioned),
         key: key_cells(&columns)
             .into_iter()
             .map(|cell| columns[cell].name.clone())
