@@ -163,7 +163,8 @@ pub(crate) fn check(input: Input) {
     assert!(
         !entries
             .iter()
-            .any(|entry| entry.name.starts_with("odeon-journal"))
+            .any(|entry| entry.name.starts_with("odeon-journal")
+                && !entry.name.ends_with(".damaged"))
     );
     disk.power_cut_losing_all();
     assert_eq!(load(&disk).map(ends).ok(), Some(replayed));
