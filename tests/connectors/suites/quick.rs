@@ -120,7 +120,8 @@ async fn respond(server: &TcpListener, status: &str) -> Value {
 async fn a_copy_follows_its_table_through_a_kill_of_the_node() {
     let (database, mut odeon) = tokio::join!(Postgres::start(), Odeon::start());
     let setup = "CREATE TABLE orders (id int PRIMARY KEY, item text, price numeric(8, 2), placed timestamp);
-        INSERT INTO orders SELECT n, 'item ' || n, n / 4.0, '2026-01-31 09:30:00.123456' FROM generate_series(1, 100) n";
+        INSERT INTO orders SELECT n, 'item ' || n, n / 4.0, '2026-01-31 09:30:00.123456'
+        FROM generate_series(1, 100) n";
     database.sql(setup).await;
     let source = json!({
         "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
@@ -165,7 +166,12 @@ async fn a_copy_follows_its_table_through_a_kill_of_the_node() {
         .sql("UPDATE orders SET price = NULL WHERE id <= 10; DELETE FROM orders WHERE id > 90")
         .await;
     odeon.nodes[0].kill();
-    database.sql("INSERT INTO orders VALUES (200, 'it''s new', -0.01, NULL); UPDATE orders SET id = 300 WHERE id = 1").await;
+    database
+        .sql("INSERT INTO orders VALUES (200, 'it''s new', -0.01, NULL)")
+        .await;
+    database
+        .sql("UPDATE orders SET id = 300 WHERE id = 1")
+        .await;
     odeon.restart(0).await;
     wait_equal(91).await;
 }
