@@ -147,11 +147,14 @@ impl Seen {
         key: &str,
         is_done: impl Fn(&Self) -> bool,
     ) {
-        let start = Instant::now();
+        let (mut start, mut reads) = (Instant::now(), self.read.len());
         while !is_done(self) {
+            if self.read.len() > reads {
+                (start, reads) = (Instant::now(), self.read.len());
+            }
             assert!(
                 start.elapsed() < PROGRESS_TIMEOUT,
-                "timed out after row {}",
+                "timed out after row {}; lower --rate if the connector lags",
                 self.last_read_id
             );
             let records = consumer.poll(Duration::from_millis(200)).await.unwrap();

@@ -16,7 +16,7 @@ impl Script {
             self.dialect == Dialect::MySql,
         );
         match self.random.below(20) {
-            0 | 1 => self.rename(table),
+            0 | 1 if !self.publishes_via_root || self.can_drop_parts(table) => self.rename(table),
             2 | 3 if self.can_drop_parts(table) => self.swap(table),
             4 => {
                 self.ddl(format!("TRUNCATE TABLE {}", table.path()));
