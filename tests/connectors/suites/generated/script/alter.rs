@@ -154,7 +154,12 @@ impl Script {
     }
 
     fn retype(&mut self, table: &mut Table) {
-        let has_two_types = |index: &usize| table.columns[*index].kind.definitions.len() > 1;
+        let has_two_types = |index: &usize| {
+            let kind = &table.columns[*index].kind;
+            // PostgreSQL 18 fails to recreate the `NOT NULL` constraint of a child's key column.
+            kind.definitions.len() > 1
+                && !(table.layout == Layout::Inherited && table.key.contains(&kind.role))
+        };
         let index = self.random.pick(&Vec::from_iter(
             (0..table.columns.len()).filter(has_two_types),
         ));
