@@ -133,6 +133,7 @@ fn compaction_that_drops_tombstones_immediately_is_found() {
 }
 
 #[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_partition_that_two_consumers_work_on_is_found() {
     find(Bug::EagerHandover, Records, 0, &["works on it"]);
 }

@@ -26,6 +26,8 @@ pub enum Loss {
     PartitionRemoved,
     /// A dropped table may have had a captured parent or name that the log does not show.
     ParentUnknown,
+    /// A partitioned table was renamed, and the log does not show which name it had at a change.
+    NameUnknown,
 }
 
 impl Loss {
@@ -76,6 +78,11 @@ impl Loss {
                 "dropped_tables_unidentified",
                 "a table was created and dropped while the connector lagged, so a captured table may lack its changes",
                 "drop partitions and partitioned tables only after the connector has caught up",
+            ),
+            Self::NameUnknown => (
+                "renames_not_in_log",
+                "a partitioned table was renamed while the connector lagged, so a later name's topic may lack deletes",
+                "rename partitioned tables only after the connector has caught up",
             ),
             Self::KeyIncomplete => (
                 "incomplete_keys",

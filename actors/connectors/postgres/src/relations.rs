@@ -160,6 +160,10 @@ impl Relations {
             {
                 if current.as_ref().is_some_and(|current| current.1 == root) {
                     route.until = renamed_by(session, root, &name).await?;
+                    if route.until.is_none_or(|until| precedes(xid, until)) {
+                        let losses = reader.emitter.losses();
+                        losses.count(Loss::NameUnknown, &name.to_string(), "");
+                    }
                 }
                 if route
                     .until

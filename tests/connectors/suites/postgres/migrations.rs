@@ -213,3 +213,31 @@ async fn a_partitioned_table_that_is_swapped_in_streams_under_its_new_name() {
             .await;
     }
 }
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn two_renames_of_a_partitioned_table_within_one_lag_are_reported() {
+    for via_root in ["true", "false"] {
+        let setup = "create table a (id int primary key) partition by range (id);
+            create table part partition of a default; insert into a values (1)";
+        let (database, odeon) = start(setup).await;
+        let keys =
+            json!({"table.include.list": "public.[abc]", "publish.via.partition.root": via_root});
+        odeon.create("pg", config(database.port, keys)).await;
+        odeon.consume("pg.public.a", 1).await;
+        stop(&database, &odeon).await;
+        for statement in [
+            "insert into a values (2)",
+            "alter table a rename to b",
+            "delete from b",
+            "alter table b rename to c",
+        ] {
+            database.sql(statement).await;
+        }
+        odeon.resume_connector("pg").await;
+        wait_until("the warning", async || {
+            odeon.log().contains("renames_not_in_log")
+        })
+        .await;
+    }
+}
