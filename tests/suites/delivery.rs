@@ -26,7 +26,7 @@ mod remote;
 mod typed;
 
 const TOPIC: &str = "orders";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node, and a client of it.
 async fn start() -> (Node, Client) {
@@ -88,7 +88,7 @@ async fn until(condition: impl AsyncFn() -> bool) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting).await.unwrap();
+    tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
 }
 
 async fn committed(client: &Client, group: &str) -> i64 {
@@ -145,7 +145,7 @@ impl Actor for Counter {
 }
 
 async fn next<T>(seen: &mut mpsc::UnboundedReceiver<T>) -> T {
-    let next = tokio::time::timeout(PATIENCE, seen.recv()).await;
+    let next = tokio::time::timeout(TIMEOUT, seen.recv()).await;
     next.expect("a record comes").expect("the actor lives")
 }
 
@@ -278,7 +278,7 @@ async fn what_was_not_answered_comes_again_also_in_a_group_that_began_at_the_end
             }
         }
     };
-    let refused = tokio::time::timeout(PATIENCE, refused).await.unwrap();
+    let refused = tokio::time::timeout(TIMEOUT, refused).await.unwrap();
     refusing.stop().await;
     let (told, mut seen) = mpsc::unbounded_channel();
     let quick = client.deliver(

@@ -24,7 +24,7 @@ fn reader(client: &Client, reset: OffsetReset) -> Consumer {
 }
 
 async fn first_value(consumer: &mut Consumer) -> i64 {
-    consumer.poll(PATIENCE).await.unwrap()[0].json().unwrap()
+    consumer.poll(TIMEOUT).await.unwrap()[0].json().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,7 +42,7 @@ async fn a_shorter_equal_or_longer_successor_is_read_from_its_start_or_reported(
     }
     for values in [10..13, 20..23, 30..39] {
         recreate(&node, values.clone()).await;
-        let error = readers[2].poll(PATIENCE).await.unwrap_err();
+        let error = readers[2].poll(TIMEOUT).await.unwrap_err();
         assert!(error.to_string().contains("created again"), "{error}");
         readers[2].seek(&TopicPartition::new(TOPIC, 0), Start::At(0));
         for reader in &mut readers {

@@ -74,7 +74,7 @@ async fn a_producer_is_reached_from_another_process() {
             }
         }
     };
-    let producer = tokio::time::timeout(PATIENCE, find).await.unwrap();
+    let producer = tokio::time::timeout(TIMEOUT, find).await.unwrap();
     assert!(!producer.get_id().is_local());
 
     for number in 0..3 {
@@ -100,7 +100,7 @@ async fn a_producer_is_reached_from_another_process() {
     consumer.assign([all]);
     let mut seen = Vec::new();
     while seen.len() < 3 {
-        seen.extend(consumer.poll(PATIENCE).await.unwrap());
+        seen.extend(consumer.poll(TIMEOUT).await.unwrap());
     }
     assert_eq!(seen[2].value.as_deref(), Some(&b"2"[..]));
 

@@ -74,7 +74,7 @@ async fn each_kind_of_failure_becomes_a_dead_letter_after_its_retries() {
     assert_eq!(committed(&client, "g").await, 7);
     let mut reader = client.consumer(Default::default());
     reader.assign([(TopicPartition::new("dead", 0), Start::At(0))]);
-    let letters = reader.poll(PATIENCE).await.unwrap();
+    let letters = reader.poll(TIMEOUT).await.unwrap();
     let messages = [
         "€",
         "panicked: a bug",
