@@ -44,6 +44,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "protocol", "records", "sasl", "tls", "kernel", "schema", "model",
         ],
     ),
+    ("odeon-formats", &["client"]),
     ("odeon-connect-data", &[]),
     (
         "odeon-connect",
