@@ -1,8 +1,8 @@
-//! The settings of a node that nobody configured.
+//! Default settings for a standalone node and for a cluster, shared by `odeon start` and the builder.
 
 use odeon_model::config::{ConfigMap, HostPort};
 
-/// What a node in memory holds at most, in bytes, unless it is told otherwise.
+/// The default capacity of a node that keeps its data in memory, in bytes.
 pub(crate) const MEMORY_BYTES: u64 = 1 << 30;
 
 /// Returns the configuration of a single node that is both broker and controller. It has one plaintext listener
@@ -12,18 +12,12 @@ pub(crate) const MEMORY_BYTES: u64 = 1 << 30;
 /// The controller listens on a free port, because no other node connects to it. See
 /// [`NodeOptions`](crate::NodeOptions).
 pub fn default_properties(listen: &HostPort, data: &str) -> ConfigMap {
-    let address = if is_every_interface(&listen.host) {
-        // An address that clients can use is advertised then, the machine's own name.
-        format!(":{}", listen.port)
-    } else {
-        listen.to_string()
-    };
     let properties = [
         ("node.id", "1".to_owned()),
         ("process.roles", "broker,controller".to_owned()),
         (
             "listeners",
-            format!("PLAINTEXT://{address},{LONE_CONTROLLER}"),
+            format!("{},{LONE_CONTROLLER}", client_listener(listen)),
         ),
         ("controller.listener.names", "CONTROLLER".to_owned()),
         ("controller.quorum.voters", LONE_VOTERS.to_owned()),
@@ -93,7 +87,22 @@ pub fn cluster_properties(nodes: &[HostPort], node: usize, data: &str) -> Option
     Some(properties)
 }
 
-/// What the number of a cluster's nodes says about replicas, those of internal topics too.
+/// Turns [`cluster_properties`] into those of an additional broker, which keeps the cluster's defaults for topics.
+pub(crate) fn make_additional_broker(properties: &mut ConfigMap, node: u32, listen: &HostPort) {
+    properties.insert("node.id".to_owned(), node.to_string());
+    properties.insert("process.roles".to_owned(), "broker".to_owned());
+    properties.insert("listeners".to_owned(), client_listener(listen));
+}
+
+fn client_listener(listen: &HostPort) -> String {
+    match is_every_interface(&listen.host) {
+        // Without a host, the node advertises the machine's name.
+        true => format!("PLAINTEXT://:{}", listen.port),
+        false => format!("PLAINTEXT://{listen}"),
+    }
+}
+
+/// The replication settings for a cluster of this size, including those of internal topics.
 pub(crate) fn replica_properties(nodes: usize) -> ConfigMap {
     let replicas = nodes.min(3);
     let in_sync = replicas.saturating_sub(1).max(1);
@@ -113,8 +122,8 @@ pub(crate) fn replica_properties(nodes: usize) -> ConfigMap {
 const LONE_VOTERS: &str = "1@127.0.0.1:0";
 const LONE_CONTROLLER: &str = "CONTROLLER://127.0.0.1:0";
 
-/// Sets what somebody wants over the defaults of a lone node, and what follows from it: whoever names the
-/// listeners for clients, or the node, need not know of the controller in it.
+/// Applies the user's settings over the defaults. A standalone node's controller settings are adjusted to match, so
+/// that the user can set the client listeners or the node id alone.
 pub(crate) fn set_over(properties: &mut ConfigMap, mut wanted: ConfigMap) {
     let is_default = |key: &str, part: &str| {
         let value = properties.get(key);

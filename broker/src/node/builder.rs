@@ -1,9 +1,10 @@
-//! A node, or a few, inside a service or a test.
+//! Builds embedded nodes. They start from the same settings, and through the same code, as `odeon start`.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
+use odeon_client::{parse_address, parse_addresses};
 use odeon_connect::Plugin;
 use odeon_gateway::Authorizer;
 use odeon_gateway::login::PasswordCheck;
@@ -11,13 +12,15 @@ use odeon_kernel::{SystemClock, TaskGuard};
 use odeon_mesh::LocalNetwork;
 use odeon_model::config::{ConfigMap, HostPort};
 
+use super::mesh::names_other_nodes;
 use super::{ConnectOptions, MeshSource, Node, NodeError, NodeOptions};
 use crate::connect::Rest;
 use crate::defaults::{
-    MEMORY_BYTES, default_properties, ephemeral_properties, replica_properties, set_over,
+    MEMORY_BYTES, cluster_properties, default_properties, ephemeral_properties,
+    make_additional_broker, replica_properties, set_over,
 };
 
-/// Clients of an embedded node are on its machine; others take `listeners`.
+/// The address of an embedded node unless `listeners` is set.
 const HOST: &str = "127.0.0.1";
 
 /// Builds a node that runs inside this process.
@@ -37,11 +40,12 @@ const HOST: &str = "127.0.0.1";
 /// ```
 ///
 /// The node requires a multi-threaded tokio runtime with I/O and timers enabled. It also starts one thread of
-/// its own for work that must never be blocked. A process can run any number of nodes.
+/// its own for work that must never be blocked. A process can run any number of standalone nodes.
 #[derive(Clone)]
 #[must_use = "a builder does nothing until it is started"]
 pub struct NodeBuilder {
     storage: Storage,
+    member: Option<Member>,
     port: u16,
     console_port: Option<u16>,
     properties: ConfigMap,
@@ -54,6 +58,36 @@ pub struct NodeBuilder {
 enum Storage {
     Memory { capacity_bytes: u64 },
     Directory(PathBuf),
+}
+
+/// The arguments of [`NodeBuilder::cluster`] or [`NodeBuilder::join`].
+#[derive(Debug, Clone)]
+struct Member {
+    nodes: String,
+    node: u32,
+    /// The address of an additional broker.
+    listen: Option<String>,
+}
+
+impl Member {
+    fn properties(&self, data: &str) -> Result<ConfigMap, String> {
+        let nodes = parse_addresses(&self.nodes).map_err(|error| error.to_string())?;
+        let (node, count) = (self.node as usize, nodes.len());
+        let position = if self.listen.is_some() { 1 } else { node };
+        let mut properties = cluster_properties(&nodes, position, data).ok_or_else(|| {
+            format!("node {node} is not one of the {count} listed nodes, or a port is not from 1 to 65534")
+        })?;
+        if let Some(listen) = &self.listen {
+            if node <= count {
+                return Err(format!(
+                    "a node that joins needs a number higher than {count}"
+                ));
+            }
+            let listen = parse_address(listen).map_err(|error| error.to_string())?;
+            make_additional_broker(&mut properties, self.node, &listen);
+        }
+        Ok(properties)
+    }
 }
 
 impl std::fmt::Debug for NodeBuilder {
@@ -75,6 +109,7 @@ impl Default for NodeBuilder {
             storage: Storage::Memory {
                 capacity_bytes: MEMORY_BYTES,
             },
+            member: None,
             port: 0,
             console_port: None,
             properties: ConfigMap::new(),
@@ -86,8 +121,8 @@ impl Default for NodeBuilder {
 }
 
 impl NodeBuilder {
-    /// Stores the data in a directory (`log.dirs`), which is created if needed. In a cluster, each node uses a
-    /// subdirectory. Default: the data is kept in memory.
+    /// Stores the data in a directory (`log.dirs`), which is created if needed. With [`Self::start_cluster`], each
+    /// node uses a subdirectory. Default: the data is kept in memory.
     pub fn data(mut self, directory: impl Into<PathBuf>) -> Self {
         self.storage = Storage::Directory(directory.into());
         self
@@ -104,6 +139,33 @@ impl NodeBuilder {
     /// `set("listeners", "PLAINTEXT://:9092")`. Default: 0, which selects a free port.
     pub fn port(mut self, port: u16) -> Self {
         self.port = port;
+        self
+    }
+
+    /// Runs as node number `node` (from 1) of a cluster of processes, like `odeon --cluster NODES --node N`. `nodes`
+    /// lists their client addresses, separated by commas. Each node also uses the next higher port.
+    ///
+    /// The node needs [`data`](Self::data), and `odeon.cluster.secret` unless it listens only on loopback addresses.
+    /// A process can start such a node only once.
+    pub fn cluster(mut self, nodes: &str, node: u32) -> Self {
+        let (nodes, listen) = (nodes.to_owned(), None);
+        self.member = Some(Member {
+            nodes,
+            node,
+            listen,
+        });
+        self
+    }
+
+    /// Runs as an additional broker of a [`cluster`](Self::cluster), like
+    /// `odeon --join NODES --node N --listen HOST:PORT`. `node` is an unused number beyond the end of the list.
+    pub fn join(mut self, nodes: &str, node: u32, listen: &str) -> Self {
+        let (nodes, listen) = (nodes.to_owned(), Some(listen.to_owned()));
+        self.member = Some(Member {
+            nodes,
+            node,
+            listen,
+        });
         self
     }
 
@@ -193,14 +255,22 @@ impl NodeBuilder {
         self
     }
 
-    /// Starts the node and returns when it is ready.
+    /// Starts the node and returns when it is ready. In a cluster, that takes a majority of the controllers.
     ///
     /// Not cancel safe: cancelling shuts the node down uncleanly.
     ///
     /// # Errors
     /// See [`NodeError`]. Nothing is left running after an error.
     pub async fn start(self) -> Result<Node, NodeError> {
-        let options = self.options(ConfigMap::new(), "", MeshSource::Alone)?;
+        let mut options = self.options(ConfigMap::new(), "", MeshSource::Alone)?;
+        if options.memory_bytes.is_none() {
+            options.mesh = MeshSource::of_embedded(&options.config);
+        } else if self.member.is_some() || names_other_nodes(&options.config) {
+            // After a restart, the node would have forgotten its votes and the writes that it acknowledged.
+            return Err(NodeError::Unsupported(
+                "a node in a cluster of processes cannot keep its data in memory; call NodeBuilder::data".to_owned(),
+            ));
+        }
         Box::pin(Node::start_with_check(
             options,
             self.connect,
@@ -262,7 +332,7 @@ impl NodeBuilder {
                 one.password_check,
             ))));
         }
-        // All at once: one that fails is heard of while the others wait for it.
+        // Concurrently, so that a failure is reported while the other nodes wait for the failed one.
         try_join_all(starting.iter_mut().map(|node| async move {
             let ended = || NodeError::Failed("a node stopped during startup".to_owned());
             node.join().await.ok_or_else(ended)?
@@ -270,13 +340,20 @@ impl NodeBuilder {
         .await
     }
 
-    /// What the node is started with; `properties` go before the defaults, what was set before both.
+    /// Returns a node's options. `properties` override the defaults, and the user's settings override both.
     fn options(
         &self,
         properties: ConfigMap,
         folder: &str,
         mesh: MeshSource,
     ) -> Result<NodeOptions, NodeError> {
+        let is_in_process = matches!(mesh, MeshSource::Local(_));
+        if self.member.is_some() && (self.port != 0 || is_in_process) {
+            return Err(NodeError::Unsupported(
+                "NodeBuilder::cluster and join cannot be combined with port or start_cluster"
+                    .to_owned(),
+            ));
+        }
         let listen = HostPort {
             host: HOST.to_owned(),
             port: self.port,
@@ -288,12 +365,24 @@ impl NodeBuilder {
             Storage::Directory(directory) => {
                 let directory = directory.join(folder);
                 let text = directory.to_string_lossy();
-                (default_properties(&listen, &text), None)
+                match &self.member {
+                    Some(member) => (
+                        member.properties(&text).map_err(NodeError::Unsupported)?,
+                        None,
+                    ),
+                    None => (default_properties(&listen, &text), None),
+                }
             }
         };
         all.extend(properties);
         set_over(&mut all, self.properties.clone());
-        let (config, _) = crate::resolve_config(&all)?;
+        let (mut config, _) = crate::resolve_config(&all)?;
+        if self.member.is_none() && !is_in_process && names_other_nodes(&config) {
+            // As with a configuration file, Kafka's defaults apply instead of a standalone node's single replicas.
+            let standalone = replica_properties(1);
+            all.retain(|key, _| !standalone.contains_key(key) || self.properties.contains_key(key));
+            (config, _) = crate::resolve_config(&all)?;
+        }
         let defaults = NodeOptions::new(config);
         Ok(NodeOptions {
             console: self.console_port.map(|port| (HOST.to_owned(), port)),

@@ -1,6 +1,7 @@
 //! A node's end of the mesh.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use odeon_gateway::tls::TlsListeners;
 use odeon_kernel::rng::unpredictable;
@@ -9,7 +10,7 @@ use odeon_kernel::{SharedClock, SharedDisk, TaskGuard, Watch};
 use odeon_mesh::{ClusterMesh, ClusterOptions, LocalNetwork, Mesh, Secret, incarnation_of};
 use odeon_metadata::MetadataImage;
 use odeon_model::Uuid;
-use odeon_model::config::BrokerConfig;
+use odeon_model::config::{BrokerConfig, Listener};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::NodeError;
@@ -33,11 +34,7 @@ impl MeshSource {
     /// Chooses the source for a node that has its own process: [`Cluster`](Self::Cluster) if the configuration
     /// names other nodes or a cluster secret.
     pub fn of_process(config: &BrokerConfig) -> Self {
-        let quorum = &config.quorum;
-        let others = quorum.voters.iter().any(|voter| voter.id != config.node_id)
-            || quorum.bootstrap_servers.len() > 1
-            || super::address::has_other_bootstrap_server(config)
-            || !(config.roles.controller && config.roles.broker);
+        let others = names_other_nodes(config) || !config.roles.broker;
         let secret = [SECRET, SECRET_FILE];
         if others
             || secret
@@ -49,10 +46,40 @@ impl MeshSource {
             Self::Alone
         }
     }
+
+    /// Like [`Self::of_process`], for a process that may run many nodes but has only one mesh. A node that names no
+    /// others gets that mesh only if it is unused and others can find the node at a fixed port.
+    pub(super) fn of_embedded(config: &BrokerConfig) -> Self {
+        static IS_TAKEN: AtomicBool = AtomicBool::new(false);
+        let network = &config.network;
+        let is_fixed =
+            |one: &Listener| one.port != 0 && network.controller_listener_names.contains(&one.name);
+        let is_required = names_other_nodes(config);
+        let is_joinable = matches!(Self::of_process(config), Self::Cluster)
+            && network.listeners.iter().any(is_fixed);
+        if !is_required && !is_joinable {
+            return Self::Alone;
+        }
+        if IS_TAKEN.swap(true, Ordering::SeqCst) && !is_required {
+            tracing::warn!(
+                "other nodes cannot join this node, because this process has already started a cluster node"
+            );
+            return Self::Alone;
+        }
+        Self::Cluster
+    }
 }
 
-/// A node's place in the mesh. What it offers there holds all of it, so it leaves with the node, also with one
-/// that did not get as far as to start.
+/// Whether the node cannot run without other processes.
+pub(super) fn names_other_nodes(config: &BrokerConfig) -> bool {
+    let quorum = &config.quorum;
+    quorum.voters.iter().any(|voter| voter.id != config.node_id)
+        || quorum.bootstrap_servers.len() > 1
+        || super::address::has_other_bootstrap_server(config)
+        || !config.roles.controller
+}
+
+/// Leaves the mesh when it is dropped, also after a failed start. The node's services would keep the node alive.
 #[derive(Debug)]
 pub(super) struct Membership(Arc<dyn Mesh>);
 
@@ -86,7 +113,7 @@ pub(super) struct Entry<'a> {
     pub(super) bound: &'a mut [Bound],
 }
 
-/// Enters the mesh as the life that the incarnation id names.
+/// Enters the mesh as this incarnation of the node.
 pub(super) async fn join(source: MeshSource, entry: Entry<'_>) -> Result<Joined, NodeError> {
     let incarnation = incarnation_of(entry.incarnation_id);
     let (node, clock) = (entry.config.node_id, entry.clock.clone());

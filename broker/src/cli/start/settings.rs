@@ -191,10 +191,7 @@ fn additional_broker(
     }
     let default_data = format!("{DEFAULT_DATA}-{node}");
     let mut properties = one_of_many(nodes, 1, Some(data.unwrap_or(&default_data)))?;
-    properties.insert("node.id".to_owned(), node.to_string());
-    properties.insert("process.roles".to_owned(), "broker".to_owned());
-    properties.insert("listeners".to_owned(), String::new());
-    listen_at(&mut properties, listen)?;
+    crate::defaults::make_additional_broker(&mut properties, node, listen);
     Ok(properties)
 }
 
