@@ -22,6 +22,7 @@ mod link;
 mod log_report;
 mod machine;
 mod message;
+mod recovery;
 mod state;
 mod vocabulary;
 mod voters;
@@ -42,6 +43,7 @@ pub use message::{
     ProducerIdBlock, QuotaAlteration, Reassignment, Refusal, TopicCreation, TopicOrigin, TopicRef,
     TopicResult, UpdateType,
 };
+pub use recovery::recovered_image;
 pub use state::{
     AlterConfigPolicy, ControllerSettings, CreateTopicPolicy, MAX_PARTITIONS_PER_REQUEST,
     PRODUCER_ID_BLOCK, check_topic_name, topic_name_problem,

@@ -67,6 +67,7 @@ pub use adopt::{AdoptError, AdoptedTopic, TopicAdoption};
 pub(crate) use adopt::{SourceCluster, TopicSettings};
 pub use builder::NodeBuilder;
 pub(crate) use connect::ConnectOptions;
+pub(crate) use directories::recovery::Survivor;
 pub use error::NodeError;
 pub use mesh::MeshSource;
 use runtime::SystemRuntime;

@@ -45,6 +45,7 @@ pub(crate) mod channel;
 mod gate;
 mod handshake;
 mod identity;
+pub(crate) mod lineage;
 mod link;
 mod options;
 mod peer;
@@ -80,7 +81,10 @@ pub(crate) struct Inner {
     options: ClusterOptions,
     clock: SharedClock,
     rng: Rng,
-    cluster: Mutex<String>,
+    /// `None` until the node has inspected its directories, and empty while it has no cluster.
+    cluster: Mutex<Option<String>>,
+    /// The last hello that was accepted from each node.
+    admitted: Mutex<BTreeMap<NodeId, handshake::Hello>>,
     services: Services,
     /// The links that are up.
     links: Mutex<BTreeMap<NodeId, Arc<Link>>>,
@@ -124,6 +128,7 @@ impl ClusterMesh {
         let inner = Arc::new(Inner {
             rng: Rng::from_entropy(),
             cluster: Mutex::default(),
+            admitted: Mutex::default(),
             services: Services::default(),
             links: Mutex::default(),
             numbers: Mutex::default(),
@@ -167,9 +172,10 @@ impl ClusterMesh {
         Ok(Self { inner, _stops })
     }
 
-    /// Says which cluster this node belongs to: nodes of others are refused from now on.
+    /// Sets this node's cluster, so that nodes of other clusters are rejected and their links closed. An empty id
+    /// declares that the node has no metadata log yet.
     pub fn set_cluster_id(&self, cluster_id: &str) {
-        cluster_id.clone_into(&mut lock(&self.inner.cluster));
+        *lock(&self.inner.cluster) = Some(cluster_id.to_owned());
     }
 
     /// Takes over a connection from another node. `open` turns it into a channel from which the [`PREAMBLE`] has

@@ -2,7 +2,7 @@
 //!
 //! A [`Quorum`] keeps a log that a majority of voters agrees on, and feeds its committed entries
 //! to a [`StateMachine`] on every replica, in the same order. What the entries mean is not known
-//! here. This is the only room that names the Raft library, and nothing else is in it: the
+//! here. This is the only crate that names the Raft library, and nothing else is in it: the
 //! library's generic core is compiled with every change of this crate.
 //!
 //! ```text
@@ -47,6 +47,7 @@ pub use network::{CallError, CallFuture, Handler, MeshPeers, NoPeers, Peers};
 pub use propose::{ProposeError, Proposed, Proposer};
 pub use quorum::{Quorum, ReadError};
 pub use role::{QuorumRole, QuorumStatus, ReplicaProgress};
+pub use store::offline;
 pub use types::ReplicaId;
 
 /// The Raft engine with our types.

@@ -66,19 +66,19 @@ pub(crate) fn verify(
     disk: &SharedDisk,
     dir: &Path,
     purged: Option<LogId>,
-) -> io::Result<Option<SnapshotMeta>> {
+) -> io::Result<Option<(SnapshotMeta, Bytes)>> {
     let mut files = disk.read_dir(dir)?;
     files.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     let mut newest = None;
     for file in files.iter().filter(|file| file.name.ends_with(SUFFIX)) {
         match read(disk, &dir.join(&file.name)) {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {}
-            snapshot => newest = Some(snapshot?.0),
+            snapshot => newest = Some(snapshot?),
         }
     }
     check_covers(
         dir,
-        newest.as_ref().and_then(|meta| meta.last_log_id),
+        newest.as_ref().and_then(|(meta, _)| meta.last_log_id),
         purged,
     )?;
     Ok(newest)

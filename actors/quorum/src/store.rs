@@ -43,6 +43,7 @@ mod end_mark;
 mod frame;
 mod hard_state;
 mod index;
+pub mod offline;
 mod recovery;
 mod verify;
 mod writer;

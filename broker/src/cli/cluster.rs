@@ -16,6 +16,7 @@ use super::{ClusterArgs, Failure, interruptible, interruptible_with, output};
 mod config;
 mod health;
 mod rebalance;
+mod recover;
 mod upgrade;
 
 #[derive(Debug, Subcommand)]
@@ -33,6 +34,8 @@ pub(super) enum ClusterCommand {
     LogLevel(config::LogLevelArgs),
     /// Raise all feature levels, after every node has been upgraded to a new release.
     Upgrade(upgrade::UpgradeArgs),
+    /// Make a stopped node the only voter of a new cluster, after a majority of the voters was permanently lost.
+    Recover(recover::RecoverArgs),
 }
 
 #[derive(Debug, Args)]
@@ -53,6 +56,7 @@ pub(super) async fn run(command: ClusterCommand) -> Result<(), Failure> {
         }
         ClusterCommand::Config(command) => interruptible(config::run(command)).await,
         ClusterCommand::LogLevel(args) => interruptible(config::log_level(args)).await,
+        ClusterCommand::Recover(args) => recover::run(&args),
         ClusterCommand::Upgrade(args) => interruptible(upgrade::run(args)).await,
     }
 }

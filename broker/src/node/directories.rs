@@ -7,6 +7,7 @@
 //! survey.rs   reads what each directory holds
 //! identity.rs decides which `meta.properties` files are damaged and can be rebuilt; pure
 //! check.rs    decides whether the node is new, a member, has lost its metadata log, or must not start; pure
+//! recovery.rs moves a stopped node to a new cluster after the loss of the quorum
 //! roster.rs   the file that lists a node's directories, by which an unmounted disk differs from a new one
 //! ```
 
@@ -23,6 +24,7 @@ use super::NodeError;
 
 mod check;
 mod identity;
+pub(super) mod recovery;
 mod roster;
 mod survey;
 #[cfg(test)]
@@ -59,6 +61,7 @@ pub(super) enum State {
 
 /// Inspects the directories without changing them. Blocks.
 pub(super) fn inspect(config: &BrokerConfig, disk: &SharedDisk) -> Result<Stored, NodeError> {
+    recovery::check_not_interrupted(config, disk)?;
     let configured = configured_cluster_id(config)?;
     let mut found = survey::all(config, disk)?;
     let corrections = identity::correct(config.node_id, &mut found);

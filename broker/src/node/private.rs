@@ -12,14 +12,15 @@ pub(super) async fn restrict_metadata(
     blocking: Blocking,
 ) -> Result<(), StartError> {
     let (disk, dir) = (disk.clone(), dir.to_owned());
-    let restrict = move || {
-        disk.create_dir_all(&dir)?;
-        // Some volumes have no permissions, or belong to another user. Such a node started before, and still does.
-        if let Err(error) = disk.make_private(&dir) {
-            tracing::warn!(dir = %dir.display(), %error, "failed to restrict the metadata log to its owner");
-        }
-        Ok(())
-    };
-    let restricted: std::io::Result<()> = blocking.run(restrict).await;
-    Ok(restricted?)
+    Ok(blocking.run(move || create_restricted(&disk, &dir)).await?)
+}
+
+/// The blocking form of [`restrict_metadata`].
+pub(super) fn create_restricted(disk: &SharedDisk, dir: &Path) -> std::io::Result<()> {
+    disk.create_dir_all(dir)?;
+    // Some volumes have no permissions, or belong to another user. Such a node started before, and still does.
+    if let Err(error) = disk.make_private(dir) {
+        tracing::warn!(dir = %dir.display(), %error, "failed to restrict the metadata log to its owner");
+    }
+    Ok(())
 }

@@ -32,6 +32,15 @@ pub(super) async fn find_cluster(
     disk: &SharedDisk,
     rng: &Arc<Rng>,
 ) -> Result<Plan, NodeError> {
+    if let Some(mesh) = &search.joined.cluster {
+        // A node without a metadata log accepts any peer, so that the search can report a wrong cluster.
+        let cluster_id = search
+            .stored
+            .cluster_id
+            .as_deref()
+            .filter(|_| search.stored.state == State::Member);
+        mesh.set_cluster_id(cluster_id.unwrap_or_default());
+    }
     let plan = search.run().await?;
     if search.stored.state != State::New {
         let (config, disk, rng) = (search.config.clone(), disk.clone(), rng.clone());

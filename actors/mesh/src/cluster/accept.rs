@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use odeon_kernel::clock::timeout;
 use odeon_kernel::locks::lock;
+use odeon_model::NodeId;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::Inner;
 use super::channel::{Channel, Keys, Opening, Wire};
 use super::handshake::{self, HandshakeError, Hello, PREAMBLE, Proved, Purpose};
 use super::peer::{Offer, PeerMessage};
+use super::{Inner, lineage};
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// The most subjects that are logged within one interval.
@@ -161,12 +162,15 @@ impl Inner {
 
     pub(super) fn hello(&self, purpose: Purpose) -> Hello {
         let cluster = lock(&self.cluster).clone();
-        Hello::new(
-            self.options.node,
-            self.options.incarnation,
-            cluster,
-            purpose,
-        )
+        let is_new = cluster.as_deref() == Some("");
+        let (node, incarnation) = (self.options.node, self.options.incarnation);
+        let mut hello = Hello::new(node, incarnation, cluster.unwrap_or_default(), purpose);
+        hello.is_new = is_new;
+        hello
+    }
+
+    pub(super) fn cluster_id(&self) -> String {
+        lock(&self.cluster).clone().unwrap_or_default()
     }
 
     pub(super) fn is_self(&self, peer: &Hello) -> bool {
@@ -175,19 +179,22 @@ impl Inner {
 
     /// Why a node that knows the secret is refused all the same.
     pub(super) fn admissible(&self, peer: &Hello) -> Result<(), String> {
-        let own = lock(&self.cluster).clone();
         if peer.node == self.options.node {
             return Err(format!(
                 "node id {} is already used by this node",
                 peer.node
             ));
         }
-        if !own.is_empty() && !peer.cluster.is_empty() && own != peer.cluster {
-            return Err(format!(
-                "this node belongs to cluster {own}, not {}",
-                peer.cluster
-            ));
-        }
+        lineage::check(&self.cluster_id(), peer)?;
+        lock(&self.admitted).insert(peer.node, peer.clone());
         Ok(())
+    }
+
+    /// Returns whether `node` was admitted only because this node did not know its own cluster yet.
+    pub(super) fn is_foreign(&self, node: NodeId) -> bool {
+        let own = self.cluster_id();
+        lock(&self.admitted)
+            .get(&node)
+            .is_some_and(|peer| lineage::check(&own, peer).is_err())
     }
 }

@@ -58,6 +58,9 @@ pub(super) struct Hello {
     pub(super) incarnation: Incarnation,
     /// Empty as long as it is not known.
     pub(super) cluster: String,
+    /// Whether `cluster` is empty because the node has no metadata log. Older releases neither send nor read it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_new: bool,
     pub(super) purpose: Purpose,
     #[serde(with = "serde_bytes")]
     nonce: [u8; 32],
@@ -75,6 +78,7 @@ impl Hello {
             node,
             incarnation,
             cluster,
+            is_new: false,
             purpose,
             nonce,
         }

@@ -334,6 +334,9 @@ impl Shell {
 
     fn beat(&mut self) {
         if let Some(link) = self.inner.link_to(self.node) {
+            if self.inner.is_foreign(self.node) {
+                return self.handle(PeerMessage::Broken(link.number));
+            }
             link.tidy(self.inner.clock.monotonic());
             if let Some(gate) = link.gate() {
                 let _ = gate.cast(GateMessage::Beat);

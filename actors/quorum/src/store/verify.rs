@@ -22,7 +22,7 @@ pub fn verify(disk: &SharedDisk, dir: &Path) -> io::Result<Option<Vec<i32>>> {
     };
     let mut index = Index::new(0);
     index.purged = state.purged.map(Into::into);
-    let snapshot = snapshot::verify(disk, dir, index.purged)?;
+    let snapshot = snapshot::verify(disk, dir, index.purged)?.map(|(meta, _)| meta);
     let covered = snapshot.as_ref().and_then(|meta| meta.last_log_id);
     let mut members = snapshot.map(|meta| meta.last_membership.membership().clone());
     recovery::scan(disk, dir, &mut index, |entry| {

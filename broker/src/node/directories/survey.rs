@@ -162,7 +162,7 @@ fn is_segment(name: &str) -> bool {
     base.is_some_and(|base| base.len() == 20 && is_number(base))
 }
 
-fn is_partition(disk: &SharedDisk, dir: &Path, entry: &DirEntry) -> bool {
+pub(super) fn is_partition(disk: &SharedDisk, dir: &Path, entry: &DirEntry) -> bool {
     let is_named = entry
         .name
         .rsplit_once('-')

@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use odeon_kernel::clock::timeout;
 use odeon_kernel::locks::lock;
+use odeon_kernel::supervisor::RootExit;
 use odeon_model::NodeId;
 use tokio::net::TcpStream;
 
 use super::is_refusal;
 use crate::Incarnation;
 use crate::cluster::channel::{Channel, Destination, Keys, Wire};
-use crate::cluster::handshake::{self, Answered, HandshakeError, Purpose};
-use crate::cluster::{IdentifyError, Identity, Inner, Secret};
+use crate::cluster::handshake::{self, Answered, HandshakeError, Hello, Purpose};
+use crate::cluster::{IdentifyError, Identity, Inner, Secret, lineage};
 
 /// How it ended.
 #[derive(Debug)]
@@ -80,6 +81,7 @@ pub(super) async fn dial(
         }
         return Outcome::Failed;
     }
+    stop_if_replaced(inner, &peer, address);
     if let Err(reason) = inner.admissible(&peer) {
         if inner.may_warn(address) {
             tracing::warn!(
@@ -102,6 +104,22 @@ pub(super) async fn dial(
             );
             Outcome::Declined(peer.incarnation)
         }
+    }
+}
+
+/// Ends the mesh, and with it the node, if a member's address belongs to the cluster that has replaced this one.
+/// Incoming connections do not count, so that a trial restore on another machine cannot stop the original cluster.
+fn stop_if_replaced(inner: &Inner, peer: &Hello, address: &str) {
+    let own = inner.cluster_id();
+    if lineage::is_successor(&peer.cluster, &own) && inner.over.borrow().is_none() {
+        let (node, successor) = (peer.node, &peer.cluster);
+        let reason = format!(
+            "cluster {own} was replaced in a disaster recovery: node {node} at {address} belongs to cluster \
+             {successor}. Start this node with empty directories, or keep its partitions with \
+             `odeon cluster recover --into {successor}`"
+        );
+        tracing::error!("this node stops because {reason}");
+        inner.over.send_replace(Some(RootExit::Failed(reason)));
     }
 }
 

@@ -1,0 +1,66 @@
+//! Derives the metadata of a recovered cluster from a copy that may be stale. Pure.
+//!
+//! The result describes a cluster whose brokers have all failed at once: assignments and settings stay, and the
+//! ordinary comparison of logs elects the leaders. Counters skip the values that the lost voters may have issued.
+
+use odeon_kernel::Rng;
+use odeon_metadata::{MetadataImage, MetadataRecord, NO_LEADER};
+use odeon_schema::metadata::register_broker_record::BrokerFeature;
+use odeon_schema::metadata::{PartitionRecord, ProducerIdsRecord};
+
+use super::LOG_REPORTS_FEATURE;
+
+/// More changes of one partition than a copy can lack. Clients ignore a leader with an epoch below one they have seen.
+const EPOCH_GAP: i32 = 1_000_000;
+
+/// Returns the first image of the cluster `cluster_id`, or `None` if a counter would overflow.
+pub fn recovered_image(
+    stale: &MetadataImage,
+    cluster_id: &str,
+    rng: &Rng,
+) -> Option<MetadataImage> {
+    let mut image = MetadataImage::new(cluster_id);
+    for mut record in stale.snapshot_records() {
+        match &mut record {
+            // An unfinished metadata transaction comes last, and is dropped.
+            MetadataRecord::BeginTransaction(_) => break,
+            MetadataRecord::Partition(partition) => remove_leader(partition)?,
+            MetadataRecord::RegisterBroker(broker) => {
+                broker.fenced = true;
+                // A lost broker of an older release would prevent the comparison, and an empty log could be elected.
+                broker
+                    .features
+                    .retain(|feature| feature.name != LOG_REPORTS_FEATURE);
+                broker.features.push(BrokerFeature {
+                    name: LOG_REPORTS_FEATURE.to_owned(),
+                    max_supported_version: 1,
+                    ..Default::default()
+                });
+            }
+            _ => {}
+        }
+        image.apply(&record);
+    }
+    // The gap is random, because the same backup can be recovered more than once.
+    let gap = (1 << 32) + i64::try_from(rng.below(1 << 38)).ok()?;
+    let producer_ids = ProducerIdsRecord {
+        next_producer_id: stale.next_producer_id().checked_add(gap)?,
+        ..Default::default()
+    };
+    image.apply(&producer_ids.into());
+    Some(image)
+}
+
+fn remove_leader(partition: &mut PartitionRecord) -> Option<()> {
+    partition
+        .eligible_leader_replicas
+        .get_or_insert_default()
+        .append(&mut partition.isr);
+    if partition.leader != NO_LEADER {
+        partition.last_known_elr = Some(vec![partition.leader]);
+    }
+    partition.leader = NO_LEADER;
+    partition.leader_epoch = partition.leader_epoch.checked_add(EPOCH_GAP)?;
+    partition.partition_epoch = partition.partition_epoch.checked_add(EPOCH_GAP)?;
+    Some(())
+}
