@@ -24,6 +24,7 @@ mod handshake;
 #[doc(hidden)]
 pub mod java_regex;
 mod mapping;
+mod policies;
 mod settings;
 mod store;
 mod subject;

@@ -8,6 +8,7 @@
 //! | X.509 version 1 | Accepted within its dates if a trusted authority signed it directly. |
 //! | A trusted version 3 certificate that is not a CA | It cannot issue certificates. |
 //! | A server certificate without DNS names | Its common name is the host name. |
+//! | Critical policy extensions | Accepted, unless they require an explicit policy. |
 //!
 //! Name constraints cannot be applied to version 1 certificates or common names, so an authority that has any gets
 //! neither exception. In every case the peer must sign the handshake with the certificate's key.
@@ -32,6 +33,7 @@ use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
 use x509_parser::prelude::{X509Certificate, X509Version};
 
 use crate::certificate::parse;
+use crate::policies::{self, non_critical};
 use crate::{CertificateInfo, TrustStore};
 
 /// The maximum size of the issuer names that a server sends to help a client choose its certificate.
@@ -75,14 +77,17 @@ impl Verifier {
             hints.clear();
         }
         let authorities = Arc::new(authorities);
+        let mut provider = CryptoProvider::clone(provider);
+        provider.signature_verification_algorithms.all = policies::algorithms();
+        let algorithms = provider.signature_verification_algorithms;
         let clients =
-            WebPkiClientVerifier::builder_with_provider(authorities.clone(), provider.clone());
+            WebPkiClientVerifier::builder_with_provider(authorities.clone(), provider.into());
         Self {
             trusted,
             authorities,
             clients: clients.build().ok(),
             hints: hints.into_iter().map(DistinguishedName::from).collect(),
-            algorithms: provider.signature_verification_algorithms,
+            algorithms,
             requires_client_certificate: true,
             checks_host_name: true,
         }
@@ -152,7 +157,7 @@ impl Verifier {
         intermediates: &[CertificateDer<'_>],
         host: &ServerName<'_>,
     ) -> Result<(), Error> {
-        if ParsedCertificate::try_from(der)
+        if ParsedCertificate::try_from(&non_critical(der))
             .and_then(|parsed| verify_server_name(&parsed, host))
             .is_ok()
         {
@@ -280,7 +285,8 @@ impl ClientCertVerifier for Verifier {
             .clients
             .as_ref()
             .ok_or(CertificateError::UnknownIssuer)?;
-        standard.verify_client_cert(end_entity, intermediates, now)
+        let intermediates: Vec<_> = intermediates.iter().map(non_critical).collect();
+        standard.verify_client_cert(&non_critical(end_entity), &intermediates, now)
     }
 
     fn verify_tls12_signature(
@@ -316,16 +322,13 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if !self.verify_directly(end_entity, Role::Server, now)? {
-            let (parsed, algorithms) = (
-                ParsedCertificate::try_from(end_entity)?,
-                self.algorithms.all,
-            );
+            let intermediates: Vec<_> = intermediates.iter().map(non_critical).collect();
             verify_server_cert_signed_by_trust_anchor(
-                &parsed,
+                &ParsedCertificate::try_from(&non_critical(end_entity))?,
                 &self.authorities,
-                intermediates,
+                &intermediates,
                 now,
-                algorithms,
+                self.algorithms.all,
             )?;
         }
         if self.checks_host_name {

@@ -310,3 +310,45 @@ fn a_client_hello_reveals_its_protocols() {
         !offers_protocol(&hello, b"two") && !offers_protocol(&hello[..hello.len() - 1], b"one")
     );
 }
+
+#[test]
+fn critical_policies_are_accepted_at_both_ends_but_other_critical_extensions_are_not() {
+    let (trust, valid) = ((TRUST, "@policy-ca.crt"), (KEY, "@policy.pem"));
+    for version in VERSIONS.map(|name| ("ssl.enabled.protocols", name)) {
+        for (key, expected) in [
+            (valid, "User:CN=localhost"),
+            ((KEY, "@policy-required.pem"), "CriticalExtension"),
+            ((KEY, "@policy-and-unknown.pem"), "CriticalExtension"),
+        ] {
+            for (server, client) in [(valid, key), (key, valid)] {
+                let server = [server, trust, REQUIRED, version];
+                assert_has(outcome(&server, &[client, trust], "localhost"), expected);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_certificate_with_critical_policies_is_rejected_if_any_byte_changes() {
+    use rustls::server::danger::ClientCertVerifier;
+
+    let trusted = TrustStore::read(&fixture("policy-ca.crt"), None).unwrap();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let verifier = verify::Verifier::new(trusted, &provider);
+    let store = KeyStore::read(&fixture("policy.pem"), None, None).unwrap();
+    let (leaf, intermediates) = store.certified.cert.split_first().unwrap();
+    let now = rustls::pki_types::UnixTime::since_unix_epoch(std::time::Duration::from_secs(
+        4_000_000_000,
+    ));
+    assert!(
+        verifier
+            .verify_client_cert(leaf, intermediates, now)
+            .is_ok()
+    );
+    for index in 0..leaf.len() {
+        let mut changed = leaf.to_vec();
+        changed[index] ^= 1 << (index % 8);
+        let result = verifier.verify_client_cert(&changed.into(), intermediates, now);
+        assert!(result.is_err(), "byte {index}");
+    }
+}
