@@ -1,4 +1,4 @@
-//! Broker settings from environment variables, named as in the `apache/kafka` container image.
+//! Broker settings from environment variables, named as in the `apache/kafka` or the Bitnami container image.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,6 +26,8 @@ const PASSWORDS: [(&str, &str); 3] = [
 ];
 /// The prefixes of settings that are not in the registry.
 const OPEN_PREFIXES: [&str; 2] = ["config.providers.", "odeon.connect."];
+/// Bitnami's image takes every variable with this prefix as a setting.
+const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 const JAAS_FILE: &str = "odeon.sasl.jaas.file";
 
@@ -57,13 +59,23 @@ impl Environment {
         let mut environment = Self::default();
         let derived = derived(&mut variables)?;
         for (variable, value) in variables {
-            let Some(key) = variable.strip_prefix("KAFKA_").map(key_of) else {
+            check_honoured(&variable, &value)?;
+            let bitnami = variable.strip_prefix(BITNAMI_PREFIX);
+            let Some(key) = bitnami.or(variable.strip_prefix("KAFKA_")).map(key_of) else {
                 continue;
             };
-            if find_broker_or_listener(&key).is_some()
+            if bitnami.is_some()
+                || find_broker_or_listener(&key).is_some()
                 || OPEN_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
             {
                 let value = unescaped(&variable, value)?;
+                if let Some(other) = environment.variable(&key)
+                    && environment.settings.get(&key) != Some(&value)
+                {
+                    return Err(Failure::usage(format!(
+                        "{other} and {variable} give {key} different values"
+                    )));
+                }
                 environment.set(&variable, &key, value);
             } else {
                 environment.ignored.push(variable);
@@ -130,6 +142,27 @@ impl Environment {
     }
 }
 
+/// Rejects the variables from which the scripts of Bitnami's image derive security settings.
+fn check_honoured(variable: &str, value: &str) -> Result<(), Failure> {
+    let instead = match variable.strip_suffix("_FILE").unwrap_or(variable) {
+        _ if value.trim().is_empty() => return Ok(()),
+        "KAFKA_CLIENT_USERS" | "KAFKA_CLIENT_PASSWORDS" => {
+            "KAFKA_ODEON_SASL_ADD_SCRAM or KAFKA_LISTENER_NAME_<LISTENER>_PLAIN_SASL_JAAS_CONFIG"
+        }
+        "KAFKA_INTER_BROKER_PASSWORD" | "KAFKA_CONTROLLER_PASSWORD" => "KAFKA_ODEON_CLUSTER_SECRET",
+        name if name.starts_with("KAFKA_TLS_")
+            && name.ends_with("_AUTH")
+            && value.trim() != "none" =>
+        {
+            "KAFKA_LISTENER_NAME_<LISTENER>_SSL_CLIENT_AUTH"
+        }
+        _ => return Ok(()),
+    };
+    let message =
+        format!("{variable} is a security setting of Bitnami's image that Odeon cannot honour");
+    Err(Failure::usage(message).hint(format!("Remove it, and set {instead}.")))
+}
+
 /// One underscore is a dot, two are an underscore, and three are a hyphen.
 fn key_of(name: &str) -> String {
     let dotted = name.to_lowercase().replace('_', ".");
@@ -181,9 +214,18 @@ fn derived(
             .remove(variable)
             .filter(|value| !value.trim().is_empty())
     };
-    if let Some(id) = take("CLUSTER_ID") {
-        derived.push(("CLUSTER_ID", "odeon.cluster.id", id.trim().to_owned()));
+    let ids = ["KAFKA_KRAFT_CLUSTER_ID", "CLUSTER_ID"]
+        .map(|name| Some((name, take(name)?.trim().to_owned())));
+    if let [Some((first, one)), Some((second, other))] = &ids
+        && one != other
+    {
+        return Err(Failure::usage(format!("{first} and {second} differ")));
     }
+    derived.extend(
+        ids.into_iter()
+            .flatten()
+            .map(|(name, id)| (name, "odeon.cluster.id", id)),
+    );
     for (variable, key) in STORES {
         if let Some(name) = take(variable) {
             let path = Path::new(SECRETS).join(name.trim());
@@ -239,6 +281,33 @@ pub(super) mod tests {
         ];
         let expected = expected.map(|(key, value)| (key.to_owned(), value.to_owned()));
         assert_eq!(found.settings, ConfigMap::from(expected));
+    }
+
+    #[test]
+    fn bitnamis_settings_apply_as_if_they_were_in_a_file() {
+        let found = environment("KAFKA_CFG_LISTENERS=SASL_SSL://:9092\nKAFKA_CFG_SASL_MISSPELT=x");
+        let expected = parse_properties("listeners=SASL_SSL://:9092\nsasl.misspelt=x");
+        assert_eq!(found.settings, expected.unwrap());
+    }
+
+    #[test]
+    fn a_conflict_or_a_security_variable_of_bitnamis_scripts_is_rejected_without_its_value() {
+        for name in [
+            "KAFKA_LISTENERS",
+            "KAFKA_CLIENT_USERS",
+            "KAFKA_CLIENT_PASSWORDS_FILE",
+            "KAFKA_CONTROLLER_PASSWORD",
+            "KAFKA_TLS_CLIENT_AUTH",
+            "KAFKA_TLS_EXTERNAL_CLIENT_AUTH",
+        ] {
+            let variables = [("KAFKA_CFG_LISTENERS", "SSL://:9092"), (name, "hunter2")];
+            let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+            let message = Environment::new(variables.into()).unwrap_err().to_string();
+            assert!(
+                message.contains(name) && !message.contains("hunter2"),
+                "{message}"
+            );
+        }
     }
 
     #[test]
