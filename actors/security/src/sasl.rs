@@ -115,6 +115,9 @@ pub enum LoginError {
     /// A bearer token names a key that the key set lacks.
     #[error("the bearer token is signed with a key that is not in the key set")]
     UnknownKey,
+    /// The identity provider has been unavailable since the node started.
+    #[error("the node has no key set yet, because the identity provider is unavailable")]
+    NoKeySet,
     /// The Kerberos library rejected a message, for the given reason.
     #[error("Kerberos rejected the client: {0}")]
     Kerberos(String),

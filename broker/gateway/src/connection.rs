@@ -12,7 +12,8 @@
 //! alone.
 //!
 //! One task serves a connection, and combines the responses that are ready into one write. When the client
-//! disconnects, waiting requests such as fetches and joins are dropped, but appends continue.
+//! disconnects, waiting requests such as fetches and joins are dropped, but appends continue. The same happens when
+//! the client's user is removed.
 
 use std::collections::VecDeque;
 use std::future::{Future, pending};
@@ -24,6 +25,7 @@ use std::time::Duration;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use odeon_kernel::clock::timeout;
 use odeon_kernel::supervisor::MessageCounter;
+use odeon_protocol::ApiKey;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use crate::context::{GatewayState, Peer};
@@ -196,6 +198,7 @@ enum Event {
     Outcome(Outcome),
     Arrival(Result<Arrival, FrameError>),
     Idle,
+    Revoked,
 }
 
 impl<W: Outlet> Connection<W> {
@@ -221,6 +224,7 @@ impl<W: Outlet> Connection<W> {
             let has_room = self.started.len() < self.limits.in_flight_requests.max(1);
             let event = tokio::select! {
                 biased;
+                () = revoked(self.login.as_deref_mut()) => Event::Revoked,
                 outcome = first_outcome(&mut self.started) => Event::Outcome(outcome),
                 Some(next) = arrivals.next(), if has_room && self.held.is_none() => Event::Arrival(next),
                 () = &mut idle_timer => Event::Idle,
@@ -234,6 +238,17 @@ impl<W: Outlet> Connection<W> {
                 Event::Arrival(Ok(arrival)) => self.take(arrival).await,
                 Event::Arrival(Err(error)) => {
                     self.note_end(&error);
+                    return self.finish().await;
+                }
+                Event::Revoked => {
+                    let Peer {
+                        host, principal, ..
+                    } = &*self.peer;
+                    tracing::info!(
+                        host,
+                        ?principal,
+                        "closing a connection whose user or delegation token was removed"
+                    );
                     return self.finish().await;
                 }
                 Event::Idle => match self.idle_time_left() {
@@ -290,7 +305,9 @@ impl<W: Outlet> Connection<W> {
 
     async fn start(&mut self, request: dispatch::Request) {
         let api = request.api;
-        let started = dispatch::start(request).await;
+        let mut started = dispatch::start(request).await;
+        // Users who remove themselves still get the response.
+        started.cancellable &= api != ApiKey::AlterUserScramCredentials;
         self.session.overlapping = started.overlaps.then_some(api);
         if started.is_last {
             self.held = Some(Held::Close);
@@ -391,6 +408,14 @@ impl<W: Outlet> Connection<W> {
     fn count_error(&self) {
         let errors = &self.gateway.metrics.protocol_errors;
         errors.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// Waits until the credential of a login is removed. Cancel safe.
+async fn revoked(login: Option<&mut Session>) {
+    match login {
+        Some(login) => login.revocation.wait().await,
+        None => pending().await,
     }
 }
 

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 
 use crate::audit::Origin;
 use crate::context::{GatewayState, Peer};
-use crate::login::{ListenerSasl, LoginError};
+use crate::login::{ListenerSasl, LoginError, Revocation};
 use crate::tls::{self, ListenerTls, TlsListeners};
 use crate::{Operation, Resource};
 
@@ -74,6 +74,8 @@ pub struct Caller {
     pub principal: String,
     /// The client's address without its port.
     pub host: String,
+    /// The name of a SCRAM user who logged in with a password.
+    scram_user: Option<String>,
 }
 
 /// Why a request is not served.
@@ -96,7 +98,9 @@ impl Rejection {
 impl From<LoginError> for Rejection {
     fn from(error: LoginError) -> Self {
         match error {
-            LoginError::Busy | LoginError::CatchingUp => Self::new(503, error.to_string()),
+            LoginError::Busy | LoginError::CatchingUp | LoginError::NoKeySet => {
+                Self::new(503, error.to_string())
+            }
             _ => Self::new(401, "the login failed"),
         }
     }
@@ -190,13 +194,42 @@ impl HttpAccess {
         self.check_channel(channel)?;
         let host = address.to_canonical().to_string();
         let principal = match (self.sasl_for(channel)?, authorization, &channel.principal) {
-            (Some(sasl), Some(header), _) => self.log_in(sasl, &host, header).await?,
+            (Some(sasl), Some(header), _) => return self.log_in(sasl, &host, header).await,
             (_, _, Some(principal)) => principal.clone(),
             _ if !self.requires_login() => ANONYMOUS.to_owned(),
             (Some(_), ..) => return Err(Rejection::new(401, "a login is required")),
             (None, ..) => return Err(Rejection::new(403, "a client certificate is required")),
         };
-        Ok(Caller { principal, host })
+        Ok(Caller::new(principal, host))
+    }
+
+    /// Runs a request that changes nothing and may wait for long, until its sender's SCRAM user is removed.
+    ///
+    /// # Errors
+    /// Status 401.
+    pub async fn until_removed<T>(
+        &self,
+        caller: &Caller,
+        request: impl Future<Output = T>,
+    ) -> Result<T, Rejection> {
+        let mut revocation = match self.sasl.clone().zip(caller.scram_user.clone()) {
+            Some((sasl, user)) => Revocation::of(&self.gateway, sasl, user, false),
+            None => Revocation::default(),
+        };
+        tokio::select! {
+            biased;
+            () = revocation.wait() => Err(Rejection::new(401, "the user has been removed")),
+            result = request => Ok(result),
+        }
+    }
+
+    /// Returns `user` if that is a SCRAM user of this port.
+    fn scram_user(&self, user: &str) -> Option<String> {
+        let image = self.gateway.node.image.get();
+        self.sasl
+            .as_ref()?
+            .has_scram_user(&image, user)
+            .then(|| user.to_owned())
     }
 
     /// The port's users, if it has any. Fails if their passwords and tokens would cross a network in clear text.
@@ -214,10 +247,11 @@ impl HttpAccess {
         sasl: &ListenerSasl,
         host: &str,
         header: &str,
-    ) -> Result<String, Rejection> {
-        let gateway = &self.gateway;
+    ) -> Result<Caller, Rejection> {
+        let (gateway, mut scram_user) = (&self.gateway, None);
         let result = match Credentials::parse(header) {
             Some(Credentials::Basic(user, password)) => {
+                scram_user = self.scram_user(&user);
                 Box::pin(sasl.verify_password(gateway, host, &user, &password)).await
             }
             Some(Credentials::Bearer(token)) => {
@@ -228,7 +262,11 @@ impl HttpAccess {
                 return Err(Rejection::new(401, message));
             }
         };
-        Ok(result?.principal)
+        Ok(Caller {
+            principal: result?.principal,
+            host: host.to_owned(),
+            scram_user,
+        })
     }
 
     /// The values of `WWW-Authenticate` in a response with status 401.
@@ -314,7 +352,11 @@ async fn handshake(
 impl Caller {
     /// A caller whom another node has identified.
     pub fn new(principal: String, host: String) -> Self {
-        Self { principal, host }
+        Self {
+            principal,
+            host,
+            scram_user: None,
+        }
     }
 
     fn origin(&self) -> Origin<'_> {

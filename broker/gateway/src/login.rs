@@ -7,6 +7,7 @@
 //! | `exchange` | the messages of one mechanism, and where their credentials come from |
 //! | `verify` | checks of a password or a bearer token, also for callers other than SASL |
 //! | `keys` | the key set that a listener's bearer tokens are checked against |
+//! | `revocation` | the end of a login whose user or token is removed |
 //! | `report` | counters and log lines |
 
 use std::collections::BTreeMap;
@@ -25,11 +26,13 @@ mod exchange;
 mod keys;
 mod pending;
 mod report;
+mod revocation;
 mod session;
 mod verify;
 
 pub use keys::KeySource;
 pub use pending::PendingLogin;
+pub(crate) use revocation::Revocation;
 pub(crate) use session::{Screening, Session, log_in};
 
 /// The frames of all connections that have not logged in share this budget, apart from that of other requests.

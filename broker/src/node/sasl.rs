@@ -55,7 +55,11 @@ pub(super) async fn prepare(
     } else {
         read()
     };
-    prepared.map_err(|error| NodeError::Unsupported(error.message))
+    let prepared = prepared.map_err(|error| NodeError::Unsupported(error.message))?;
+    for refresher in prepared.refreshers.clone() {
+        blocking.run(move || refresher.fetch_first()).await?;
+    }
+    Ok(prepared)
 }
 
 fn read(
@@ -93,7 +97,6 @@ fn read(
             .as_ref()
             .map(|issuer| fetch::Endpoint::new(issuer, sources))
             .transpose()?;
-        let keys = endpoint.as_ref().map(fetch::Endpoint::fetch).transpose()?;
         #[cfg(not(feature = "gssapi"))]
         let kerberos = None;
         #[cfg(feature = "gssapi")]
@@ -110,7 +113,7 @@ fn read(
             kerberos,
             name: listener.name.as_str().into(),
             settings,
-            keys: KeySource::new(keys.unwrap_or_default()),
+            keys: KeySource::new(Default::default()),
             password_check: password_check.cloned(),
         });
         let refresher = endpoint.zip(issuer);

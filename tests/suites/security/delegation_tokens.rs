@@ -136,6 +136,7 @@ async fn a_token_logs_in_as_its_owner_until_it_is_expired() {
     }
     let mut alice = as_user(&node, "alice").await;
     assert_eq!(expire(&mut alice, &token, -1).await.0, ErrorCode::None);
+    assert!(delegated.is_closed_by_node().await);
     assert!(with_token(&node, &token).await.is_none());
     assert_eq!(
         renew(&mut alice, &token, -1).await.0,

@@ -213,6 +213,31 @@ async fn an_unknown_key_id_causes_one_fetch_of_the_key_set() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_starts_during_an_outage_of_the_provider_and_accepts_tokens_after_it() {
+    let signer = Signer::new("one");
+    let provider = Provider::start("503 Service Unavailable", "").await;
+    let node = oauth_node(&provider.url).start().await;
+    let token = signer.sign(&claims(&node, 600_000));
+    let is_disconnected = async |token: &str| {
+        let mut connection = connect(&node).await;
+        handshake(&mut connection, "OAUTHBEARER").await;
+        let request = m::SaslAuthenticateRequest {
+            auth_bytes: format!("n,,\x01auth=Bearer {token}\x01\x01").into(),
+            ..Default::default()
+        };
+        connection.send(1, &request).await;
+        connection.is_closed_by_node().await
+    };
+    assert!(is_disconnected(&token).await);
+    assert!(is_disconnected(&unsigned(&claims(&node, 600_000))).await);
+    provider.set("200 OK", &signer.key_set());
+    let sasl = node.node.gateway().logins.listener("CLIENT").unwrap();
+    super::pki::until("the key set arrives", async || !sasl.keys.is_empty()).await;
+    assert!(is_accepted(&node, &token).await);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_good_key_set_outlasts_failed_refreshes() {
     let signer = Signer::new("one");
     let provider = Provider::start("200 OK", &signer.key_set()).await;

@@ -58,7 +58,7 @@ async fn after_its_end_a_session_can_only_be_renewed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_renewal_fails_for_another_user_another_mechanism_or_a_deleted_user() {
+async fn a_renewal_fails_for_another_user_another_mechanism_or_an_old_password() {
     let builder = sasl_node().set(LIFETIME, "600000");
     let node = builder
         .set(
@@ -102,7 +102,7 @@ async fn a_renewal_fails_for_another_user_another_mechanism_or_a_deleted_user() 
             .error_code,
         0
     );
-    alter(&node, vec![], vec![deletion("alice", Sha256)]).await;
+    alter(&node, vec![upsertion("alice", Sha256, "new")], vec![]).await;
     rejected(
         scram(&mut connection, Sha256, "alice", "pencil").await,
         &mut connection,

@@ -219,3 +219,61 @@ async fn a_restart_keeps_credentials_and_does_not_restore_a_deleted_first_user()
     assert!(can_log_in(&node, Sha256, "second", "pen").await);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn removing_a_user_closes_only_that_users_connections_and_ends_a_waiting_fetch() {
+    let node = sasl_node().set(FIRST_USER.0, FIRST_USER.1).start().await;
+    alter(&node, vec![upsertion("other", Sha256, "pencil")], vec![]).await;
+    node.node
+        .client()
+        .await
+        .unwrap()
+        .topic("orders", true)
+        .await
+        .unwrap();
+    let log_in = async |user| {
+        let mut connection = connect(&node).await;
+        let response = scram(&mut connection, Sha256, user, "pencil").await;
+        assert_eq!(response.error_code, 0);
+        connection
+    };
+    let (mut idle, mut fetching) = (log_in("first").await, log_in("first").await);
+    let (mut removing, mut other) = (log_in("first").await, log_in("other").await);
+    let fetch = m::FetchRequest {
+        max_wait_ms: 600_000,
+        min_bytes: 1,
+        topics: vec![m::fetch_request::FetchTopic {
+            topic: "orders".to_owned(),
+            partitions: vec![Default::default()],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let is_served = async || {
+        let immediate = m::FetchRequest {
+            max_wait_ms: 0,
+            ..fetch.clone()
+        };
+        fetching.call(11, &immediate).await.responses[0].partitions[0].error_code == 0
+    };
+    super::pki::until("the partition has a leader", is_served).await;
+    fetching.send(11, &fetch).await;
+    alter(&node, vec![upsertion("other", Sha256, "new")], vec![]).await;
+    let removal = m::AlterUserScramCredentialsRequest {
+        deletions: vec![deletion("first", Sha256)],
+        ..Default::default()
+    };
+    assert_eq!(removing.call(0, &removal).await.results[0].error_code, 0);
+    for connection in [&mut idle, &mut fetching, &mut removing] {
+        assert!(connection.is_closed_by_node().await);
+    }
+    assert_eq!(
+        other
+            .call(12, &m::MetadataRequest::default())
+            .await
+            .brokers
+            .len(),
+        1
+    );
+    node.stop().await;
+}

@@ -32,6 +32,11 @@ struct Key {
 }
 
 impl KeySet {
+    /// Returns whether there is no key. A key set that was parsed has at least one.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Parses a key set. Symmetric keys, encryption keys and keys of unknown types are skipped.
     ///
     /// # Errors

@@ -34,7 +34,7 @@ pub(super) async fn route(call: &Call) -> Outcome {
             RECORDS => None,
             _ => Some(call.api.queries.acquire().await),
         };
-        return handler.await;
+        return call.api.access.until_removed(&call.caller, handler).await?;
     } else if method != "DELETE" {
         rights::check(call, &segments)?;
     }

@@ -88,6 +88,7 @@ impl Exchange {
                             false => Err(LoginError::AuthorizationId),
                         }
                     }
+                    Err(LoginError::NoKeySet) => Err(LoginError::NoKeySet),
                     Err(error) => {
                         self.state = State::Failed(error);
                         Ok(Step::Challenge(oauthbearer::REJECTION.into()))

@@ -44,6 +44,11 @@ impl KeySource {
         self.is_demanded.send_replace(false);
     }
 
+    /// Returns whether no fetch has succeeded yet.
+    pub fn is_empty(&self) -> bool {
+        self.keys.get().is_empty()
+    }
+
     pub(super) fn get(&self) -> Arc<KeySet> {
         self.keys.get()
     }

@@ -21,7 +21,7 @@ use tokio::io::AsyncRead;
 
 use super::exchange::{Exchange, Step};
 use super::report::{self, Attempt};
-use super::{Identity, ListenerSasl, LoginError};
+use super::{Identity, ListenerSasl, LoginError, Revocation};
 use crate::context::{GatewayState, Peer};
 use crate::dispatch::{self, Outcome};
 use crate::frame::{Frame, FrameError, Frames};
@@ -49,6 +49,8 @@ pub(crate) struct Session {
     ends_at: Option<Duration>,
     /// When the last re-authentication began.
     renewed_at: Option<Duration>,
+    /// The removal of the last login's credential.
+    pub(crate) revocation: Revocation,
 }
 
 /// What a connection that is logged in does with a frame.
@@ -84,6 +86,7 @@ pub(crate) async fn log_in<R: AsyncRead + Unpin>(
         login: None,
         ends_at: None,
         renewed_at: None,
+        revocation: Revocation::default(),
     };
     let mut api_versions = 0;
     let identity = loop {
@@ -274,6 +277,10 @@ impl Session {
             }
             Ok(Step::Done(identity, message)) if self.is_same_user(&identity) => {
                 attempt.conclude(&self.gateway, Ok(&identity)).await;
+                if let Mechanism::Scram(_) = mechanism {
+                    let (sasl, is_token) = (Arc::clone(&self.sasl), identity.is_delegated);
+                    self.revocation = Revocation::of(&self.gateway, sasl, exchange.user, is_token);
+                }
                 return Some(Ok((message, self.begin(mechanism, identity))));
             }
             Ok(Step::Done(..)) => LoginError::Changed,
@@ -282,7 +289,8 @@ impl Session {
         if !was_reported {
             attempt.conclude(&self.gateway, Err(&error)).await;
         }
-        Some(Err(exchange.describe(&error)))
+        // Clients retry after a closed connection, but not after a failed login.
+        (error != LoginError::NoKeySet).then(|| Err(exchange.describe(&error)))
     }
 
     fn is_same_user(&self, next: &Identity) -> bool {

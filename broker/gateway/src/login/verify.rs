@@ -163,6 +163,12 @@ impl ListenerSasl {
         let rules = self.settings.tokens.as_ref();
         let rules = rules.ok_or(LoginError::Token("is not accepted on this listener"))?;
         let clock = &gateway.node.clock;
+        if rules.issuer.is_some() && self.keys.is_empty() {
+            self.keys.demand(&**clock).await;
+            if self.keys.is_empty() {
+                return Err(LoginError::NoKeySet);
+            }
+        }
         let check = || {
             let (rules, token, keys, now_ms) = (
                 rules.clone(),

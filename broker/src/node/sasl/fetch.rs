@@ -14,6 +14,8 @@ use odeon_tls::{TlsContext, TlsSettings};
 use percent_encoding::percent_decode_str;
 use ureq::http::Uri;
 
+use crate::NodeError;
+
 const KEY: &str = "sasl.oauthbearer.jwks.endpoint.url";
 /// The time for one fetch, from connecting to the last byte.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -79,15 +81,36 @@ impl Endpoint {
         })
     }
 
-    /// Fetches and parses the key set. Blocks.
-    pub(super) fn fetch(&self) -> Result<KeySet, ConfigError> {
+    /// Fetches and parses the key set. Blocks. An error of the kind `InvalidData` means that the response is unusable
+    /// or the server is not trusted.
+    pub(super) fn fetch(&self) -> io::Result<KeySet> {
         let document = match &self.place {
             Place::File(path) => read_file(path, MAX_KEY_SET_BYTES),
             Place::Http(agent, uri) => get(agent, uri),
         };
-        let keys = document.and_then(|document| KeySet::parse(&document).map_err(io::Error::other));
-        keys.map_err(|error| ConfigError::new(KEY, format!("{}: {error}", self.description)))
+        let keys = document.and_then(|document| KeySet::parse(&document).map_err(unusable));
+        keys.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.description)))
     }
+
+    /// The fetch at the node's start. Returns `None` during an outage of the provider, which must not stop the node.
+    pub(super) fn fetch_first(&self) -> Result<Option<KeySet>, NodeError> {
+        match (self.fetch(), &self.place) {
+            (Ok(keys), _) => Ok(Some(keys)),
+            (Err(error), Place::File(_)) => Err(NodeError::Unsupported(error.to_string())),
+            // The URL may be wrong, but a proxy in front of a provider that is down can respond in the same way.
+            (Err(error), _) if error.kind() == io::ErrorKind::InvalidData => {
+                Err(NodeError::Failed(error.to_string()))
+            }
+            (Err(error), _) => {
+                tracing::warn!(%error, "the identity provider is unavailable; no token is accepted until it responds");
+                Ok(None)
+            }
+        }
+    }
+}
+
+fn unusable(reason: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 
 impl std::fmt::Debug for Endpoint {
@@ -116,10 +139,13 @@ fn get(agent: &ureq::Agent, uri: &Uri) -> io::Result<Vec<u8>> {
     let response = agent.get(uri).call().map_err(ureq::Error::into_io)?;
     match response.status().as_u16() {
         200 => read_bounded(response.into_body().into_reader(), MAX_KEY_SET_BYTES),
-        300..400 => Err(io::Error::other(
+        300..400 => Err(unusable(
             "the server responded with a redirect, which is not followed",
         )),
-        status => Err(io::Error::other(format!(
+        status @ (408 | 429 | 500..) => Err(io::Error::other(format!(
+            "the server is unavailable (status {status})"
+        ))),
+        status => Err(unusable(format!(
             "the server responded with status {status}"
         ))),
     }
@@ -139,7 +165,7 @@ fn read_bounded(reader: impl Read, max_bytes: usize) -> io::Result<Vec<u8>> {
     reader.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
     match bytes.len() <= max_bytes {
         true => Ok(bytes),
-        false => Err(io::Error::other(format!(
+        false => Err(unusable(format!(
             "it is larger than the limit of {max_bytes} bytes"
         ))),
     }

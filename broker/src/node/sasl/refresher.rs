@@ -17,6 +17,7 @@ use odeon_security::sasl::jwt::Issuer;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::fetch::Endpoint;
+use crate::NodeError;
 
 /// The least time between two scheduled fetches, whatever the settings say.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,6 +51,12 @@ impl KeySetRefresher {
         }
     }
 
+    /// Fetches the key set before the node serves. Blocks.
+    pub(super) fn fetch_first(&self) -> Result<(), NodeError> {
+        self.sasl.keys.fetched(self.endpoint.fetch_first()?);
+        Ok(())
+    }
+
     pub(in crate::node) fn child_spec(&self, clock: &SharedClock, blocking: Blocking) -> ChildSpec {
         let (name, slot) = (
             format!("KeySet {}", self.sasl.name),
@@ -63,7 +70,7 @@ impl KeySetRefresher {
     }
 
     async fn run(self, clock: SharedClock, blocking: Blocking) {
-        let mut failures: u32 = 0;
+        let mut failures = u32::from(self.sasl.keys.is_empty());
         loop {
             let pause = match failures {
                 0 => self.interval,
@@ -80,7 +87,7 @@ impl KeySetRefresher {
             if let Err(error) = &fetched
                 && failures.is_power_of_two()
             {
-                tracing::warn!(%error, failures, "failed to refresh a key set; the previous keys stay in use");
+                tracing::warn!(%error, failures, "failed to fetch a key set; any previous keys stay in use");
             }
             self.sasl.keys.fetched(fetched.ok());
         }

@@ -202,7 +202,20 @@ async fn a_session_ends_with_a_logout_a_new_password_or_the_deletion_of_its_user
     admin.ok("PUT", "/users/carol", password("two")).await;
     assert!(has_ended(&session).await);
     let session = log_in("two").await.unwrap();
-    admin.ok("DELETE", "/users/carol", Value::Null).await;
+    admin.create_topic("orders", 1).await;
+    let acl = json!({"principal": "carol", "operation": "read", "resource_type": "topic", "name": "orders"});
+    admin.post("/acls", json!({"acls": [acl]})).await;
+    let path = "/topics/orders/records?from=0";
+    until("carol may read", async || {
+        session.status("GET", path, Value::Null).await == 200
+    })
+    .await;
+    let long_poll = format!("{path}&wait_ms=30000");
+    let (status, _) = tokio::join!(
+        session.status("GET", &long_poll, Value::Null),
+        admin.ok("DELETE", "/users/carol", Value::Null)
+    );
+    assert_eq!(status, 401);
     assert!(has_ended(&session).await);
 
     let challenges = async |http: &super::Http| {
