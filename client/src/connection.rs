@@ -181,7 +181,8 @@ impl Connection {
                 let (reader, writer) = stream.into_split();
                 return Ok(Self::start(reader, writer, Arc::clone(&name), options));
             };
-            let stream = tls.connect(stream, &address.host).await?;
+            let stores = transport.and_then(|one| one.stores());
+            let stream = tls.connect(stream, &address.host, stores).await?;
             let (reader, writer) = tokio::io::split(stream);
             Ok(Self::start(reader, writer, Arc::clone(&name), options))
         };

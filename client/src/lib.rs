@@ -93,7 +93,7 @@ pub use producer::{
 };
 #[doc(hidden)]
 pub use security::TokenEndpoint;
-pub use security::{ClientCertificate, Sasl, TlsConfig};
+pub use security::{ClientCertificate, ReloadingStores, Sasl, TlsConfig};
 pub use subscription::Subscription;
 pub use typed::{HandlerError, Reject, TypedConsumer};
 

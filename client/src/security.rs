@@ -1,4 +1,4 @@
-//! How a client and its brokers know each other: TLS, SASL.
+//! A client's TLS and SASL settings.
 
 use std::error::Error;
 use std::fmt;
@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 pub(crate) use odeon_sasl::scram::ScramHash;
 
+mod reloading;
 mod stores;
 pub(crate) mod token_endpoint;
 
+pub use reloading::ReloadingStores;
 pub use token_endpoint::TokenEndpoint;
 
 /// TLS configuration (`security.protocol=SSL`, or `SASL_SSL` together with [`Sasl`]). A broker's certificate

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
-use odeon_client::ClientConfig;
+use odeon_client::{ClientConfig, ReloadingStores};
 use odeon_connect::{
     Authorization, Host, NODE_KEY_PREFIX, Plugin, Properties, Worker, WorkerConfig,
 };
@@ -133,6 +133,7 @@ impl NodeWorker {
             replication_factor: replicas.and_then(|replicas| replicas.try_into().ok()),
             gateway: Arc::downgrade(gateway),
             client: prepared.client,
+            stores: security::stores(&node.config),
             authorization: NodeAuthorization::of(gateway),
             life,
             runtime: Handle::current(),
@@ -195,6 +196,7 @@ struct NodeHost {
     replication_factor: Option<i16>,
     gateway: Weak<GatewayState>,
     client: ClientConfig,
+    stores: ReloadingStores,
     authorization: Option<Arc<dyn Authorization>>,
     life: watch::Receiver<()>,
     runtime: Handle,
@@ -219,11 +221,12 @@ impl Host for NodeHost {
             Some(gateway) => {
                 let principal = acls::worker_principal(&gateway.node.config);
                 let (life, runtime) = (self.life.clone(), self.runtime.clone());
-                ClientConfig {
+                let listener = security::listener(&gateway.node.config);
+                self.stores.apply(ClientConfig {
                     tls: self.client.tls.clone(),
                     sasl: self.client.sasl.clone(),
-                    ..local::client_config(&gateway, principal, life, runtime)
-                }
+                    ..local::client_config(&gateway, listener, principal, life, runtime)
+                })
             }
             None => ClientConfig::new(Vec::new()),
         }

@@ -7,7 +7,7 @@ use odeon_client::{Client, ClientConfig, ClientError, Session, Transport, TypedR
 use odeon_gateway::context::Peer;
 use odeon_gateway::{GatewayState, LocalRequest, connection, serve_local};
 use odeon_kernel::watch;
-use odeon_model::config::{BrokerConfig, HostPort};
+use odeon_model::config::{HostPort, Listener};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -29,7 +29,8 @@ impl Node {
     {
         let config = &self.handle.config;
         let limits = tree::connection_limits(config);
-        let (gateway, peer) = (self.gateway.clone(), peer(config, host));
+        let peer = peer(open::client_listeners(config).next(), host);
+        let gateway = self.gateway.clone();
         async move {
             let Some(sasl) = gateway.logins.listener(&peer.listener) else {
                 return connection::serve(stream, gateway, peer, limits).await;
@@ -81,6 +82,7 @@ impl Node {
         let principal = super::acls::local_principal(&self.handle.config);
         client_config(
             &self.gateway,
+            None,
             principal,
             self.life.subscribe(),
             Handle::current(),
@@ -88,26 +90,29 @@ impl Node {
     }
 }
 
-/// The settings of a client in the node's process. Its requests run on `runtime` until `life` ends.
+/// The settings of a client in the node's process. Its requests run on `runtime` until `life` ends. It is a
+/// client of `listener`, by default of the first client listener.
 pub(super) fn client_config(
     gateway: &Arc<GatewayState>,
+    listener: Option<&Listener>,
     principal: &str,
     life: watch::Receiver<()>,
     runtime: Handle,
 ) -> ClientConfig {
+    let listener = listener.or_else(|| open::client_listeners(&gateway.node.config).next());
     ClientConfig {
         transport: Some(Arc::new(LocalPath {
             gateway: Arc::downgrade(gateway),
+            listener: listener.cloned(),
             principal: principal.to_owned(),
             life,
             runtime,
         })),
-        ..ClientConfig::new(address(&gateway.node).into_iter().collect())
+        ..ClientConfig::new(address(&gateway.node, listener).into_iter().collect())
     }
 }
 
-fn peer(config: &BrokerConfig, host: &str) -> Peer {
-    let listener = open::client_listeners(config).next();
+fn peer(listener: Option<&Listener>, host: &str) -> Peer {
     Peer {
         principal: "User:ANONYMOUS".to_owned(),
         is_delegated: false,
@@ -120,10 +125,9 @@ fn peer(config: &BrokerConfig, host: &str) -> Peer {
 }
 
 /// Where the cluster says that this node is.
-fn address(node: &NodeHandle) -> Option<HostPort> {
-    let listener = open::client_listeners(&node.config).next()?;
+fn address(node: &NodeHandle, listener: Option<&Listener>) -> Option<HostPort> {
     let image = node.image.get();
-    let endpoint = image.broker(node.node_id)?.endpoint(&listener.name)?;
+    let endpoint = image.broker(node.node_id)?.endpoint(&listener?.name)?;
     Some(HostPort {
         host: endpoint.host.clone(),
         port: endpoint.port,
@@ -134,6 +138,7 @@ fn address(node: &NodeHandle) -> Option<HostPort> {
 #[derive(Debug)]
 struct LocalPath {
     gateway: Weak<GatewayState>,
+    listener: Option<Listener>,
     principal: String,
     life: watch::Receiver<()>,
     runtime: Handle,
@@ -141,14 +146,15 @@ struct LocalPath {
 
 impl Transport for LocalPath {
     fn open(&self, to: &HostPort, client_id: &Arc<str>) -> Option<Box<dyn Session>> {
-        let gateway = self.gateway.upgrade()?;
-        if self.life.has_changed().is_err() || address(&gateway.node).as_ref() != Some(to) {
+        let (gateway, listener) = (self.gateway.upgrade()?, self.listener.as_ref());
+        if self.life.has_changed().is_err() || address(&gateway.node, listener).as_ref() != Some(to)
+        {
             return None;
         }
         let config = &gateway.node.config;
         let peer = Peer {
             principal: self.principal.clone(),
-            ..peer(config, HOST)
+            ..peer(listener, HOST)
         };
         let limits = tree::connection_limits(config);
         let (requests, queue) = mpsc::channel(QUEUE);

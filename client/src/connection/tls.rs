@@ -10,7 +10,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::{ClientError, TlsConfig};
+use crate::{ClientError, ReloadingStores, TlsConfig};
 
 /// Makes TLS connections.
 #[derive(Clone)]
@@ -27,7 +27,7 @@ impl Tls {
         Ok(Self(Arc::new(config.rustls_config()?).into()))
     }
 
-    /// Agrees with the broker at `host` on how to speak.
+    /// Runs the handshake with the broker at `host`. `stores` take precedence over those of the configuration.
     ///
     /// # Errors
     /// The connection's; [`is_about_trust`] tells whether the two do not trust each other.
@@ -35,8 +35,14 @@ impl Tls {
         &self,
         stream: TcpStream,
         host: &str,
+        stores: Option<&ReloadingStores>,
     ) -> io::Result<TlsStream<TcpStream>> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        if let Some(stores) = stores
+            && let Some(config) = stores.current().await
+        {
+            return TlsConnector::from(config).connect(name, stream).await;
+        }
         self.0.connect(name, stream).await
     }
 }

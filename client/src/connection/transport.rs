@@ -10,13 +10,18 @@ use odeon_protocol::{ApiKey, Request};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Connection, ConnectionOptions, Link, versions};
-use crate::ClientError;
+use crate::{ClientError, ReloadingStores};
 
 /// A way to reach brokers without a socket. An embedded node provides one to clients in the same process.
 pub trait Transport: fmt::Debug + Send + Sync {
     /// Opens a session with the broker at `address`. Returns `None` if this transport does not serve that
     /// address; the client then uses a socket.
     fn open(&self, address: &HostPort, client_id: &Arc<str>) -> Option<Box<dyn Session>>;
+
+    /// Returns the TLS stores for the brokers that are reached by sockets. See [`ReloadingStores::apply`].
+    fn stores(&self) -> Option<&ReloadingStores> {
+        None
+    }
 }
 
 /// The in-process equivalent of a connection. Responses arrive in request order. Dropping the session closes it.

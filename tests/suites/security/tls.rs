@@ -31,7 +31,7 @@ fn fixture(name: &str) -> String {
 }
 
 /// A node with the SSL listeners `A` and `B`, and a plaintext one.
-fn node(pki: &Pki) -> NodeBuilder {
+pub fn node(pki: &Pki) -> NodeBuilder {
     NodeBuilder::default()
         .set(
             "listeners",

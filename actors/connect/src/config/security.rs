@@ -1,6 +1,6 @@
 //! The security settings of a worker: its connection to the cluster, and the TLS of its REST API.
 
-use odeon_client::{ClientConfig, ClientError, HostPort};
+use odeon_client::{ClientConfig, ClientError, HostPort, ReloadingStores};
 use odeon_connect_data::{ConfigError, Properties};
 
 use super::below;
@@ -50,8 +50,8 @@ pub(super) fn client(
         );
         return Err(ConfigError::new(key, message));
     }
-    Ok(ClientConfig {
+    Ok(ReloadingStores::new(&own).apply(ClientConfig {
         bootstrap,
         ..client
-    })
+    }))
 }

@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
-use odeon_client::ClientConfig;
+use odeon_client::{ClientConfig, ReloadingStores};
 use odeon_connect::{NODE_KEY_PREFIX, Properties, WorkerConfig};
 use odeon_gateway::http::HttpSettings;
 use odeon_kernel::Blocking;
-use odeon_model::config::SecurityProtocol;
+use odeon_model::config::{BrokerConfig, Listener, SecurityProtocol};
 
 use super::ConnectOptions;
 use crate::connect::Rest;
@@ -22,37 +22,53 @@ pub(super) fn is_client_key(key: &str) -> bool {
         .any(|prefix| key.starts_with(prefix))
 }
 
-/// Reads the settings with which the worker reaches other nodes, at the first client listener. Returns `None` if the
-/// worker needs credentials and has none, and nothing asks for a worker.
+fn client_properties(config: &BrokerConfig) -> Properties {
+    let own = config
+        .properties
+        .iter()
+        .filter(|(key, _)| is_client_key(key));
+    own.map(|(key, value)| (key[NODE_KEY_PREFIX.len()..].to_owned(), value.clone()))
+        .collect()
+}
+
+/// The worker's key store and trust store.
+pub(super) fn stores(config: &BrokerConfig) -> ReloadingStores {
+    ReloadingStores::new(&client_properties(config))
+}
+
+/// The first client listener that has the worker's protocol, if that is set.
+pub(super) fn listener(config: &BrokerConfig) -> Option<&Listener> {
+    let protocol = config.properties.get(PROTOCOL)?.trim();
+    open::client_listeners(config).find(|one| one.protocol.name().eq_ignore_ascii_case(protocol))
+}
+
+/// Reads the settings with which the worker reaches other nodes. Returns `None` if the worker needs credentials and has
+/// none, and nothing asks for a worker.
 pub(super) async fn client(
     node: &NodeOptions,
     options: &ConnectOptions,
 ) -> Result<Option<ClientConfig>, NodeError> {
     let config = &node.config;
-    let Some(listener) = open::client_listeners(config).next() else {
+    let Some(first) = open::client_listeners(config).next() else {
         return Ok(Some(ClientConfig::new(Vec::new())));
     };
-    let (name, protocol) = (&listener.name, listener.protocol);
-    let own = config
-        .properties
-        .iter()
-        .filter(|(key, _)| is_client_key(key));
-    let own: Properties = own
-        .map(|(key, value)| (key[NODE_KEY_PREFIX.len()..].to_owned(), value.clone()))
-        .collect();
+    let own = client_properties(config);
     if own.is_empty() {
-        let is_secured = acls::is_enabled(config) || protocol != SecurityProtocol::Plaintext;
+        let is_secured = acls::is_enabled(config) || first.protocol != SecurityProtocol::Plaintext;
         return match is_secured && has_peers(node) {
             true => without_credentials(node, options).map(|()| None),
             false => Ok(Some(ClientConfig::new(Vec::new()))),
         };
     }
-    let given = own.get("security.protocol");
-    if !given.is_some_and(|given| given.trim().eq_ignore_ascii_case(protocol.name())) {
+    let Some(Listener { protocol, .. }) = listener(config) else {
+        let offered: Vec<_> = open::client_listeners(config)
+            .map(|one| one.protocol.name())
+            .collect();
         return Err(NodeError::Unsupported(format!(
-            "{PROTOCOL} must be {protocol}: a node's worker reaches other nodes at the listener {name}"
+            "{PROTOCOL} must be {}: a node's worker reaches other nodes at a client listener",
+            offered.join(" or ")
         )));
-    }
+    };
     let read = Blocking::Pool.run(move || ClientConfig::from_properties(&own));
     let (client, ignored) = read.await.map_err(|error| {
         NodeError::Unsupported(format!(
