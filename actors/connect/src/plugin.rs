@@ -63,6 +63,8 @@ pub(crate) struct Connector {
     /// The doc comment of the configuration struct.
     documentation: fn() -> String,
     pub(crate) validate: Validate,
+    /// See [`Source::topics`].
+    pub(crate) topics: fn(&Properties) -> Vec<String>,
     pub(crate) check: Check,
     pub(crate) forget_offsets: Option<ForgetOffsets>,
     pub(crate) role: Role,
@@ -87,6 +89,7 @@ impl Connector {
             keys: config::definition::<C>,
             documentation: documentation::<C>,
             validate: |properties, _| config::parse::<C>(properties).map(drop),
+            topics: |_| Vec::new(),
             check: |_| Box::pin(async { Vec::new() }),
             forget_offsets: None,
             role,
@@ -115,6 +118,14 @@ impl Plugin {
             is_host_bound: S::HOST_BOUND,
             is_exactly_once: S::EXACTLY_ONCE,
             accepts_signals: S::SIGNALS,
+            topics: |properties| {
+                let config = config::parse::<S::Config>(properties);
+                config
+                    .iter()
+                    .flat_map(S::topics)
+                    .map(str::to_owned)
+                    .collect()
+            },
             validate: |properties, access| {
                 S::validate(&config::parse(properties)?, access).map_err(|error| vec![error])
             },

@@ -148,7 +148,7 @@ impl Rights {
         }
     }
 
-    /// Checks every topic and group that a configuration names. A source's topics are known only from its records.
+    /// Checks every topic and group that a configuration names outside the keys of its plugin.
     pub(crate) fn check_connector(
         &self,
         worker: &Shared,

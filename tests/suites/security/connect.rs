@@ -68,6 +68,12 @@ async fn a_configuration_that_names_a_forbidden_resource_is_rejected() {
         (own(json!({"note": "${env:PATH}"})), 403),
         (own(json!({"file": "../../audit"})), 400),
         (source(json!({"file": site.pki.path("audit")})), 400),
+        (source(json!({"topic": "payroll"})), 403),
+        (source(json!({"topic": "alice-new"})), 403),
+        (
+            source(json!({"topic": "payroll", "transforms": "t", "transforms.t.type": "Filter"})),
+            403,
+        ),
         (source(json!({"offsets.storage.topic": "payroll"})), 403),
     ] {
         assert_eq!(
@@ -102,7 +108,7 @@ async fn a_running_connector_reaches_only_the_topics_of_its_owner() {
         let class = "org.apache.kafka.connect.transforms.RegexRouter";
         source(
             json!({"transforms": "r", "transforms.r.type": class, "transforms.r.regex": ".*",
-            "transforms.r.replacement": topic}),
+            "transforms.r.replacement": topic, "topic": "never-written"}),
         )
     };
     assert_eq!(site.put("alice", "routed", route("payroll")).await, 201);

@@ -86,6 +86,12 @@ pub trait Source: Sized + Send + 'static {
         Ok(())
     }
 
+    /// Returns the topics that the configuration names as the destination of records. A user who may not write to them
+    /// cannot submit it. Every record's topic is checked in any case. This method must not block.
+    fn topics(_config: &Self::Config) -> Vec<&str> {
+        Vec::new()
+    }
+
     /// Connects to the other system and returns everything that would keep the connector from working, each with what
     /// fixes it. It must change nothing there, and return within 20 seconds.
     ///

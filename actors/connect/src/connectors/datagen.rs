@@ -138,6 +138,10 @@ impl Source for DatagenSource {
     const MAX_TASKS: u32 = u32::MAX;
     type Config = DatagenConfig;
 
+    fn topics(config: &Self::Config) -> Vec<&str> {
+        vec![&config.kafka_topic]
+    }
+
     fn validate(config: &DatagenConfig, access: &Access) -> Result<(), ConfigError> {
         config.generator(access).map(drop)
     }

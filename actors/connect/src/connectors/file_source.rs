@@ -70,6 +70,10 @@ impl Source for FileSource {
     const HOST_BOUND: bool = true;
     type Config = FileSourceConfig;
 
+    fn topics(config: &Self::Config) -> Vec<&str> {
+        vec![&config.topic]
+    }
+
     fn validate(config: &Self::Config, access: &Access) -> Result<(), ConfigError> {
         Patterns::new(config, access)?;
         config.parser()?;

@@ -66,6 +66,10 @@ impl Source for FileStreamSource {
     const HOST_BOUND: bool = true;
     type Config = FileStreamSourceConfig;
 
+    fn topics(config: &Self::Config) -> Vec<&str> {
+        vec![&config.topic]
+    }
+
     fn validate(config: &Self::Config, access: &Access) -> Result<(), ConfigError> {
         check_file(&config.file, access)?;
         parser::encoding(config.encoding.as_deref())?;

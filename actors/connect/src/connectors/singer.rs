@@ -143,6 +143,10 @@ impl Source for SingerSource {
     const EXACTLY_ONCE: bool = false;
     type Config = SingerSourceConfig;
 
+    fn topics(config: &Self::Config) -> Vec<&str> {
+        config.topic.as_deref().into_iter().collect()
+    }
+
     fn validate(config: &Self::Config, access: &Access) -> Result<(), ConfigError> {
         access.program("program", &config.program)?;
         object("tap.config", config.tap_config())?;

@@ -57,6 +57,11 @@ pub(super) async fn for_storing(
     config: &Properties,
 ) -> Result<Validated, Response> {
     let (plugin, review, secrets) = validate(worker, rights, config).await?;
+    if review.errors.is_empty() {
+        for topic in source_topics(worker, &plugin.class, &review.classes, config) {
+            rights.check_write(&topic)?;
+        }
+    }
     match review.config {
         Some(parsed) if review.errors.is_empty() => Ok(Validated {
             plugin,
@@ -67,6 +72,30 @@ pub(super) async fn for_storing(
         }),
         _ => Err(invalid(&review.errors)),
     }
+}
+
+/// The topics that a source is known to write to: none if a transform may route its records elsewhere, or if this
+/// worker lacks one of its `classes`. The task checks the topics that are not known here.
+fn source_topics(
+    worker: &Shared,
+    class: &str,
+    classes: &[String],
+    config: &Properties,
+) -> Vec<String> {
+    let keeps_topics = |class: &String| {
+        let is_plain =
+            class.starts_with("org.apache.kafka.connect.transforms.") && !class.ends_with("Router");
+        let info = worker.catalog.infos().find(|info| info.class == *class);
+        info.is_some_and(|info| info.kind != PluginKind::Transformation || is_plain)
+    };
+    let connector = worker
+        .catalog
+        .connector(class)
+        .filter(|_| classes.iter().all(keeps_topics));
+    let topics = connector.into_iter().flat_map(|one| (one.topics)(config));
+    topics
+        .filter(|topic| !topic.is_empty() && !topic.contains("${"))
+        .collect()
 }
 
 /// Finds every error of a configuration. It fails if the connector's class is unknown, or `rights` forbid a reference.

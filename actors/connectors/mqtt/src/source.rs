@@ -57,6 +57,10 @@ impl Source for MqttSource {
     const EXACTLY_ONCE: bool = false;
     type Config = MqttConfig;
 
+    fn topics(config: &Self::Config) -> Vec<&str> {
+        vec![&config.kafka_topic]
+    }
+
     fn validate(config: &MqttConfig, access: &Access) -> Result<(), ConfigError> {
         config.validate(access)
     }

@@ -101,6 +101,10 @@ impl Source for SqlSource {
     const MAX_TASKS: u32 = 32;
     type Config = Config;
 
+    fn topics(config: &Self::Config) -> Vec<&str> {
+        Vec::from_iter(config.query().map(|_| config.topic_prefix.as_str()))
+    }
+
     fn validate(config: &Config, access: &Access) -> Result<(), ConfigError> {
         let (endpoint, ..) = config.parse()?;
         endpoint.add_stores(Default::default(), access).map(drop)
