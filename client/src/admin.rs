@@ -32,6 +32,7 @@ mod records;
 mod storage;
 mod transactions;
 mod users;
+mod voters;
 
 pub use acls::{AclSettings, Identity};
 pub use configs::{ConfigChange, ConfigDetails, ConfigEntry, ConfigResource, ConfigSource};

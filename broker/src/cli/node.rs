@@ -23,6 +23,8 @@ pub(super) enum NodeCommand {
     Undrain(MoveArgs),
     /// Reassign all replicas of a node to other nodes, and unregister the node once it is stopped.
     Decommission(DecommissionArgs),
+    /// Remove a node from the voters of the metadata quorum. The node may be down; its replicas are not moved.
+    RemoveVoter(MoveArgs),
     /// Kill an actor to see how its supervisor recovers. For developers: the node must be started with
     /// `--set odeon.developer.kill.actors=true`.
     KillActor(kill::KillActorArgs),
@@ -66,6 +68,7 @@ pub(super) async fn run(command: NodeCommand) -> Result<(), Failure> {
         NodeCommand::Decommission(args) => {
             interruptible_with(INTERRUPTED, decommission(args.common, args.throttle)).await
         }
+        NodeCommand::RemoveVoter(args) => interruptible(remove_voter(args)).await,
         NodeCommand::KillActor(args) => interruptible(kill::run(args)).await,
     }
 }
@@ -151,6 +154,18 @@ async fn undrain(args: MoveArgs) -> Result<(), Failure> {
     args.report(&mover, moved, "leads").await.map(drop)
 }
 
+async fn remove_voter(args: MoveArgs) -> Result<(), Failure> {
+    let (admin, node) = (args.cluster.connect().await?.admin(), args.node);
+    let voters = Box::pin(admin.remove_voter(node)).await?;
+    output::note(
+        "If the node has controller.quorum.auto.join.enable=true, its next start makes it a voter again.",
+    );
+    let failures = output::count(voters.len().saturating_sub(1) / 2, "failure");
+    let text =
+        format!("node {node} is no longer a voter; the voters {voters:?} tolerate {failures}");
+    output::result(args.json, &json!({"node": node, "voters": voters}), &text)
+}
+
 async fn decommission(args: MoveArgs, throttle: Option<u64>) -> Result<(), Failure> {
     let (mover, layout, is_live) = args.prepare().await?;
     let (admin, fenced) = (&mover.admin, !is_live);
@@ -182,8 +197,7 @@ async fn decommission(args: MoveArgs, throttle: Option<u64>) -> Result<(), Failu
         let count = voters.len();
         output::line(&format!(
             "The node is still one of the {count} voters of the metadata quorum. It counts as \
-                 a failed voter until you remove it with `kafka-metadata-quorum.sh \
-                 remove-controller`."
+                 a failed voter until you remove it with `odeon node remove-voter {node}`."
         ))?;
     }
     Ok(())

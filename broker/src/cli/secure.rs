@@ -17,6 +17,7 @@ use odeon_tls::{Authority, KeyStore, TlsError, Usage, format_time};
 use super::{Failure, output, text_file};
 use crate::defaults::is_every_interface;
 
+mod add_node;
 mod templates;
 
 const DEFAULT_DIRECTORY: &str = "odeon-secure";
@@ -31,6 +32,10 @@ pub(super) enum SecureCommand {
     ///
     /// Clients connect with SASL_SSL and SCRAM, links between nodes use TLS, and ACLs deny by default.
     Init(InitArgs),
+    /// Create the certificate and the settings of another node for the cluster that `init` created.
+    ///
+    /// The settings, the trust store and the cluster secret are those of the node with the lowest id in --dir.
+    AddNode(add_node::AddNodeArgs),
     /// Issue a certificate for a client or a node from the authority that `init` created.
     Issue(IssueArgs),
 }
@@ -71,6 +76,7 @@ struct CommonArgs {
 pub(super) fn run(command: SecureCommand) -> Result<(), Failure> {
     match command {
         SecureCommand::Init(args) => init(&args),
+        SecureCommand::AddNode(args) => add_node::run(&args),
         SecureCommand::Issue(args) => issue(&args),
     }
 }
@@ -128,7 +134,8 @@ fn init(args: &InitArgs) -> Result<(), Failure> {
         let config = quoted(&format!("{dir}/{name}/server.properties"));
         commands += &format!("  odeon start --config {config}    # on {}\n", node.host);
     }
-    write_all(dir, &files)?;
+    let hint = "To add a node to this cluster, run `odeon secure add-node`. For another cluster, choose another --dir.";
+    write_all(dir, &files, hint)?;
     if args.common.json {
         return print_json(dir, &files, validity.end);
     }
@@ -156,17 +163,7 @@ fn issue(args: &IssueArgs) -> Result<(), Failure> {
             "NAME must have 1 to 64 letters, digits, '.', '_', '-' or '@'",
         ));
     }
-    let read = |file: &str| {
-        let bytes = text_file::read_bytes(&Path::new(dir).join(file));
-        bytes.map_err(|failure| {
-            failure.hint("Pass the directory that `odeon secure init` created as --dir.")
-        })
-    };
-    let store = KeyStore::from_pem(&read(AUTHORITY_KEY)?, &read(AUTHORITY_CERTIFICATE)?, None);
-    let store = store
-        .map_err(|error| Failure::new(format!("the certificate authority in {dir}: {error}")))?;
-    let (authority, mut validity) = (Authority::of(&store), validity(args.common.days));
-    validity.end = validity.end.min(store.certificate().not_after);
+    let (authority, validity) = args.common.authority()?;
     let hosts: Vec<HostPort> = match args.hosts.is_empty() {
         true => Vec::new(),
         false => parse_addresses(&args.hosts.join(","))?,
@@ -193,7 +190,11 @@ fn issue(args: &IssueArgs) -> Result<(), Failure> {
             ),
         ]);
     }
-    write_all(dir, &files)?;
+    write_all(
+        dir,
+        &files,
+        "Remove the old files if they are no longer in use.",
+    )?;
     if args.common.json {
         return print_json(dir, &files, validity.end);
     }
@@ -218,6 +219,24 @@ fn print_json(dir: &str, files: &[(String, String)], expires: i64) -> Result<(),
 }
 
 impl CommonArgs {
+    /// Reads the authority that `init` created. Returns it with the validity of a new certificate.
+    fn authority(&self) -> Result<(Authority, Range<i64>), Failure> {
+        let dir = self.directory()?;
+        let read = |file: &str| {
+            let bytes = text_file::read_bytes(&Path::new(dir).join(file));
+            bytes.map_err(|failure| {
+                failure.hint("Pass the directory that `odeon secure init` created as --dir.")
+            })
+        };
+        let store = KeyStore::from_pem(&read(AUTHORITY_KEY)?, &read(AUTHORITY_CERTIFICATE)?, None);
+        let store = store.map_err(|error| {
+            Failure::new(format!("the certificate authority in {dir}: {error}"))
+        })?;
+        let (authority, mut validity) = (Authority::of(&store), validity(self.days));
+        validity.end = validity.end.min(store.certificate().not_after);
+        Ok((authority, validity))
+    }
+
     fn directory(&self) -> Result<&str, Failure> {
         let dir = self.dir.trim_end_matches('/');
         if dir.is_empty() || dir.trim() != dir || dir.contains(char::is_control) {
@@ -288,15 +307,15 @@ fn failed(error: TlsError) -> Failure {
     Failure::new(error.to_string())
 }
 
-/// Writes files that only their owner can read. Writes none if one of them exists.
-fn write_all(dir: &str, files: &[(String, String)]) -> Result<(), Failure> {
+/// Writes files that only their owner can read. Writes none if one of them exists, and then gives `hint`.
+fn write_all(dir: &str, files: &[(String, String)], hint: &str) -> Result<(), Failure> {
     let paths = files.iter().map(|(file, _)| Path::new(dir).join(file));
     if let Some(existing) = paths.clone().find(|path| path.symlink_metadata().is_ok()) {
         let failure = Failure::new(format!(
             "{} exists already, so nothing was written",
             existing.display()
         ));
-        return Err(failure.hint("Remove the old files if they are no longer in use."));
+        return Err(failure.hint(hint));
     }
     for (path, (_, text)) in paths.zip(files) {
         let write = || {

@@ -11,7 +11,7 @@ use odeon_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use odeon_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use odeon_protocol::messages::describe_quorum_response::ReplicaState;
+use odeon_protocol::messages::describe_quorum_response::{self, ReplicaState};
 use odeon_protocol::messages::{
     AlterPartitionReassignmentsRequest, DescribeClusterRequest, DescribeQuorumRequest,
     UnregisterBrokerRequest,
@@ -152,6 +152,37 @@ impl Admin {
     pub(super) async fn quorum_with_fetch_times(
         &self,
     ) -> Result<(QuorumState, BTreeMap<NodeId, i64>), ClientError> {
+        let (state, addresses) = self.describe_quorum().await?;
+        let replica = |state: ReplicaState| QuorumReplica {
+            node: state.replica_id,
+            log_end_offset: state.log_end_offset,
+            last_caught_up_ms: state.last_caught_up_timestamp,
+        };
+        let voters = state.current_voters.iter();
+        let fetch_times = voters
+            .map(|one| (one.replica_id, one.last_fetch_timestamp))
+            .collect();
+        let quorum = QuorumState {
+            leader: state.leader_id,
+            leader_epoch: state.leader_epoch,
+            high_watermark: state.high_watermark,
+            voters: state.current_voters.into_iter().map(replica).collect(),
+            observers: state.observers.into_iter().map(replica).collect(),
+            addresses,
+        };
+        Ok((quorum, fetch_times))
+    }
+
+    /// Returns the state of the metadata log, and the voters' addresses.
+    pub(super) async fn describe_quorum(
+        &self,
+    ) -> Result<
+        (
+            describe_quorum_response::PartitionData,
+            Vec<(NodeId, HostPort)>,
+        ),
+        ClientError,
+    > {
         let request = DescribeQuorumRequest {
             topics: vec![TopicData {
                 topic_name: METADATA_TOPIC.to_owned(),
@@ -171,27 +202,9 @@ impl Admin {
         let addresses = addresses.collect();
         let topics = response.topics.into_iter();
         let mut partitions = topics.flat_map(|topic| topic.partitions);
-        // An answer without the quorum is one of nothing.
         let state = partitions.next().unwrap_or_default();
         check(what, state.error_code, state.error_message.as_ref())?;
-        let replica = |state: ReplicaState| QuorumReplica {
-            node: state.replica_id,
-            log_end_offset: state.log_end_offset,
-            last_caught_up_ms: state.last_caught_up_timestamp,
-        };
-        let voters = state.current_voters.iter();
-        let fetch_times = voters
-            .map(|one| (one.replica_id, one.last_fetch_timestamp))
-            .collect();
-        let quorum = QuorumState {
-            leader: state.leader_id,
-            leader_epoch: state.leader_epoch,
-            high_watermark: state.high_watermark,
-            voters: state.current_voters.into_iter().map(replica).collect(),
-            observers: state.observers.into_iter().map(replica).collect(),
-            addresses,
-        };
-        Ok((quorum, fetch_times))
+        Ok((state, addresses))
     }
 
     /// The former name of [`Admin::reassign_partitions`].

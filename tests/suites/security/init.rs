@@ -68,9 +68,11 @@ async fn three_nodes_serve_their_administrator_and_run_connectors_over_sasl_ssl(
             shell.path("")
         ))
         .unwrap();
-    let nodes = start_all(
-        (1..=3).map(|id| shell.read(&format!("node-{id}/server.properties")) + TEST_SETTINGS),
-    )
+    // The workers must choose the listener that has their protocol, although it is not the first.
+    let nodes = start_all((1..=3).map(|id| {
+        let settings = shell.read(&format!("node-{id}/server.properties"));
+        settings.replace("\nlisteners=", "\nlisteners=SSL://127.0.0.1:0,") + TEST_SETTINGS
+    }))
     .await;
     assert_eq!(
         shell.round_trip(ports[1], "admin.properties").unwrap(),
@@ -154,6 +156,65 @@ async fn one_node_denies_an_issued_certificate_until_it_has_rights() {
     );
 }
 
+#[tokio::test]
+async fn an_added_voter_joins_and_the_leading_voter_is_removed() {
+    let (shell, [first, second]) = (Shell(TempDir::new().unwrap()), free_port_pairs());
+    let mut nodes = Vec::new();
+    for (id, command) in [
+        (1, format!("init --hosts 127.0.0.1:{first}")),
+        (2, format!("add-node 2 --voter --host 127.0.0.1:{second}")),
+    ] {
+        shell
+            .run(&format!("secure {command} --dir {}", shell.path("")))
+            .unwrap();
+        nodes.extend(start_all([shell.read(&format!("node-{id}/server.properties"))]).await);
+    }
+    let remove = |id| {
+        shell.run(&format!(
+            "node remove-voter {id} --command-config secure/admin.properties"
+        ))
+    };
+    until("node 2 votes", async || {
+        remove(7).unwrap_err().contains("the voters are [1, 2]")
+    })
+    .await;
+    assert!(remove(1).unwrap().contains("the voters [2]"));
+    assert!(remove(2).unwrap_err().contains("the only voter"));
+    assert_eq!(
+        shell.round_trip(second, "admin.properties").unwrap(),
+        "hello\n"
+    );
+}
+
+#[test]
+fn an_added_broker_has_the_operators_settings_but_not_the_first_password() {
+    let shell = Shell(TempDir::new().unwrap());
+    shell.run("secure init --hosts a,b --dir secure").unwrap();
+    let changes = "listeners=SASL_SSL://:9092,CONTROLLER://a:9093,SSL://127.0.0.1:9095
+                   advertised.listeners=SASL_SSL://a:9092
+                   num.partitions=7";
+    let file = "node-1/server.properties";
+    fs::write(shell.path(file), shell.read(file) + changes).unwrap();
+    shell
+        .run("secure add-node 3 --host c:8092 --dir secure")
+        .unwrap();
+    let settings = shell.read("node-3/server.properties");
+    for expected in [
+        "listeners=SASL_SSL://:8092,SSL://127.0.0.1:8095",
+        "advertised.listeners=SASL_SSL://c:8092",
+        "controller.quorum.bootstrap.servers=a:9093,b:9093",
+        "process.roles=broker",
+        "log.dirs=odeon-data-3",
+        "num.partitions=7",
+    ] {
+        assert!(
+            settings.lines().any(|line| line == expected),
+            "{expected}: {settings}"
+        );
+    }
+    assert!(!settings.contains("name=admin") && !settings.contains("node-1"));
+}
+
 #[test]
 fn files_are_private_and_never_overwritten() {
     let shell = Shell(TempDir::new().unwrap());
@@ -178,6 +239,13 @@ fn files_are_private_and_never_overwritten() {
     for (arguments, cause) in [
         ("init --dir secure", "exists already"),
         ("issue node-2 --dir secure", "exists already"),
+        ("init --dir secure", "secure add-node"),
+        ("add-node 1 --host b --dir secure", "exists already"),
+        (
+            "add-node 2 --host 127.0.0.1:9093 --dir secure",
+            "node 1 uses",
+        ),
+        ("add-node 2 --host b:65535 --voter --dir secure", "65535"),
         ("issue ../x --dir secure", "NAME must have"),
         ("issue alice", "ca.key"),
         ("init --hosts a:9092,a:9093", "overlap"),

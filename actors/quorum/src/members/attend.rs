@@ -69,6 +69,8 @@ impl Attendant {
         let has_moved =
             !self.endpoint.is_empty() && recorded.is_some_and(|at| at.0 != self.endpoint);
         if self.members.leads() {
+            // Otherwise a leader that is removed would request its vote again.
+            self.joins = false;
             self.tidy(&metrics).await;
             if has_moved && let Answer::No(why) = self.members.answer(follow).await {
                 tracing::debug!(%why, "failed to record this node's new address; retrying");

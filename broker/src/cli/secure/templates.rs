@@ -144,6 +144,10 @@ fn continued(pem: &str) -> String {
     pem.lines().collect::<Vec<_>>().join(" \\\n    ")
 }
 
-fn escape(value: &str) -> String {
-    value.replace('\\', r"\\")
+/// Escapes the value of a property.
+pub(super) fn escape(value: &str) -> String {
+    value
+        .replace('\\', r"\\")
+        .replace('\n', r"\n")
+        .replace('\r', r"\r")
 }
