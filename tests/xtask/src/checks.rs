@@ -24,6 +24,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("steady --blocked-disk", "--minutes 1"),
     ("powercut", "--seeds 50"),
     ("slow-tests", ""),
+    ("procedures", ""),
     ("monitoring", ""),
     ("console", ""),
     ("connect failover", "--kills 3 --megabytes 10"),

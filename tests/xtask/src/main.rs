@@ -25,6 +25,7 @@ mod monitoring;
 mod nodes;
 mod package;
 mod portable;
+mod procedures;
 mod records;
 mod release;
 mod released;
@@ -84,6 +85,8 @@ enum Command {
     Monitoring(monitoring::Arguments),
     /// Run short forms of crash, chaos and steady, and a rolling restart, with librdkafka, which it installs
     CrashQuick,
+    /// Run the manual's procedures from its own text, on a secured cluster with clients and a connector
+    Procedures(procedures::Arguments),
     /// Log in with Kerberos: the Java client and librdkafka, against a KDC on the loopback interface
     Kerberos(kerberos::Arguments),
     /// Import the log directories of a Kafka broker that was stopped cleanly, and of one that was killed
@@ -195,6 +198,7 @@ fn main() -> ExitCode {
         Command::Streams(suite) => streams::run(&suite),
         Command::StreamsTwin { crash } => streams::twin(crash),
         Command::Monitoring(arguments) => monitoring::run(&arguments),
+        Command::Procedures(arguments) => procedures::run(&arguments),
         Command::Kerberos(arguments) => kerberos::run(&arguments),
         Command::Adopt => adopt::run(),
         Command::CrashQuick => crash::quick(),
