@@ -292,6 +292,7 @@ fn no_seed_loses_or_repeats_a_record() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask slow-tests"]
 fn the_same_seed_gives_the_same_history() {
     let (first, second) = (run_seed(0), run_seed(0));
     assert_eq!(first.0, Ok(()));
@@ -336,11 +337,13 @@ fn find(bug: Bug, symptom: &str, run: fn(u64) -> Result<(), String>) {
 }
 
 #[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_source_that_reads_its_positions_before_fencing_is_found() {
     find(Bug::PositionsBeforeFencing, "has number", run_zombie);
 }
 
 #[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_sink_that_commits_unflushed_offsets_is_found() {
     find(Bug::CommitUnflushed, "the sink lost", |seed| {
         run_seed(seed).0

@@ -135,6 +135,7 @@ fn check_all(suite: Suite) {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask slow-tests"]
 fn the_same_seed_gives_the_same_history_of_a_whole_cluster() {
     let seed = number("ODEON_SIM_FROM", 7);
     // Which events the log's macros pass on depends on the process's other threads.

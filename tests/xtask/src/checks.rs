@@ -45,6 +45,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("fuzz", "--seconds 5"),
     ("upgrade", ""),
     ("connectors upgrade", ""),
+    ("rustdoc", ""),
     ("portable", ""),
     ("package --crates", ""),
     ("release", ""),
@@ -101,6 +102,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         failed.join(" ")
     )
     .into())
+}
+
+pub(crate) fn rustdoc() -> Result<()> {
+    sh::run(Command::new(sh::root().join(".ci/rust-lint")).arg("--doc"))
 }
 
 #[test]

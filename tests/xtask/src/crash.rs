@@ -90,7 +90,7 @@ pub(crate) fn power(seeds: u64) -> Result<()> {
 /// Sends the largest request of every API, and checks that the Streams simulation repeats from its seed.
 pub(crate) fn slow_tests() -> Result<()> {
     sh::run_tests(suite("largest_request").arg("--ignored"))?;
-    sh::run_tests(test(&["--test", "simulated", "streamsim::"]).arg("--ignored"))
+    sh::run_tests(test(&["--test", "simulated", "the_same_seed"]).arg("--ignored"))
 }
 
 /// Runs the tests of `tests/suites` whose names contain `name`.

@@ -50,6 +50,8 @@ enum Command {
     Checks(checks::Arguments),
     /// Run the tests that `cargo test` skips only because they are slow
     SlowTests,
+    /// Run clippy and rustdoc on every crate and feature
+    Rustdoc,
     /// Generate the structs of the protocol and of internal records from Kafka's message schemas
     Codegen(codegen::Arguments),
     /// Check the generated codec against Kafka's own classes
@@ -184,6 +186,7 @@ enum Command {
 fn main() -> ExitCode {
     let done = match Arguments::parse().command {
         Command::Checks(arguments) => checks::run(&arguments),
+        Command::Rustdoc => checks::rustdoc(),
         Command::SlowTests => crash::slow_tests(),
         Command::Codegen(arguments) => codegen::run(&arguments),
         Command::Wire => wire::run(),
