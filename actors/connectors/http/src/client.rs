@@ -184,7 +184,11 @@ fn tls(
         &config.https_ssl_keystore_location,
     ]
     .map(|path| Some(path.as_str()).filter(|path| !path.is_empty()));
-    if config.http_ssl_trust_all_certs && trust_store.or(key_store).is_none() {
+    if config.http_ssl_trust_all_certs {
+        if trust_store.or(key_store).is_some() {
+            let reason = "cannot be combined with a trust store or a key store";
+            return Err(ConfigError::new("http.ssl.trust.all.certs", reason));
+        }
         return Ok(Some(TlsOptions::new(Verification::None)));
     }
     let keys = TlsKeys {

@@ -161,7 +161,7 @@ pub(crate) struct HttpConfig {
     /// `https` to check that the server's certificate names its host, or empty not to.
     #[serde(default = "https")]
     pub(crate) https_ssl_endpoint_identification_algorithm: String,
-    /// Whether any certificate is accepted, if no store is set. The connection can then be intercepted.
+    /// Whether any certificate is accepted. The connection can then be intercepted. It is rejected with a store.
     #[serde(default)]
     pub(crate) http_ssl_trust_all_certs: bool,
 }

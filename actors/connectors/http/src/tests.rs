@@ -276,6 +276,10 @@ async fn a_host_that_is_not_allowed_or_a_key_that_is_not_honoured_stops_the_star
         ("connection.user=a", "auth.type=BASIC"),
         ("https.ssl.truststore.location=a", "must start with https:"),
         ("https.ssl.enabled.protocols=TLSv1.3", "does not implement"),
+        (
+            "https.ssl.truststore.location=a http.ssl.trust.all.certs=true",
+            "cannot be combined",
+        ),
         ("regex.patterns=^", "does not implement"),
         ("retry.on.status.codes=5xx", "codes and ranges"),
     ] {
