@@ -1,0 +1,134 @@
+//! Protobuf records: the message indexes, then the message; and their conversion to and from JSON.
+
+use std::io;
+
+use prost_reflect::prost::Message;
+use prost_reflect::prost::encoding::{decode_varint, encode_varint};
+use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions};
+
+use super::Schema;
+use crate::{Error, MAX_DEPTH};
+
+/// Default values take no input, so the output needs its own limit.
+const MAX_JSON_BYTES: usize = 64 << 20;
+
+/// The bytes that name a message within its file. The first message is a single zero.
+pub fn indexes(message: &MessageDescriptor) -> Vec<u8> {
+    let positions: Vec<_> = message
+        .path()
+        .iter()
+        .skip(1)
+        .step_by(2)
+        .map(|&index| index as u64)
+        .collect();
+    if positions == [0] {
+        return vec![0];
+    }
+    let mut bytes = Vec::new();
+    for number in [positions.len() as u64].iter().chain(&positions) {
+        encode_varint(number << 1, &mut bytes);
+    }
+    bytes
+}
+
+/// The bytes that follow the schema id in a record of this message.
+pub fn write(message: &DynamicMessage) -> Vec<u8> {
+    [indexes(&message.descriptor()), message.encode_to_vec()].concat()
+}
+
+impl Schema {
+    /// Removes the message indexes from the bytes that follow a schema id, and returns the message that they name.
+    ///
+    /// # Errors
+    /// If the file has no such message.
+    pub fn take_indexes(&self, payload: &mut &[u8]) -> Result<MessageDescriptor, Error> {
+        // The numbers are zigzag-encoded, and never negative.
+        let mut next = || {
+            usize::try_from(
+                decode_varint(payload)
+                    .ok()
+                    .filter(|number| number % 2 == 0)?
+                    / 2,
+            )
+            .ok()
+        };
+        let message = next().and_then(|count| {
+            let top = self
+                .file
+                .messages()
+                .nth(if count == 0 { 0 } else { next()? })?;
+            (1..count).try_fold(top, |parent, _| parent.child_messages().nth(next()?))
+        });
+        message
+            .ok_or_else(|| Error::new("the record's message indexes name no message of its schema"))
+    }
+
+    /// Reads the bytes that follow a schema id.
+    ///
+    /// # Errors
+    /// If they are not a message of this file.
+    pub fn read(&self, mut payload: &[u8]) -> Result<DynamicMessage, Error> {
+        DynamicMessage::decode(self.take_indexes(&mut payload)?, payload).map_err(Error::new)
+    }
+
+    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, Error> {
+        let options = SerializeOptions::new()
+            .use_proto_field_name(true)
+            .skip_default_fields(false);
+        let mut out = serde_json::Serializer::with_formatter(SizeLimit(Vec::new()), DepthLimit(0));
+        self.read(payload)?
+            .serialize_with_options(&mut out, &options)
+            .map_err(Error::new)?;
+        String::from_utf8(out.into_inner().0).map_err(Error::new)
+    }
+
+    /// Encodes the file's first message.
+    pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>, Error> {
+        let descriptor = self
+            .file
+            .messages()
+            .next()
+            .ok_or_else(|| Error::new("the schema has no message"))?;
+        let mut input = serde_json::Deserializer::from_str(json);
+        let message = DynamicMessage::deserialize(descriptor, &mut input).map_err(Error::new)?;
+        input.end().map_err(Error::new)?;
+        Ok(write(&message))
+    }
+}
+
+struct SizeLimit(Vec<u8>);
+
+impl io::Write for SizeLimit {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.0.len() + bytes.len() > MAX_JSON_BYTES {
+            return Err(io::Error::other(format!(
+                "the record has more than {MAX_JSON_BYTES} bytes as JSON"
+            )));
+        }
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The contents of an `Any` are decoded while they are printed, outside the decoder's own depth limit.
+struct DepthLimit(usize);
+
+impl serde_json::ser::Formatter for DepthLimit {
+    fn begin_object<W: io::Write + ?Sized>(&mut self, out: &mut W) -> io::Result<()> {
+        self.0 += 1;
+        if self.0 > MAX_DEPTH {
+            return Err(io::Error::other(format!(
+                "the record nests more than {MAX_DEPTH} levels"
+            )));
+        }
+        out.write_all(b"{")
+    }
+
+    fn end_object<W: io::Write + ?Sized>(&mut self, out: &mut W) -> io::Result<()> {
+        self.0 -= 1;
+        out.write_all(b"}")
+    }
+}

@@ -1,0 +1,144 @@
+use super::*;
+
+fn parse(text: &str) -> Schema {
+    Schema::parse(text, &[], true).unwrap()
+}
+
+fn proto3(body: &str) -> Result<Schema, Error> {
+    Schema::parse(
+        &format!("syntax = 'proto3'; package shop;\n{body}"),
+        &[],
+        true,
+    )
+}
+
+#[test]
+fn the_text_has_confluents_layout_whatever_the_input_has() {
+    let text =
+        "\u{feff}syntax='proto3';\r\n// }\r\npackage shop; message M{map<string,int32> m=1;}";
+    let schema = crate::Schema::parse(crate::Format::Protobuf, text, &[], true).unwrap();
+    assert_eq!(
+        schema.text(),
+        "syntax = \"proto3\";\npackage shop;\n\nmessage M {\n  map<string, int32> m = 1;\n}\n"
+    );
+}
+
+#[test]
+fn printing_keeps_the_whole_descriptor() {
+    let text = r#"package p; import public "confluent/meta.proto"; option optimize_for = CODE_SIZE;
+        message M {
+          required bytes b = 2 [default = "\0\"", json_name = "x"];
+          optional string s = 1 [default = "é\n", (confluent.field_meta) = { tags: ["a", "b"] params { key: "k" } }];
+          optional double d = 3 [default = -inf]; optional E e = 4 [default = A]; repeated int32 r = 6 [packed = true];
+          oneof o { M m = 5; } extensions 100 to max; reserved 7, 8 to 9; reserved "old";
+          enum E { option allow_alias = true; B = 1; A = -1 [deprecated = true]; C = 1; reserved 5 to max; }
+        }
+        extend M { optional int32 more = 100; }
+        service S { rpc Get(M) returns (stream M) { option deprecated = true; } }"#;
+    let original = Schema::parse(text, &[], false).unwrap();
+    for copy in [original.text(), original.serialized()] {
+        assert_eq!(parse(&copy).serialized(), original.serialized());
+    }
+    assert_eq!(
+        parse(&original.normalized()).identity(),
+        original.identity()
+    );
+}
+
+#[test]
+fn indexes_count_only_the_map_entries_that_the_text_has() {
+    let implied = proto3("message M { map<int32, int32> m = 1; message N {} }").unwrap();
+    let entry = "message MEntry { option map_entry = true; int32 key = 1; int32 value = 2; }";
+    let explicit = proto3(&format!(
+        "message M {{ repeated MEntry m = 1; {entry} message N {{}} }}"
+    ))
+    .unwrap();
+    for (schema, bytes) in [(&implied, [4, 0, 0]), (&explicit, [4, 0, 2])] {
+        let copy = parse(&schema.serialized());
+        let message = copy.take_indexes(&mut &bytes[..]).unwrap();
+        assert_eq!((message.name(), indexes(&message)), ("N", bytes.to_vec()));
+        assert_eq!(copy.identity(), schema.identity());
+    }
+    assert_eq!(implied.normalized(), explicit.normalized());
+    assert_ne!(implied.identity(), explicit.identity());
+}
+
+#[test]
+fn every_built_in_file_compiles() {
+    let imports: String = built_in::FILES
+        .iter()
+        .map(|(name, _)| format!("import '{name}';"))
+        .collect();
+    assert_eq!(
+        proto3(&imports).unwrap().file.dependencies().len(),
+        built_in::FILES.len()
+    );
+}
+
+#[test]
+fn an_invalid_schema_is_rejected_with_the_cause() {
+    let deep = format!("option (a) = {}", "{ a: /* } */ '}' ".repeat(100_000));
+    for (body, cause) in [
+        (
+            "message M { Missing a = 1; }",
+            "line 2:13: name 'Missing' is not defined",
+        ),
+        ("import 'other.proto';", "other.proto"),
+        ("message M { option map_entry = true; }", "map entry"),
+        (&deep, "nests"),
+    ] {
+        let error = proto3(body).unwrap_err().0;
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn a_change_in_an_imported_message_is_found() {
+    let [reader, writer] = ["int32", "string"].map(|kind| {
+        let text = &format!("message P {{ optional {kind} a = 1; }}");
+        Schema::parse(
+            "import 'p'; message M { optional P p = 1; }",
+            &[Import { name: "p", text }],
+            true,
+        )
+        .unwrap()
+    });
+    let expected = "P.a: the reader's type int32 is encoded differently from the writer's string";
+    assert_eq!(reader.incompatibilities(&writer).unwrap(), [expected]);
+}
+
+#[test]
+fn records_convert_to_and_from_json() {
+    let schema = proto3("message M { int32 item_count = 1; string name = 2; }").unwrap();
+    assert_eq!(schema.encode(r#"{"item_count": 3}"#).unwrap(), [0, 8, 3]);
+    assert_eq!(
+        schema.decode(&[0, 8, 3]).unwrap(),
+        r#"{"item_count":3,"name":""}"#
+    );
+    assert!(schema.encode(r#"{"count": 3}"#).is_err());
+    for bytes in [&[][..], &[2, 2], &[0, 8]] {
+        assert!(schema.decode(bytes).is_err());
+    }
+}
+
+#[test]
+fn deeply_nested_any_values_are_rejected() {
+    use prost::Message;
+    let schema =
+        proto3("import 'google/protobuf/any.proto'; message M { google.protobuf.Any a = 1; }")
+            .unwrap();
+    let payload = (0..2000).fold(Vec::new(), |value, _| {
+        let any = prost_reflect::prost_types::Any {
+            type_url: "type.googleapis.com/shop.M".to_owned(),
+            value,
+        };
+        [vec![10], any.encode_length_delimited_to_vec()].concat()
+    });
+    assert!(
+        schema
+            .decode(&[vec![0], payload].concat())
+            .unwrap_err()
+            .0
+            .contains("nests")
+    );
+}
