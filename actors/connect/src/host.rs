@@ -6,9 +6,10 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use odeon_client::ClientConfig;
+use odeon_formats::client::Transport;
 use odeon_kernel::Blocking;
 
-use crate::authorization::Authorization;
+use crate::authorization::{Authorization, User};
 
 /// The process that a worker runs in: a node, a program without a broker, or a simulation.
 pub trait Host: fmt::Debug + Send + Sync + 'static {
@@ -23,6 +24,12 @@ pub trait Host: fmt::Debug + Send + Sync + 'static {
 
     /// What decides about REST requests and about what connectors read and write. `None` allows everything.
     fn authorization(&self) -> Option<Arc<dyn Authorization>> {
+        None
+    }
+
+    /// The registry of converters without `schema.registry.url`. It must allow only what all of `users` may do; the
+    /// list is empty if there is no authorizer. Every task calls this, and sends its requests from its own thread.
+    fn schema_registry(&self, _users: &[User]) -> Option<Arc<dyn Transport>> {
         None
     }
 

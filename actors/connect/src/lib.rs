@@ -17,7 +17,7 @@
 //! | layer | modules |
 //! |---|---|
 //! | what a connector sees | `limits`, `access`, `api`, `tls` |
-//! | connectors, and plugins in general | `connectors`, `failure`, `plugin` |
+//! | connectors, and plugins in general | `connectors`, `registry`, `failure`, `plugin` |
 //! | configuration and state | `providers`, `config`, `reference`, `authorization`, `topics`, `positions`, `control` |
 //! | tasks, and what they share | `host`, `shared`, `rights`, `task` |
 //! | the worker's actors | `worker` |
@@ -58,6 +58,7 @@ pub use limits::MAX_REQUEST_BYTES;
 pub use odeon_client::TopicPartition;
 pub use odeon_connect_data as data;
 pub use odeon_connect_data::{ConfigError, Data, Password, Properties, Record, Schema, Value};
+pub use odeon_formats::client::Transport as RegistryTransport;
 pub use plugin::Plugin;
 #[doc(hidden)]
 pub use providers::resolve_own_references;

@@ -4,6 +4,7 @@
 //! no I/O: a reference never opens a file or a URL.
 
 pub mod avro;
+pub mod client;
 pub mod json;
 pub mod ordered;
 pub mod protobuf;

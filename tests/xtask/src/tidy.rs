@@ -44,11 +44,18 @@ const ARROWS: &[(&str, &[&str])] = &[
             "protocol", "records", "sasl", "tls", "kernel", "schema", "model",
         ],
     ),
-    ("odeon-formats", &["client"]),
+    ("odeon-formats", &["client", "tls"]),
     ("odeon-connect-data", &[]),
     (
         "odeon-connect",
-        &["connect-data", "client", "tls", "kernel", "model"],
+        &[
+            "connect-data",
+            "formats",
+            "client",
+            "tls",
+            "kernel",
+            "model",
+        ],
     ),
     ("odeon-connect-cdc", &["connect"]),
     ("odeon-connect-postgres", &["connect-cdc", "connect"]),
@@ -64,7 +71,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("odeon-connect-http", &["connect"]),
     ("odeon-connect-search", &["connect-http", "connect"]),
-    ("odeon-connect-s3", &["connect"]),
+    ("odeon-connect-s3", &["connect", "formats"]),
     ("odeon-connect-mqtt", &["connect"]),
     ("odeon-streams", &["client", "kernel"]),
     (
@@ -126,8 +133,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "actors/connect/src/",
-        "limits access api tls connectors failure plugin providers config reference authorization topics positions \
-         control host shared rights task worker rest",
+        "limits access api tls connectors registry failure plugin providers config reference authorization topics \
+         positions control host shared rights task worker rest",
     ),
 ];
 
