@@ -11,6 +11,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("wire", ""),
     ("records", ""),
     ("acls", "--sets 1000"),
+    ("avro", "--pairs 500"),
     ("connect-data", "--rounds 50"),
     ("adopt", ""),
     ("compat", "quick"),

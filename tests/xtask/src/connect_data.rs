@@ -4,7 +4,7 @@
 //! `odeon-connect-data` then runs the same cases. A small set of cases is kept in `actors/connect/data/fixtures`, so
 //! that `cargo test` needs no Java; `--fixtures` writes it again.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::sh::{self, Result};
@@ -41,9 +41,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     sh::run_tests(&mut cargo)
 }
 
-fn generate(seed: u64, rounds: u32, file: &Path) -> Result<()> {
-    let sources = sh::root().join("tests/differential/connect");
-    let jars = sh::target().join("kafka-connect");
+/// Fetches the dependencies of the `pom.xml` in `sources` once, and returns their directory.
+pub(crate) fn fetch_jars(sources: &Path, name: &str) -> Result<PathBuf> {
+    let jars = sh::target().join(name);
     if !jars.exists() {
         let mut maven = Command::new("mvn");
         maven.args([
@@ -56,6 +56,12 @@ fn generate(seed: u64, rounds: u32, file: &Path) -> Result<()> {
         maven.arg(sources.join("pom.xml"));
         sh::run(maven.arg(format!("-DoutputDirectory={}", jars.display())))?;
     }
+    Ok(jars)
+}
+
+fn generate(seed: u64, rounds: u32, file: &Path) -> Result<()> {
+    let sources = sh::root().join("tests/differential/connect");
+    let jars = fetch_jars(&sources, "kafka-connect")?;
     let classes = sh::target().join("connect-cases");
     let mut javac = Command::new("javac");
     javac

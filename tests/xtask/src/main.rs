@@ -8,6 +8,7 @@ use clap::{Parser, Subcommand};
 
 mod acls;
 mod adopt;
+mod avro;
 mod checks;
 mod codegen;
 mod compat;
@@ -66,6 +67,8 @@ enum Command {
     Compat(compat::Arguments),
     /// Compare Connect's converters, transforms and predicates with Kafka's own classes on generated records
     ConnectData(connect_data::Arguments),
+    /// Compare Avro schemas, compatibility and records with Apache Avro for Java
+    Avro(avro::Arguments),
     /// Compare ACL verdicts and filters with Kafka's StandardAuthorizer on generated cases
     Acls(acls::Arguments),
     /// Test and measure Connect with real processes, Apache Kafka and a Singer tap
@@ -193,6 +196,7 @@ fn main() -> ExitCode {
         Command::Fuzz(arguments) => fuzz::run(&arguments),
         Command::Records { fixtures } => records::run(fixtures),
         Command::Compat(arguments) => compat::run(&arguments),
+        Command::Avro(arguments) => avro::run(&arguments),
         Command::ConnectData(arguments) => connect_data::run(&arguments),
         Command::Acls(arguments) => acls::run(&arguments),
         Command::Connect(arguments) => connect::run(&arguments),
