@@ -36,6 +36,7 @@ mod plugin;
 mod positions;
 mod providers;
 mod reference;
+mod registry;
 mod rest;
 mod rights;
 mod shared;
@@ -63,6 +64,8 @@ pub use plugin::Plugin;
 #[doc(hidden)]
 pub use providers::resolve_own_references;
 pub use reference::plugin_reference;
+#[doc(hidden)]
+pub use registry::avro::AvroMapping;
 pub use rest::{Request, Response};
 pub use serde_json::json;
 pub use worker::{TaskMetrics, Worker};

@@ -13,6 +13,7 @@ use ractor::{Actor, ActorCell};
 use crate::access::Access;
 use crate::api::{Sink, SinkMessage, Source, SourceMessage, TaskContext};
 use crate::failure::Failure;
+use crate::registry::Mapping;
 
 #[cfg(feature = "actix")]
 mod actix;
@@ -47,6 +48,7 @@ pub struct Plugin(pub(crate) Implementation);
 pub(crate) enum Implementation {
     Connector(Connector),
     Converter(Factory<dyn Converter>),
+    RegistryConverter(Factory<dyn Mapping>),
     Transform(Factory<dyn Transform>),
     Predicate(Factory<dyn Predicate>),
 }
@@ -262,6 +264,7 @@ impl Plugin {
         match &self.0 {
             Implementation::Connector(connector) => &connector.class,
             Implementation::Converter(factory) => factory.class(),
+            Implementation::RegistryConverter(factory) => factory.class(),
             Implementation::Transform(factory) => factory.class(),
             Implementation::Predicate(factory) => factory.class(),
         }
@@ -278,7 +281,9 @@ impl Plugin {
                 Role::Source(_) => PluginKind::Source,
                 Role::Sink(_) => PluginKind::Sink,
             },
-            Implementation::Converter(_) => PluginKind::Converter,
+            Implementation::Converter(_) | Implementation::RegistryConverter(_) => {
+                PluginKind::Converter
+            }
             Implementation::Transform(_) => PluginKind::Transformation,
             Implementation::Predicate(_) => PluginKind::Predicate,
         }

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use odeon_connect_data::Properties;
+use odeon_formats::client::Transport;
 use odeon_model::acl::AclOperation::{self, Alter, AlterConfigs, Create, Delete, Describe, Read};
 use odeon_model::acl::AclResourceType::{self, Cluster, Group, Topic};
 use odeon_model::acl::CLUSTER_NAME;
@@ -188,6 +189,16 @@ impl Rights {
             Some(user) => Arc::new(all.confined(&PathBuf::from("users").join(user.directory()))),
             None => Arc::clone(all),
         }
+    }
+
+    /// The node's schema registry, with these rights.
+    pub(crate) fn registry(&self, worker: &Shared) -> Option<Arc<dyn Transport>> {
+        let users = if self.authorization.is_some() {
+            &self.users[..]
+        } else {
+            &[]
+        };
+        worker.host.schema_registry(users)
     }
 
     pub(crate) fn may_describe_connector(&self, name: &str) -> bool {

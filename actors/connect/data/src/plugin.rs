@@ -165,8 +165,8 @@ pub fn unsupported(class: &str) -> Option<&'static str> {
     let from = |prefix| package.starts_with(prefix);
     let vendor = package.is_empty() || from("io.confluent.") || from("io.apicurio.");
     Some(match simple.strip_suffix("Converter").unwrap_or(simple) {
-        "Avro" if vendor => {
-            "Avro is not implemented; use JsonConverter, or ByteArrayConverter to copy the bytes"
+        "Avro" if from("io.apicurio.") => {
+            "Apicurio's converter is not implemented; use io.confluent.connect.avro.AvroConverter"
         }
         "Protobuf" if vendor => {
             "Protobuf is not implemented; use JsonConverter, or ByteArrayConverter to copy the bytes"

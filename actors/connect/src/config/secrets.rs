@@ -6,7 +6,7 @@ use odeon_connect_data::{ConfigKey, KeyType, Properties};
 pub(crate) const HIDDEN: &str = "[hidden]";
 
 /// Words that mark a key as secret even if no plugin declares it so.
-const SECRET_WORDS: [&str; 8] = [
+const SECRET_WORDS: [&str; 10] = [
     "password",
     "passphrase",
     "secret",
@@ -15,6 +15,8 @@ const SECRET_WORDS: [&str; 8] = [
     "jaas",
     "api.key",
     "private.key",
+    "keystore.key",
+    "auth.user.info",
 ];
 
 /// Whether a value must not be shown. A reference to a config provider is not secret itself.
@@ -29,6 +31,7 @@ pub(crate) fn is_secret(key: &str, value: &str, keys: &[ConfigKey]) -> bool {
             .iter()
             .any(|known| known.kind == KeyType::Password && declares(known))
             || SECRET_WORDS.iter().any(|word| lower.contains(word))
+            || lower.ends_with("registry.url") && value.contains('@')
             || embedded_password(value).is_some())
 }
 

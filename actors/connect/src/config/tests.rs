@@ -59,9 +59,9 @@ fn each_bad_key_is_named_with_its_allowed_values() {
         ),
         (
             SOURCE,
-            "value.converter=io.confluent.connect.avro.AvroConverter",
+            "value.converter=io.apicurio.registry.utils.converter.AvroConverter",
             "value.converter",
-            "Avro is not implemented",
+            "is not implemented",
         ),
         (
             SOURCE,

@@ -10,6 +10,7 @@ use super::{Connector, Implementation, Plugin};
 use crate::connectors::{
     DatagenSource, FileSource, FileStreamSink, FileStreamSource, SingerSource,
 };
+use crate::registry::{self, Mapping};
 
 /// What a plugin is. The names are those of Kafka Connect's REST API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -86,6 +87,9 @@ impl PluginInfo {
                 ..plain(&aliases(one), &(one.documentation)(), (one.keys)())
             },
             Implementation::Converter(one) => plain(one.aliases(), one.documentation(), one.keys()),
+            Implementation::RegistryConverter(one) => {
+                plain(one.aliases(), one.documentation(), registry::keys(one))
+            }
             Implementation::Transform(one) => plain(one.aliases(), one.documentation(), one.keys()),
             Implementation::Predicate(one) => plain(one.aliases(), one.documentation(), one.keys()),
         }
@@ -135,6 +139,8 @@ impl Catalog {
                     .into_iter()
                     .map(Plugin::converter),
             );
+            let mappings = registry::mappings().into_iter();
+            plugins.extend(mappings.map(Implementation::RegistryConverter).map(Plugin));
             plugins.extend(
                 odeon_connect_data::transforms()
                     .into_iter()
@@ -175,6 +181,13 @@ impl Catalog {
     pub(crate) fn converter(&self, name: &str) -> Option<&Factory<dyn Converter>> {
         match self.find(&[PluginKind::Converter], name)? {
             Implementation::Converter(factory) => Some(factory),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn mapping(&self, name: &str) -> Option<&Factory<dyn Mapping>> {
+        match self.find(&[PluginKind::Converter], name)? {
+            Implementation::RegistryConverter(factory) => Some(factory),
             _ => None,
         }
     }

@@ -205,19 +205,21 @@ async fn run_plugins(
         }
     }
     let ((reply, result), shared) = (oneshot::channel(), Arc::clone(worker));
-    let access = rights.access(worker);
+    let task = TaskContext::new(properties.get("name").map_or("", |name| name.trim()), 0, 1);
+    let task = task
+        .with_properties(properties)
+        .with_access(rights.access(worker));
+    let registry = rights.registry(worker);
     let check = worker.catalog.connector(class).map(|one| one.check);
     let validating = async move {
-        if let Err(errors) = check_plugins(&shared, &properties, &access) {
+        if let Err(errors) = check_plugins(&shared, &task, registry) {
             return errors;
         }
         let Some(check) = check.filter(|_| connects) else {
             return Vec::new();
         };
-        let task = TaskContext::new(properties.get("name").map_or("", |name| name.trim()), 0, 1);
         let is_legacy = shared.created_format(task.connector()).is_none();
-        let task = task.with_legacy_defaults(is_legacy);
-        check(task.with_properties(properties).with_access(access)).await
+        check(task.with_legacy_defaults(is_legacy)).await
     };
     let work = async move { drop(reply.send(catch_panic(validating).await)) };
     let limit = if connects {

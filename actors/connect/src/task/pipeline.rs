@@ -2,18 +2,28 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use odeon_client::{ConsumedRecord, RecordHeader};
 use odeon_connect_data::{
-    ConfigError, Converter, DataError, Factory, Header, Predicate, Properties, Record, Text,
-    Transform,
+    ConfigError, Converter, Data, DataError, Factory, Header, Predicate, Record, Text, Transform,
 };
+use odeon_formats::client::{self, RegistryError, Transport};
 
-use crate::access::Access;
+use crate::api::TaskContext;
 use crate::config::connector::{Part, parts};
 use crate::config::keys::StepKeys;
-use crate::config::{WorkerConfig, prefixed};
-use crate::plugin::{Catalog, PluginKind};
+use crate::config::prefixed;
+use crate::failure::{Cause, Failure};
+use crate::plugin::PluginKind;
+use crate::registry::{Environment, RegistryConverter};
 use crate::shared::Shared;
+
+/// The stage of each converter, and what it converts unless that is headers.
+const CONVERTERS: [(&str, Option<client::Part>); 3] = [
+    ("KEY_CONVERTER", Some(client::Part::Key)),
+    ("VALUE_CONVERTER", Some(client::Part::Value)),
+    ("HEADER_CONVERTER", None),
+];
 
 /// Why a record is bad.
 #[derive(Debug, Clone)]
@@ -23,6 +33,19 @@ pub(super) struct RecordError {
     /// The plugin that failed.
     pub(super) class: Arc<str>,
     pub(super) message: String,
+}
+
+/// Why a record did not pass the pipeline.
+pub(super) enum PipelineError {
+    Record(RecordError),
+    /// The schema registry is unavailable. The task restarts, whatever `errors.tolerance` says.
+    Task(Failure),
+}
+
+impl From<RecordError> for PipelineError {
+    fn from(error: RecordError) -> Self {
+        Self::Record(error)
+    }
 }
 
 /// A converter or transform, with what an error says about it.
@@ -37,11 +60,83 @@ impl<T: ?Sized> Stage<T> {
         &mut self,
         work: impl FnOnce(&mut T) -> Result<R, DataError>,
     ) -> Result<R, RecordError> {
-        work(&mut self.plugin).map_err(|error| RecordError {
+        work(&mut self.plugin).map_err(|error| self.error(error.to_string()))
+    }
+
+    fn error(&self, message: String) -> RecordError {
+        RecordError {
             stage: self.name,
             class: Arc::clone(&self.class),
-            message: error.to_string(),
-        })
+            message,
+        }
+    }
+
+    fn registry_error(&self, error: RegistryError) -> PipelineError {
+        match error {
+            RegistryError::Rejected(message) => self.error(message).into(),
+            RegistryError::Unavailable(message) => {
+                PipelineError::Task(Failure::new(Cause::Infrastructure, message))
+            }
+        }
+    }
+}
+
+enum ConverterStage {
+    Plain(Stage<dyn Converter>),
+    Registry(Stage<RegistryConverter>),
+}
+
+impl ConverterStage {
+    fn new(
+        (name, converts): (&'static str, Option<client::Part>),
+        part: &Part,
+        worker: &Shared,
+        environment: &Environment<'_>,
+        errors: &mut Vec<ConfigError>,
+    ) -> Option<Self> {
+        let Some(mapping) = worker.catalog.mapping(&part.class) else {
+            return create(name, worker.catalog.converter(&part.class), part, errors)
+                .map(Self::Plain);
+        };
+        let created = match converts {
+            Some(converts) => {
+                RegistryConverter::new(mapping, &part.properties, converts, environment)
+            }
+            None => Err(vec![ConfigError::new(
+                "",
+                "this converter cannot convert headers",
+            )]),
+        };
+        let report = |found: Vec<_>| {
+            errors.extend(found.into_iter().map(|error| prefixed(&part.prefix, error)))
+        };
+        let plugin = Box::new(created.map_err(report).ok()?);
+        Some(Self::Registry(Stage {
+            name,
+            class: mapping.class().into(),
+            plugin,
+        }))
+    }
+
+    fn encode(&mut self, topic: &str, data: &Data) -> Result<Option<Bytes>, PipelineError> {
+        match self {
+            Self::Plain(stage) => Ok(stage.run(|converter| converter.encode(topic, data))?),
+            Self::Registry(stage) => stage
+                .plugin
+                .encode(topic, data)
+                .map_err(|error| stage.registry_error(error)),
+        }
+    }
+
+    fn decode(&mut self, of: &ConsumedRecord, bytes: Option<Bytes>) -> Result<Data, PipelineError> {
+        let topic = &of.partition.topic;
+        match self {
+            Self::Plain(stage) => Ok(stage.run(|converter| converter.decode(topic, bytes))?),
+            Self::Registry(stage) => {
+                let decoded = stage.plugin.decode(topic, bytes, &of.headers);
+                decoded.map_err(|error| stage.registry_error(error))
+            }
+        }
     }
 }
 
@@ -52,9 +147,9 @@ struct Step {
 }
 
 pub(crate) struct Pipeline {
-    key: Stage<dyn Converter>,
-    value: Stage<dyn Converter>,
-    header: Stage<dyn Converter>,
+    key: ConverterStage,
+    value: ConverterStage,
+    header: ConverterStage,
     predicates: Vec<Box<dyn Predicate>>,
     steps: Vec<Step>,
 }
@@ -86,18 +181,23 @@ fn create<T: ?Sized>(
 
 impl Pipeline {
     /// Creates the plugins that a connector's configuration names. This runs their code.
-    pub(crate) fn new(
-        properties: &Properties,
-        catalog: &Catalog,
-        worker: &WorkerConfig,
+    fn new(
+        worker: &Shared,
+        task: &TaskContext,
+        registry: Option<Arc<dyn Transport>>,
     ) -> Result<Self, Vec<ConfigError>> {
-        let (parts, mut errors) = (parts(properties, worker), Vec::new());
+        let catalog = &worker.catalog;
+        let (parts, mut errors) = (parts(task.properties(), &worker.config), Vec::new());
         let of = |kind| parts.iter().filter(move |part| part.kind == kind);
-        let names = ["KEY_CONVERTER", "VALUE_CONVERTER", "HEADER_CONVERTER"];
-        let converters = names.into_iter().zip(of(PluginKind::Converter));
+        let converters = CONVERTERS.into_iter().zip(of(PluginKind::Converter));
         let converters: Vec<_> = converters
-            .filter_map(|(name, part)| {
-                create(name, catalog.converter(&part.class), part, &mut errors)
+            .filter_map(|(role, part)| {
+                let environment = Environment {
+                    task,
+                    local: registry.clone(),
+                    is_worker_default: part.is_default,
+                };
+                ConverterStage::new(role, part, worker, &environment, &mut errors)
             })
             .collect();
         let predicates = of(PluginKind::Predicate)
@@ -143,6 +243,15 @@ impl Pipeline {
         }
     }
 
+    /// Must precede the records of each batch.
+    pub(super) fn start_batch(&mut self) {
+        for converter in [&mut self.key, &mut self.value] {
+            if let ConverterStage::Registry(stage) = converter {
+                stage.plugin.start_batch();
+            }
+        }
+    }
+
     fn transform(&mut self, mut record: Record) -> Result<Option<Record>, RecordError> {
         for step in &mut self.steps {
             let is_skipped =
@@ -161,7 +270,7 @@ impl Pipeline {
     pub(super) fn encode(
         &mut self,
         record: Record,
-    ) -> Result<Option<odeon_client::Record>, RecordError> {
+    ) -> Result<Option<odeon_client::Record>, PipelineError> {
         let Some(record) = self.transform(record)? else {
             return Ok(None);
         };
@@ -170,18 +279,12 @@ impl Pipeline {
         for header in &record.headers {
             headers.push(RecordHeader {
                 key: header.key.as_bytes().clone(),
-                value: self
-                    .header
-                    .run(|converter| converter.encode(topic, &header.data))?,
+                value: self.header.encode(topic, &header.data)?,
             });
         }
         Ok(Some(odeon_client::Record {
-            key: self
-                .key
-                .run(|converter| converter.encode(topic, &record.key))?,
-            value: self
-                .value
-                .run(|converter| converter.encode(topic, &record.value))?,
+            key: self.key.encode(topic, &record.key)?,
+            value: self.value.encode(topic, &record.value)?,
             headers,
             partition: record.partition,
             timestamp_ms: record.timestamp_ms,
@@ -193,28 +296,22 @@ impl Pipeline {
     pub(super) fn decode(
         &mut self,
         consumed: &ConsumedRecord,
-    ) -> Result<Option<Record>, RecordError> {
+    ) -> Result<Option<Record>, PipelineError> {
         let topic = &consumed.partition.topic;
         let mut record = Record::to(Arc::clone(topic))
             .partition(consumed.partition.partition)
             .offset(consumed.offset);
         record.timestamp_ms = Some(consumed.timestamp_ms).filter(|timestamp| *timestamp >= 0);
-        record.key = self
-            .key
-            .run(|converter| converter.decode(topic, consumed.key.clone()))?;
-        record.value = self
-            .value
-            .run(|converter| converter.decode(topic, consumed.value.clone()))?;
+        record.key = self.key.decode(consumed, consumed.key.clone())?;
+        record.value = self.value.decode(consumed, consumed.value.clone())?;
         for header in &consumed.headers {
             let lossy = |_| Text::from(String::from_utf8_lossy(&header.key).into_owned());
             record.headers.push(Header {
                 key: Text::try_from(header.key.clone()).unwrap_or_else(lossy),
-                data: self
-                    .header
-                    .run(|converter| converter.decode(topic, header.value.clone()))?,
+                data: self.header.decode(consumed, header.value.clone())?,
             });
         }
-        self.transform(record)
+        Ok(self.transform(record)?)
     }
 }
 
@@ -222,17 +319,15 @@ impl Pipeline {
 /// code, so it belongs on a thread of its own.
 pub(crate) fn check_plugins(
     worker: &Shared,
-    properties: &Properties,
-    access: &Access,
+    task: &TaskContext,
+    registry: Option<Arc<dyn Transport>>,
 ) -> Result<Pipeline, Vec<ConfigError>> {
+    let (properties, access) = (task.properties(), task.access());
     let connector = properties
         .get("connector.class")
         .and_then(|class| worker.catalog.connector(class));
     let validated = connector.map_or(Ok(()), |connector| (connector.validate)(properties, access));
-    match (
-        validated,
-        Pipeline::new(properties, &worker.catalog, &worker.config),
-    ) {
+    match (validated, Pipeline::new(worker, task, registry)) {
         (Ok(()), pipeline) => pipeline,
         (Err(errors), pipeline) => Err([errors, pipeline.err().unwrap_or_default()].concat()),
     }

@@ -7,7 +7,7 @@ use odeon_client::{ConsumedRecord, TopicPartition};
 use tokio::sync::mpsc;
 
 use super::bad_records::{BadRecord, tolerates};
-use super::pipeline::RecordError;
+use super::pipeline::{PipelineError, RecordError};
 use super::run::Run;
 use super::thread::PluginThread;
 use crate::api::{Offsets, Rejections, SinkMessage, SinkRecord};
@@ -53,6 +53,7 @@ impl SinkThread {
             Box::pin(async move {
                 let (mut records, mut bad) = (Vec::with_capacity(consumed.len()), Vec::new());
                 let mut next_offset = None;
+                plugins.pipeline.start_batch();
                 for original in consumed {
                     let after = original.offset + 1;
                     match plugins.pipeline.decode(&original) {
@@ -60,7 +61,10 @@ impl SinkThread {
                             records.push(SinkRecord::consumed(record, original, rejections.clone()))
                         }
                         Ok(None) => {}
-                        Err(error) => bad.push(BadRecord::consumed(original, error)),
+                        Err(PipelineError::Task(failure)) => return Err(failure),
+                        Err(PipelineError::Record(error)) => {
+                            bad.push(BadRecord::consumed(original, error))
+                        }
                     }
                     if !tolerates && !bad.is_empty() {
                         break;

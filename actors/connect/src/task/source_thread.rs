@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use odeon_client::Record;
 
 use super::bad_records::{BadRecord, tolerates};
-use super::pipeline::RecordError;
+use super::pipeline::{PipelineError, RecordError};
 use super::run::Run;
 use super::thread::PluginThread;
 use super::{Pipeline, Task};
@@ -119,6 +119,7 @@ fn encode(batch: SourceBatch, pipeline: &mut Pipeline, rules: &Rules) -> Result<
         class: Arc::clone(&rules.class),
         message,
     };
+    pipeline.start_batch();
     for SourceItem { record, rejection } in batch.items {
         if let Some(reason) = rejection {
             encoded
@@ -134,11 +135,14 @@ fn encode(batch: SourceBatch, pipeline: &mut Pipeline, rules: &Rules) -> Result<
             let problem = record
                 .as_ref()
                 .and_then(|record| rules.problem(record, encoded.records.last()));
-            problem.map_or(Ok(record), |problem| Err(error("KAFKA_PRODUCE", problem)))
+            problem.map_or(Ok(record), |problem| {
+                Err(error("KAFKA_PRODUCE", problem).into())
+            })
         });
         match checked {
             Ok(record) => encoded.records.extend(record),
-            Err(error) => {
+            Err(PipelineError::Task(failure)) => return Err(failure),
+            Err(PipelineError::Record(error)) => {
                 let original = original.unwrap_or_else(|| odeon_connect_data::Record::to(topic));
                 encoded.bad.push(BadRecord::polled(&original, error));
             }

@@ -15,6 +15,7 @@ use super::{Pipeline, Task, check_plugins};
 use crate::api::TaskContext;
 use crate::failure::{Cause, Failure};
 use crate::plugin::{Mailbox, Start};
+use crate::rights::Rights;
 
 /// A task fails permanently when this many of its threads are stuck.
 const MAX_STUCK_THREADS: usize = 3;
@@ -189,7 +190,8 @@ async fn serve<M: Send + 'static>(
     supervisor: ActorCell,
     mut queue: mpsc::UnboundedReceiver<Job<M>>,
 ) -> Failure {
-    let pipeline = match check_plugins(&task.worker, context.properties(), context.access()) {
+    let registry = Rights::of_connector(&task.worker, &task.record.users).registry(&task.worker);
+    let pipeline = match check_plugins(&task.worker, &context, registry) {
         Ok(pipeline) => pipeline,
         Err(errors) => return Failure::invalid_config(&errors),
     };

@@ -206,7 +206,7 @@ fn every_built_in_class_and_key_is_documented() {
 #[test]
 fn known_classes_that_are_not_implemented_have_a_reason() {
     for (class, word) in [
-        ("io.confluent.connect.avro.AvroConverter", "Avro"),
+        ("io.apicurio.registry.utils.converter.AvroConverter", "Avro"),
         (
             "io.apicurio.registry.utils.converter.ProtobufConverter",
             "Protobuf",

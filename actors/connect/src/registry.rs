@@ -1,0 +1,377 @@
+//! Converters whose records name a schema in a schema registry.
+//!
+//! [`RegistryConverter`] does what all formats share: subjects, ids, framing and caching. A [`Mapping`] translates
+//! between Connect's data and one format, without I/O. A registry's rejection is cached only for the current batch,
+//! whose records all existed before it, so a schema that is registered later is never taken for unknown.
+
+pub(crate) mod avro;
+mod connection;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use odeon_client::RecordHeader;
+use odeon_connect_data::config::{self, enabled};
+use odeon_connect_data::{ConfigError, ConfigKey, Data, Factory, Properties, Schema, Value};
+use odeon_formats::client::{Definition, Part, RegistryClient, RegistryError, Resolved};
+use odeon_formats::client::{SchemaId, SubjectStrategy, prefix, unframe};
+use odeon_formats::{Error, Format};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+pub(crate) use connection::Environment;
+
+/// The memory that one schema may take once it is translated.
+const MAX_SCHEMA_BYTES: usize = 32 << 20;
+/// The memory of translated schemas at which a converter's caches start again empty.
+const MAX_CACHE_BYTES: usize = 64 << 20;
+/// The schemas of one topic are searched one by one.
+const MAX_TOPIC_SCHEMAS: usize = 1000;
+
+/// Appends the bytes that follow the schema id. The value is not null.
+pub(crate) type Writer = Box<dyn Fn(&Value, &mut Vec<u8>) -> Result<(), Error> + Send>;
+/// Reads the bytes that follow the schema id.
+pub(crate) type Reader = Box<dyn FnMut(Bytes) -> Result<Data, Error> + Send>;
+
+/// The translation between Connect's data and one format. `None` stands for data without a schema.
+pub(crate) trait Mapping: Send {
+    fn format(&self) -> Format;
+
+    /// The text to register for a Connect schema.
+    fn describe(&self, schema: Option<&Arc<Schema>>) -> Result<String, Error>;
+
+    /// `target` has this format. It is the described schema, or that of `use.latest.version` or `use.schema.id`.
+    fn writer(
+        &self,
+        schema: Option<&Arc<Schema>>,
+        target: &Resolved,
+        memory: &mut Memory,
+    ) -> Result<Writer, Error>;
+
+    /// `source` has this format. `version` is its number in the topic's subject.
+    fn reader(
+        &self,
+        source: &Arc<Resolved>,
+        version: Option<i32>,
+        memory: &mut Memory,
+    ) -> Result<Reader, Error>;
+}
+
+/// The estimated size of a translated schema. A named type is expanded at each use, so its text does not bound it.
+#[derive(Default)]
+pub(crate) struct Memory(usize);
+
+impl Memory {
+    pub(crate) fn add(&mut self, bytes: usize) -> Result<(), Error> {
+        self.0 += bytes;
+        match self.0 {
+            ..=MAX_SCHEMA_BYTES => Ok(()),
+            _ => Err(Error::new(format!(
+                "the schema expands to more than {MAX_SCHEMA_BYTES} bytes"
+            ))),
+        }
+    }
+}
+
+/// The built-in formats, each under the class name of its converter.
+pub(crate) fn mappings() -> Vec<Factory<dyn Mapping>> {
+    vec![avro::factory()]
+}
+
+/// All configuration keys of a converter.
+pub(crate) fn keys(mapping: &Factory<dyn Mapping>) -> Vec<ConfigKey> {
+    [
+        config::definition::<connection::Settings>(),
+        config::definition::<Settings>(),
+        mapping.keys(),
+    ]
+    .concat()
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct Settings {
+    /// Whether a source registers its schemas. If not, the subject must already have them.
+    #[serde(default = "enabled")]
+    auto_register_schemas: bool,
+    /// Whether the registry normalizes a schema before it registers it or looks it up.
+    #[serde(default)]
+    normalize_schemas: bool,
+    /// The id of the schema that a source writes with, if `auto.register.schemas` is false.
+    use_schema_id: Option<i32>,
+    /// Whether the schema of `use.schema.id` must be backward compatible with that of the data.
+    #[serde(default = "enabled")]
+    id_compatibility_strict: bool,
+    /// Whether a source writes with the subject's latest schema, if `auto.register.schemas` is false.
+    #[serde(default)]
+    use_latest_version: bool,
+    /// Whether the latest schema must be backward compatible with that of the data.
+    #[serde(default = "enabled")]
+    latest_compatibility_strict: bool,
+    /// How a key converter names subjects: `TopicNameStrategy` (the default), `RecordNameStrategy` or
+    /// `TopicRecordNameStrategy`, with or without the Java package.
+    key_subject_name_strategy: Option<String>,
+    /// How a value converter names subjects, with the same values.
+    value_subject_name_strategy: Option<String>,
+}
+
+/// The id and the writer for one Connect schema in one topic.
+struct Target {
+    schema: Option<Arc<Schema>>,
+    writer: Result<(i32, Writer), RegistryError>,
+}
+
+#[derive(Default)]
+struct Topic {
+    targets: Vec<Target>,
+    readers: HashMap<SchemaId, Result<Reader, RegistryError>>,
+}
+
+/// Converts the keys or the values of one task. It blocks the task's thread while it waits for the registry.
+pub(crate) struct RegistryConverter {
+    mapping: Box<dyn Mapping>,
+    client: RegistryClient,
+    settings: Settings,
+    strategy: SubjectStrategy,
+    part: Part,
+    topics: HashMap<String, Topic>,
+    cached_bytes: usize,
+    has_errors: bool,
+    buffer: Vec<u8>,
+}
+
+impl RegistryConverter {
+    /// Sends no request.
+    pub(crate) fn new(
+        mapping: &Factory<dyn Mapping>,
+        properties: &Properties,
+        part: Part,
+        environment: &Environment<'_>,
+    ) -> Result<Self, Vec<ConfigError>> {
+        let mut settings: Settings = config::parse(properties)?;
+        settings.use_schema_id.take_if(|id| *id < 0);
+        if settings.auto_register_schemas
+            && (settings.use_latest_version || settings.use_schema_id.is_some())
+        {
+            tracing::warn!(
+                connector = environment.task.connector(),
+                "use.latest.version and use.schema.id have no effect without auto.register.schemas=false"
+            );
+        }
+        let class = match part {
+            Part::Key => &settings.key_subject_name_strategy,
+            Part::Value => &settings.value_subject_name_strategy,
+        };
+        let class = class.as_deref().unwrap_or("TopicNameStrategy");
+        let invalid = |error| {
+            vec![ConfigError::invalid(
+                &format!("{part}.subject.name.strategy"),
+                class,
+                error,
+            )]
+        };
+        Ok(Self {
+            strategy: class.parse().map_err(invalid)?,
+            mapping: mapping.create(properties)?,
+            client: connection::client(properties, environment)?,
+            settings,
+            part,
+            topics: HashMap::new(),
+            cached_bytes: 0,
+            has_errors: false,
+            buffer: Vec::new(),
+        })
+    }
+
+    /// Forgets the errors of the last batch.
+    pub(crate) fn start_batch(&mut self) {
+        if std::mem::take(&mut self.has_errors) {
+            for topic in self.topics.values_mut() {
+                topic.targets.retain(|target| target.writer.is_ok());
+                topic.readers.retain(|_, reader| reader.is_ok());
+            }
+        }
+    }
+
+    pub(crate) fn encode(
+        &mut self,
+        topic: &str,
+        data: &Data,
+    ) -> Result<Option<Bytes>, RegistryError> {
+        let schema = match (&data.schema, &data.value) {
+            (_, Value::Null) => return Ok(None),
+            (None, Value::Struct(value)) => Some(value.schema()),
+            (schema, _) => schema.as_ref(),
+        };
+        loop {
+            if let Some(target) = self
+                .topics
+                .get_mut(topic)
+                .and_then(|topic| topic.target(schema))
+            {
+                let (id, write) = target.writer.as_ref().map_err(Clone::clone)?;
+                self.buffer.clear();
+                self.buffer.shrink_to(1 << 20);
+                self.buffer.extend_from_slice(&prefix(*id));
+                write(&data.value, &mut self.buffer)?;
+                return Ok(Some(Bytes::copy_from_slice(&self.buffer)));
+            }
+            let mut memory = Memory::default();
+            let writer = self.writer(topic, schema, &mut memory);
+            let targets = &mut self.cache(topic, &memory, writer.is_err()).targets;
+            targets.truncate(MAX_TOPIC_SCHEMAS - 1);
+            targets.insert(
+                0,
+                Target {
+                    schema: schema.cloned(),
+                    writer,
+                },
+            );
+        }
+    }
+
+    pub(crate) fn decode(
+        &mut self,
+        topic: &str,
+        bytes: Option<Bytes>,
+        headers: &[RecordHeader],
+    ) -> Result<Data, RegistryError> {
+        let Some(bytes) = bytes else {
+            return Ok(Data::NULL);
+        };
+        let header = headers
+            .iter()
+            .rfind(|header| header.key == self.part.header());
+        let (id, payload) = unframe(bytes, header.and_then(|header| header.value.as_deref()))?;
+        loop {
+            if let Some(reader) = self
+                .topics
+                .get_mut(topic)
+                .and_then(|topic| topic.readers.get_mut(&id))
+            {
+                return Ok(reader.as_mut().map_err(|error| error.clone())?(payload)?);
+            }
+            let mut memory = Memory::default();
+            let reader = self.reader(topic, id, &mut memory);
+            self.cache(topic, &memory, reader.is_err())
+                .readers
+                .insert(id, reader);
+        }
+    }
+
+    /// Makes room for a new entry, and returns its topic's cache.
+    fn cache(&mut self, topic: &str, memory: &Memory, is_error: bool) -> &mut Topic {
+        const ENTRY_BYTES: usize = 1024;
+        if self.cached_bytes >= MAX_CACHE_BYTES {
+            (self.topics, self.cached_bytes) = Default::default();
+        }
+        self.cached_bytes += ENTRY_BYTES + memory.0;
+        self.has_errors |= is_error;
+        self.topics.entry(topic.to_owned()).or_default()
+    }
+
+    fn writer(
+        &self,
+        topic: &str,
+        schema: Option<&Arc<Schema>>,
+        memory: &mut Memory,
+    ) -> Result<(i32, Writer), RegistryError> {
+        let Self {
+            client,
+            settings,
+            mapping,
+            ..
+        } = self;
+        let own = client.resolve(
+            Definition::new(mapping.format(), mapping.describe(schema)?),
+            "",
+        )?;
+        memory.add(own.text_bytes)?;
+        let subject = self
+            .strategy
+            .subject(topic, self.part, own.schema.name().as_deref())?;
+        // If the selected schema is missing, the configuration is at fault and not the record.
+        let missing = |error: RegistryError| RegistryError::Unavailable(error.to_string());
+        let (id, is_strict) = match (settings.auto_register_schemas, settings.use_schema_id) {
+            (false, Some(id)) => (id, settings.id_compatibility_strict),
+            (false, None) if settings.use_latest_version => (
+                client.latest(&subject).map_err(missing)?.id,
+                settings.latest_compatibility_strict,
+            ),
+            (registers, _) => {
+                let writer = mapping.writer(schema, &own, memory)?;
+                let id = match registers {
+                    true => {
+                        client.register(&subject, &own.definition, settings.normalize_schemas)?
+                    }
+                    false => {
+                        client
+                            .lookup(&subject, &own.definition, settings.normalize_schemas)?
+                            .id
+                    }
+                };
+                return Ok((id, writer));
+            }
+        };
+        let target = self.fetch(SchemaId::Id(id), &subject).map_err(missing)?;
+        if target.definition.rules.is_some() {
+            return Err(RegistryError::Unavailable(format!(
+                "schema {id} has rules, which are not implemented"
+            )));
+        }
+        if is_strict && let Some(problem) = target.schema.incompatibilities(&own.schema)?.first() {
+            return Err(RegistryError::Rejected(format!(
+                "schema {id} is not backward compatible with the data's schema, as latest.compatibility.strict or \
+                 id.compatibility.strict requires: {problem}"
+            )));
+        }
+        Ok((id, mapping.writer(schema, &target, memory)?))
+    }
+
+    fn reader(
+        &self,
+        topic: &str,
+        id: SchemaId,
+        memory: &mut Memory,
+    ) -> Result<Reader, RegistryError> {
+        let subject = |name| self.strategy.subject(topic, self.part, name).ok();
+        let source = self.fetch(id, &subject(None).unwrap_or_default())?;
+        memory.add(source.text_bytes)?;
+        let name = source.schema.name();
+        let version = match subject(name.as_deref()) {
+            Some(subject) => self.client.version_of(&subject, &source.definition)?,
+            None => None,
+        };
+        Ok(self.mapping.reader(&source, version, memory)?)
+    }
+
+    fn fetch(&self, id: SchemaId, subject: &str) -> Result<Arc<Resolved>, RegistryError> {
+        let schema = self.client.schema(id, subject)?;
+        let (found, expected) = (schema.definition.format, self.mapping.format());
+        if found != expected {
+            return Err(RegistryError::Rejected(format!(
+                "schema {id} has the format {found:?}, not {expected:?}"
+            )));
+        }
+        Ok(schema)
+    }
+}
+
+impl Topic {
+    /// Finds a schema by its address, or else by its contents.
+    fn target(&mut self, schema: Option<&Arc<Schema>>) -> Option<&Target> {
+        let is_same =
+            |target: &Target| target.schema.as_ref().map(Arc::as_ptr) == schema.map(Arc::as_ptr);
+        if let Some(at) = self.targets.iter().position(is_same) {
+            return self.targets.get(at);
+        }
+        let equal = self
+            .targets
+            .iter_mut()
+            .find(|target| target.schema.as_ref() == schema)?;
+        equal.schema = schema.cloned();
+        Some(equal)
+    }
+}

@@ -1,0 +1,221 @@
+//! Tests of what all registry converters share, with helpers for the tests of each format.
+
+use std::sync::Mutex;
+
+use odeon_connect_data::{Converter, converters};
+use odeon_formats::client::Transport;
+use serde_json::{Value as Json, json};
+
+use super::*;
+use crate::api::TaskContext;
+use crate::config::secrets::is_secret;
+
+/// A registry that has at most one schema, with id 1 and version 1 in every subject.
+#[derive(Debug, Default)]
+pub(super) struct OneSchema {
+    pub(super) schema: Mutex<Option<Definition>>,
+    requests: Mutex<Vec<String>>,
+}
+
+impl OneSchema {
+    pub(super) fn with(format: Format, text: impl ToString) -> Arc<Self> {
+        let schema = Some(Definition::new(format, text.to_string())).into();
+        Arc::new(Self {
+            schema,
+            ..Self::default()
+        })
+    }
+}
+
+impl Transport for OneSchema {
+    fn request(&self, _: &str, path: &str, body: &[u8]) -> Result<(u16, Vec<u8>), String> {
+        self.requests.lock().unwrap().push(path.to_owned());
+        let mut stored = self.schema.lock().unwrap();
+        if path.contains("/versions?") {
+            let new: Definition = serde_json::from_slice(body).unwrap();
+            if let Err(error) = odeon_formats::Schema::parse(new.format, &new.text, &[], true) {
+                return Ok((
+                    422,
+                    json!({"error_code": 42201, "message": error.to_string()})
+                        .to_string()
+                        .into(),
+                ));
+            }
+            *stored = Some(new);
+        }
+        let (status, body) = match &*stored {
+            Some(one) => (
+                200,
+                json!({"id": 1, "version": 1, "schemaType": one.format, "schema": one.text}),
+            ),
+            None => (
+                404,
+                json!({"error_code": 40403, "message": "Schema not found"}),
+            ),
+        };
+        Ok((status, body.to_string().into()))
+    }
+}
+
+/// A value converter on `registry`.
+pub(super) fn converter(
+    class: &str,
+    config: &Json,
+    registry: &Arc<OneSchema>,
+) -> Result<RegistryConverter, Vec<ConfigError>> {
+    let mapping = mappings()
+        .into_iter()
+        .find(|one| one.is_named(class))
+        .unwrap();
+    let text = |value: &Json| value.to_string().trim_matches('"').to_owned();
+    let properties = config
+        .as_object()
+        .unwrap()
+        .iter()
+        .map(|(key, value)| (key.clone(), text(value)));
+    let task = &TaskContext::new("c", 0, 1);
+    let environment = Environment {
+        task,
+        local: Some(registry.clone()),
+        is_worker_default: false,
+    };
+    RegistryConverter::new(&mapping, &properties.collect(), Part::Value, &environment)
+}
+
+fn json_converter() -> Box<dyn Converter> {
+    let factory = converters()
+        .into_iter()
+        .find(|one| one.is_named("JsonConverter"))
+        .unwrap();
+    factory
+        .create(&[("replace.null.with.default".into(), "false".into())].into())
+        .unwrap()
+}
+
+/// The data in one of `JsonConverter`'s envelopes.
+pub(super) fn from_envelope(envelope: &Json) -> Data {
+    json_converter()
+        .decode("t", Some(envelope.to_string().into()))
+        .unwrap()
+}
+
+pub(super) fn to_envelope(data: &Data) -> Json {
+    json_converter()
+        .encode("t", data)
+        .unwrap()
+        .map_or(Json::Null, |bytes| serde_json::from_slice(&bytes).unwrap())
+}
+
+#[test]
+fn equal_schemas_need_one_request_for_each_topic() {
+    let row = json!({"schema": {"type": "struct", "name": "n.R", "fields": []}, "payload": {}});
+    for (key, value, path) in [
+        (
+            "normalize.schemas",
+            "true",
+            "t-value/versions?normalize=true",
+        ),
+        ("auto.register.schemas", "false", "t-value?normalize=false"),
+        (
+            "value.subject.name.strategy",
+            "RecordNameStrategy",
+            "n.R/versions?normalize=false",
+        ),
+        (
+            "value.subject.name.strategy",
+            "TopicRecordNameStrategy",
+            "t-n.R/versions?normalize=false",
+        ),
+    ] {
+        let registry = OneSchema::with(Format::Avro, "");
+        let mut converter = converter("Avro", &json!({key: value}), &registry).unwrap();
+        for topic in ["t", "u", "t", "u"] {
+            assert_eq!(
+                *converter
+                    .encode(topic, &from_envelope(&row))
+                    .unwrap()
+                    .unwrap(),
+                prefix(1)
+            );
+        }
+        let requests = registry.requests.lock().unwrap();
+        assert_eq!(
+            (requests.len(), &requests[0]),
+            (2, &format!("/subjects/{path}"))
+        );
+    }
+}
+
+#[test]
+fn an_unknown_schema_is_requested_again_in_the_next_batch() {
+    let registry = Arc::default();
+    let mut converter = converter("Avro", &json!({}), &registry).unwrap();
+    let headers = [RecordHeader {
+        key: "__value_schema_id".into(),
+        value: Some(vec![1; 17].into()),
+    }];
+    let record = || Some(Bytes::from_static(&[14]));
+    for _ in 0..2 {
+        assert!(matches!(
+            converter.decode("t", record(), &headers),
+            Err(RegistryError::Rejected(_))
+        ));
+    }
+    assert_eq!(registry.requests.lock().unwrap().len(), 1);
+    *registry.schema.lock().unwrap() = Some(Definition::new(Format::Avro, "\"int\""));
+    converter.start_batch();
+    assert_eq!(
+        converter.decode("t", record(), &headers).unwrap().value,
+        Value::Int32(7)
+    );
+}
+
+#[test]
+fn a_security_setting_that_is_not_honoured_is_rejected_without_showing_a_password() {
+    let oauth = "bearer.auth.credentials.source=OAUTHBEARER bearer.auth.client.id=a bearer.auth.client.secret=hunter2 \
+                 bearer.auth.issuer.endpoint.url=file:token";
+    for (url, settings, expected) in [
+        (
+            "",
+            "basic.auth.user.info=u:hunter2",
+            "without schema.registry.url",
+        ),
+        ("ftp://u:hunter2@r", "", "expected URLs"),
+        (
+            "http://r",
+            "schema.registry.ssl.key.password=hunter2",
+            "use https",
+        ),
+        (
+            "https://r",
+            "schema.registry.ssl.truststore.location=ca.pem",
+            "odeon.connect.file.dirs",
+        ),
+        (
+            "https://r",
+            "schema.registry.ssl.other=hunter2",
+            "not a TLS property",
+        ),
+        ("http://r", "rule.executors=encrypt", "not implemented"),
+        (
+            "http://r",
+            "basic.auth.credentials.source=USER_INFO",
+            "expected one registry login",
+        ),
+        ("http://r", oauth, "expected an http or https URL"),
+    ] {
+        let settings = settings.split(' ').filter_map(|pair| pair.split_once('='));
+        let config = settings.chain([("schema.registry.url", url)]).collect();
+        let errors = format!("{:?}", converter("Avro", &config, &Arc::default()).err());
+        assert!(
+            errors.contains(expected) && !errors.contains("hunter2"),
+            "{errors}"
+        );
+    }
+    assert!(is_secret("key.converter.basic.auth.user.info", "u:p", &[]));
+    assert!(is_secret(
+        "key.converter.schema.registry.url",
+        "http://a,http://u:p/q@b",
+        &[]
+    ));
+}
