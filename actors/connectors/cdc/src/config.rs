@@ -104,10 +104,12 @@ pub struct CommonConfig {
     /// The type of binary columns: `bytes`, or a string in `base64`, `base64-url-safe` or `hex`.
     #[serde(default)]
     pub(crate) binary_handling_mode: BinaryMode,
-    /// `avro` replaces the characters of schema names that Avro does not allow with underscores.
+    /// `avro` replaces the characters of schema names that Avro does not allow with underscores. `avro_unicode`
+    /// replaces them, and underscores, with `_uXXXX`.
     #[serde(default)]
     pub(crate) schema_name_adjustment_mode: NameAdjustment,
-    /// `avro` replaces the characters of field names that Avro does not allow with underscores.
+    /// `avro` replaces the characters of field names that Avro does not allow with underscores. `avro_unicode`
+    /// replaces them, and underscores, with `_uXXXX`.
     #[serde(default)]
     pub(crate) field_name_adjustment_mode: NameAdjustment,
     /// How often a record is written to the heartbeat topic, in milliseconds; 0 writes none. The stored position
@@ -180,6 +182,7 @@ pub(crate) enum NameAdjustment {
     #[default]
     None,
     Avro,
+    AvroUnicode,
 }
 
 fn chunk_size() -> u32 {

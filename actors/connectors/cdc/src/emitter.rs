@@ -133,16 +133,17 @@ impl Emitter {
             key: format!("__debezium.context.{name}").into(),
             data: value.into(),
         };
-        let replace = task
-            .properties()
-            .get("value.converter.replace.null.with.default");
+        let converter_has = |key, expected| {
+            let value = task.properties().get(&format!("value.converter.{key}"));
+            value.is_some_and(|value| value.trim().eq_ignore_ascii_case(expected))
+        };
         Self {
             source: Arc::new(Schema::structure(fields).named(name).version(1)),
             prefix: settings.topic_prefix.as_str().into(),
             headers: context.map(header).collect(),
             losses: Losses::new(task),
-            replaces_nulls: !replace
-                .is_some_and(|value| value.trim().eq_ignore_ascii_case("false")),
+            replaces_nulls: !converter_has("replace.null.with.default", "false")
+                && !converter_has("ignore.default.for.nullables", "true"),
             next_heartbeat: Duration::ZERO,
             transactions: None,
             task: task.clone(),

@@ -36,8 +36,9 @@ impl Loss {
         match self {
             Self::NullReplaced => (
                 "nulls_replaced_by_default",
-                "the JSON converter writes the column's default for a NULL",
-                "set value.converter.replace.null.with.default=false",
+                "the converter writes the column's default for a NULL",
+                "set value.converter.replace.null.with.default=false, or with a schema registry \
+                 value.converter.ignore.default.for.nullables=true",
             ),
             Self::UnsignedWrapped => (
                 "unsigned_values_wrapped",

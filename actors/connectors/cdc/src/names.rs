@@ -28,13 +28,25 @@ fn replace(name: &str, is_allowed: impl Fn(char) -> bool) -> String {
     replaced.collect()
 }
 
+/// Writes `_u` and the code of each UTF-16 code unit that is not allowed. Debezium pads only codes below 256.
+fn escape(name: &str) -> String {
+    let units = name.encode_utf16().enumerate();
+    let escaped = units.map(|(at, unit)| match u8::try_from(unit).map(char::from) {
+        Ok(kept) if kept.is_ascii_alphabetic() || at > 0 && kept.is_ascii_digit() => kept.into(),
+        Ok(_) => format!("_u00{unit:x}"),
+        Err(_) => format!("_u{unit:x}"),
+    });
+    escaped.collect()
+}
+
 impl NameAdjustment {
     /// Adjusts a name without dots.
     pub(crate) fn field(self, name: &str) -> String {
-        if self == Self::None {
-            return name.to_owned();
-        }
-        let adjusted = replace(name, |character| character.is_ascii_alphanumeric());
+        let adjusted = match self {
+            Self::None => return name.to_owned(),
+            Self::Avro => replace(name, |character| character.is_ascii_alphanumeric()),
+            Self::AvroUnicode => escape(name),
+        };
         match adjusted.starts_with(|first: char| first.is_ascii_digit()) {
             true => format!("_{adjusted}"),
             false => adjusted,

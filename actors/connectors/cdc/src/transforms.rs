@@ -77,11 +77,3 @@ impl Rewrite {
         self.0.matches(text).then(rewrite)
     }
 }
-
-/// The only adjustment of names that is implemented. The others exist for Avro.
-#[derive(Default, serde::Deserialize, serde::Serialize, schemars::JsonSchema)]
-#[serde(rename_all = "lowercase")]
-enum NoAdjustment {
-    #[default]
-    None,
-}

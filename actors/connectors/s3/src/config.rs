@@ -62,7 +62,8 @@ pub(crate) struct S3Config {
     #[serde(default)]
     pub(crate) s3_credentials_provider_sts_endpoint: String,
 
-    /// The format of values: `JsonFormat`, `ByteArrayFormat` or `ParquetFormat`, with or without the Java package.
+    /// The format of values: `JsonFormat`, `AvroFormat`, `ByteArrayFormat` or `ParquetFormat`, with or without the Java
+    /// package.
     pub(crate) format_class: String,
     /// The compression of JSON and byte objects.
     #[serde(default)]
@@ -80,6 +81,18 @@ pub(crate) struct S3Config {
     /// What `ByteArrayFormat` writes after each record, with Java's escapes such as `\t` and `\u0000`.
     #[serde(default = "newline")]
     pub(crate) format_bytearray_separator: String,
+    /// The compression within Avro objects.
+    #[serde(default)]
+    pub(crate) avro_codec: AvroCodec,
+    /// Whether the schemas of Avro objects keep Connect's names, versions and parameters as properties.
+    #[serde(default = "enabled")]
+    pub(crate) connect_meta_data: bool,
+    /// Whether enums stay enums in Avro objects. Otherwise they become strings.
+    #[serde(default = "enabled")]
+    pub(crate) enhanced_avro_schema_support: bool,
+    /// Whether the characters of names that Avro does not allow are replaced in Avro objects.
+    #[serde(default)]
+    pub(crate) scrub_invalid_names: bool,
     /// The compression within Parquet objects.
     #[serde(default)]
     #[cfg_attr(not(feature = "parquet"), expect(dead_code))]
@@ -207,6 +220,16 @@ pub(crate) enum DecimalFormat {
     #[default]
     Base64,
     Numeric,
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum AvroCodec {
+    #[default]
+    Null,
+    Deflate,
+    Snappy,
+    Zstandard,
 }
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]

@@ -1,5 +1,6 @@
 //! The formats of objects. A record is encoded when it arrives, and an object is assembled when it is uploaded.
 
+mod avro;
 #[cfg(feature = "parquet")]
 mod parquet;
 
@@ -8,14 +9,15 @@ use std::sync::Arc;
 
 use flate2::write::GzEncoder;
 use odeon_connect::data::{Converter, converters};
-use odeon_connect::{ConfigError, Data, Properties, Schema};
+use odeon_connect::{AvroMapping, ConfigError, Data, Properties, Schema};
 
-use crate::config::{Compression, DecimalFormat, S3Config, simple_name};
+use crate::config::{AvroCodec, Compression, DecimalFormat, S3Config, simple_name};
 use crate::naming::configured_text;
 
 /// Turns keys, values or headers into the records of a spool.
 pub(crate) enum RecordEncoder {
     Json(Box<dyn Converter>),
+    Avro(avro::DatumEncoder),
     Bytes {
         separator: String,
     },
@@ -33,6 +35,7 @@ pub(crate) struct ObjectFormat {
 enum Container {
     Plain,
     Gzip(flate2::Compression),
+    Avro(AvroMapping, AvroCodec),
     #[cfg(feature = "parquet")]
     Parquet(crate::config::ParquetCodec),
 }
@@ -77,11 +80,19 @@ pub(crate) fn new(
             );
         }
         "AvroFormat" => {
-            return invalid(
-                "Avro is not implemented; use JsonFormat, ByteArrayFormat or ParquetFormat",
-            );
+            if config.s3_compression_type == Compression::Gzip && infix.is_empty() {
+                let reason = "Avro objects are compressed as avro.codec says";
+                return Err(ConfigError::invalid("s3.compression.type", "gzip", reason));
+            }
+            let encoder = avro::DatumEncoder::new(config);
+            let container = Container::Avro(encoder.mapping, config.avro_codec);
+            let ending = format!("{infix}.avro");
+            return Ok((
+                RecordEncoder::Avro(encoder),
+                ObjectFormat { ending, container },
+            ));
         }
-        _ => return invalid("expected JsonFormat, ByteArrayFormat or ParquetFormat"),
+        _ => return invalid("expected JsonFormat, AvroFormat, ByteArrayFormat or ParquetFormat"),
     };
     let level = u32::try_from(config.s3_compression_level).map(flate2::Compression::new);
     let (container, suffix) = match config.s3_compression_type {
@@ -165,6 +176,9 @@ impl RecordEncoder {
                 out.extend_from_slice(json.as_deref().unwrap_or(b"null"));
                 out.push(b'\n');
             }
+            Self::Avro(encoder) => encoder
+                .encode(data, out)
+                .map_err(|error| error.to_string())?,
             Self::Bytes { separator } => {
                 let kind = data.value.type_name();
                 let not_bytes = || {
@@ -182,14 +196,12 @@ impl RecordEncoder {
 
 impl ObjectFormat {
     /// Starts an object whose records have `schema`.
-    pub(crate) fn writer(
-        &self,
-        #[cfg_attr(not(feature = "parquet"), expect(unused_variables))] schema: Option<
-            &Arc<Schema>,
-        >,
-    ) -> io::Result<ObjectWriter> {
+    pub(crate) fn writer(&self, schema: Option<&Arc<Schema>>) -> io::Result<ObjectWriter> {
         Ok(match self.container {
             Container::Plain => ObjectWriter::Plain(Vec::new()),
+            Container::Avro(mapping, codec) => {
+                ObjectWriter::Avro(avro::FileWriter::new(mapping, schema, codec)?)
+            }
             Container::Gzip(level) => {
                 ObjectWriter::Gzip(Box::new(GzEncoder::new(Vec::new(), level)))
             }
@@ -204,6 +216,7 @@ impl ObjectFormat {
 /// Assembles an object in a buffer, from which the caller may take bytes at any time.
 pub(crate) enum ObjectWriter {
     Plain(Vec<u8>),
+    Avro(avro::FileWriter),
     Gzip(Box<GzEncoder<Vec<u8>>>),
     #[cfg(feature = "parquet")]
     Parquet(Box<parquet::FileWriter>),
@@ -213,6 +226,7 @@ impl ObjectWriter {
     pub(crate) fn write(&mut self, record: &[u8]) -> io::Result<()> {
         match self {
             Self::Plain(output) => output.write_all(record),
+            Self::Avro(file) => file.write(record),
             Self::Gzip(encoder) => encoder.write_all(record),
             #[cfg(feature = "parquet")]
             Self::Parquet(file) => file.write(record),
@@ -222,6 +236,7 @@ impl ObjectWriter {
     pub(crate) fn output(&mut self) -> &mut Vec<u8> {
         match self {
             Self::Plain(output) => output,
+            Self::Avro(file) => &mut file.output,
             Self::Gzip(encoder) => encoder.get_mut(),
             #[cfg(feature = "parquet")]
             Self::Parquet(file) => file.output(),
@@ -232,6 +247,7 @@ impl ObjectWriter {
     pub(crate) fn finish(self) -> io::Result<Vec<u8>> {
         match self {
             Self::Plain(output) => Ok(output),
+            Self::Avro(file) => file.finish(),
             Self::Gzip(encoder) => encoder.finish(),
             #[cfg(feature = "parquet")]
             Self::Parquet(file) => file.finish(),

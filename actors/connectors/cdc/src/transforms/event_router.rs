@@ -8,7 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::expand_json::Expansion;
-use super::{NoAdjustment, Rewrite, envelope_schema};
+use super::{Rewrite, envelope_schema};
+use crate::config::NameAdjustment;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(default)]
@@ -48,8 +49,8 @@ struct Settings {
     route_topic_replacement: String,
     /// Whether a null or blank payload gives a tombstone.
     route_tombstone_on_empty_payload: bool,
-    /// How field names are adjusted for Avro. Only `none` is implemented.
-    field_name_adjustment_mode: NoAdjustment,
+    /// How the names in an expanded payload are adjusted for Avro.
+    field_name_adjustment_mode: NameAdjustment,
 }
 
 impl Default for Settings {
@@ -71,7 +72,7 @@ impl Default for Settings {
             route_topic_regex: "(?<routedByValue>.*)".into(),
             route_topic_replacement: "outbox.event.${routedByValue}".into(),
             route_tombstone_on_empty_payload: false,
-            field_name_adjustment_mode: NoAdjustment::None,
+            field_name_adjustment_mode: NameAdjustment::None,
         }
     }
 }
@@ -247,6 +248,7 @@ impl EventRouter {
         let name = &settings.table_field_event_payload;
         let payload = column(row, name)?;
         let expansion = Expansion {
+            names: settings.field_name_adjustment_mode,
             keeps_nulls: settings.table_json_payload_null_behavior == Nulls::OptionalBytes,
             keeps_empty_arrays: settings.table_json_payload_empty_array_behavior
                 == EmptyArrays::OptionalString,

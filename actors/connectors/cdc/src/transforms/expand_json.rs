@@ -1,18 +1,21 @@
 //! Expands the JSON payload of an outbox event into a struct with an inferred schema.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use odeon_connect::data::{DataError, Field, Struct, Text, Type};
 use odeon_connect::{Data, Schema, Value};
 
+use crate::config::NameAdjustment;
+
 /// The most that the fields of all structs, and the bytes of all schema names, may add up to for one payload. Objects
 /// in an array share all their fields, so this can be far more than the payload's size.
 const MAX_SIZE: usize = 1 << 20;
 
-/// Which JSON values that have no type of their own are kept.
+/// How fields are named, and which JSON values that have no type of their own are kept.
 #[derive(Clone, Copy)]
 pub(super) struct Expansion {
+    pub(super) names: NameAdjustment,
     /// A null becomes optional bytes.
     pub(super) keeps_nulls: bool,
     /// An empty array becomes an array of strings.
@@ -81,9 +84,12 @@ fn spend(budget: &mut usize, size: usize) -> Result<(), DataError> {
 impl Expansion {
     /// Expands a JSON object or array. Its schema has the name `name`, and those of its parts `name.field`.
     pub(super) fn expand(self, name: &str, json: &str) -> Result<Data, DataError> {
-        let document = Value::from_json(json.as_bytes())?;
+        let mut document = Value::from_json(json.as_bytes())?;
         if !matches!(document, Value::Map(_) | Value::Array(_)) {
             return Err(DataError::new("it is neither an object nor an array"));
+        }
+        if self.names != NameAdjustment::None {
+            self.adjust_names(&mut document)?;
         }
         let (mut shape, mut budget) = (Shape::Unknown, MAX_SIZE);
         shape.add(&document)?;
@@ -91,6 +97,26 @@ impl Expansion {
         let schema = schema.ok_or_else(|| DataError::new("it is an empty array"))?;
         let value = convert(document, &schema, &mut budget)?;
         Ok(Data::new(schema, value))
+    }
+
+    fn adjust_names(self, value: &mut Value) -> Result<(), DataError> {
+        let mut names = HashSet::new();
+        match value {
+            Value::Array(items) => items
+                .iter_mut()
+                .try_for_each(|item| self.adjust_names(item)),
+            Value::Map(entries) => entries.iter_mut().try_for_each(|(key, value)| {
+                let name = self.names.field(&key.to_string());
+                if !names.insert(name.clone()) {
+                    return Err(DataError::new(
+                        "two fields of an object have the same adjusted name",
+                    ));
+                }
+                *key = name.into();
+                self.adjust_names(value)
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// Returns `None` for a field that is left out.

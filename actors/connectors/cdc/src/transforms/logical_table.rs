@@ -8,7 +8,8 @@ use odeon_connect::{ConfigError, Record, Schema, Value};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{NoAdjustment, Rewrite, envelope_schema, with_fields};
+use super::{Rewrite, envelope_schema, with_fields};
+use crate::config::NameAdjustment;
 
 #[derive(Deserialize, JsonSchema)]
 struct Settings {
@@ -27,9 +28,9 @@ struct Settings {
     /// The field's value if `key.field.regex` matches.
     #[serde(default)]
     key_field_replacement: String,
-    /// How schema names are adjusted for Avro. Only `none` is implemented.
-    #[serde(default, rename = "schema_name_adjustment_mode")]
-    _adjustment: NoAdjustment,
+    /// How schema names are adjusted for Avro.
+    #[serde(default)]
+    schema_name_adjustment_mode: NameAdjustment,
 }
 
 pub(super) fn factories() -> [Factory<dyn Transform>; 2] {
@@ -60,6 +61,7 @@ struct Router {
     key_field: Option<Field>,
     /// For each old topic that matches, the new topic and the table's identifier.
     routes: TopicCache<Option<(Arc<str>, Text)>>,
+    names: NameAdjustment,
     keys: Renamed,
     envelopes: Renamed,
 }
@@ -79,6 +81,7 @@ impl Router {
             table: table.transpose()?,
             key_field: is_unique.then(|| Field::new(key_field, Schema::string())),
             routes: TopicCache::default(),
+            names: settings.schema_name_adjustment_mode,
             keys: Renamed::default(),
             envelopes: Renamed::default(),
         })
@@ -140,7 +143,7 @@ impl Transform for Router {
                 let old = key.schema();
                 let schema = self.keys.get(old, &topic, || {
                     let fields = old.fields().iter().chain(&self.key_field).cloned();
-                    renamed(old, format!("{topic}.Key"), fields.collect())
+                    renamed(old, self.names.schema(&topic) + ".Key", fields.collect())
                 })?;
                 let mut values = key.into_values();
                 values.extend(self.key_field.as_ref().map(|_| table.into()));
@@ -153,7 +156,7 @@ impl Transform for Router {
             }
         }
         if let Some(old) = envelope_schema(&record.value) {
-            let derive = || rename_envelope(old, &topic);
+            let derive = || rename_envelope(old, &self.names.schema(&topic));
             let schema = self.envelopes.get(old, &topic, derive)?;
             if let Value::Struct(envelope) = std::mem::take(&mut record.value).value {
                 let values = envelope.into_values().into_iter().zip(schema.fields());

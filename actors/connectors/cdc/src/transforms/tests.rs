@@ -7,11 +7,13 @@ use proptest::test_runner::RngSeed;
 use serde_json::Value as Json;
 
 use super::expand_json::Expansion;
+use crate::config::NameAdjustment;
 
 /// Written by `tests/differential/debezium/TransformCases.java`.
 const CASES: &str = include_str!("../../fixtures/transforms.jsonl");
 
 const EXPANSION: Expansion = Expansion {
+    names: NameAdjustment::None,
     keeps_nulls: false,
     keeps_empty_arrays: false,
 };
@@ -114,7 +116,7 @@ fn an_invalid_or_unimplemented_setting_is_rejected_by_name() {
         ("ExtractNewRecordState", "drop.fields.header.name", "x"),
         ("EventRouter", "table.fields.additional.placement", "a:key"),
         ("EventRouter", "route.topic.replacement", "${absent}"),
-        ("EventRouter", "field.name.adjustment.mode", "avro"),
+        ("EventRouter", "field.name.adjustment.mode", "other"),
         ("ByLogicalTableRouter", "topic.regex", "(?!a)"),
         ("TimezoneConverter", "converted.timezone", "GMT+8"),
         ("TimezoneConverter", "include.list", "source:a:b:c"),
@@ -124,6 +126,38 @@ fn an_invalid_or_unimplemented_setting_is_rejected_by_name() {
         config[key] = value.into();
         assert_eq!(create(class, config).err().unwrap()[0].key, key);
     }
+}
+
+#[test]
+fn names_are_adjusted_for_avro() {
+    let expand = |names, json| {
+        Expansion { names, ..EXPANSION }
+            .expand("p", json)
+            .map(|data| data.to_string())
+    };
+    let json = r#"{"1a":[{"é_语":1}]}"#;
+    assert_eq!(
+        expand(NameAdjustment::Avro, json).unwrap(),
+        r#"{"_1a":[{"___":1}]}"#
+    );
+    assert_eq!(
+        expand(NameAdjustment::AvroUnicode, json).unwrap(),
+        r#"{"_u0031a":[{"_u00e9_u005f_u8bed":1}]}"#
+    );
+    assert!(expand(NameAdjustment::Avro, r#"{"a-b":1,"a.b":2}"#).is_err());
+
+    let first = serde_json::from_str(CASES.lines().next().unwrap()).unwrap();
+    let config = json!({"topic.regex": ".*", "topic.replacement": "a-b", "schema.name.adjustment.mode": "avro"});
+    let mut router = create("ByLogicalTableRouter", config).unwrap();
+    let routed = router
+        .apply(inputs(&first).unwrap().remove(0))
+        .unwrap()
+        .unwrap();
+    let names = [routed.key, routed.value].map(|data| data.schema.unwrap().name.clone().unwrap());
+    assert_eq!(
+        [&*routed.topic, &names[0], &names[1]],
+        ["a-b", "a_b.Key", "a_b.Envelope"]
+    );
 }
 
 #[test]

@@ -50,11 +50,11 @@ fn a_setting_that_cannot_be_honoured_is_rejected_by_name() {
     let by_time = ("partitioner.class", "TimeBasedPartitioner");
     let cases: &[(&[(&str, &str)], &str)] = &[
         (
-            &[(
-                "format.class",
-                "io.confluent.connect.s3.format.avro.AvroFormat",
-            )],
-            "Avro is not implemented",
+            &[
+                ("format.class", "AvroFormat"),
+                ("s3.compression.type", "gzip"),
+            ],
+            "avro.codec",
         ),
         #[cfg(not(feature = "parquet"))]
         (&[("format.class", "ParquetFormat")], "feature `parquet`"),
