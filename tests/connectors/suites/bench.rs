@@ -19,12 +19,15 @@ const ROWS_PER_TRANSACTION: u64 = 100;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Worker {
     Odeon,
+    /// Odeon with `AvroConverter`, and the broker's registry.
+    OdeonAvro,
     Debezium,
 }
 
 struct Bench {
     database: Database,
     broker: Odeon,
+    registry_port: u16,
 }
 
 #[tokio::test]
@@ -53,6 +56,14 @@ async fn mysql_beside_debezium() {
     Bench::start(Database::mysql().await).await.compare().await;
 }
 
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn avro_beside_json() {
+    let bench = Bench::start(Database::postgres().await).await;
+    bench.run(Worker::Odeon, rows()).await;
+    bench.run(Worker::OdeonAvro, rows()).await;
+}
+
 fn rows() -> u64 {
     std::env::var("ODEON_BENCH_ROWS").map_or(1_000_000, |rows| rows.parse().unwrap())
 }
@@ -70,11 +81,15 @@ fn cpu_seconds(process: &Process) -> f64 {
 
 impl Bench {
     async fn start(database: Database) -> Self {
-        let broker = Odeon::start().await;
+        let (broker, registry_port) = crate::avro::start_node().await;
         println!(
             "\n| Worker | Phase | Rows | Seconds | CPU seconds | Rows per CPU-second | Peak memory so far, MB |"
         );
-        Self { database, broker }
+        Self {
+            database,
+            broker,
+            registry_port,
+        }
     }
 
     async fn compare(&self) {
@@ -90,7 +105,7 @@ impl Bench {
         );
         let directory = &self.broker.directory;
         let mut worker;
-        if kind == Worker::Odeon {
+        if kind != Worker::Debezium {
             worker = Process::new(&Odeon::binary(), directory.path());
             worker.add_args(["connect", "--config"]);
         } else {
@@ -129,6 +144,17 @@ impl Bench {
         worker
     }
 
+    fn converters(&self, kind: Worker) -> serde_json::Value {
+        let schemas = std::env::var("ODEON_SCHEMAS").unwrap_or_else(|_| "false".to_owned());
+        let url = format!("http://127.0.0.1:{}", self.registry_port);
+        match kind {
+            Worker::OdeonAvro => crate::avro::converters(&[("schema.registry.url", &url)]),
+            _ => {
+                json!({"key.converter.schemas.enable": schemas, "value.converter.schemas.enable": schemas})
+            }
+        }
+    }
+
     async fn run(&self, kind: Worker, rows: u64) {
         let name = format!("{kind:?}_{rows}").to_lowercase();
         let (table, database) = (format!("{name}.items"), &self.database);
@@ -136,8 +162,7 @@ impl Bench {
         database.create(&name, rows).await;
         let url = format!("http://127.0.0.1:{}", free_port());
         let worker = self.start_worker(kind, &name, &url).await;
-        let schemas = std::env::var("ODEON_SCHEMAS").unwrap_or_else(|_| "false".to_owned());
-        let own = json!({"key.converter.schemas.enable": schemas, "value.converter.schemas.enable": schemas});
+        let own = self.converters(kind);
         let config = merged(database.config(&name, &self.broker.bootstrap), own);
         let (prefix, http) = (config["topic.prefix"].as_str().unwrap(), http_client(None));
 
@@ -175,7 +200,7 @@ impl Bench {
         let streamed = rows / 2 / ROWS_PER_TRANSACTION * ROWS_PER_TRANSACTION;
         let small = database.small_transactions(&table, rows, streamed);
         measure("streaming", streamed, Some(small)).await;
-        if kind == Worker::Odeon {
+        if kind != Worker::Debezium {
             let large = database.insert(&table, &format!("-{rows}"), rows);
             measure("one transaction", rows, Some(large)).await;
         }

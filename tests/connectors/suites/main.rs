@@ -6,6 +6,7 @@
 
 mod harness;
 
+mod avro;
 mod bench;
 mod chaos;
 mod generated;

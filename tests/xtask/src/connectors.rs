@@ -60,6 +60,8 @@ enum Suite {
     Search,
     /// The S3 sink
     S3,
+    /// Pipelines in Avro, read by Python, with the node's registry and another one
+    Avro,
     /// The MQTT source
     Mqtt,
     /// Random tables, writes and DDL for change data capture, and random records for the SQL sink
@@ -84,6 +86,7 @@ impl Suite {
             Self::Sql | Self::Generated => &[Postgres, MySql, MariaDb],
             Self::Search => &[OpenSearch],
             Self::S3 => &[Minio, Server::Pyarrow],
+            Self::Avro => &[Postgres, Minio, Server::PythonAvro],
             Self::Mqtt => &[Mosquitto],
             Self::Servers | Self::Upgrade => &[Postgres, MySql, MariaDb, Minio, Mosquitto],
             Self::Bench => &[Postgres, MySql, Server::Debezium],

@@ -64,11 +64,7 @@ async fn validation_names_what_is_wrong() {
             "store.url",
             "is an S3 endpoint",
         ),
-        (
-            json!({"format.class": "io.confluent.connect.s3.format.avro.AvroFormat"}),
-            "format.class",
-            "Avro",
-        ),
+        (json!({"format.class": "OrcFormat"}), "format.class", "Avro"),
         // MinIO has no key service, so this shows that it gets the header.
         (json!({"s3.ssea.name": "AES256"}), "s3.ssea.name", "KMS"),
         (

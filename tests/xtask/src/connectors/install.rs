@@ -24,6 +24,8 @@ pub(crate) enum Server {
     Sysbench,
     /// Not a server: it reads the S3 sink's Parquet objects.
     Pyarrow,
+    /// Not a server: it reads Avro topics and objects.
+    PythonAvro,
     /// The jars of Kafka Connect and Debezium.
     Debezium,
 }
@@ -49,6 +51,11 @@ impl Server {
             Self::Mosquitto => ("mosquitto", conda_forge, "mosquitto=2"),
             Self::Prometheus => ("prometheus", debian, "prometheus"),
             Self::Pyarrow => ("pyarrow", pypi, "pyarrow==21.0.0"),
+            Self::PythonAvro => (
+                "python-avro",
+                pypi,
+                "confluent-kafka[avro]==2.16.1 fastavro[snappy,zstandard]",
+            ),
             Self::MariaDb => (
                 "mariadb",
                 debian,
@@ -130,7 +137,7 @@ fn conda_forge(prefix: &Path, packages: &str) -> Result<()> {
 }
 
 fn pypi(prefix: &Path, packages: &str) -> Result<()> {
-    require("python3", "The tests read Parquet files with pyarrow")?;
+    require("python3", "The tests read Parquet and Avro with Python")?;
     sh::run(Command::new("python3").args(["-m", "venv"]).arg(prefix))?;
     let mut pip = Command::new(prefix.join("bin/pip"));
     pip.args(["install", "--quiet", "--disable-pip-version-check"]);
