@@ -79,6 +79,7 @@ pub(crate) fn check_configs(
     existing: Option<&ConfigMap>,
     proposed: &ConfigMap,
 ) -> Result<(), Refusal> {
+    crate::schemas_topic::check_configs(topic, proposed)?;
     let Some(CoordinatorTopic {
         contents,
         expiry_key,

@@ -12,6 +12,7 @@
 //! | [`storage`] | Storage | the upkeep of the log directories |
 //! | [`cleaner`] | Cleaner | compaction |
 //! | [`internal_topics`] | - | the rules for the coordinators' topics |
+//! | [`schemas_topic`] | - | the rules for the schema registry's topic |
 //! | [`lag`] | - | the lag of consumer groups, for metrics |
 //! | [`client_metrics`] | - | which clients push which metrics |
 //! | [`quorum_guard`] | QuorumGuard | the Raft engine's place in the tree |
@@ -33,6 +34,7 @@ pub mod peer_links;
 pub mod producer_ids;
 pub mod quorum_guard;
 pub mod quota;
+pub mod schemas_topic;
 pub mod settings;
 pub mod shell;
 pub mod storage;

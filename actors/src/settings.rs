@@ -128,6 +128,7 @@ pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i64) -> LogCon
 pub fn validation_rules(topic: &TopicConfig) -> ValidationRules {
     let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
     ValidationRules {
+        schema_validation: topic.schema_validation,
         timestamp_type: match topic.message_timestamp_type {
             TimestampType::CreateTime => odeon_records::TimestampType::CreateTime,
             TimestampType::LogAppendTime => odeon_records::TimestampType::LogAppendTime,

@@ -15,6 +15,7 @@ mod header;
 mod prepared;
 mod rebuild;
 mod record;
+mod schema_ids;
 mod split;
 mod validate;
 mod varint;
@@ -28,6 +29,7 @@ pub use header::{BatchHeader, HEADER_BYTES, NO_TIMESTAMP, TimestampType, batch_c
 pub use prepared::PreparedBatch;
 pub use rebuild::rebuild_batch;
 pub use record::{Limits, RecordHeader, RecordView, Records, records};
+pub use schema_ids::{SchemaId, SchemaIds};
 pub use split::{Batches, split_batches};
 pub use validate::{TargetCompression, ValidationError, ValidationRules, validate};
 

@@ -13,6 +13,8 @@ use crate::{BatchHeader, RecordsError};
 /// A batch whose header can still change. The header's fields and its 61 bytes always agree.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PreparedBatch {
+    /// The schemas that the records name, if the validation rules asked for them.
+    pub schema_ids: crate::SchemaIds,
     header: BatchHeader,
     head: [u8; HEADER_BYTES],
     body: Bytes,
@@ -40,6 +42,7 @@ impl PreparedBatch {
     /// Puts a header that has its CRC and the body it belongs to together.
     pub(crate) fn from_parts(header: BatchHeader, body: Bytes, max_timestamp_delta: i32) -> Self {
         Self {
+            schema_ids: crate::SchemaIds::new(),
             head: header.to_bytes(),
             header,
             body,

@@ -8,7 +8,7 @@
 //! (the CRC was right, so a retry cannot help).
 //!
 //! Uncompressed records are walked in place; compressed ones a block at a time, unless
-//! the topic wants another codec.
+//! the topic wants another codec or validates schema ids.
 //!
 //! Cost, CPU-seconds per GB of payload on two busy shared cores: with 1 KiB values 0.05 in 64 KiB
 //! batches and 0.08 in cold 1 MB ones, of which the CRC, bound by memory, is 0.04 and 0.06; the
@@ -19,11 +19,13 @@ use std::fmt;
 
 use bytes::Bytes;
 use odeon_model::ErrorCode;
+use odeon_model::config::SubjectStrategy;
 
 use crate::header::{COMPRESSION_MASK, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC};
 use crate::prepared::crc_of_parts;
 use crate::{
-    BatchHeader, Codec, Compression, Limits, PreparedBatch, RecordsError, TimestampType, check_crc,
+    BatchHeader, Codec, Compression, Limits, PreparedBatch, RecordsError, SchemaIds, TimestampType,
+    check_crc, schema_ids,
 };
 
 mod inspect;
@@ -65,6 +67,8 @@ pub struct ValidationRules {
     pub api_version: i16,
     /// How much one batch may unfold to.
     pub limits: Limits,
+    /// Whether the schema ids of keys and of values are collected, and how the caller validates them.
+    pub schema_validation: [Option<SubjectStrategy>; 2],
 }
 
 impl Default for ValidationRules {
@@ -81,6 +85,7 @@ impl Default for ValidationRules {
             max_segment_bytes: 1 << 30,
             api_version: i16::MAX,
             limits: Limits::default(),
+            schema_validation: [None; 2],
         }
     }
 }
@@ -167,17 +172,27 @@ pub fn validate(batch: Bytes, rules: &ValidationRules) -> Result<PreparedBatch, 
     let source = source?;
 
     let body = batch.slice(HEADER_BYTES..);
+    let sides = rules.schema_validation.map(|side| side.is_some());
+    let mut ids = SchemaIds::new();
+    let mut inspect_whole = || {
+        let payload = source.decompress(&body, rules.limits.max_decompressed_bytes)?;
+        let findings = inspect_slice(&payload, &header, source, rules)?;
+        ids = schema_ids::collect(&payload, sides)?;
+        Ok::<_, ValidationError>((payload, findings))
+    };
     let (mut prepared, max_timestamp) = match rules.target {
         TargetCompression::Codec(target) if target.compression != source => {
-            let payload = source.decompress(&body, rules.limits.max_decompressed_bytes)?;
-            let findings = inspect_slice(&payload, &header, source, rules)?;
+            let (payload, findings) = inspect_whole()?;
             (
                 recompress(header, payload, target, findings)?,
                 findings.max_timestamp,
             )
         }
         _ => {
-            let findings = inspect_body(&body, &header, source, rules)?;
+            let findings = match sides {
+                [false, false] => inspect_body(&body, &header, source, rules)?,
+                _ => inspect_whole()?.1,
+            };
             let delta = findings.max_timestamp_delta;
             (
                 PreparedBatch::from_parts(header, body, delta),
@@ -185,6 +200,7 @@ pub fn validate(batch: Bytes, rules: &ValidationRules) -> Result<PreparedBatch, 
             )
         }
     };
+    prepared.schema_ids = ids;
     match rules.timestamp_type {
         TimestampType::CreateTime => {
             prepared.set_max_timestamp(TimestampType::CreateTime, max_timestamp);

@@ -186,7 +186,7 @@ fn usual_record<'a>(bytes: &'a [u8], limits: &Limits) -> Option<(RecordShape, &'
 
 /// A varint of up to three bytes, still in zigzag, and what follows it.
 #[inline(always)]
-fn small_number(bytes: &[u8]) -> Option<(u32, &[u8])> {
+pub(crate) fn small_number(bytes: &[u8]) -> Option<(u32, &[u8])> {
     let low = |byte: u8| u32::from(byte & 0x7f);
     match *bytes {
         [a @ ..0x80, ref rest @ ..] => Some((low(a), rest)),

@@ -40,6 +40,10 @@ pub enum Bug {
     PositionsBeforeFencing,
     /// A sink task commits the offsets that it delivered, not those that the connector flushed.
     CommitUnflushed,
+    /// A leader appends the schema registry's batch although the log has grown since the registry decided.
+    UnconditionalAppend,
+    /// The schema registry reports an unknown id on the word of a leader that may be deposed.
+    UnconfirmedLeader,
     /// Recovery syncs the tail of a log without rewriting it, so pages whose fsync failed never reach the disk.
     TrustedPageCache,
     /// The journal acknowledges a commit without syncing its file.

@@ -66,6 +66,11 @@ impl LogWriter {
         self.lease
     }
 
+    /// The offset that the next staged batch gets.
+    pub fn staged_end(&self) -> Offset {
+        lock(&self.shared.core).next_offset
+    }
+
     /// The log it writes.
     pub fn log(&self) -> Log {
         Log {

@@ -14,7 +14,7 @@ use super::{Decisions, Draft};
 use crate::controller::message::{
     NewPartitions, NewTopic, Refusal, TopicCreation, TopicOrigin, TopicRef, TopicResult,
 };
-use crate::internal_topics;
+use crate::{internal_topics, schemas_topic};
 
 /// The most partitions that one request may create.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
@@ -233,7 +233,8 @@ impl Decisions {
                     _ if !self.settings.delete_topic_enable => {
                         Err(ErrorCode::TopicDeletionDisabled.into())
                     }
-                    (Some((name, _)), _) => internal_topics::check_deletion(name),
+                    (Some((name, _)), _) => internal_topics::check_deletion(name)
+                        .and(schemas_topic::check_change(&draft.image, name)),
                     (None, TopicRef::Name(_)) => Err(ErrorCode::UnknownTopicOrPartition.into()),
                     (None, TopicRef::Id(_)) => Err(ErrorCode::UnknownTopicId.into()),
                 };
@@ -328,6 +329,7 @@ impl Decisions {
             ));
         }
         internal_topics::check_new_partitions(&wanted.name)?;
+        schemas_topic::check_change(&draft.image, &wanted.name)?;
         let additional = usize::try_from(count - present).unwrap_or(0);
         *created = created.saturating_add(additional);
         if *created > MAX_PARTITIONS_PER_REQUEST {

@@ -33,6 +33,8 @@ pub enum Origin {
     Verified(Guard),
     /// A coordinator, to its internal topic.
     Coordinator,
+    /// The schema registry. The batch gets this offset, or is rejected with `OFFSET_OUT_OF_RANGE`.
+    AtOffset(Offset),
     /// The coordinator of a transaction, with the marker that ends it. From version 2 on the marker's epoch
     /// must be above the transaction's (KIP-1228).
     Marker {

@@ -171,7 +171,7 @@ const MARKS: &[Mark] = &[
     row(Scope::Topic, TIERED, "local.retention.* remote.*"),
     row(Scope::Topic, PREALLOCATION, "preallocate"),
     row(Scope::Topic, Honoured,
-        "cleanup.policy compression.* delete.retention.ms file.delete.delay.ms flush.*
+        "cleanup.policy compression.* confluent.* delete.retention.ms file.delete.delay.ms flush.*
          follower.replication.throttled.replicas index.interval.bytes internal.segment.bytes
          leader.replication.throttled.replicas max.* message.timestamp.* min.* odeon.* retention.* segment.*
          unclean.leader.election.enable"),

@@ -112,6 +112,19 @@ pub struct TopicConfig {
     pub leader_throttled_replicas: ThrottledReplicas,
     /// The replicas whose catching up is throttled.
     pub follower_throttled_replicas: ThrottledReplicas,
+    /// How the schema ids of keys and of values are validated, if they are.
+    pub schema_validation: [Option<SubjectStrategy>; 2],
+}
+
+/// How the subject of a record's schema is named.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SubjectStrategy {
+    /// `TOPIC-key` or `TOPIC-value`.
+    Topic,
+    /// The full name of the record's type.
+    Record,
+    /// `TOPIC-`, followed by the full name of the record's type.
+    TopicRecord,
 }
 
 /// Which replicas of a topic are throttled.
@@ -196,6 +209,7 @@ impl TopicConfig {
                 "page-cache" => Durability::PageCache,
                 _ => Durability::Fsync,
             },
+            schema_validation: ["key", "value"].map(|side| view.schema_validation(side)),
             leader_throttled_replicas: ThrottledReplicas::parse(
                 &view.list("leader.replication.throttled.replicas"),
             ),
@@ -249,6 +263,18 @@ impl View<'_> {
             Some(Value::List(entries)) => entries,
             _ => Vec::new(),
         }
+    }
+
+    fn schema_validation(&self, side: &str) -> Option<SubjectStrategy> {
+        self.boolean(&format!("confluent.{side}.schema.validation"))
+            .then(|| {
+                let class = self.text(&format!("confluent.{side}.subject.name.strategy"));
+                match class.rsplit('.').next() {
+                    Some("RecordNameStrategy") => SubjectStrategy::Record,
+                    Some("TopicRecordNameStrategy") => SubjectStrategy::TopicRecord,
+                    _ => SubjectStrategy::Topic,
+                }
+            })
     }
 
     fn compression(&self) -> TopicCompression {

@@ -6,6 +6,11 @@ use super::constructors::topic::*;
 use super::definition::{ConfigDef, DefaultValue, Validator, hours, minutes, same};
 
 const NULL: DefaultValue = DefaultValue::Null;
+const STRATEGIES: &[&str] = &[
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+];
 
 /// The keys, by name.
 pub(in crate::config) static KEYS: &[ConfigDef] = &[
@@ -14,6 +19,10 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     int("compression.lz4.level", text("9"), "Level the broker uses when it compresses with lz4 itself.").range(1, 17).synonyms(&[same("compression.lz4.level")]),
     string("compression.type", text("producer"), "Codec of the stored batches; `producer` keeps what the producer chose, `uncompressed` stores plain batches.").valid(Validator::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"])).synonyms(&[same("compression.type")]),
     int("compression.zstd.level", text("3"), "Level the broker uses when it compresses with zstd itself.").range(-131072, 22).synonyms(&[same("compression.zstd.level")]),
+    boolean("confluent.key.schema.validation", text("false"), "Whether the broker rejects a record whose key has no schema id of the topic's subject.").internal(),
+    string("confluent.key.subject.name.strategy", text(STRATEGIES[0]), "How validation finds the subject of a key.").valid(Validator::OneOf(STRATEGIES)).internal(),
+    boolean("confluent.value.schema.validation", text("false"), "Whether the broker rejects a record whose value has no schema id of the topic's subject.").internal(),
+    string("confluent.value.subject.name.strategy", text(STRATEGIES[0]), "How validation finds the subject of a value.").valid(Validator::OneOf(STRATEGIES)).internal(),
     long("delete.retention.ms", text("86400000"), "How long a tombstone stays readable in a compacted topic before it may be cleaned away.").min(0).synonyms(&[same("log.cleaner.delete.retention.ms")]),
     boolean("errors.deadletterqueue.group.enable", text("false"), "Whether share groups may use this topic as their dead letter queue."),
     long("file.delete.delay.ms", text("60000"), "How long a deleted segment's files stay on disk.").min(0).synonyms(&[same("log.segment.delete.delay.ms")]),
@@ -35,6 +44,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     long("min.compaction.lag.ms", text("0"), "A record stays uncompacted for at least this time.").min(0).synonyms(&[same("log.cleaner.min.compaction.lag.ms")]),
     int("min.insync.replicas", text("1"), "Fewest in-sync replicas with which a write with acks=all is accepted.").min(1).synonyms(&[same("min.insync.replicas")]),
     string("odeon.acks.durability", text("fsync"), "What acks=all means: `fsync` waits until the batch is on disk on every in-sync replica, `page-cache` only until it is in their page cache, as Kafka does.").valid(Validator::OneOf(&["fsync", "page-cache"])).high().synonyms(&[same("odeon.log.acks.durability")]),
+    boolean("odeon.registry.owner", text("false"), "On `_schemas`, whether the built-in schema registry is the topic's only writer.").internal(),
     boolean("preallocate", text("false"), "Whether a new segment's file gets its full size at once.").synonyms(&[same("log.preallocate")]),
     long("remote.copy.lag.bytes", text("-1"), "Bytes that a closed segment waits behind the log end before it is copied to remote storage; -1 follows the local retention.").min(-1).synonyms(&[same("log.remote.copy.lag.bytes")]),
     long("remote.copy.lag.ms", text("0"), "Time that a closed segment waits before it is copied to remote storage; -1 follows the local retention.").min(-1).synonyms(&[same("log.remote.copy.lag.ms")]),

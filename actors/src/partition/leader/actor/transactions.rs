@@ -1,5 +1,6 @@
 //! Transactional batches and markers: who may begin a transaction here, and what becomes of it.
 
+use odeon_kernel::sim::{Bug, is_planted};
 use odeon_log::{LogError, Staged};
 use odeon_model::ErrorCode;
 use odeon_records::PreparedBatch;
@@ -16,7 +17,7 @@ impl From<Origin> for odeon_log::Origin {
             Origin::Marker {
                 transaction_version,
             } if transaction_version >= EPOCH_A_TRANSACTION => Self::BumpedMarker,
-            Origin::Coordinator | Origin::Marker { .. } => Self::Coordinator,
+            Origin::Coordinator | Origin::AtOffset(_) | Origin::Marker { .. } => Self::Coordinator,
         }
     }
 }
@@ -27,6 +28,11 @@ impl Leading {
         batch: PreparedBatch,
         origin: Origin,
     ) -> Result<Staged, AppendError> {
+        if matches!(origin, Origin::AtOffset(offset) if offset != self.writer.staged_end())
+            && !is_planted(Bug::UnconditionalAppend)
+        {
+            return Err(ErrorCode::OffsetOutOfRange.into());
+        }
         match batch.header().is_transactional() {
             true => self.stage_transactional(batch, origin),
             false => self.stage_as(batch, origin.into()),

@@ -1,4 +1,4 @@
-//! Broker keys about the HTTP ports: the console and Connect's REST API.
+//! Broker keys about the HTTP ports: the console, Connect's REST API and the schema registry.
 
 use crate::config::constructors::broker::*;
 use crate::config::definition::{ConfigDef, DefaultValue, Validator};
@@ -39,4 +39,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
         "The most consumer groups with series of their own in a node's `/metrics`.").min(0),
     int("odeon.metrics.max.topics", text("1000"),
         "The most topics with series of their own in a node's `/metrics`.").min(0),
+    string("odeon.registry.listener", NULL, "The `HOST:PORT` of the schema registry's REST API, or `off`."),
+    long("odeon.registry.max.bytes", text("268435456"),
+        "The memory of all schemas together, above which the schema registry accepts no new ones.").min(0),
 ];
