@@ -14,6 +14,7 @@
 //! `- Edge                     one_for_one with back-off
 //!    |- Gateway LISTENER ...
 //!    |- Console
+//!    |- Registry              the schema registry: see `odeon-registry`
 //!    `- Connect               the Connect worker: see `odeon-connect`
 //! ```
 //!
@@ -55,6 +56,7 @@ mod open;
 mod private;
 mod probes;
 mod ready;
+pub(crate) mod registry;
 mod runtime;
 mod sasl;
 mod start;
@@ -149,6 +151,7 @@ pub struct Node {
     listeners: Vec<(String, SocketAddr)>,
     console: Option<SocketAddr>,
     connect: Option<connect::NodeWorker>,
+    registry: registry::NodeRegistry,
     data_dirs: Vec<PathBuf>,
     status: Watch<BrokerStatus>,
     stopping: Arc<watch::Sender<bool>>,
@@ -205,12 +208,14 @@ impl Node {
         if let Some(console) = &console {
             http::warn_of_closed_console(&options.config, console.address());
         }
+        let registry = registry::prepare(&options, &connect.registry).await?;
         let connect = connect::prepare(&options, connect).await?;
         let mut seams = Seams::real();
         if let Some(capacity_bytes) = options.memory_bytes {
             seams.disk = Arc::new(MemoryDisk::new(seams.clock.clone(), capacity_bytes));
         }
-        Self::start_bound(options, seams, bound, console, connect, sasl).await
+        let node = Self::start_bound(options, seams, bound, console, connect, sasl).await?;
+        Box::pin(node.serve_registry(registry)).await
     }
 
     /// Starts a node without listeners, on the given disk, clock and runtime. Clients connect through
@@ -352,6 +357,7 @@ impl Node {
             status: grown.status,
             stopping: grown.stopping,
             connect: grown.connect,
+            registry: grown.registry,
             life,
             membership,
             monitors,

@@ -18,6 +18,7 @@ mod pki;
 mod process;
 mod quotas;
 mod reauthentication;
+mod registry;
 mod reloading_client;
 mod sasl;
 mod sasl_settings;

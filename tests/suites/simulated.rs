@@ -15,4 +15,5 @@ mod client_machine;
 mod clustersim;
 mod connectsim;
 mod counted;
+mod registrysim;
 mod streamsim;

@@ -45,6 +45,7 @@ mod link;
 mod listen;
 mod metrics;
 mod pages;
+mod registry_rest;
 mod server;
 mod site;
 mod starting;
@@ -54,6 +55,7 @@ pub use agent::NodeAgent;
 pub use connect_rest::ConnectRest;
 pub use listen::PortSecurity;
 pub use metrics::{Metrics, Readiness};
+pub use registry_rest::RegistryRest;
 pub use starting::serve_while_starting;
 
 /// How many children of one supervisor `/tree` shows.

@@ -18,6 +18,7 @@ mod groups;
 mod node;
 mod partitions;
 mod process;
+mod registry;
 
 use exposition::Exposition;
 
@@ -90,6 +91,7 @@ impl Sources {
         ];
         node::requests(out, gateway);
         node::actors(out, node);
+        registry::write(out, gateway.registry.statistics());
         process::write(out);
         out.gauges(
             "odeon_metrics_omitted",

@@ -24,7 +24,7 @@ impl GatewayState {
             || self.deny(origin, access(requester, operation, resource))
     }
 
-    fn only_logs(&self) -> bool {
+    pub(crate) fn only_logs(&self) -> bool {
         self.acls.as_ref().is_some_and(|acls| acls.only_logs())
     }
 

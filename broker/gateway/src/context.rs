@@ -35,6 +35,8 @@ pub struct GatewayState {
     pub tls: Arc<TlsListeners>,
     /// The same authorizer, if it is the built-in one.
     pub acls: Option<Arc<AclAuthorizer>>,
+    /// The schema registry.
+    pub registry: odeon_registry::Registry,
     /// The audit log.
     pub audit: Arc<AuditLog>,
     /// Who must wait how long.

@@ -359,7 +359,7 @@ impl Caller {
         }
     }
 
-    fn origin(&self) -> Origin<'_> {
+    pub(crate) fn origin(&self) -> Origin<'_> {
         Origin {
             principal: &self.principal,
             host: &self.host,

@@ -53,6 +53,7 @@ pub mod metrics;
 pub mod offload;
 pub mod port_demux;
 pub mod quotas;
+mod registry_rights;
 pub mod request_limits;
 pub mod response;
 pub mod response_budget;

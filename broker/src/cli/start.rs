@@ -19,7 +19,7 @@ use super::topic::parse_pair;
 use super::{Failure, output};
 use crate::connect::Rest;
 use crate::defaults::{MEMORY_BYTES, is_every_interface, set_over};
-use crate::node::ConnectOptions;
+use crate::node::{ConnectOptions, registry};
 use crate::{
     MeshSource, Node, NodeError, NodeOptions, cluster_properties, default_properties,
     ephemeral_properties,
@@ -90,6 +90,10 @@ pub(super) struct StartArgs {
     /// --ephemeral].
     #[arg(long, value_name = "HOST:PORT|off")]
     connect: Option<String>,
+    /// The address of the schema registry, or `off` [default: 127.0.0.1:8081, or a free port if that is in use; off
+    /// with --config or --ephemeral, or if another registry owns the topic _schemas].
+    #[arg(long, value_name = "HOST:PORT|off")]
+    registry: Option<String>,
     /// Set a configuration property, overriding `--config` and KAFKA_* environment variables. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
@@ -128,6 +132,7 @@ pub(super) fn node_config(
         node: None,
         console: None,
         connect: None,
+        registry: None,
         set,
         add_scram: Vec::new(),
         ephemeral: false,
@@ -151,8 +156,18 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
         Some(listen) if listen.ends_with(":0") => Rest::AnyPort,
         _ => Rest::Default,
     };
+    let registry = match args.registry.as_deref() {
+        Some("off") => Rest::Off,
+        Some(text) => Rest::At(address_with_default_port(text, registry::DEFAULT_PORT)?),
+        None if args.config.is_some() => Rest::IfConfigured,
+        None => default_rest.clone(),
+    };
     let rest = super::connect::rest(args.connect.as_deref(), default_rest)?;
-    let connect = ConnectOptions { plugins, rest };
+    let connect = ConnectOptions {
+        plugins,
+        rest,
+        registry,
+    };
     let options = NodeOptions {
         mesh: MeshSource::of_process(&settings.config),
         console: settings.console.map(|one| (one.host, one.port)),
@@ -239,6 +254,9 @@ pub(super) fn failed_start(error: NodeError) -> Failure {
         NodeError::Listen { listener, .. } if listener == crate::connect::LISTENER => {
             failure.hint("Use --connect to choose another address, or `--connect off`.")
         }
+        NodeError::Listen { listener, .. } if listener == registry::LISTENER => {
+            failure.hint("Use --registry to choose another address, or `--registry off`.")
+        }
         NodeError::Listen { source, .. } if is_taken(&source) => failure.hint(
             "Another program uses this port. Choose another with --listen or --console; with \
                  --cluster, change the address in the list on every node.",
@@ -269,6 +287,7 @@ fn ready_json(node: &Node) -> serde_json::Value {
         "listeners": listeners,
         "console": node.console().map(|address| address.to_string()),
         "connect": node.connect_rest(),
+        "registry": node.registry_rest(),
         "data": data,
         "pid": std::process::id(),
     })
@@ -286,6 +305,9 @@ fn ready_text(node: &Node, durability: Durability) -> String {
     if let Some(worker) = node.connect() {
         let url = node.connect_rest().map(|address| node.http_url(address));
         text.push_str(&super::connect::ready_lines(worker, url));
+    }
+    if let Some(registry) = node.registry_rest() {
+        text.push_str(&format!("  registry   {}\n", node.http_url(registry)));
     }
     for dir in node.data_dirs() {
         text.push_str(&format!("  data       {}\n", absolute(&dir).display()));

@@ -189,6 +189,12 @@ impl NodeBuilder {
         self
     }
 
+    /// Serves the schema registry's REST API at this port of 127.0.0.1; 0 for any free one. Default: no port, unless
+    /// `odeon.registry.listener` is set.
+    pub fn registry_rest(self, port: u16) -> Self {
+        self.set(super::registry::LISTENER_KEY, format!("{HOST}:{port}"))
+    }
+
     /// Sets a Kafka or Odeon broker property, such as `set("num.partitions", "12")`. A property that is unknown
     /// or has no effect is logged. An invalid value, or a security setting without effect, makes the start fail.
     pub fn set(mut self, key: &str, value: impl Into<String>) -> Self {
@@ -322,6 +328,10 @@ impl NodeBuilder {
                     || one.properties.contains_key("odeon.connect.listeners")
                 {
                     one.connect.rest = Rest::local(0);
+                }
+                let registry = one.properties.get(super::registry::LISTENER_KEY);
+                if registry.is_some_and(|address| address != "off") {
+                    one = one.registry_rest(0);
                 }
             }
             let mesh = MeshSource::Local(network.clone());

@@ -9,10 +9,10 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use odeon_client::{ClientConfig, ReloadingStores};
 use odeon_connect::{
-    Authorization, Host, NODE_KEY_PREFIX, Plugin, Properties, Worker, WorkerConfig,
+    Authorization, Host, NODE_KEY_PREFIX, Plugin, Properties, User, Worker, WorkerConfig,
 };
 use odeon_console::PortSecurity;
-use odeon_gateway::http::{HttpAccess, HttpSettings};
+use odeon_gateway::http::{Caller, HttpAccess, HttpSettings};
 use odeon_gateway::{GatewayState, Listening};
 use odeon_kernel::supervisor::{ChildSpec, SupervisorOptions};
 use odeon_kernel::watch;
@@ -35,6 +35,8 @@ use authorization::NodeAuthorization;
 pub(crate) struct ConnectOptions {
     pub(crate) plugins: Vec<Plugin>,
     pub(crate) rest: Rest,
+    /// Where the schema registry listens.
+    pub(crate) registry: Rest,
 }
 
 /// A worker's validated configuration and its open socket, before the node starts.
@@ -164,8 +166,11 @@ impl Node {
         options: NodeOptions,
         plugins: Vec<Plugin>,
     ) -> Result<Self, NodeError> {
-        let rest = Rest::default();
-        Box::pin(Self::start_with(options, ConnectOptions { plugins, rest })).await
+        let connect = ConnectOptions {
+            plugins,
+            ..ConnectOptions::default()
+        };
+        Box::pin(Self::start_with(options, connect)).await
     }
 
     /// The node's Connect worker, which manages connectors through [`Worker::request`]. `None` if the node is only a
@@ -234,6 +239,18 @@ impl Host for NodeHost {
 
     fn authorization(&self) -> Option<Arc<dyn Authorization>> {
         self.authorization.clone()
+    }
+
+    fn schema_registry(&self, users: &[User]) -> Option<Arc<dyn odeon_registry::Transport>> {
+        let gateway = self.gateway.upgrade()?;
+        let callers = users
+            .iter()
+            .map(|user| Caller::new(user.principal.clone(), user.host.clone()));
+        Some(
+            gateway
+                .registry
+                .transport(gateway.registry_rights(callers.collect())),
+        )
     }
 
     fn node_id(&self) -> Option<i32> {

@@ -38,6 +38,7 @@ use odeon_quorum::Quorum;
 use super::connect::{NodeWorker, Prepared};
 use super::health::Health;
 use super::open::Bound;
+use super::registry::NodeRegistry;
 use super::{NodeError, acls};
 
 mod coordinators;
@@ -85,6 +86,7 @@ pub(super) struct RunningTree {
     pub(super) listeners: Vec<(String, SocketAddr)>,
     pub(super) console: Option<SocketAddr>,
     pub(super) connect: Option<NodeWorker>,
+    pub(super) registry: NodeRegistry,
     pub(super) status: Watch<BrokerStatus>,
     pub(super) stopping: Arc<watch::Sender<bool>>,
 }
@@ -182,10 +184,11 @@ pub(super) async fn start_tree(
     let root_handle = new_handle();
     let connect = connect.map(|prepared| NodeWorker::new(prepared, &gateway, life));
     let metrics = super::metrics::start(&gateway, connect.as_ref(), &parts.health, &watch);
+    let registry = NodeRegistry::new(&gateway);
     let edge = edge(
         &parts,
         (&gateway, metrics.clone()),
-        connect.clone(),
+        (connect.clone(), registry.clone()),
         &root_handle,
         watch.clone(),
         options("Edge"),
@@ -211,6 +214,7 @@ pub(super) async fn start_tree(
         listeners,
         console,
         connect,
+        registry,
         status: watch,
         stopping,
     })
@@ -224,6 +228,7 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
     let telemetry_max_bytes = telemetry_max_bytes.and_then(|bytes| i32::try_from(bytes).ok());
     GatewayState {
         peer_links: PeerLinks::start(parts.mesh.clone(), parts.clock.clone()),
+        registry: odeon_registry::Registry::new(node.clone()),
         node,
         tls: parts.tls.clone(),
         authorizer: parts.authorization.authorizer.clone(),
@@ -344,7 +349,7 @@ fn endpoints(parts: &TreeArguments) -> Vec<Endpoint> {
 fn edge(
     parts: &TreeArguments,
     (gateway, metrics): (&Arc<GatewayState>, Metrics),
-    connect: Option<NodeWorker>,
+    (connect, registry): (Option<NodeWorker>, NodeRegistry),
     root: &SupervisorHandle,
     status: Watch<BrokerStatus>,
     options: SupervisorOptions,
@@ -413,6 +418,7 @@ fn edge(
             .chain(refreshers)
             .chain(super::tls::reloader(&gateway))
             .chain(console)
+            .chain([registry.child_spec()])
             .chain(connect)
             .collect()
     })

@@ -75,17 +75,23 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("odeon-connect-mqtt", &["connect"]),
     ("odeon-streams", &["client", "kernel"]),
     (
+        "odeon-registry",
+        &[
+            "actors", "formats", "mesh", "metadata", "records", "kernel", "model",
+        ],
+    ),
+    (
         "odeon-gateway",
         &[
-            "actors", "security", "metadata", "log", "protocol", "records", "tls", "kernel",
-            "schema", "model",
+            "registry", "actors", "security", "metadata", "log", "protocol", "records", "tls",
+            "kernel", "schema", "model",
         ],
     ),
     (
         "odeon-console",
         &[
             "gateway", "actors", "metadata", "connect", "client", "kernel", "model", "mesh",
-            "protocol", "records", "security",
+            "protocol", "records", "security", "registry",
         ],
     ),
     (
@@ -93,6 +99,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "console",
             "gateway",
+            "registry",
             "connect",
             "client",
             "actors",

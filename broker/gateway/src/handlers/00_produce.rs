@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_actors::partition::{Acks, AppendError, Appended, Origin};
+use odeon_actors::schemas_topic;
 use odeon_kernel::budget::Permit;
 use odeon_metadata::MetadataImage;
 use odeon_model::{ErrorCode, Uuid, is_internal};
@@ -30,9 +31,9 @@ use odeon_protocol::messages::produce_response::{
 use odeon_protocol::messages::{ProduceRequest, ProduceResponse, produce_request};
 use odeon_records::ValidationError;
 
-use super::lookup;
 use super::produce_limits::ProduceCost;
 use super::unverified::{self, Receiver, Unverified};
+use super::{lookup, schema_validation};
 use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 use crate::frame::charged;
@@ -51,7 +52,7 @@ pub struct PendingProduce {
     transactional_id: String,
     /// Recompression made the batches much larger, so the connection's next request must wait for them.
     pub(crate) is_inflated: bool,
-    /// Decompression timed out. The connection's pipelined batches must not overtake those that the client retries.
+    /// Validation timed out. The connection's pipelined batches must not overtake those that the client retries.
     pub(crate) has_timed_out: bool,
 }
 
@@ -212,6 +213,11 @@ async fn append(
         let message = "Only coordinators can write to an internal topic.";
         return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
     }
+    if *topic.name == *schemas_topic::NAME && !context.gateway.registry.has_foreign_topic() {
+        let message =
+            "Only the schema registry can write to a topic with odeon.registry.owner=true.";
+        return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
+    }
     let route = lookup::route(context, topic, partition.index)?;
     if cost.is_exhausted() {
         let message =
@@ -221,7 +227,10 @@ async fn append(
     let records = partition.records.unwrap_or_default();
     let sent_bytes = records.len();
     let rules = route.view.rules(context.now_ms(), context.api_version);
-    let validated = cost.validate(context, records, rules).await;
+    let mut validated = cost.validate(context, records, rules).await;
+    if rules.schema_validation != [None; 2] {
+        validated = schema_validation::check(context, &topic.name, &rules, validated, cost).await;
+    }
     let batch = validated.map_err(|error| {
         let mut rejection = Rejection::from(error);
         if !rejection.records.is_empty() {
