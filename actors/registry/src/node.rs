@@ -398,6 +398,7 @@ struct LocalTransport(std::sync::Weak<Shared>, Arc<dyn Rights>);
 impl Transport for LocalTransport {
     fn request(&self, method: &str, path: &str, body: &[u8]) -> Result<(u16, Vec<u8>), String> {
         let shared = self.0.upgrade().ok_or("the node has stopped")?;
+        let image = shared.node.image.clone();
         let (request, rights, (sender, receiver)) = (
             Request::new(method, path, body),
             self.1.clone(),
@@ -410,6 +411,16 @@ impl Transport for LocalTransport {
         let response = receiver
             .recv_timeout(2 * TIMEOUT)
             .map_err(|_| "the node's schema registry did not respond")?;
+        if response.reports_absence
+            && path.starts_with("/schemas/")
+            && image.get().topic(NAME).is_none()
+        {
+            // A 404 would make a sink discard every record of another registry.
+            return Err(
+                "the node's registry is empty; set schema.registry.url to use another one"
+                    .to_owned(),
+            );
+        }
         Ok((response.status, response.body.into_bytes()))
     }
 }

@@ -167,7 +167,7 @@ impl Node {
     /// make them outside the threads of the node's runtime.
     pub fn registry(&self) -> Arc<dyn Transport> {
         let caller = Caller::new(
-            acls::local_principal(&self.handle.config).to_string(),
+            acls::local_principal(&self.handle.config).to_owned(),
             HOST.to_owned(),
         );
         self.gateway

@@ -80,7 +80,7 @@ impl<'a> Call<'a> {
             )
         };
         self.parse(stored, false)?
-            .map_err(|error| invalid(format!("{}: {error}", name())))
+            .map_err(|error| Response::error(50001, format!("Cannot parse {}: {error}", name())))
     }
 
     pub(super) fn validate(&self, new: &Version) -> Result<()> {
