@@ -31,7 +31,7 @@ const DEADLINE: Duration = Duration::from_secs(6);
 /// One leader epoch of the topic, within which committed records are never truncated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Leadership {
-    topic: TopicId,
+    pub(super) topic: TopicId,
     leader: NodeId,
     epoch: LeaderEpoch,
     partitions: usize,

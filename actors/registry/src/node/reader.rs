@@ -72,8 +72,12 @@ impl Registry {
         while !image.is_closed() {
             let current = Leadership::of(&image.get());
             let has_changed = |image: &MetadataImage| Leadership::of(image) != current;
-            let Some(leadership) = current else {
+            // The ids of a deleted topic mean nothing in its successor.
+            let loaded = view.get().position.map(|(from, _)| from.topic);
+            if current.is_none_or(|now| loaded.is_some_and(|topic| topic != now.topic)) {
                 view.publish(Snapshot::default());
+            }
+            let Some(leadership) = current else {
                 let _ = image.wait_for(has_changed).await;
                 continue;
             };

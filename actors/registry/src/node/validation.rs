@@ -13,7 +13,8 @@ use super::Registry;
 use crate::record::{Version, guid_text};
 use crate::state::{self, State};
 
-const TIMEOUT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(2);
+const BACKOFF: Duration = Duration::from_millis(50);
 const SIDES: [&str; 2] = ["key", "value"];
 
 /// The strategies for keys and for values.
@@ -126,6 +127,22 @@ impl Registry {
         ids.keys().all(|(side, id)| check.accepts(*side, *id))
     }
 
+    async fn confirm_or_time_out(&self, arrived: Duration) -> Result<(), ValidationError> {
+        let (clock, mut reason) = (&*self.0.node.clock, "it timed out".to_owned());
+        let attempts = async {
+            while let Err(error) = self.confirm(arrived).await {
+                reason = error;
+                clock.sleep(BACKOFF).await;
+            }
+        };
+        let confirmed = timeout(clock, TIMEOUT, Box::pin(attempts)).await;
+        confirmed.map_err(|_| ValidationError {
+            error: ErrorCode::RequestTimedOut,
+            message: format!("The schema registry is unavailable: {reason}"),
+            record_errors: Vec::new(),
+        })
+    }
+
     /// Validates ids against every schema that was registered before `arrived`, a time of the monotonic clock.
     ///
     /// # Errors
@@ -153,12 +170,7 @@ impl Registry {
         };
         let mut record_errors = find_errors().await;
         if !record_errors.is_empty() && !lacks_id {
-            let confirmed = timeout(&*self.0.node.clock, TIMEOUT, self.confirm(arrived)).await;
-            confirmed.unwrap_or_else(|error| Err(error.to_string())).map_err(|reason| ValidationError {
-                error: ErrorCode::RequestTimedOut,
-                message: format!("The batch was not written, because the schema registry is unavailable: {reason}"),
-                record_errors: Vec::new(),
-            })?;
+            self.confirm_or_time_out(arrived).await?;
             record_errors = find_errors().await;
         }
         let Some((index, reason)) = record_errors.first() else {

@@ -136,11 +136,17 @@ impl<'a> Call<'a> {
             new.schema = parsed.normalized().into();
             new.references.sort();
             new.references.dedup();
-        } else if !is_import
-            || new.schema_type != Format::Protobuf
-            || !new.schema.contains([';', '{'])
+        } else if is_import
+            && new.schema_type == Format::Protobuf
+            && new.schema.contains([';', '{'])
         {
             // Imported `.proto` text keeps the other registry's layout, on which its GUID depends.
+            new.schema = new
+                .schema
+                .trim_start_matches('\u{feff}')
+                .replace("\r\n", "\n")
+                .into();
+        } else {
             new.schema = parsed.text().into();
         }
         new.compute_guid();
