@@ -12,6 +12,7 @@
 //! spec.rs     what a child is;  options.rs  what a supervisor is
 //! handle.rs   what others hold;  tree.rs    the picture for people
 //! activity.rs counts of messages and restarts
+//! hosted.rs   a user's actor below a supervised child
 //! ```
 //!
 //! What holds:
@@ -34,6 +35,7 @@ use std::time::Duration;
 mod activity;
 mod actor;
 mod handle;
+mod hosted;
 mod options;
 mod shell;
 mod spec;
@@ -46,8 +48,10 @@ mod tree;
 pub use activity::{MessageCounter, spawn_counted};
 pub use actor::{Supervisor, SupervisorMsg};
 pub use handle::{AddChildError, RootExit, RootSupervisor, SupervisorHandle};
+pub use hosted::{HostedExit, HostedGuard, spawn_hosted};
 pub use options::{Counters, CountersNow, Intensity, StopOrder, Strategy, SupervisorOptions};
 pub use spec::{Backoff, Child, ChildSpec, Fatal, Restart, Shutdown, StartError};
+pub use stop::kill_tree;
 pub use tree::{ActorSnapshot, ChildInfo, ChildState, SupervisionNode};
 
 /// How long a killed actor may take to end, and an ended one to drop its state, before the

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use odeon_kernel::supervisor::{HostedExit, HostedGuard, MessageCounter, spawn_hosted};
 use odeon_kernel::{Ambient, clock, watch};
-use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
+use ractor::{Actor, ActorCell, SpawnErr};
 
 use crate::api::{ConnectError, Reply};
 use crate::failure::{Cause, Failure};
@@ -13,6 +14,7 @@ use crate::failure::{Cause, Failure};
 const EXIT_REASON_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Holds why an actor ended, once it has.
+#[cfg(feature = "actix")]
 pub(super) type Exit = watch::Sender<Option<Failure>>;
 
 /// See [`Plugin::inject_crashes`](crate::Plugin::inject_crashes).
@@ -23,16 +25,8 @@ pub(crate) struct Mailbox<M> {
     send: Box<dyn Fn(M) + Send + Sync>,
     exit: watch::Receiver<Option<Failure>>,
     /// The ractor actor and its monitor; `None` for an actix actor, which ends with its thread.
-    cells: Option<(ActorCell, KillOnDrop)>,
+    cells: Option<(ActorCell, HostedGuard)>,
     should_crash: Option<ShouldCrash>,
-}
-
-struct KillOnDrop(ActorCell);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        self.0.kill();
-    }
 }
 
 impl<M: Send + 'static> Mailbox<M> {
@@ -56,10 +50,10 @@ impl<M: Send + 'static> Mailbox<M> {
         A: Actor<Msg: From<M>>,
     {
         let (sender, exit) = watch::channel(None);
-        let monitor = Monitor::spawn_linked(None, Monitor, sender, parent).await;
-        let monitor = KillOnDrop(monitor.map_err(failed_start)?.0.get_cell());
-        let spawned = A::spawn_linked(None, actor, arguments, monitor.0.clone()).await;
-        let (actor, _) = spawned.map_err(failed_start)?;
+        let on_exit = move |exit| drop(sender.send_replace(Some(failure_of(exit))));
+        // The tree counts a task's records instead of its actor's messages.
+        let spawned = spawn_hosted(actor, arguments, parent, MessageCounter::default(), on_exit);
+        let (actor, monitor) = spawned.await.map_err(failed_start)?;
         Ok(Self {
             cells: Some((actor.get_cell(), monitor)),
             // If the actor has ended, the message's reply port is dropped, which `call` notices.
@@ -138,38 +132,12 @@ fn failed_start(error: SpawnErr) -> Failure {
     }
 }
 
-/// The direct supervisor of a connector's actor. It runs on the connector's thread because ractor hands a stopped
-/// actor's state to its supervisor, and dropping that state runs the connector's code.
-struct Monitor;
-
-#[ractor::async_trait]
-impl Actor for Monitor {
-    type Msg = ();
-    type State = Exit;
-    type Arguments = Exit;
-
-    async fn pre_start(&self, _: ActorRef<()>, exit: Exit) -> Result<Exit, ActorProcessingErr> {
-        Ok(exit)
-    }
-
-    async fn handle_supervisor_evt(
-        &self,
-        _: ActorRef<()>,
-        event: SupervisionEvent,
-        exit: &mut Exit,
-    ) -> Result<(), ActorProcessingErr> {
-        let failure = match event {
-            SupervisionEvent::ActorFailed(_, error) => match ConnectError::from_boxed(&*error) {
-                Some(error) => error.into(),
-                None => Failure::crash(format!("the connector panicked or failed: {error}")),
-            },
-            SupervisionEvent::ActorTerminated(_, _, reason) => {
-                let reason = reason.unwrap_or_else(|| "no reason given".to_owned());
-                Failure::crash(format!("the connector's actor stopped: {reason}"))
-            }
-            _ => return Ok(()),
-        };
-        exit.send_replace(Some(failure));
-        Ok(())
+fn failure_of(exit: HostedExit) -> Failure {
+    match exit {
+        Ok(reason) => Failure::crash(format!("the connector's actor stopped: {reason}")),
+        Err(error) => match ConnectError::from_boxed(&*error) {
+            Some(error) => error.into(),
+            None => Failure::crash(format!("the connector panicked or failed: {error}")),
+        },
     }
 }

@@ -52,7 +52,7 @@ pub(super) struct Progress {
     /// The topics used since `Membership` last asked.
     topics: BTreeSet<Arc<str>>,
     /// Counts the task's records as its actor's messages.
-    messages: MessageCounter,
+    pub(super) messages: MessageCounter,
 }
 
 impl Task {

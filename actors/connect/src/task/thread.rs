@@ -63,6 +63,7 @@ impl<M: Send + 'static> PluginThread<M> {
             run.supervisor.clone(),
             queue,
         );
+        let serving = task.progress().messages.clone().scope(serving);
         let work = async move {
             let panicked = |panic| Failure::crash(format!("the connector panicked: {panic}"));
             ended.send_replace(Some(catch_panic(serving).await.unwrap_or_else(panicked)));

@@ -1,11 +1,15 @@
 //! Counts of the messages that each supervised actor handles, and of the restarts below each supervisor.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 use tokio::task::JoinHandle;
+
+use super::hosted::Hosted;
+use super::tree::ActorSnapshot;
+use crate::locks::lock;
 
 tokio::task_local! {
     /// The counter of the child whose start function is running.
@@ -18,6 +22,8 @@ struct Counts {
     messages: AtomicU64,
     restarts_below: AtomicU64,
     parent: Option<MessageCounter>,
+    /// Allocated only for the host of a user's actor.
+    hosted: OnceLock<Box<Mutex<Hosted>>>,
 }
 
 /// Counts the messages of one child of a supervisor, across its restarts. Clones share the count.
@@ -40,7 +46,27 @@ impl MessageCounter {
         self.0.messages.fetch_add(messages, Ordering::Relaxed);
     }
 
-    pub(super) fn messages(&self) -> u64 {
+    /// Sets the child's [`ActorSnapshot::role`] and [`ActorSnapshot::epoch`].
+    pub fn set_role(&self, role: Option<&'static str>, epoch: Option<u64>) {
+        let mut hosted = self.hosted();
+        (hosted.role, hosted.epoch) = (role, epoch);
+    }
+
+    pub(super) fn hosted(&self) -> MutexGuard<'_, Hosted> {
+        let hosted = self.0.hosted.get_or_init(Box::default);
+        lock(hosted)
+    }
+
+    /// Adds the counts, and what is known of a hosted actor, to the child's snapshot.
+    pub(super) fn describe(&self, child: &mut ActorSnapshot) {
+        (child.messages, child.restarts_below) = (self.messages(), self.restarts_below());
+        if let Some(hosted) = self.0.hosted.get() {
+            lock(hosted).describe(child);
+        }
+    }
+
+    /// The messages counted so far.
+    pub fn messages(&self) -> u64 {
         self.0.messages.load(Ordering::Relaxed)
     }
 
@@ -93,13 +119,19 @@ pub fn spawn_counted<A: Actor>(
 ) -> impl Future<Output = Result<(ActorRef<A::Msg>, JoinHandle<()>), SpawnErr>> + Send + 'static {
     let messages = MessageCounter::current();
     let scope = messages.clone();
-    let counted = Counted { actor, messages };
+    let counted = Counted {
+        actor,
+        messages,
+        host: None,
+    };
     STARTING.scope(scope, Actor::spawn_linked(None, counted, arguments, parent))
 }
 
-struct Counted<A> {
-    actor: A,
-    messages: MessageCounter,
+pub(super) struct Counted<A> {
+    pub(super) actor: A,
+    pub(super) messages: MessageCounter,
+    /// For a user's actor: where the exits of its children are recorded.
+    pub(super) host: Option<MessageCounter>,
 }
 
 #[ractor::async_trait]
@@ -145,6 +177,9 @@ impl<A: Actor> Actor for Counted<A> {
         Self: 'future,
     {
         self.messages.add(1);
+        if let Some(host) = &self.host {
+            host.hosted().cause = None;
+        }
         self.actor.handle(myself, message, state)
     }
 
@@ -154,6 +189,9 @@ impl<A: Actor> Actor for Counted<A> {
         event: SupervisionEvent,
         state: &mut A::State,
     ) -> Result<(), ActorProcessingErr> {
+        if let Some(host) = &self.host {
+            Hosted::observe(host, &event);
+        }
         self.actor.handle_supervisor_evt(myself, event, state).await
     }
 }

@@ -64,7 +64,7 @@ impl StopJob {
 
 /// Kills an actor and all below it, parents before children and children in the order of their
 /// starts. A killed actor takes its children along by itself, but in the order of a hash map.
-pub(crate) fn kill_tree(top: &ActorCell) {
+pub fn kill_tree(top: &ActorCell) {
     let mut pending = vec![top.clone()];
     while let Some(actor) = pending.pop() {
         let mut children = actor.get_children();

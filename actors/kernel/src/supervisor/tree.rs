@@ -1,4 +1,4 @@
-//! The picture of a supervision tree, for people and consoles.
+//! Snapshots of a supervision tree, for the console and metrics.
 
 use std::sync::Arc;
 
@@ -94,10 +94,35 @@ pub struct ActorSnapshot {
     pub messages: u64,
     /// Why the last incarnation ended or a start failed.
     pub last_exit: Option<Arc<str>>,
-    /// Its children in the order of starting; empty unless it is a supervisor.
+    /// Its children in the order of starting; for the host of a user's actor, that actor's children.
     pub children: Vec<ActorSnapshot>,
     /// Children left out because there are too many, or because the supervisor did not reply.
     pub omitted: usize,
+    /// For a user's actor: `standby`, `starting` or `active`.
+    pub role: Option<&'static str>,
+    /// The epoch of a singleton that runs here.
+    pub epoch: Option<u64>,
+    /// For the host of a user's actor: how many of that actor's children have failed.
+    pub child_failures: u64,
+}
+
+impl ActorSnapshot {
+    pub(super) fn new(name: Arc<str>, actor_id: Option<ActorId>, state: ChildState) -> Self {
+        Self {
+            name,
+            actor_id,
+            state,
+            restarts: 0,
+            restarts_below: 0,
+            messages: 0,
+            last_exit: None,
+            children: Vec::new(),
+            omitted: 0,
+            role: None,
+            epoch: None,
+            child_failures: 0,
+        }
+    }
 }
 
 impl From<ActorSnapshot> for SupervisionNode {

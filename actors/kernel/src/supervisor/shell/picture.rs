@@ -1,4 +1,4 @@
-//! Showing the children to people.
+//! Lists a supervisor's children, and kills one on request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,40 +60,30 @@ impl Shell {
         }
     }
 
-    /// Answers with the tree; asks nested supervisors beside the mailbox.
+    /// Replies with a snapshot of the tree. Nested supervisors are queried in the background.
     pub(crate) fn tree(&self, limit: usize, reply: RpcReplyPort<ActorSnapshot>) {
         let (infos, all) = self.children(limit);
         let mut nodes = Vec::with_capacity(infos.len());
         for (info, (key, _)) in infos.into_iter().zip(self.machine.children()) {
             let entry = self.entries.get(&key);
             let cell = entry.and_then(|entry| entry.cell.clone());
-            let node = ActorSnapshot {
-                name: info.name,
-                actor_id: info.actor_id,
-                state: info.state,
-                restarts: info.restarts,
-                restarts_below: entry.map_or(0, |entry| entry.counter.0.restarts_below()),
-                messages: entry.map_or(0, |entry| entry.counter.0.messages()),
-                last_exit: info.last_exit,
-                children: Vec::new(),
-                omitted: 0,
-            };
+            let mut node = ActorSnapshot::new(info.name, info.actor_id, info.state);
+            (node.restarts, node.last_exit) = (info.restarts, info.last_exit);
+            if let Some(entry) = entry {
+                entry.counter.0.describe(&mut node);
+            }
             nodes.push((node, cell.and_then(supervisor)));
         }
         // `assemble` adds the messages of the children that are listed.
         let omitted = self.machine.children().skip(nodes.len());
         let omitted = omitted.filter_map(|(key, _)| self.entries.get(&key));
         let omitted_messages: u64 = omitted.map(|entry| entry.counter.0.messages()).sum();
+        let (name, id) = (Arc::clone(&self.options.name), self.myself.get_id());
         let root = ActorSnapshot {
-            name: Arc::clone(&self.options.name),
-            actor_id: Some(self.myself.get_id()),
-            state: ChildState::Running,
-            restarts: 0,
             restarts_below: self.counter.restarts_below(),
             messages: self.counter.messages() + omitted_messages,
-            last_exit: None,
-            children: Vec::new(),
             omitted: all - nodes.len(),
+            ..ActorSnapshot::new(name, Some(id), ChildState::Running)
         };
         let clock = Arc::clone(&self.options.clock);
         crate::spawn(async move {
@@ -114,7 +104,7 @@ async fn assemble(
     limit: usize,
     clock: &dyn Clock,
 ) -> ActorSnapshot {
-    const PATIENCE: Duration = Duration::from_secs(1);
+    const TIMEOUT: Duration = Duration::from_secs(1);
     for (mut node, nested) in nodes {
         if let Some(nested) = nested {
             let (port, answer) = tokio::sync::oneshot::channel();
@@ -122,7 +112,7 @@ async fn assemble(
                 limit,
                 reply: port.into(),
             })));
-            match timeout(clock, PATIENCE, answer).await {
+            match timeout(clock, TIMEOUT, answer).await {
                 Ok(Ok(below)) => {
                     (node.children, node.omitted) = (below.children, below.omitted);
                     node.messages = below.messages;
