@@ -15,7 +15,8 @@ mod providers;
 
 pub use defaults::{cluster_properties, default_properties, ephemeral_properties};
 pub use node::{
-    AdoptError, AdoptedTopic, MeshSource, Node, NodeBuilder, NodeError, NodeOptions, TopicAdoption,
+    ActorContext, ActorSpec, AdoptError, AdoptedTopic, AskError, MeshSource, NamedRef, Node,
+    NodeBuilder, NodeError, NodeOptions, TopicAdoption,
 };
 pub use odeon_gateway::authorizer::{
     Authorizer, Operation, Permission, Requester, Resource, ResourceKind,

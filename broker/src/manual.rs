@@ -33,6 +33,10 @@ struct Readme;
 struct Actors;
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/node-actors.md")]
+struct NodeActors;
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/client.md")]
 struct Client;
 

@@ -1,25 +1,8 @@
 //! A whole node: opens the directories, binds the sockets, builds the supervision tree.
 //!
-//! ```text
-//! Node                        rest_for_one
-//! |- Ground                   one_for_one
-//! |  |- Mesh                  connects nodes; its end is the node's end; absent in a lone node
-//! |  |- Storage               upkeep of the log directories
-//! |  `- Quorum                watches the Raft engine; its end is the node's end
-//! |- Roles                    one_for_one
-//! |  |- ClusterController
-//! |  |- Replicas              a PartitionLeader per partition led here
-//! |  |- Coordinators          a GroupCoordinator per led partition of __consumer_offsets
-//! |  `- BrokerActor
-//! `- Edge                     one_for_one with back-off
-//!    |- Gateway LISTENER ...
-//!    |- Console
-//!    |- Registry              the schema registry: see `odeon-registry`
-//!    `- Connect               the Connect worker: see `odeon-connect`
-//! ```
-//!
-//! Two runtimes: `system`, one thread, for the quorum, the controller and the heartbeats, so that
-//! nothing else can stall them; and the caller's for everything else.
+//! `ARCHITECTURE.md` shows the tree. The quorum, the controller and the heartbeats run on the `system` runtime, whose
+//! one thread nothing else can stall. Connectors and the user's actors have threads of their own. Everything else runs
+//! on the caller's runtime.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -39,6 +22,7 @@ use odeon_model::config::BrokerConfig;
 mod acls;
 mod address;
 mod adopt;
+mod application;
 mod builder;
 mod connect;
 mod directories;
@@ -67,6 +51,7 @@ mod tree;
 
 pub use adopt::{AdoptError, AdoptedTopic, TopicAdoption};
 pub(crate) use adopt::{SourceCluster, TopicSettings};
+pub use application::{ActorContext, ActorSpec, AskError, NamedRef};
 pub use builder::NodeBuilder;
 pub(crate) use connect::ConnectOptions;
 pub(crate) use directories::recovery::Survivor;
@@ -147,6 +132,7 @@ pub struct Node {
     handle: NodeHandle,
     gateway: Arc<GatewayState>,
     metrics: odeon_console::Metrics,
+    application: application::Application,
     root: RootSupervisor,
     listeners: Vec<(String, SocketAddr)>,
     console: Option<SocketAddr>,
@@ -185,16 +171,18 @@ impl Node {
         options: NodeOptions,
         connect: ConnectOptions,
     ) -> Result<Self, NodeError> {
-        Box::pin(Self::start_with_check(options, connect, None)).await
+        Box::pin(Self::start_with_check(options, connect, None, Vec::new())).await
     }
 
     async fn start_with_check(
         options: NodeOptions,
         connect: ConnectOptions,
         password_check: Option<PasswordCheck>,
+        actors: Vec<application::Definition>,
     ) -> Result<Self, NodeError> {
         odeon_kernel::system::raise_descriptor_limit();
         supported::check_supported(&options.config, &options.mesh)?;
+        application::check(&actors, &options)?;
         let sasl = sasl::prepare(&options.config, password_check, Blocking::Pool).await?;
         let bound = if options.serves {
             open::bind(&options.config).await?
@@ -214,7 +202,7 @@ impl Node {
         if let Some(capacity_bytes) = options.memory_bytes {
             seams.disk = Arc::new(MemoryDisk::new(seams.clock.clone(), capacity_bytes));
         }
-        let node = Self::start_bound(options, seams, bound, console, connect, sasl).await?;
+        let node = Self::start_bound(options, seams, bound, console, connect, sasl, actors).await?;
         Box::pin(node.serve_registry(registry)).await
     }
 
@@ -227,7 +215,7 @@ impl Node {
     pub async fn start_on(seams: Seams, options: NodeOptions) -> Result<Self, NodeError> {
         supported::check_supported(&options.config, &options.mesh)?;
         let sasl = sasl::prepare(&options.config, None, seams.blocking).await?;
-        Self::start_bound(options, seams, Vec::new(), None, None, sasl).await
+        Self::start_bound(options, seams, Vec::new(), None, None, sasl, Vec::new()).await
     }
 
     async fn start_bound(
@@ -237,6 +225,7 @@ impl Node {
         console: Option<Listening>,
         connect: Option<connect::Prepared>,
         sasl: sasl::Prepared,
+        actors: Vec<application::Definition>,
     ) -> Result<Self, NodeError> {
         let Seams {
             disk,
@@ -323,6 +312,7 @@ impl Node {
             quorum,
             mesh: mesh.clone(),
             cluster: cluster.clone(),
+            actors,
             health: health.clone(),
             routing,
             bound,
@@ -346,10 +336,11 @@ impl Node {
             &disk,
             &system.handle,
         );
-        let node = Self {
+        let mut node = Self {
             handle: grown.handle,
             gateway: grown.gateway,
             metrics: grown.metrics,
+            application: grown.application,
             root: grown.root,
             listeners: grown.listeners,
             console: grown.console,
@@ -425,7 +416,8 @@ impl Node {
         &self.gateway
     }
 
-    /// Returns the root of the supervision tree.
+    /// Returns the root of the supervision tree. Add your own actors with [`NodeBuilder::actor`] instead: a child of
+    /// this supervisor runs on the broker's threads, and stops the node if it crashes repeatedly.
     pub fn supervisor(&self) -> &SupervisorHandle {
         self.root.handle()
     }

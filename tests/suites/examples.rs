@@ -57,6 +57,11 @@ fn actor_consumer_prints_what_it_says() {
 }
 
 #[test]
+fn singleton_prints_what_it_says() {
+    check("singleton");
+}
+
+#[test]
 fn transactional_copy_prints_what_it_says() {
     check("transactional_copy");
 }

@@ -24,6 +24,7 @@ mod examples;
 mod failover;
 mod gateway;
 mod membership;
+mod node_actors;
 mod processes;
 mod security;
 mod sim;

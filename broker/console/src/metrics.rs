@@ -6,21 +6,28 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use odeon_actors::lag::{self, Lags};
 use odeon_connect::Worker;
 use odeon_gateway::GatewayState;
+use odeon_kernel::supervisor::{ActorSnapshot, SupervisorHandle};
 use tokio::sync::Mutex;
 
 mod connectors;
 mod exposition;
 mod groups;
+mod hosted;
 mod node;
 mod partitions;
 mod process;
 mod registry;
 
 use exposition::Exposition;
+
+/// The most connector tasks whose child actors are examined.
+const MAX_TASKS: usize = 1_000;
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a node's metrics say about its health.
 #[derive(Debug, Clone, Copy)]
@@ -38,21 +45,24 @@ pub struct Metrics(Arc<Sources>);
 struct Sources {
     gateway: Arc<GatewayState>,
     connect: Option<Worker>,
+    edge: SupervisorHandle,
     readiness: Box<dyn Fn() -> Readiness + Send + Sync>,
     /// Scrapes take turns, so that many of them cannot occupy more than one core.
     turn: Arc<Mutex<()>>,
 }
 
 impl Metrics {
-    /// The metrics of the node behind `gateway`, and of its Connect worker.
+    /// The metrics of the node behind `gateway`, of its Connect worker, and of the user's actors below `edge`.
     pub fn new(
         gateway: Arc<GatewayState>,
         connect: Option<Worker>,
+        edge: SupervisorHandle,
         readiness: impl Fn() -> Readiness + Send + Sync + 'static,
     ) -> Self {
         Self(Arc::new(Sources {
             gateway,
             connect,
+            edge,
             readiness: Box::new(readiness),
             turn: Arc::default(),
         }))
@@ -63,16 +73,19 @@ impl Metrics {
         let turn = Arc::clone(&self.0.turn).lock_owned().await;
         let node = self.0.gateway.node.clone();
         let lags = lag::measure(&node).await;
+        // While the supervisor restarts, its actors have no series.
+        let edge = self.0.edge.snapshot(MAX_TASKS, SNAPSHOT_TIMEOUT).await;
+        let edge = edge.map(|edge| edge.children).unwrap_or_default();
         let render = move || {
             let _turn = turn;
-            self.0.render(lags)
+            self.0.render(lags, &edge)
         };
         node.blocking.run(render).await
     }
 }
 
 impl Sources {
-    fn render(&self, lags: Lags) -> String {
+    fn render(&self, lags: Lags, edge: &[ActorSnapshot]) -> String {
         let (gateway, node) = (&*self.gateway, &self.gateway.node);
         let limit = |kind: &str| {
             let limit = node.broker_number(&format!("odeon.metrics.max.{kind}"));
@@ -91,6 +104,7 @@ impl Sources {
         ];
         node::requests(out, gateway);
         node::actors(out, node);
+        hosted::write(out, edge);
         registry::write(out, gateway.registry.statistics());
         process::write(out);
         out.gauges(

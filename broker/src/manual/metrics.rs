@@ -7,7 +7,7 @@ use odeon_client::{ConsumerConfig, GroupConfig, OffsetReset};
 use odeon_connect::{Request, json};
 
 use super::page;
-use crate::Node;
+use crate::{ActorSpec, Node};
 
 /// Only a listener with TLS has series of these.
 const BY_TLS_LISTENER: [&str; 2] = [
@@ -15,13 +15,20 @@ const BY_TLS_LISTENER: [&str; 2] = [
     "odeon_tls_reload_failed",
 ];
 
-/// The metrics of a node with ACLs, in which a group has read what a connector has written.
+struct Idle;
+
+impl actix::Actor for Idle {
+    type Context = actix::Context<Self>;
+}
+
+/// The metrics of a node with ACLs and an actor, in which a group has read what a connector has written.
 async fn scrape() -> String {
     let files = tempfile::tempdir().unwrap();
     #[expect(clippy::disallowed_methods, reason = "the connector's input")]
     std::fs::write(files.path().join("in.log"), "a line\n").unwrap();
     let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let node = Node::builder()
+        .actor(ActorSpec::actix("idle", |_| Ok(Idle)))
         .set("authorizer.class.name", authorizer)
         .set("super.users", "User:ANONYMOUS")
         .set("odeon.connect.file.dirs", files.path().to_str().unwrap());

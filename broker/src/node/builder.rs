@@ -12,6 +12,7 @@ use odeon_kernel::{SystemClock, TaskGuard};
 use odeon_mesh::LocalNetwork;
 use odeon_model::config::{ConfigMap, HostPort};
 
+use super::application::{ActorSpec, Definition};
 use super::mesh::names_other_nodes;
 use super::{ConnectOptions, MeshSource, Node, NodeError, NodeOptions};
 use crate::connect::Rest;
@@ -50,6 +51,7 @@ pub struct NodeBuilder {
     console_port: Option<u16>,
     properties: ConfigMap,
     authorizer: Option<Arc<dyn Authorizer>>,
+    actors: Vec<Definition>,
     connect: ConnectOptions,
     password_check: Option<PasswordCheck>,
 }
@@ -114,6 +116,7 @@ impl Default for NodeBuilder {
             console_port: None,
             properties: ConfigMap::new(),
             authorizer: None,
+            actors: Vec::new(),
             connect: ConnectOptions::default(),
             password_check: None,
         }
@@ -173,6 +176,13 @@ impl NodeBuilder {
     /// port. Default: no console.
     pub fn console(mut self, port: u16) -> Self {
         self.console_port = Some(port);
+        self
+    }
+
+    /// Adds a ractor or actix actor to the node's supervision tree. It starts in the background when the broker is
+    /// ready, and [`Node::actor`] reaches it.
+    pub fn actor<Address>(mut self, spec: ActorSpec<Address>) -> Self {
+        self.actors.push(spec.definition);
         self
     }
 
@@ -281,6 +291,7 @@ impl NodeBuilder {
             options,
             self.connect,
             self.password_check,
+            self.actors,
         ))
         .await
     }
@@ -340,6 +351,7 @@ impl NodeBuilder {
                 options,
                 one.connect,
                 one.password_check,
+                one.actors,
             ))));
         }
         // Concurrently, so that a failure is reported while the other nodes wait for the failed one.

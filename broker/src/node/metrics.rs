@@ -5,7 +5,7 @@ use std::sync::Arc;
 use odeon_actors::broker::BrokerStatus;
 use odeon_console::{Metrics, Readiness};
 use odeon_gateway::GatewayState;
-use odeon_kernel::Watch;
+use odeon_kernel::{SupervisorHandle, Watch};
 
 use super::Node;
 use super::connect::NodeWorker;
@@ -15,6 +15,7 @@ use super::health::Health;
 pub(super) fn start(
     gateway: &Arc<GatewayState>,
     connect: Option<&NodeWorker>,
+    edge: &SupervisorHandle,
     health: &Arc<Health>,
     status: &Watch<BrokerStatus>,
 ) -> Metrics {
@@ -25,7 +26,7 @@ pub(super) fn start(
         has_quorum_leader: health.has_leader(),
     };
     let worker = connect.map(|connect| connect.worker.clone());
-    Metrics::new(Arc::clone(gateway), worker, readiness)
+    Metrics::new(Arc::clone(gateway), worker, edge.clone(), readiness)
 }
 
 impl Node {

@@ -1,20 +1,22 @@
-//! When a node that has just started serves.
+//! Waits until a starting node serves, or reports why it will not.
 
 use std::time::Duration;
 
 use odeon_kernel::SharedClock;
+use odeon_kernel::supervisor::RootExit;
 use odeon_metadata::MetadataImage;
+use odeon_quorum::Quorum;
 
 use super::{NEVER, Node, NodeError};
 
 impl Node {
     /// Completes after `limit`. The time starts again while the metadata log is waiting for disk space.
-    async fn registration_timeout(&self, clock: &SharedClock, limit: Duration) {
+    async fn registration_timeout(quorum: &Quorum, clock: &SharedClock, limit: Duration) {
         let mut left = limit;
         while !left.is_zero() {
             let step = left.min(Duration::from_secs(1));
             clock.sleep(step).await;
-            left = if self.handle.quorum.is_out_of_space() {
+            left = if quorum.is_out_of_space() {
                 limit
             } else {
                 left - step
@@ -22,7 +24,7 @@ impl Node {
         }
     }
 
-    pub(super) async fn until_ready(&self, clock: &SharedClock) -> Result<(), NodeError> {
+    pub(super) async fn until_ready(&mut self, clock: &SharedClock) -> Result<(), NodeError> {
         let (mut status, mut image) = (self.status.clone(), self.handle.image.clone());
         let own = self.handle.node_id;
         let is_broker = self.handle.config.roles.broker;
@@ -56,10 +58,13 @@ impl Node {
         tokio::select! {
             biased;
             Some(reason) = failed => Err(NodeError::Failed(reason)),
-            ready = ready => {
-                ready.map_err(|_| NodeError::Failed("the broker actor stopped".to_owned()))
-            }
-            () = self.registration_timeout(clock, limit) => Err(NodeError::NotReady(limit)),
+            exit = self.root.ended() => Err(NodeError::Failed(match exit {
+                RootExit::Failed(reason) => reason,
+                RootExit::Stopped => "the supervision tree was stopped".to_owned(),
+            })),
+            // The views close only when the quorum or the tree ends, and those report the reason.
+            Ok(()) = ready => Ok(()),
+            () = Self::registration_timeout(&self.handle.quorum, clock, limit) => Err(NodeError::NotReady(limit)),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A planned stop: what others can go on with is handed over first.
+//! A clean shutdown. Connectors and the user's actors stop first, and then leadership moves to other nodes.
 
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ impl Node {
     /// Not cancel safe: cancelling makes the shutdown unclean.
     pub async fn stop(self) -> usize {
         self.stop_connect().await;
+        self.application.stop().await;
         hand_over(&self.handle, &self.stopping, &self.status).await;
         self.handle.quorum.resign().await;
         self.abandon().await
@@ -34,6 +35,7 @@ impl Node {
     /// whole cluster is shutting down.
     pub async fn abandon(self) -> usize {
         self.stop_connect().await;
+        self.application.stop().await;
         let Self {
             handle,
             root,

@@ -30,11 +30,12 @@ use odeon_kernel::supervisor::{
 use odeon_kernel::{Blocking, ByteBudget, Rng, SharedClock, Slot, View, Watch, watch};
 use odeon_log::LogManager;
 use odeon_mesh::{ClusterMesh, Mesh};
-use odeon_metadata::{Endpoint, MetadataImage};
+use odeon_metadata::MetadataImage;
 use odeon_model::Uuid;
 use odeon_model::config::BrokerConfig;
 use odeon_quorum::Quorum;
 
+use super::application::{Application, Definition};
 use super::connect::{NodeWorker, Prepared};
 use super::health::Health;
 use super::open::Bound;
@@ -46,14 +47,14 @@ mod ground;
 mod roles;
 
 use ground::ground;
-use roles::Roles;
+use roles::{Roles, endpoints};
 
 /// Request bytes in flight on one connection; a larger frame is admitted alone.
 const CONNECTION_BYTES: usize = 2 << 20;
 /// Requests in flight on one connection.
 const CONNECTION_REQUESTS: usize = 1_024;
 
-/// What a tree is grown from.
+/// What a tree is started with.
 pub(super) struct TreeArguments {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) cluster_id: Arc<str>,
@@ -66,6 +67,7 @@ pub(super) struct TreeArguments {
     pub(super) quorum: Quorum,
     pub(super) mesh: Arc<dyn Mesh>,
     pub(super) cluster: Option<ClusterMesh>,
+    pub(super) actors: Vec<Definition>,
     pub(super) health: Arc<Health>,
     pub(super) routing: Arc<RoutingTable>,
     pub(super) bound: Vec<Bound>,
@@ -82,6 +84,7 @@ pub(super) struct RunningTree {
     pub(super) handle: NodeHandle,
     pub(super) gateway: Arc<GatewayState>,
     pub(super) metrics: Metrics,
+    pub(super) application: Application,
     pub(super) root: RootSupervisor,
     pub(super) listeners: Vec<(String, SocketAddr)>,
     pub(super) console: Option<SocketAddr>,
@@ -112,7 +115,7 @@ pub(super) async fn start_tree(
     let producer_ids: Arc<ProducerIds> = Arc::default();
     let coordinating =
         self::coordinators::coordinators(&parts, &controller, &producer_ids, &coordinators);
-    // Who is no broker has nothing to wait for.
+    // A node that is not a broker has nothing to wait for.
     let is_broker = parts.config.roles.broker;
     let status = Arc::new(View::new(BrokerStatus {
         broker_epoch: -1,
@@ -181,18 +184,25 @@ pub(super) async fn start_tree(
         &new_handle(),
     );
     // The root is needed by the console below it: its handle is known before it runs.
-    let root_handle = new_handle();
+    let (root_handle, edge_handle) = (new_handle(), new_handle());
+    let application = Application::new(&parts.actors, &gateway, &life);
     let connect = connect.map(|prepared| NodeWorker::new(prepared, &gateway, life));
-    let metrics = super::metrics::start(&gateway, connect.as_ref(), &parts.health, &watch);
+    let metrics = super::metrics::start(
+        &gateway,
+        connect.as_ref(),
+        &edge_handle,
+        &parts.health,
+        &watch,
+    );
     let registry = NodeRegistry::new(&gateway);
     let edge = edge(
         &parts,
         (&gateway, metrics.clone()),
-        (connect.clone(), registry.clone()),
+        (connect.clone(), registry.clone(), application.clone()),
         &root_handle,
         watch.clone(),
         options("Edge"),
-        &new_handle(),
+        &edge_handle,
     );
     let node = options("Node")
         .strategy(Strategy::RestForOne)
@@ -210,6 +220,7 @@ pub(super) async fn start_tree(
         handle,
         gateway,
         metrics,
+        application,
         root,
         listeners,
         console,
@@ -313,43 +324,10 @@ fn broker_arguments(
     }
 }
 
-/// Where clients are told to go: the advertised listeners, with ports really bound in place of 0.
-fn endpoints(parts: &TreeArguments) -> Vec<Endpoint> {
-    let network = &parts.config.network;
-    let advertised = network.advertised_listeners.iter();
-    advertised
-        .filter(|listener| !network.controller_listener_names.contains(&listener.name))
-        .map(|listener| {
-            let bound = parts
-                .bound
-                .iter()
-                .find(|bound| bound.listener.name == listener.name);
-            let bound_port = bound.map_or(0, |bound| bound.listening.address().port());
-            let port = if listener.port == 0 {
-                bound_port
-            } else {
-                listener.port
-            };
-            let host = if listener.host.is_empty() {
-                odeon_kernel::system::host_name()
-            } else {
-                listener.host.clone()
-            };
-            let security_protocol = listener.protocol.code();
-            Endpoint {
-                name: listener.name.clone(),
-                host,
-                port,
-                security_protocol,
-            }
-        })
-        .collect()
-}
-
 fn edge(
     parts: &TreeArguments,
     (gateway, metrics): (&Arc<GatewayState>, Metrics),
-    (connect, registry): (Option<NodeWorker>, NodeRegistry),
+    (connect, registry, application): (Option<NodeWorker>, NodeRegistry, Application),
     root: &SupervisorHandle,
     status: Watch<BrokerStatus>,
     options: SupervisorOptions,
@@ -420,6 +398,7 @@ fn edge(
             .chain(console)
             .chain([registry.child_spec()])
             .chain(connect)
+            .chain(application.child_spec(&options))
             .collect()
     })
 }

@@ -21,6 +21,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("chaos --secure", "--rounds 4"),
     ("damage", "--rounds 5"),
     ("bank", "--rounds 5"),
+    ("singleton", "--kills 3"),
     ("copy", "--rounds 5"),
     ("steady --blocked-disk", "--minutes 1"),
     ("powercut", "--seeds 50"),

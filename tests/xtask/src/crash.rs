@@ -57,6 +57,13 @@ pub(crate) fn bank(rounds: u32) -> Result<()> {
     sh::run_tests(cargo.env("ODEON_BANK_ROUNDS", rounds.to_string()))
 }
 
+/// Kills the process of a singleton actor `kills` times, and pauses one.
+pub(crate) fn singleton(kills: u32) -> Result<()> {
+    let mut cargo = suite("node_actors::processes");
+    cargo.args(["--ignored", "--test-threads=1"]);
+    sh::run_tests(cargo.env("ODEON_SINGLETON_KILLS", kills.to_string()))
+}
+
 /// Copies a topic in transactions while nodes fail, `rounds` times.
 pub(crate) fn copy(rounds: u32, seed: u64) -> Result<()> {
     let mut cargo = suite("crash::copy");

@@ -132,6 +132,12 @@ enum Command {
         #[arg(long, default_value_t = 100)]
         rounds: u32,
     },
+    /// Measure how fast a singleton actor moves after kill -9, and check that a paused one is fenced
+    Singleton {
+        /// The number of kills
+        #[arg(long, default_value = "20")]
+        kills: std::num::NonZeroU32,
+    },
     /// Check that a topic is copied exactly once while nodes are killed, stopped and paused, and leadership moves
     Copy {
         /// The number of faults
@@ -217,6 +223,7 @@ fn main() -> ExitCode {
         } => crash::chaos(rounds, seed, secure),
         Command::Damage { rounds, seed } => crash::damage(rounds, seed),
         Command::Bank { rounds } => crash::bank(rounds),
+        Command::Singleton { kills } => crash::singleton(kills.get()),
         Command::Copy { rounds, seed } => crash::copy(rounds, seed),
         Command::Steady {
             minutes,

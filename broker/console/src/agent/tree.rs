@@ -153,7 +153,8 @@ impl View<'_> {
         let mut json = json!({
             "name": &*actor.name,
             "path": path,
-            "role": self.role(path),
+            "role": actor.role.or_else(|| self.role(path)),
+            "epoch": actor.epoch,
             "state": match actor.state {
                 ChildState::Running => "running",
                 ChildState::Starting => "starting",

@@ -10,6 +10,9 @@ use odeon_kernel::supervisor::{
     Child, ChildSpec, Counters, Restart, StopOrder, Strategy, Supervisor, SupervisorHandle,
     SupervisorOptions, spawn_counted,
 };
+use odeon_metadata::Endpoint;
+
+use super::TreeArguments;
 
 /// What the roles are made of, kept for their restarts.
 pub(super) struct Roles {
@@ -102,4 +105,37 @@ where
         .await??;
     slot.publish(started.0.clone());
     Ok(started.into())
+}
+
+/// The advertised listeners, with the bound ports in place of port 0.
+pub(super) fn endpoints(parts: &TreeArguments) -> Vec<Endpoint> {
+    let network = &parts.config.network;
+    let advertised = network.advertised_listeners.iter();
+    advertised
+        .filter(|listener| !network.controller_listener_names.contains(&listener.name))
+        .map(|listener| {
+            let bound = parts
+                .bound
+                .iter()
+                .find(|bound| bound.listener.name == listener.name);
+            let bound_port = bound.map_or(0, |bound| bound.listening.address().port());
+            let port = if listener.port == 0 {
+                bound_port
+            } else {
+                listener.port
+            };
+            let host = if listener.host.is_empty() {
+                odeon_kernel::system::host_name()
+            } else {
+                listener.host.clone()
+            };
+            let security_protocol = listener.protocol.code();
+            Endpoint {
+                name: listener.name.clone(),
+                host,
+                port,
+                security_protocol,
+            }
+        })
+        .collect()
 }
