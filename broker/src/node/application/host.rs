@@ -180,9 +180,10 @@ impl Host {
     pub(super) fn client_config(&self) -> Result<ClientConfig, ActorProcessingErr> {
         let (gateway, life) = (self.entry.router.gateway()?, self.entry.life.clone());
         let principal = acls::local_principal(&self.node.config);
-        let mut config = local::client_config(&gateway, principal, life, Handle::current());
-        if let Some(credentials) = self.entry.definition.credentials.clone() {
+        let mut config = local::client_config(&gateway, None, principal, life, Handle::current());
+        if let Some((credentials, stores)) = self.entry.definition.credentials.clone() {
             (config.tls, config.sasl) = (credentials.tls, credentials.sasl);
+            config = stores.apply(config);
         }
         Ok(config)
     }

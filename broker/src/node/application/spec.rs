@@ -11,7 +11,7 @@ use actix::{ActorFutureExt, Addr, AsyncContext};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use odeon_client::{Client, ClientConfig, ClientError, TransactionalProducer};
+use odeon_client::{Client, ClientConfig, ClientError, ReloadingStores, TransactionalProducer};
 use odeon_kernel::supervisor::{HostedExit, MessageCounter, spawn_hosted};
 use odeon_kernel::task::catch_panic;
 use odeon_model::config::ConfigMap;
@@ -81,7 +81,7 @@ pub(in crate::node) struct Definition {
     pub(super) name: String,
     pub(super) is_singleton: bool,
     pub(super) stall_timeout: Duration,
-    pub(super) credentials: Option<ClientConfig>,
+    pub(super) credentials: Option<(ClientConfig, ReloadingStores)>,
     pub(super) start: Start,
     pub(super) handlers: Vec<(String, Handler)>,
 }
@@ -136,7 +136,8 @@ impl<Address: 'static> ActorSpec<Address> {
     }
 
     /// Sets a Kafka client's `security.protocol`, `ssl.*` and `sasl.*` properties for the actor's connections to the
-    /// first client listener of other nodes. Default: plaintext without a login.
+    /// first client listener of other nodes. Stores are reloaded when their files change. Default:
+    /// plaintext without a login.
     ///
     /// # Errors
     /// A property is invalid or cannot be honoured, or a store cannot be read.
@@ -147,7 +148,7 @@ impl<Address: 'static> ActorSpec<Address> {
                 "{key} cannot be honoured in an actor's credentials"
             )));
         }
-        self.definition.credentials = Some(config);
+        self.definition.credentials = Some((config, ReloadingStores::new(properties)));
         Ok(self)
     }
 
