@@ -180,12 +180,15 @@ impl Host {
     pub(super) fn client_config(&self) -> Result<ClientConfig, ActorProcessingErr> {
         let (gateway, life) = (self.entry.router.gateway()?, self.entry.life.clone());
         let principal = acls::local_principal(&self.node.config);
-        let mut config = local::client_config(&gateway, None, principal, life, Handle::current());
-        if let Some((credentials, stores)) = self.entry.definition.credentials.clone() {
-            (config.tls, config.sasl) = (credentials.tls, credentials.sasl);
-            config = stores.apply(config);
-        }
-        Ok(config)
+        let local = local::client_config(&gateway, None, principal, life, Handle::current());
+        Ok(match self.entry.definition.credentials.clone() {
+            Some((config, stores)) => stores.apply(ClientConfig {
+                bootstrap: local.bootstrap,
+                transport: local.transport,
+                ..config
+            }),
+            None => local,
+        })
     }
 
     /// Runs one instance until it fails, the host must stop, or the future that `resign` returns completes.

@@ -137,7 +137,7 @@ impl<Address: 'static> ActorSpec<Address> {
 
     /// Sets a Kafka client's `security.protocol`, `ssl.*` and `sasl.*` properties for the actor's connections to the
     /// first client listener of other nodes. Stores are reloaded when their files change. Default:
-    /// plaintext without a login.
+    /// plaintext without a login. Timeouts and `client.id` apply too, but the node replaces `bootstrap.servers`.
     ///
     /// # Errors
     /// A property is invalid or cannot be honoured, or a store cannot be read.
