@@ -19,12 +19,16 @@ use serde_json::{Value, json};
 
 use crate::cli::odeon;
 
+mod recovery;
+
 /// Nodes that are configured with bootstrap servers. Dropping it kills them.
 struct Cluster {
     running: BTreeMap<i32, Process>,
     home: tempfile::TempDir,
     /// For each node: its port for clients, which the controller's follows, and its console's port.
     ports: BTreeMap<i32, [u16; 2]>,
+    /// The `odeon.cluster.id` of the nodes that start next.
+    id: String,
 }
 
 /// Polls until `check` succeeds.
@@ -38,6 +42,7 @@ impl Cluster {
             home: tempfile::TempDir::with_prefix("odeon-membership-").unwrap(),
             ports: (1..=nodes).map(|id| (id, free_port_pairs())).collect(),
             running: BTreeMap::new(),
+            id: "chosen".to_owned(),
         }
     }
 
@@ -66,9 +71,10 @@ impl Cluster {
         let text = format!(
             "node.id={id}\nprocess.roles={roles}\nlisteners={}\ncontroller.listener.names=CONTROLLER\n\
              controller.quorum.bootstrap.servers={}\ncontroller.quorum.election.timeout.ms=500\n\
-             odeon.cluster.id=chosen\nlog.dirs={}\n",
+             odeon.cluster.id={}\nlog.dirs={}\n",
             listeners.collect::<Vec<_>>().join(","),
             servers.join(","),
+            self.id,
             self.data(id).display()
         );
         let file = self.home.path().join(format!("{id}.properties"));

@@ -1,0 +1,66 @@
+//! `odeon cluster recover` on real processes.
+
+use super::*;
+
+impl Cluster {
+    fn recover(&self, id: i32, options: &str) -> Result<Value, String> {
+        let line = format!(
+            "cluster recover --json --data {} {options}",
+            self.data(id).display()
+        );
+        let output = odeon(&Vec::from_iter(line.split_whitespace()), "");
+        serde_json::from_slice(&output.stdout)
+            .map_err(|_| String::from_utf8(output.stderr).unwrap())
+    }
+}
+
+#[test]
+fn a_recovered_cluster_stops_the_old_quorum_and_takes_a_survivor_and_an_empty_node() {
+    let mut cluster = Cluster::new(3);
+    ALL.into_iter().for_each(|id| cluster.start(id, BOTH, &ALL));
+    cluster.until_ready();
+    cluster.run(1, "topic create single -p 3 -r 1", "");
+    cluster.run(1, "topic create triple -p 1 -r 3", "");
+    for target in ["single -p 0", "single -p 1", "single -p 2", "triple"] {
+        cluster.run(1, &format!("produce {target}"), "kept\n");
+    }
+    let error = cluster.recover(1, "--execute").unwrap_err();
+    assert!(error.contains("in use by another process"), "{error}");
+    cluster.kill(1);
+    cluster.run(2, "produce triple", "later\n");
+
+    let dry_run = cluster.recover(1, "--survivors 2").unwrap();
+    let single = &dry_run["report"]["topics"][0];
+    assert_eq!(single["in_sync"], 2, "{dry_run}");
+    assert_eq!(single["partitions_lost"].as_array().unwrap().len(), 1);
+    let executed = cluster.recover(1, "--survivors 2 --execute").unwrap();
+    assert_eq!(executed["report"], dry_run["report"]);
+    cluster.id = executed["new_cluster_id"].as_str().unwrap().to_owned();
+    cluster.start(1, BOTH, &ALL);
+    for id in [2, 3] {
+        assert!(!cluster.exit(id));
+        cluster.until_logged(id, "was replaced in a disaster recovery");
+    }
+
+    cluster
+        .recover(2, &format!("--into {} --execute", cluster.id))
+        .unwrap();
+    fs::remove_dir_all(cluster.data(3)).unwrap();
+    cluster.start(2, BOTH, &ALL);
+    cluster.start(3, BOTH, &ALL);
+    cluster.run(
+        1,
+        "cluster health --wait 1m --ignore data_loss --ignore disk_almost_full",
+        "",
+    );
+    cluster.run(3, "produce triple", "new\n");
+    let read = |topic| {
+        cluster.run(
+            3,
+            &format!("consume {topic} --from beginning --until-end"),
+            "",
+        )
+    };
+    assert_eq!(read("single"), "kept\n".repeat(2));
+    assert_eq!(read("triple"), "kept\nlater\nnew\n");
+}
