@@ -158,15 +158,7 @@ impl Round {
     fn ok(&self, line: &str, at: &str, input: &str) -> Result<String> {
         let mut command = Command::new(&self.binary);
         command.args(line.split_whitespace()).args(["-b", at]);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.stderr(Stdio::piped()).spawn()?;
-        let mut stdin = child.stdin.take().ok_or("a pipe")?;
-        let input = input.to_owned();
-        let writer = std::thread::spawn(move || stdin.write_all(input.as_bytes()));
-        let output = child.wait_with_output()?;
-        // A command that failed says so by itself.
-        let _ = writer.join();
-        self.output(output)
+        sh::pipe(&mut command, input)
     }
 
     fn output(&self, output: Output) -> Result<String> {

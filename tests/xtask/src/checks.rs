@@ -14,6 +14,8 @@ const CHECKS: &[(&str, &str)] = &[
     ("avro", "--pairs 500"),
     ("connect-data", "--rounds 50"),
     ("adopt", ""),
+    ("mirror", ""),
+    ("containers", ""),
     ("compat", "quick"),
     ("compat quick --nodes 3", ""),
     ("crash", "--kills 10"),

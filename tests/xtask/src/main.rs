@@ -16,12 +16,14 @@ mod connect;
 mod connect_data;
 mod connectors;
 mod console;
+mod containers;
 mod counts;
 mod crash;
 mod failover;
 mod fuzz;
 mod groups;
 mod kerberos;
+mod mirror;
 mod monitoring;
 mod nodes;
 mod package;
@@ -96,6 +98,10 @@ enum Command {
     Kerberos(kerberos::Arguments),
     /// Import the log directories of a Kafka broker that was stopped cleanly, and of one that was killed
     Adopt,
+    /// Move topics and consumer groups from a running Apache Kafka with MirrorMaker 2
+    Mirror,
+    /// Validate the Compose file and the Helm chart, and run their nodes in network namespaces; needs root
+    Containers,
     /// Kill a node repeatedly under load, and check with librdkafka that no acknowledged record is lost
     Crash {
         /// The number of kills
@@ -214,6 +220,8 @@ fn main() -> ExitCode {
         Command::Procedures(arguments) => procedures::run(&arguments),
         Command::Kerberos(arguments) => kerberos::run(&arguments),
         Command::Adopt => adopt::run(),
+        Command::Mirror => mirror::run(),
+        Command::Containers => containers::run(),
         Command::CrashQuick => crash::quick(),
         Command::Crash { kills, seed } => crash::kills(kills, seed),
         Command::Chaos {

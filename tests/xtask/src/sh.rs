@@ -1,6 +1,7 @@
 //! What the commands share: where the project is, and how other programs are run.
 
 use std::error::Error;
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -39,6 +40,28 @@ pub(crate) fn output(command: &mut Command) -> Result<Vec<u8>> {
         return Err(format!("{command:?}: {}", output.status).into());
     }
     Ok(output.stdout)
+}
+
+/// Runs a program with `input`, and returns its standard output. An error includes both outputs.
+pub(crate) fn pipe(command: &mut Command, input: &str) -> Result<String> {
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.stderr(Stdio::piped()).spawn()?;
+    let mut stdin = child.stdin.take().ok_or("the input is not piped")?;
+    let output = std::thread::scope(|scope| {
+        // A program that fails early does not read all of it.
+        scope.spawn(move || stdin.write_all(input.as_bytes()));
+        child.wait_with_output()
+    })?;
+    let text = String::from_utf8(output.stdout)?;
+    match output.status.success() {
+        true => Ok(text),
+        false => Err(format!(
+            "{}: {text}{}",
+            output.status,
+            String::from_utf8_lossy(&output.stderr)
+        )
+        .into()),
+    }
 }
 
 /// Runs a `cargo test` command whose arguments contain `--`. Fails if its filter selects no test.

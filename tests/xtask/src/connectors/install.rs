@@ -22,6 +22,10 @@ pub(crate) enum Server {
     Mosquitto,
     Prometheus,
     Sysbench,
+    /// Helm and Docker Compose.
+    ContainerTools,
+    /// A validator that includes the schemas of Kubernetes.
+    KubernetesSchemas,
     /// Not a server: it reads the S3 sink's Parquet objects.
     Pyarrow,
     /// Not a server: it reads Avro topics and objects.
@@ -49,6 +53,12 @@ impl Server {
             Self::Elasticsearch(8) => ("elasticsearch-8", elasticsearch, "8.15.5"),
             Self::Elasticsearch(9..) => ("elasticsearch-9", elasticsearch, "9.1.5"),
             Self::Mosquitto => ("mosquitto", conda_forge, "mosquitto=2"),
+            Self::ContainerTools => (
+                "container-tools",
+                conda_forge,
+                "kubernetes-helm docker-compose",
+            ),
+            Self::KubernetesSchemas => ("kubernetes-schemas", pypi, "kubernetes-validate==1.33.1"),
             Self::Prometheus => ("prometheus", debian, "prometheus"),
             Self::Pyarrow => ("pyarrow", pypi, "pyarrow==21.0.0"),
             Self::PythonAvro => (
@@ -137,7 +147,7 @@ fn conda_forge(prefix: &Path, packages: &str) -> Result<()> {
 }
 
 fn pypi(prefix: &Path, packages: &str) -> Result<()> {
-    require("python3", "The tests read Parquet and Avro with Python")?;
+    require("python3", "It installs tools from PyPI")?;
     sh::run(Command::new("python3").args(["-m", "venv"]).arg(prefix))?;
     let mut pip = Command::new(prefix.join("bin/pip"));
     pip.args(["install", "--quiet", "--disable-pip-version-check"]);

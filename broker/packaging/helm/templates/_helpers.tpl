@@ -1,0 +1,41 @@
+{{- define "odeon.labels" -}}
+{app.kubernetes.io/name: odeon, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end }}
+
+{{/* The broker settings. Kubernetes replaces $(NAME), and the node replaces ${secret:DIRECTORY:FILE}. */}}
+{{- define "odeon.settings" -}}
+{{- $name := .Release.Name }}
+{{- $domain := printf "%s-nodes.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain }}
+node.id: $(POD_INDEX)
+process.roles: broker,controller
+log.dirs: /var/lib/odeon/data
+listeners: CLIENT://:9092,CONTROLLER://:9093
+advertised.listeners: CLIENT://$(POD_NAME).{{ $domain }}:9092,CONTROLLER://$(POD_NAME).{{ $domain }}:9093
+controller.listener.names: CONTROLLER
+inter.broker.listener.name: CLIENT
+controller.quorum.bootstrap.servers: {{ range until 3 }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $domain }}:9093{{ end }}
+odeon.cluster.secret.file: /run/odeon/cluster-secret
+{{- if .Values.tlsSecret }}
+listener.security.protocol.map: CLIENT:SASL_SSL,CONTROLLER:SSL
+config.providers: secret
+config.providers.secret.class: org.apache.kafka.common.config.provider.DirectoryConfigProvider
+ssl.keystore.type: PEM
+ssl.keystore.key: ${secret:/run/odeon:tls.key}
+ssl.keystore.certificate.chain: ${secret:/run/odeon:tls.crt}
+ssl.truststore.type: PEM
+ssl.truststore.location: /run/odeon/ca.crt
+sasl.enabled.mechanisms: SCRAM-SHA-512,SCRAM-SHA-256
+sasl.mechanism.inter.broker.protocol: SCRAM-SHA-512
+odeon.sasl.add.scram: "SCRAM-SHA-512=[name=admin,password=${secret:/run/odeon:admin-password}],\
+  SCRAM-SHA-512=[name=connect,password=${secret:/run/odeon:connect-password}]"
+authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users: User:admin;User:connect
+odeon.connect.security.protocol: SASL_SSL
+odeon.connect.ssl.truststore.location: /run/odeon/ca.crt
+odeon.connect.sasl.mechanism: SCRAM-SHA-512
+odeon.connect.sasl.username: connect
+odeon.connect.sasl.password: ${secret:/run/odeon:connect-password}
+{{- else }}
+listener.security.protocol.map: CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT
+{{- end }}
+{{- end }}

@@ -1,0 +1,34 @@
+# Required: an image that you have built from the repository's Dockerfile.
+image: ""
+imagePullSecrets: []
+
+# At least 3. The first three nodes are the voters. Decommission nodes before you lower this.
+replicas: 3
+
+# Required: a Secret with the key cluster-secret and, with tlsSecret, admin-password and connect-password.
+secret: ""
+# A Secret with tls.key, tls.crt and ca.crt. It enables TLS, SCRAM logins and ACLs.
+tlsSecret: ""
+
+# Broker settings. They override those of the chart.
+config:
+  default.replication.factor: 3
+  min.insync.replicas: 2
+
+storage:
+  size: 20Gi
+  # Empty selects the default class.
+  className: ""
+
+resources:
+  requests: {cpu: 500m, memory: 2Gi}
+  limits: {memory: 2Gi}
+
+# No two nodes share a value of this label. Empty allows them to, as a test cluster with one machine requires.
+topologyKey: kubernetes.io/hostname
+# The time that a restarted node gets to catch up before an update restarts the next one.
+minReadySeconds: 30
+clusterDomain: cluster.local
+
+# Runs the pods without their nodes, for offline commands such as `odeon cluster recover`.
+maintenance: false
