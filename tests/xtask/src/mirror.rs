@@ -123,7 +123,7 @@ pub(crate) fn run() -> Result<()> {
             return Err(format!("group {group} did not resume at its position").into());
         }
     }
-    if odeon.json("topic describe prices")?["configs"]["cleanup.policy"] != "compact"
+    if odeon.json("topic describe prices")?[0]["configs"]["cleanup.policy"] != "compact"
         || odeon.run(&format!("consume prices {ALL} --format %k=%S;"), "")? != "a=1;b=-1;"
     {
         return Err("the compacted topic or its tombstone was not copied".into());
@@ -206,7 +206,7 @@ fn is_copied(kafka: &Cluster, odeon: &Cluster) -> Result<bool> {
         "",
     )?;
     Ok((0..3).all(|index: usize| {
-        topic["partitions"][index]["end_offset"]
+        topic[0]["partitions"][index]["end_offset"]
             .as_i64()
             .is_some_and(|end| {
                 positions.contains(&format!(
