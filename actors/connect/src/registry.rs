@@ -6,6 +6,9 @@
 
 pub(crate) mod avro;
 mod connection;
+mod fields;
+mod json;
+mod protobuf;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +26,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 pub(crate) use connection::Environment;
+use fields::{Budget, in_field, or_default, scrubbed};
 
 /// The memory that one schema may take once it is translated.
 const MAX_SCHEMA_BYTES: usize = 32 << 20;
@@ -78,7 +82,7 @@ impl Memory {
 
 /// The built-in formats, each under the class name of its converter.
 pub(crate) fn mappings() -> Vec<Factory<dyn Mapping>> {
-    vec![avro::factory()]
+    vec![avro::factory(), json::factory(), protobuf::factory()]
 }
 
 /// All configuration keys of a converter.

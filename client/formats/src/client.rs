@@ -28,6 +28,8 @@ const MAX_REFERENCES: usize = 1000;
 const MAX_SCHEMA_BYTES: usize = 16 << 20;
 /// The text that a cache holds before it starts again empty. Parsed schemas take about 20 times as much memory.
 const MAX_CACHE_BYTES: usize = 2 << 20;
+/// What an entry counts besides its text, because even a short Protobuf schema holds the files that it imports.
+const ENTRY_BYTES: usize = 4 << 10;
 
 /// Carries requests to a registry: over [`Http`], or within the process.
 pub trait Transport: Debug + Send + Sync {
@@ -181,7 +183,7 @@ impl RegistryClient {
         if cache.bytes >= MAX_CACHE_BYTES {
             *cache = Cache::default();
         }
-        cache.bytes += size_of::<Resolved>() + subject.len() + resolved.text_bytes;
+        cache.bytes += ENTRY_BYTES + subject.len() + resolved.text_bytes;
         cache
             .subjects
             .entry(subject.to_owned())

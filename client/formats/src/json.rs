@@ -83,14 +83,14 @@ const TYPES: [&str; 7] = [
 ];
 
 /// The values of a keyword that takes one value or a list.
-fn list<'a>(schema: &'a Json, keyword: &str) -> &'a [Json] {
+pub fn list<'a>(schema: &'a Json, keyword: &str) -> &'a [Json] {
     schema.get(keyword).map_or(&[], |value| {
         value.as_array().unwrap_or(std::slice::from_ref(value))
     })
 }
 
 /// The members of a keyword that takes an object.
-fn members<'a>(
+pub fn members<'a>(
     schema: &'a Json,
     keyword: &str,
 ) -> impl Iterator<Item = (&'a String, &'a Json)> + use<'a> {

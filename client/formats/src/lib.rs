@@ -15,6 +15,11 @@ pub const MAX_DEPTH: usize = 100;
 /// The most steps that one compatibility check may take.
 pub const MAX_STEPS: usize = 1_000_000;
 
+/// The most values that a record may expand to.
+pub fn max_values(record: &[u8]) -> usize {
+    (10_000 + 32 * record.len()).min(1_000_000 + record.len())
+}
+
 /// Why a schema or a record is invalid, or exceeds a limit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]

@@ -181,6 +181,34 @@ async fn the_manuals_pipeline_carries_an_added_column_through_the_nodes_registry
     assert_eq!(pipeline.odeon.consume(TOPIC, 10).await.len(), 10);
 }
 
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn the_pipeline_also_runs_in_protobuf_and_json_schema() {
+    for (class, unused) in [
+        ("Protobuf", "enhanced.protobuf.schema.support"),
+        ("JsonSchema", "json.fail.invalid.schema"),
+    ] {
+        let settings = converters(&[(unused, "true"), ("object.additional.properties", "false")]);
+        let config = merged(
+            settings,
+            json!({"key.converter": class, "value.converter": class}),
+        );
+        let pipeline = Pipeline::start(start_node().await.0, config.clone(), config).await;
+        pipeline.add_column().await;
+        pipeline.wait_for_copy().await;
+        pipeline.odeon.wait_caught_up("archive").await;
+        assert_eq!(
+            read_objects(&pipeline.minio, BUCKET).await[3]["after"]["note"],
+            "added"
+        );
+        assert!(
+            pipeline.odeon.describe("copy").await["warnings"]
+                .to_string()
+                .contains(unused)
+        );
+    }
+}
+
 /// A node whose registry needs TLS and a login.
 fn secured_registry(directory: &Scratch, certificates: &Certificates, port: u16) -> Process {
     let [key, chain] =

@@ -163,16 +163,9 @@ impl<T: ?Sized> fmt::Debug for Factory<T> {
 pub fn unsupported(class: &str) -> Option<&'static str> {
     let (package, simple) = class.rsplit_once('.').unwrap_or(("", class));
     let from = |prefix| package.starts_with(prefix);
-    let vendor = package.is_empty() || from("io.confluent.") || from("io.apicurio.");
     Some(match simple.strip_suffix("Converter").unwrap_or(simple) {
-        "Avro" if from("io.apicurio.") => {
-            "Apicurio's converter is not implemented; use io.confluent.connect.avro.AvroConverter"
-        }
-        "Protobuf" if vendor => {
-            "Protobuf is not implemented; use JsonConverter, or ByteArrayConverter to copy the bytes"
-        }
-        "JsonSchema" | "ExtJson" if vendor => {
-            "JSON with a schema registry is not implemented; use JsonConverter, or ByteArrayConverter to copy the bytes"
+        "Avro" | "Protobuf" | "JsonSchema" | "ExtJson" if from("io.apicurio.") => {
+            "Apicurio's converters are not implemented; use AvroConverter, ProtobufConverter or JsonSchemaConverter"
         }
         _ if from("io.confluent.connect.transforms") => {
             "Confluent's transforms are not implemented"

@@ -20,7 +20,7 @@ use odeon_formats::{Error, Format};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{Mapping, Memory, Reader, Writer};
+use super::{Mapping, Memory, Reader, Writer, in_field, scrubbed};
 
 const UNNAMED: &str = "io.confluent.connect.avro.ConnectDefault";
 const MAP_ENTRY: &str = "io.confluent.connect.avro.MapEntry";
@@ -87,20 +87,7 @@ impl AvroMapping {
         if !self.scrub_invalid_names {
             return name.to_owned();
         }
-        let mut scrubbed =
-            String::from(if name.starts_with(|first: char| !first.is_ascii_digit()) {
-                ""
-            } else {
-                "x"
-            });
-        for byte in name.bytes() {
-            match byte {
-                b' ' | b'.' | b'-' | b'*' | b'_' => scrubbed.push('_'),
-                _ if byte.is_ascii_alphanumeric() => scrubbed.push(byte.into()),
-                _ => scrubbed += &format!("_{byte:02X}"),
-            }
-        }
-        scrubbed
+        scrubbed(name)
     }
 }
 
@@ -208,8 +195,4 @@ fn mismatch(value: &Value) -> Error {
         "the value is {}, which does not fit its Avro type",
         value.type_name()
     ))
-}
-
-fn in_field(name: &str) -> impl Fn(Error) -> Error {
-    move |error| Error::new(format!("field {:?}: {error}", format!("{name:.80}")))
 }

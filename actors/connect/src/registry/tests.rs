@@ -106,6 +106,79 @@ pub(super) fn to_envelope(data: &Data) -> Json {
         .map_or(Json::Null, |bytes| serde_json::from_slice(&bytes).unwrap())
 }
 
+pub(super) fn round_trip(class: &str, config: &Json, data: &Data) -> Result<Data, RegistryError> {
+    let mut converter = converter(class, config, &Arc::default()).unwrap();
+    let bytes = converter.encode("t", data)?;
+    converter.decode("t", bytes, &[])
+}
+
+/// Decodes another producer's record, and returns its value as JSON.
+pub(super) fn read(
+    class: &str,
+    format: Format,
+    schema: &str,
+    payload: &[u8],
+) -> Result<Json, String> {
+    let mut converter = converter(class, &json!({}), &OneSchema::with(format, schema)).unwrap();
+    let data = converter.decode("t", Some([&prefix(1)[..], payload].concat().into()), &[]);
+    data.map(|data| to_envelope(&data)["payload"].take())
+        .map_err(|error| error.to_string())
+}
+
+pub(super) fn every_type() -> Data {
+    use odeon_connect_data::{Decimal, Struct};
+    let inner = Schema::structure([("id", Schema::int64())])
+        .named("shop.Value")
+        .optional();
+    let row = Struct::new(inner.clone().into(), vec![i64::MIN.into()]).unwrap();
+    let (schemas, values): (Vec<Schema>, Vec<Value>) = [
+        (inner.clone(), Value::Null),
+        (inner, row.into()),
+        (Schema::int8().optional(), 0_i8.into()),
+        (Schema::int32().optional().default_value(5), Value::Null),
+        (
+            Schema::int64().named("io.debezium.time.MicroTime"),
+            7_i64.into(),
+        ),
+        (Schema::float32(), 0.1_f32.into()),
+        (Schema::float64(), f64::INFINITY.into()),
+        (Schema::boolean(), false.into()),
+        (Schema::string().parameter("note", "\"}];"), "é".into()),
+        (Schema::bytes(), vec![0_u8, 255].into()),
+        (Schema::decimal(2), Decimal::new(i128::MIN, 2).into()),
+        (Schema::date(), Value::Date(-1)),
+        (Schema::time(), Value::Time(86_399_999)),
+        (Schema::timestamp(), Value::Timestamp(-1)),
+        (
+            Schema::array(Schema::int16()),
+            Value::Array(vec![1_i16.into()]),
+        ),
+        (
+            Schema::map(Schema::string(), Schema::date()),
+            Value::Map(vec![("k".into(), Value::Date(1))]),
+        ),
+        (
+            Schema::map(Schema::int32(), Schema::int32().optional()),
+            Value::Map(vec![(0.into(), Value::Null)]),
+        ),
+    ]
+    .into_iter()
+    .unzip();
+    let fields = schemas
+        .into_iter()
+        .enumerate()
+        .map(|(at, schema)| (format!("f{at}"), schema));
+    Struct::new(
+        Schema::structure(fields)
+            .named("shop.Envelope")
+            .version(1)
+            .into(),
+        values,
+    )
+    .unwrap()
+    .into()
+}
+
 #[test]
 fn equal_schemas_need_one_request_for_each_topic() {
     let row = json!({"schema": {"type": "struct", "name": "n.R", "fields": []}, "payload": {}});

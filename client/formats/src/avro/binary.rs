@@ -68,7 +68,7 @@ pub struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// Starts at the first byte.
     pub fn new(bytes: &'a [u8]) -> Self {
-        let max_values = (10_000 + 32 * bytes.len()).min(1_000_000 + bytes.len());
+        let max_values = crate::max_values(bytes);
         Self {
             rest: bytes,
             values: 0,

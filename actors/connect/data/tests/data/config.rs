@@ -211,10 +211,6 @@ fn known_classes_that_are_not_implemented_have_a_reason() {
             "io.apicurio.registry.utils.converter.ProtobufConverter",
             "Protobuf",
         ),
-        (
-            "io.confluent.connect.json.JsonSchemaConverter",
-            "schema registry",
-        ),
         ("io.confluent.connect.transforms.Drop$Key", "Confluent"),
         ("io.debezium.transforms.outbox.EventRouter", "feature `sql`"),
         ("io.confluent.connect.s3.S3SinkConnector", "feature `s3`"),

@@ -1,0 +1,243 @@
+//! The mapping of `JsonSchemaConverter`, and its writing side. What JSON Schema cannot express is kept in `connect.*`
+//! keywords.
+
+mod read;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use odeon_connect_data::config::enabled;
+use odeon_connect_data::{Factory, Logical, Schema, Type, Value};
+use odeon_formats::client::Resolved;
+use odeon_formats::ordered::Json;
+use odeon_formats::{Error, Format};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::{Mapping, Memory, Reader, Writer, in_field, or_default};
+
+#[derive(Clone, Copy, Deserialize, JsonSchema)]
+struct JsonMapping {
+    /// Whether objects allow other properties. Set it to false, so that a new field is backward compatible.
+    #[serde(default = "enabled")]
+    object_additional_properties: bool,
+    /// How decimals are written. Both forms are read.
+    #[serde(default)]
+    decimal_format: DecimalFormat,
+    /// Whether a null stays null in an optional field that has a default. Otherwise the default is written.
+    #[serde(default)]
+    ignore_default_for_nullables: bool,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, serde::Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "UPPERCASE")]
+enum DecimalFormat {
+    #[default]
+    Base64,
+    Numeric,
+}
+
+pub(super) fn factory() -> Factory<dyn Mapping> {
+    Factory::<dyn Mapping>::new(
+        "io.confluent.connect.json.JsonSchemaConverter",
+        "JSON, with its JSON Schemas in a schema registry. It converts keys and values, but not headers.",
+        |mapping: JsonMapping| Ok(Box::new(mapping)),
+    )
+}
+
+impl Mapping for JsonMapping {
+    fn format(&self) -> Format {
+        Format::Json
+    }
+
+    fn describe(&self, schema: Option<&Arc<Schema>>) -> Result<String, Error> {
+        Ok(schema
+            .map_or(Ok(object([])), |schema| self.schema(schema, None))?
+            .to_string())
+    }
+
+    fn writer(
+        &self,
+        schema: Option<&Arc<Schema>>,
+        _: &Resolved,
+        _: &mut Memory,
+    ) -> Result<Writer, Error> {
+        let (mapping, schema) = (*self, schema.cloned());
+        Ok(Box::new(move |value, out| match &schema {
+            Some(schema) => {
+                schema.validate(value).map_err(Error::new)?;
+                out.extend(mapping.value(schema, value)?.to_string().into_bytes());
+                Ok(())
+            }
+            None => serde_json::to_writer(out, value).map_err(Error::new),
+        }))
+    }
+
+    fn reader(
+        &self,
+        source: &Arc<Resolved>,
+        version: Option<i32>,
+        memory: &mut Memory,
+    ) -> Result<Reader, Error> {
+        match &source.schema {
+            odeon_formats::Schema::Json(source) => read::reader(source, version, memory),
+            _ => Err(Error::new("the schema is not a JSON Schema")),
+        }
+    }
+}
+
+impl JsonMapping {
+    /// `index` is the position of a struct's field.
+    fn schema(self, schema: &Schema, index: Option<usize>) -> Result<Json, Error> {
+        let mut keywords = Vec::new();
+        let kind = match &schema.kind {
+            _ if schema.logical() == Some(Logical::Decimal) => "number",
+            Type::Boolean => "boolean",
+            Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 => "integer",
+            Type::Float32 | Type::Float64 => "number",
+            Type::String | Type::Bytes => "string",
+            Type::Array(items) => {
+                keywords.push(("items", self.schema(items, None)?));
+                "array"
+            }
+            Type::Map(keys, values) if is_property_name(keys) => {
+                keywords.push(("additionalProperties", self.schema(values, None)?));
+                "object"
+            }
+            Type::Map(keys, values) => {
+                let entry = Schema::structure([("key", keys.clone()), ("value", values.clone())]);
+                keywords.push(("items", self.schema(&entry, None)?));
+                "array"
+            }
+            Type::Struct(fields) => {
+                let fields = fields.iter().enumerate();
+                let fields = fields.map(|(index, field)| {
+                    Ok((
+                        field.name.to_string(),
+                        self.schema(&field.schema, Some(index))?,
+                    ))
+                });
+                keywords.push((
+                    "properties",
+                    Json::Object(fields.collect::<Result<_, Error>>()?),
+                ));
+                keywords.extend(
+                    (!self.object_additional_properties)
+                        .then_some(("additionalProperties", Json::Bool(false))),
+                );
+                "object"
+            }
+        };
+        keywords.insert(0, ("type", kind.into()));
+        if ![kind, "struct"].contains(&schema.kind.name()) {
+            keywords.push(("connect.type", schema.kind.name().into()));
+        }
+        keywords.extend(schema.name.as_deref().map(|name| ("title", name.into())));
+        keywords.extend(schema.doc.as_deref().map(|doc| ("description", doc.into())));
+        keywords.extend(
+            schema
+                .version
+                .map(|version| ("connect.version", number(version))),
+        );
+        if !schema.parameters.is_empty() {
+            let parameters = schema
+                .parameters
+                .iter()
+                .map(|(key, value)| (&**key, Json::from(&**value)));
+            keywords.push(("connect.parameters", object(parameters)));
+        }
+        if let Some(default) = &schema.default {
+            keywords.push(("default", self.value(schema, default)?));
+        }
+        if schema.optional {
+            keywords = vec![(
+                "oneOf",
+                Json::Array(vec![object([("type", "null".into())]), object(keywords)]),
+            )];
+        }
+        keywords.extend(index.map(|index| ("connect.index", number(index))));
+        Ok(object(keywords))
+    }
+
+    fn value(self, schema: &Schema, value: &Value) -> Result<Json, Error> {
+        Ok(
+            match (
+                or_default(schema, value, self.ignore_default_for_nullables),
+                &schema.kind,
+            ) {
+                (Value::Null, _) => Json::Null,
+                (&Value::Bool(flag), _) => Json::Bool(flag),
+                (Value::String(text), _) => Json::from(&**text),
+                (Value::Bytes(bytes), _) => Json::String(BASE64_STANDARD.encode(bytes)),
+                (Value::Decimal(decimal), _) if self.decimal_format == DecimalFormat::Numeric => {
+                    number(decimal)
+                }
+                (Value::Decimal(decimal), _) => {
+                    let scaled = schema.scale().and_then(|scale| decimal.with_scale(scale));
+                    let scaled = scaled
+                        .ok_or_else(|| Error::new("the decimal does not fit its schema's scale"))?;
+                    Json::String(BASE64_STANDARD.encode(scaled.unscaled_bytes()))
+                }
+                (Value::Date(count) | Value::Time(count), _) => number(count),
+                (Value::Timestamp(millis), _) => number(millis),
+                (Value::Array(items), Type::Array(schema)) => Json::Array(
+                    items
+                        .iter()
+                        .map(|item| self.value(schema, item))
+                        .collect::<Result<_, _>>()?,
+                ),
+                (Value::Map(entries), Type::Map(keys, values)) if is_property_name(keys) => {
+                    let entries = entries
+                        .iter()
+                        .map(|(key, value)| Ok((key.to_string(), self.value(values, value)?)));
+                    Json::Object(entries.collect::<Result<_, Error>>()?)
+                }
+                (Value::Map(entries), Type::Map(keys, values)) => {
+                    let entries = entries.iter().map(|(key, value)| {
+                        Ok(object([
+                            ("key", self.value(keys, key)?),
+                            ("value", self.value(values, value)?),
+                        ]))
+                    });
+                    Json::Array(entries.collect::<Result<_, Error>>()?)
+                }
+                (Value::Struct(row), _) => {
+                    let fields = row.fields().map(|(field, value)| {
+                        Ok((
+                            field.name.to_string(),
+                            self.value(&field.schema, value)
+                                .map_err(in_field(&field.name))?,
+                        ))
+                    });
+                    Json::Object(fields.collect::<Result<_, Error>>()?)
+                }
+                (other, _) => match other.as_f64() {
+                    Some(finite) if finite.is_finite() => number(other),
+                    // JSON has no such numbers, so Jackson writes their names.
+                    Some(special) => Json::String(special.to_string().replace("inf", "Infinity")),
+                    None => return Err(Error::new("the value does not have its schema's type")),
+                },
+            },
+        )
+    }
+}
+
+fn is_property_name(keys: &Schema) -> bool {
+    keys.kind == Type::String && !keys.optional
+}
+
+fn number(value: impl ToString) -> Json {
+    Json::Number(value.to_string())
+}
+
+fn object<'a>(members: impl IntoIterator<Item = (&'a str, Json)>) -> Json {
+    Json::Object(
+        members
+            .into_iter()
+            .map(|(key, value)| (key.to_owned(), value))
+            .collect(),
+    )
+}
