@@ -15,7 +15,7 @@ use std::collections::{HashMap, HashSet};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 pub use prost_reflect as reflect;
-use prost_reflect::prost_types::DescriptorProto;
+use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use prost_reflect::{DescriptorPool, FileDescriptor, Kind, MessageDescriptor, prost};
 use protox::file::File;
 pub use records::{indexes, write};
@@ -139,6 +139,7 @@ fn compile(pool: &mut DescriptorPool, name: &str, text: &str) -> Result<Schema, 
         File::from_source(name, text).map_err(located)?
     };
     let mut file = source.file_descriptor_proto().clone();
+    check_names(&file)?;
     for import in &file.dependency {
         if !built_in::add(pool, import)? {
             return Err(Error(format!(
@@ -236,6 +237,42 @@ impl Spelling {
             self.implied.extend(implied(message).then_some(name));
         }
         Ok(())
+    }
+}
+
+/// Limits the names that a descriptor has once, but that are repeated when it is compiled or printed.
+fn check_names(file: &FileDescriptorProto) -> Result<(), Error> {
+    let mut names: Vec<_> = file.service.iter().map(|service| service.name()).collect();
+    let mut scopes = vec![(&file.message_type, &file.enum_type, &file.extension)];
+    while let Some((messages, enums, extensions)) = scopes.pop() {
+        let fields = messages
+            .iter()
+            .flat_map(|message| &message.field)
+            .chain(extensions);
+        names.extend(fields.map(|field| field.name()));
+        names.extend(
+            messages
+                .iter()
+                .flat_map(|message| &message.oneof_decl)
+                .map(|oneof| oneof.name()),
+        );
+        names.extend(
+            enums
+                .iter()
+                .flat_map(|one| &one.value)
+                .map(|value| value.name()),
+        );
+        scopes.extend(
+            messages
+                .iter()
+                .map(|one| (&one.nested_type, &one.enum_type, &one.extension)),
+        );
+    }
+    match names.iter().all(|name| name.len() <= MAX_NAME_BYTES) {
+        true => Ok(()),
+        false => Err(Error(format!(
+            "a name is longer than {MAX_NAME_BYTES} bytes"
+        ))),
     }
 }
 

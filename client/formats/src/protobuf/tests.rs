@@ -142,3 +142,17 @@ fn deeply_nested_any_values_are_rejected() {
             .contains("nests")
     );
 }
+
+#[test]
+fn a_descriptor_with_a_long_service_name_is_rejected() {
+    let mut file = FileDescriptorProto::default();
+    file.service.push(Default::default());
+    file.service[0].name = Some("S".repeat(MAX_NAME_BYTES + 1));
+    let text = BASE64_STANDARD.encode(prost::Message::encode_to_vec(&file));
+    assert!(
+        Schema::parse(&text, &[], false)
+            .unwrap_err()
+            .0
+            .contains("longer than")
+    );
+}
