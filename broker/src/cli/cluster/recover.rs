@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use clap::Args;
 use odeon_kernel::{Seams, SharedDisk};
 use odeon_log::MetaProperties;
-use odeon_metadata::{ConfigResource, MetadataImage};
+use odeon_metadata::{ConfigResource, MetadataImage, Position};
 use odeon_model::config::BrokerConfig;
 use odeon_model::{NodeId, Uuid};
 use serde::Serialize;
@@ -65,7 +65,13 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     if !(args.execute && node.is_interrupted()) {
         let stale = node.metadata()?;
         let image = Survivor::plan(&stale, args.into.map(|id| id.to_string()).as_deref(), &rng)?;
-        if args.into.is_none() {
+        if args.into.is_some() {
+            let Position { term, index } = stale.position();
+            output::note(&format!(
+                "The new cluster's metadata replaces this node's, which ends at term {term}, index {index}. If it was \
+                 recovered from an earlier index, later changes are lost, and the logs of later topics become strays."
+            ));
+        } else {
             let report =
                 report.insert(Report::new(&node, &stale, config.node_id, &args.survivors)?);
             if !args.json {
@@ -217,7 +223,16 @@ impl Report {
             "partitions_behind",
             "partitions_lost",
         ];
-        output::objects(false, &columns, self.topics.clone())?;
+        // Without brackets, partition 0 would look like a count.
+        let mut rows = self.topics.clone();
+        let cells = rows
+            .iter_mut()
+            .filter_map(|row| row.as_object_mut())
+            .flatten();
+        for (_, list) in cells.filter(|(_, cell)| cell.is_array()) {
+            *list = list.to_string().into();
+        }
+        output::objects(false, &columns, rows)?;
         output::line(STATES)?;
         if !self.strays.is_empty() {
             output::line(&format!(
