@@ -13,8 +13,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_model::NodeId;
 use rmp_serde::Deserializer;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::{Mesh, MeshError, handler};
 
@@ -68,13 +68,14 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], max_bytes: usize) -> Result<T, 
     if bytes.len() > max_bytes {
         return Err(CodecError::TooLarge { max_bytes });
     }
-    let mut rest = Deserializer::new(bytes);
+    let mut rest = Deserializer::from_read_ref(bytes);
     rest.set_max_depth(MAX_NESTING);
     let message =
         T::deserialize(&mut rest).map_err(|error| CodecError::Decode(error.to_string()))?;
-    match rest.get_ref().len() {
-        0 => Ok(message),
-        left => Err(CodecError::Decode(format!("{left} trailing bytes"))),
+    // This deserializer copies no field names, but hides its position. Reading a marker fails only at the end.
+    match bool::deserialize(&mut rest) {
+        Err(rmp_serde::decode::Error::InvalidMarkerRead(_)) => Ok(message),
+        _ => Err(CodecError::Decode("trailing bytes".to_owned())),
     }
 }
 
