@@ -1,11 +1,12 @@
 //! Frames: a signed 32-bit length in network order, then that many bytes.
 //!
 //! Bytes are charged to the node's budget as they arrive, not as they are announced: a client that
-//! announces 100 MiB and sends nothing holds one step of it, which is small where room is scarce.
+//! announces 100 MiB and sends nothing holds one step of it, which is small when the budget is low.
 
 use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
+use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,12 +21,15 @@ use odeon_log::Buffer;
 use odeon_protocol::ApiKey;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
-/// A frame up to this size is read into one right-sized buffer; a larger one grows by this much.
-const STEP_BYTES: usize = 1 << 20;
-/// The same once half of the node's budget is taken: those who send nothing never get the rest.
+/// The first step of a frame is this fraction of the node's budget, within the next two limits. A larger frame doubles
+/// its buffer with each further step, which copies it.
+const STEPS_PER_BUDGET: u64 = 64;
+const MIN_STEP_BYTES: usize = 1 << 20;
+const MAX_STEP_BYTES: usize = 8 << 20;
+/// The first step once half of the node's budget is taken, so that clients that send nothing cannot take the rest.
 const SCARCE_STEP_BYTES: usize = 16 << 10;
-/// A larger frame gets a buffer that was used before; smaller ones the allocator keeps at hand by itself.
-const RECYCLED_BYTES: usize = 128 << 10;
+/// Frames of these sizes get a recycled buffer. The allocator reuses smaller buffers by itself.
+const RECYCLED_BYTES: RangeInclusive<usize> = (128 << 10)..=(1 << 20);
 /// What is read at once with a frame's length: a small request, and perhaps those behind it.
 const AHEAD_BYTES: usize = 4 << 10;
 
@@ -131,13 +135,14 @@ impl<R: AsyncRead + Unpin> Frames<R> {
 
     /// A frame that is not here as a whole.
     async fn rest(&mut self, size: usize, budget: &ByteBudget) -> Result<Frame, FrameError> {
+        let share = (budget.root().capacity_bytes() / STEPS_PER_BUDGET) as usize;
         let first = match budget.root().is_scarce() {
             true => SCARCE_STEP_BYTES,
-            false => STEP_BYTES,
+            false => share.clamp(MIN_STEP_BYTES, MAX_STEP_BYTES),
         };
         let mut permit = admit(budget, size.min(first)).await;
         let begun = self.take(size);
-        if size > RECYCLED_BYTES && size <= first {
+        if RECYCLED_BYTES.contains(&size) && size <= first {
             let mut buffer = Buffer::of(size);
             let mut room = buffer.as_mut();
             room.put_slice(&begun);
@@ -265,6 +270,19 @@ mod tests {
         let frame = frames.next(100 << 20, &budget).now_or_never();
         let frame = frame.expect("nothing to wait for");
         assert_eq!(frame.unwrap().bytes, &b"abc"[..]);
+    }
+
+    #[test]
+    fn the_first_step_of_a_frame_grows_with_the_budget_up_to_a_limit() {
+        for (capacity, step) in [(8, 1), (256, 4), (2048, 8)] {
+            let node = ByteBudget::new(capacity * MIB);
+            let announced = (50 * MIB as u32).to_be_bytes();
+            let (nothing, _open) = tokio::io::duplex(1);
+            let mut frames = Frames::new(AsyncReadExt::chain(&announced[..], nothing), clock());
+            let mut frame = Box::pin(frames.next(100 << 20, &node));
+            assert!(frame.as_mut().now_or_never().is_none());
+            assert_eq!(node.available_bytes(), (capacity - step) * MIB);
+        }
     }
 
     #[tokio::test]
