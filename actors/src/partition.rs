@@ -8,6 +8,7 @@
 //! `- ReplicaFetcher from NODE            for all partitions followed here that the node leads
 //! ```
 
+pub mod batching;
 pub mod follower;
 pub mod guards;
 pub mod isr;

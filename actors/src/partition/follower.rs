@@ -1,13 +1,12 @@
 //! PartitionFollower: keeps a partition's log equal to its leader's, for the length of one leader
 //! epoch.
 //!
-//! - **Supervised by** `Replicas`. A restart takes a new lease on the log and says again where it is.
+//! - **Supervised by** `Replicas`. A restart takes a new lease on the log and reports its position again.
 //! - **Owns** the log's writer lease. What it appends is the leader's, byte for byte.
 //! - **Receives** what a [`ReplicaFetcher`](super::replication::fetcher) fetched for it, configuration
 //!   from the broker actor, upkeep from the storage timer.
-//! - **Says** where it is after each append, cut and sync.
-//!
-//! A pull never waits for a sync: what is written is said at once, what is on disk when it is.
+//! - **Reports** its position after each truncation and sync. It also reports an append, unless the fetcher waits for
+//!   that append's sync.
 
 mod actor;
 mod handle;

@@ -6,6 +6,7 @@ use dashmap::DashMap;
 use odeon_kernel::{Signal, locks};
 use odeon_model::{LeaderEpoch, NodeId, PartitionId, TopicId};
 
+use super::batching::Batcher;
 use super::follower::FollowerHandle;
 use super::leader::LeaderHandle;
 use super::traffic::Traffic;
@@ -42,6 +43,7 @@ pub struct RoutingTable {
     /// Notified when a route is added.
     pub(crate) added: Signal,
     traffic: Traffic,
+    batcher: Batcher,
     suspension: RwLock<Option<Suspension>>,
 }
 
@@ -60,6 +62,11 @@ impl RoutingTable {
     /// The bytes and records that clients have written and read here.
     pub fn traffic(&self) -> &Traffic {
         &self.traffic
+    }
+
+    /// Tracks the messages that the replicas have not handled yet.
+    pub fn batcher(&self) -> &Batcher {
+        &self.batcher
     }
 
     /// The route to a partition, `None` when this node does not lead it.

@@ -1,6 +1,7 @@
-//! How leaders and followers have their logs synced: only so many syncs run in a log directory beside
-//! each other, and what is written while one waits for its turn is covered by it. Small appends go to the directory's
-//! journal instead, where one commit serves all logs that are waiting.
+//! Runs the syncs and the log maintenance of leaders and followers in the background.
+//!
+//! A log directory runs a limited number of syncs at a time, and a sync covers what was written while it waited. Small
+//! appends go to the directory's journal instead, where one commit serves all logs that are waiting.
 
 use odeon_kernel::budget::Permit;
 use odeon_kernel::{Blocking, SharedClock, spawn};
@@ -8,6 +9,8 @@ use odeon_log::{JournalCommit, Journaled, Lane, LogError, LogWriter, Retained, S
 use odeon_model::Offset;
 use odeon_model::config::{Durability, TopicConfig};
 use ractor::{ActorRef, Message};
+
+use super::batching::{Batcher, Ticket};
 
 /// A `flush.ms` of more than ten years is never.
 pub(super) const NEVER_MS: i64 = 10 * 365 * 24 * 60 * 60 * 1000;
@@ -31,8 +34,8 @@ pub(super) struct Turn(Permit);
 pub(super) enum SyncNews {
     /// It is the turn of the sync that waits.
     Turn(Turn),
-    /// The sync ended.
-    Done(SyncDone),
+    /// The sync ended. It has a ticket if a journal commit ended those of other logs too.
+    Done(SyncDone, Option<Ticket>),
     /// The upkeep ended.
     Kept(Result<Retained, LogError>),
     /// Saving the log start offset ended.
@@ -88,7 +91,7 @@ where
     Ok(true)
 }
 
-/// Begins a sync, now or when its turn comes; whether one is under way then.
+/// Starts a sync, now or when its turn comes. Returns whether one is pending.
 ///
 /// # Errors
 /// As [`LogWriter::sync_job`].
@@ -96,18 +99,25 @@ pub(super) fn begin<M>(
     writer: &mut LogWriter,
     lane: Lane,
     blocking: Blocking,
+    batcher: &Batcher,
+    clock: &SharedClock,
     to: &ActorRef<M>,
 ) -> Result<bool, LogError>
 where
     M: Message + From<SyncNews>,
 {
-    let actor = to.clone();
-    let on_done = move |done| drop(actor.cast(SyncNews::Done(done).into()));
+    let (actor, tickets) = (to.clone(), batcher.clone());
+    let on_done = move |done| drop(actor.cast(SyncNews::Done(done, Some(tickets.ticket())).into()));
     match writer.sync_in_journal(on_done)? {
         Journaled::No => {}
         Journaled::Queued => return Ok(true),
         Journaled::Commit(commit) => {
-            spawn(run_commits(commit, blocking));
+            spawn(run_commits(
+                commit,
+                blocking,
+                batcher.clone(),
+                clock.clone(),
+            ));
             return Ok(true);
         }
     }
@@ -118,7 +128,7 @@ where
     let to = to.clone();
     spawn(async move {
         let slot = slots.acquire(1).await;
-        // Who has ended gives the slot back by dropping it.
+        // If the actor has stopped, dropping the message releases the slot.
         let _ = to.cast(SyncNews::Turn(Turn(slot)).into());
     });
     Ok(true)
@@ -126,10 +136,18 @@ where
 
 /// Commits a journal until no entry is waiting. The task serves all logs of the directory, so it does not end with
 /// the actor that started it.
-async fn run_commits(first: JournalCommit, blocking: Blocking) {
+async fn run_commits(
+    first: JournalCommit,
+    blocking: Blocking,
+    batcher: Batcher,
+    clock: SharedClock,
+) {
     let mut next = Some(first);
     while let Some(commit) = next {
-        next = blocking.run(move || commit.run()).await.notify();
+        batcher.settled(&clock).await;
+        let committed = blocking.run(move || commit.run()).await;
+        let _sending = batcher.ticket();
+        next = committed.notify();
     }
 }
 
@@ -157,7 +175,7 @@ where
     };
     spawn(async move {
         let done = blocking.run(work).await;
-        let _ = to.cast(SyncNews::Done(done).into());
+        let _ = to.cast(SyncNews::Done(done, None).into());
     });
     Ok(true)
 }

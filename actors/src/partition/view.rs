@@ -193,10 +193,10 @@ impl PartitionView {
         self.high_watermark.fetch_max(offset, Ordering::AcqRel) < offset
     }
 
-    /// Wakes whoever waits for the high watermark.
+    /// Wakes the fetches that wait for the high watermark.
     pub(crate) fn wake_readers(&self) {
         self.signal.notify();
-        self.followers.ring();
+        self.followers.note_high_watermark();
     }
 
     /// Where this epoch begins in the log. A high watermark below it is an earlier leader's, and

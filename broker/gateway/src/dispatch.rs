@@ -407,7 +407,11 @@ async fn produce(request: Request) -> Started {
         }
     };
     let acks = decoded.acks;
-    let pending = handlers::produce::begin(&context, decoded, &mut permit).await;
+    let pending = {
+        let begin = std::pin::pin!(handlers::produce::begin(&context, decoded, &mut permit));
+        let batcher = context.node().routing.batcher();
+        batcher.sending(context.request_bytes as usize, begin).await
+    };
     let is_last = pending.has_timed_out;
     let overlaps = pending.is_appended() && !pending.is_inflated;
     let outcome = Box::pin(async move {

@@ -67,6 +67,7 @@ impl BrokerState {
             config,
             producer_id_expiration_ms: wanted.producer_id_expiration_ms,
             settings: Settings::default(),
+            batcher: arguments.routing.batcher().clone(),
             blocking: arguments.blocking,
             clock: arguments.clock.clone(),
         });
@@ -104,6 +105,7 @@ impl BrokerState {
             config,
             producer_id_expiration_ms: wanted.producer_id_expiration_ms,
             settings: Settings::default(),
+            batcher: arguments.routing.batcher().clone(),
             blocking: arguments.blocking,
             clock: arguments.clock.clone(),
         });

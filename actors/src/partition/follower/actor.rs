@@ -10,7 +10,7 @@ use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{Blocking, SharedClock, Watch, spawn};
 use odeon_log::{Lease, Log, LogError, LogWriter, Origin};
 use odeon_metadata::MetadataImage;
-use odeon_model::config::TopicConfig;
+use odeon_model::config::{Durability, TopicConfig};
 use odeon_model::{LeaderEpoch, NodeId, Offset};
 use odeon_records::PreparedBatch;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -18,9 +18,10 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use super::handle::FollowerHandle;
 use super::message::FollowerMsg;
 use super::state::{FollowerState, Own, Step};
+use crate::partition::batching::Batcher;
 use crate::partition::newest::Settings;
 use crate::partition::replication::Key;
-use crate::partition::replication::fetcher::FetcherHandle;
+use crate::partition::replication::fetcher::{FetcherHandle, Reporting};
 use crate::partition::replication::wire::{Outcome, Part, Position};
 use crate::partition::syncing::SyncNews;
 use crate::partition::view::PartitionView;
@@ -66,6 +67,8 @@ pub struct FollowerArguments {
     pub producer_id_expiration_ms: i64,
     /// Newer settings, once there are any.
     pub settings: Settings,
+    /// Lets the node's replicas share journal commits and responses.
+    pub batcher: Batcher,
     /// Where syncs and truncations run.
     pub blocking: Blocking,
     /// Time.
@@ -150,10 +153,12 @@ impl Actor for PartitionFollower {
         following: &mut Following,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            FollowerMsg::Fetched(part) => following.fetched(&myself, *part).await?,
+            FollowerMsg::Fetched(part, reporting, _ticket) => {
+                following.fetched(&myself, *part, reporting).await?
+            }
             FollowerMsg::Report(fetcher) => following.introduce_to(&fetcher),
             FollowerMsg::Sync(SyncNews::Turn(turn)) => following.run_sync(&myself, turn)?,
-            FollowerMsg::Sync(SyncNews::Done(done)) => following.synced(&myself, done)?,
+            FollowerMsg::Sync(SyncNews::Done(done, _ticket)) => following.synced(&myself, done)?,
             FollowerMsg::Sync(SyncNews::Kept(kept)) => {
                 following.maintenance_running = false;
                 following.arguments.view.signal.notify();
@@ -232,7 +237,11 @@ impl Following {
     /// Reports the position to the leader.
     fn say(&self) {
         if let Some(fetcher) = &self.arguments.fetcher {
-            fetcher.moved(self.arguments.key, self.position());
+            fetcher.moved(
+                self.arguments.key,
+                self.position(),
+                self.arguments.config.durability,
+            );
         }
     }
 
@@ -249,6 +258,7 @@ impl Following {
         &mut self,
         myself: &ActorRef<FollowerMsg>,
         part: Part,
+        reporting: Reporting,
     ) -> Result<(), LogError> {
         if part.leader_epoch != self.arguments.leader_epoch {
             return Ok(());
@@ -280,7 +290,7 @@ impl Following {
                     self.sync(myself)?;
                 }
             }
-            Step::Append(batches) => self.append(myself, batches, &part).await?,
+            Step::Append(batches) => self.append(myself, batches, &part, reporting).await?,
             Step::AskOn => self.say(),
             Step::Truncate(offset) => self.diverged(myself, &part, offset).await?,
             Step::StartAt(offset) => {
@@ -306,6 +316,7 @@ impl Following {
         myself: &ActorRef<FollowerMsg>,
         batches: Vec<PreparedBatch>,
         part: &Part,
+        reporting: Reporting,
     ) -> Result<(), LogError> {
         let first = batches.first().map(|batch| batch.header().base_offset);
         if let Some(base) = first.filter(|base| *base < self.arguments.log.view().log_end()) {
@@ -325,8 +336,18 @@ impl Following {
             return Ok(());
         }
         self.follow_leader(myself, part)?;
-        self.say();
-        self.sync(myself)
+        self.sync(myself)?;
+        let reports_later = reporting == Reporting::AfterSync
+            && self.is_syncing
+            && self.arguments.config.durability == Durability::Fsync;
+        // A late report would hide these bugs of the leader.
+        if !reports_later
+            || is_planted(Bug::UnsyncedFollowers)
+            || is_planted(Bug::EarlyAcknowledgement)
+        {
+            self.say();
+        }
+        Ok(())
     }
 
     /// Applies the leader's high watermark and log start offset, and its request for a sync.

@@ -7,8 +7,9 @@ use odeon_model::config::TopicConfig;
 use ractor::ActorRef;
 
 use super::message::FollowerMsg;
+use crate::partition::batching::Ticket;
 use crate::partition::newest::Settings;
-use crate::partition::replication::fetcher::FetcherHandle;
+use crate::partition::replication::fetcher::{FetcherHandle, Reporting};
 use crate::partition::replication::wire::Part;
 
 /// A replaceable handle: it reaches whichever incarnation of the follower runs now. Cheap to clone.
@@ -29,9 +30,11 @@ impl FollowerHandle {
     }
 
     /// Hands over what was fetched; false when no follower runs.
-    pub(crate) fn fetched(&self, part: Part) -> bool {
+    pub(crate) fn fetched(&self, part: Part, reporting: Reporting, ticket: Option<Ticket>) -> bool {
         let part = Box::new(part);
-        self.slot.cast(FollowerMsg::Fetched(part)).is_ok()
+        self.slot
+            .cast(FollowerMsg::Fetched(part, reporting, ticket))
+            .is_ok()
     }
 
     /// Asks it to have itself fetched for by a fetcher that has just started.

@@ -1,19 +1,20 @@
-//! What a PartitionFollower understands.
+//! The PartitionFollower's messages.
 
 use std::sync::Arc;
 
 use odeon_model::config::TopicConfig;
 
-use crate::partition::replication::fetcher::FetcherHandle;
+use crate::partition::batching::Ticket;
+use crate::partition::replication::fetcher::{FetcherHandle, Reporting};
 use crate::partition::replication::wire::Part;
 use crate::partition::syncing::SyncNews;
 
-/// The vocabulary. `Sync` and `TryAgain` are the actor's own.
+/// The actor sends `Sync` and `TryAgain` to itself.
 #[derive(Debug)]
 pub(super) enum FollowerMsg {
-    /// The leader's answer.
-    Fetched(Box<Part>),
-    /// Say where you are to a fetcher that has just started.
+    /// The leader's response.
+    Fetched(Box<Part>, Reporting, Option<Ticket>),
+    /// Report the position to a fetcher that has just started.
     Report(FetcherHandle),
     /// News of a sync.
     Sync(SyncNews),

@@ -19,6 +19,7 @@ use super::message::{Acks, AppendReply, Appended, LeaderMsg, LeaderStatus};
 use super::replicas::Replicas;
 use super::restarts::Restarts;
 use super::state::{Beginning, LeaderState, Rules};
+use crate::partition::batching::{Batcher, Ticket};
 use crate::partition::isr::IsrChanger;
 use crate::partition::newest::Settings;
 use crate::partition::syncing::SyncNews;
@@ -63,6 +64,8 @@ pub struct LeaderArguments {
     pub producer_id_expiration_ms: i64,
     /// Newer settings, once there are any.
     pub settings: Settings,
+    /// Lets the node's replicas share journal commits and responses.
+    pub batcher: Batcher,
     /// Where syncs run.
     pub blocking: Blocking,
     /// Time.
@@ -93,6 +96,8 @@ pub(super) struct Leading {
     writer: LogWriter,
     decide: LeaderState<Owed>,
     unwritten: Vec<Unwritten>,
+    /// The oldest ticket of the unwritten batches.
+    ticket: Option<Ticket>,
     /// An acknowledgement that is sent after a waiting fetch has had its turn. See [`Leading::publish`].
     behind_reader: Option<Owed>,
     behind: WriteBehind,
@@ -206,6 +211,7 @@ impl Actor for PartitionLeader {
             writer,
             decide,
             unwritten: Vec::new(),
+            ticket: None,
             behind_reader: None,
             behind: WriteBehind::new(now),
             maintenance_running: false,
@@ -238,16 +244,23 @@ impl Actor for PartitionLeader {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             LeaderMsg::Append {
+                ticket,
                 batch,
                 acks,
                 origin,
                 reply,
             } => {
                 state.append(&myself, *batch, acks, origin, reply);
+                if state.ticket.is_none() && !state.unwritten.is_empty() {
+                    state.ticket = ticket;
+                }
             }
-            LeaderMsg::Flush => state.flush(&myself).await?,
+            LeaderMsg::Flush => {
+                let _ticket = state.ticket.take();
+                state.flush(&myself).await?;
+            }
             LeaderMsg::Sync(SyncNews::Turn(turn)) => state.run_sync(&myself, turn)?,
-            LeaderMsg::Sync(SyncNews::Done(done)) => state.synced(&myself, done)?,
+            LeaderMsg::Sync(SyncNews::Done(done, _ticket)) => state.synced(&myself, done)?,
             LeaderMsg::Sync(SyncNews::Kept(kept)) => state.kept(&myself, kept)?,
             LeaderMsg::Sync(SyncNews::StartSaved(saved)) => state.start_saved(&myself, saved)?,
             LeaderMsg::Barrier(reply) => state.add_barrier(&myself, reply),
@@ -276,7 +289,7 @@ impl Actor for PartitionLeader {
                 state.publish();
                 state.look_at_isr(&myself);
             }
-            LeaderMsg::Report { follower, report } => state.report(&myself, follower, report),
+            LeaderMsg::Report(follower, report, _ticket) => state.report(&myself, follower, report),
             LeaderMsg::Altered(epoch, altered) => state.altered(&myself, epoch, altered),
             LeaderMsg::LookAtIsr => {
                 state.isr_check_scheduled = false;

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 
 use super::message::{Acks, AppendError, Appended, LeaderMsg, LeaderStatus, Origin};
 use super::replicas::Report;
+use crate::partition::batching::Batcher;
 use crate::partition::newest::Settings;
 
 /// A replaceable handle: it reaches whichever incarnation of the leader runs now. Cheap to clone.
@@ -18,11 +19,16 @@ use crate::partition::newest::Settings;
 pub struct LeaderHandle {
     slot: Slot<LeaderMsg>,
     settings: Settings,
+    batcher: Batcher,
 }
 
 impl LeaderHandle {
-    pub(super) fn new(slot: Slot<LeaderMsg>, settings: Settings) -> Self {
-        Self { slot, settings }
+    pub(super) fn new(slot: Slot<LeaderMsg>, settings: Settings, batcher: Batcher) -> Self {
+        Self {
+            slot,
+            settings,
+            batcher,
+        }
     }
 
     /// Directs all further messages to a new incarnation.
@@ -41,6 +47,7 @@ impl LeaderHandle {
         let (reply, receiver) = oneshot::channel();
         // Refused sends drop the reply, which says "unknown"; the client retries.
         let _ = self.slot.cast(LeaderMsg::Append {
+            ticket: self.batcher.ticket_for(batch.size_bytes()),
             batch: Box::new(batch),
             acks,
             origin,
@@ -127,7 +134,9 @@ impl LeaderHandle {
 
     /// Reports a follower's position.
     pub(crate) fn report(&self, follower: NodeId, report: Report) {
-        let _ = self.slot.cast(LeaderMsg::Report { follower, report });
+        let _ = self
+            .slot
+            .cast(LeaderMsg::Report(follower, report, self.batcher.ticket()));
     }
 
     async fn ask<R>(&self, message: impl FnOnce(oneshot::Sender<R>) -> LeaderMsg) -> Option<R> {

@@ -9,6 +9,7 @@ use odeon_records::PreparedBatch;
 use tokio::sync::oneshot;
 
 use super::replicas::Report;
+use crate::partition::batching::Ticket;
 use crate::partition::guards::Guard;
 use crate::partition::isr::Altered;
 use crate::partition::syncing::SyncNews;
@@ -98,6 +99,8 @@ pub(super) type AppendReply = oneshot::Sender<Result<Appended, AppendError>>;
 pub(super) enum LeaderMsg {
     /// Append one batch.
     Append {
+        /// Held until the batch is written.
+        ticket: Option<Ticket>,
         /// The checked batch, boxed to keep the mailbox small.
         batch: Box<PreparedBatch>,
         /// What the sender waits for.
@@ -140,13 +143,8 @@ pub(super) enum LeaderMsg {
         /// The partition epoch that they belong to.
         partition_epoch: i32,
     },
-    /// A follower is somewhere.
-    Report {
-        /// Whose.
-        follower: NodeId,
-        /// Where.
-        report: Report,
-    },
+    /// A follower's position.
+    Report(NodeId, Report, Ticket),
     /// What became of the ISR that was asked for at that epoch of the partition.
     Altered(i32, Altered),
     /// Followers that are behind may have been so for too long, or an alteration failed a while ago.

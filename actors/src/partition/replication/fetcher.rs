@@ -1,10 +1,10 @@
-//! ReplicaFetcher: pulls from one other node what its leaders have for the followers here.
+//! ReplicaFetcher: fetches records from the leaders on one other node for this node's followers.
 //!
-//! - **Supervised by** `Replicas`, one for each node that leads partitions followed here; restarted
-//!   for ever. A restart begins a new session and asks the followers where they are.
-//! - **Owns** the session with the leaders' node: what was said in it, and what is on its way.
-//! - **Receives** positions from followers, answers from its own calls.
-//! - **Sends** each follower its part of an answer.
+//! - **Supervised by** `Replicas`, one for each node that leads partitions followed here, and restarted indefinitely.
+//!   A restart begins a new session and requests the followers' positions.
+//! - **Owns** the session with the leaders' node: the positions to send, and the calls in flight.
+//! - **Receives** positions from followers, and the results of its own calls.
+//! - **Sends** each follower its part of a response.
 
 mod actor;
 mod state;
@@ -18,11 +18,13 @@ use std::time::Duration;
 use odeon_kernel::Slot;
 use odeon_kernel::locks;
 use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
+use odeon_model::config::Durability;
 use odeon_model::{LeaderEpoch, NodeId};
 use ractor::ActorRef;
 
 pub use actor::FetcherArguments;
 use actor::{FetcherMsg, ReplicaFetcher};
+pub(crate) use state::Reporting;
 
 use super::Key;
 use super::wire::Position;
@@ -83,13 +85,13 @@ impl FetcherHandle {
 
     /// Fetches for a follower from now on, from where it is.
     pub(crate) fn follow(&self, key: Key, follower: FollowerHandle, at: Position) {
-        // A fetcher that restarts asks everybody.
+        // A fetcher that restarts requests all positions.
         let _ = self.slot.cast(FetcherMsg::Follow { key, follower, at });
     }
 
-    /// A follower is somewhere else now.
-    pub(crate) fn moved(&self, key: Key, at: Position) {
-        let _ = self.slot.cast(FetcherMsg::Moved { key, at });
+    /// Reports a follower's new position, and its topic's durability.
+    pub(crate) fn moved(&self, key: Key, at: Position, durability: Durability) {
+        let _ = self.slot.cast(FetcherMsg::Moved(key, at, durability));
     }
 
     /// Fetches no more for the follower of that epoch.

@@ -1,9 +1,8 @@
-//! ReplicaServer: what the leaders of this node have for the followers of others.
+//! ReplicaServer: serves the records of this node's leaders to the followers on other nodes.
 //!
-//! Not an actor: like a client's fetch it reads views and logs. Positions go to the leaders as
-//! messages.
+//! It is not an actor. Like a client's fetch, it reads views and logs. It passes positions to the leaders.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
 
 use super::Key;
-use super::session::{Follower, Next};
+use super::session::{DeferredWatermarks, Follower, Next};
 use super::subscription::{Queue, Subscription};
 use super::wire::{
     Answer, FETCH, Fetch, MAX_HEAD_BYTES, MAX_PARTS, Outcome, PROGRESS, Part, Progress, REPLY_BYTES,
@@ -47,9 +46,9 @@ struct Inner {
     quota: Arc<BrokerQuota>,
     clock: SharedClock,
     blocking: Blocking,
-    /// Where answers are put together: calls come on a runtime that must not wait for a disk.
+    /// Builds the responses, because calls arrive on a runtime that must not wait for a disk.
     data: tokio::runtime::Handle,
-    /// Whether consumers read from followers, who then have to know high watermarks at once.
+    /// Whether consumers read from followers, which then need each high watermark immediately.
     has_readers: bool,
     sessions: Mutex<HashMap<NodeId, Arc<Session>>>,
 }
@@ -61,12 +60,13 @@ struct Session {
     node: NodeId,
     queue: Arc<Queue>,
     entries: Mutex<BTreeMap<Key, Entry>>,
+    watermarks: Mutex<DeferredWatermarks>,
 }
 
 #[derive(Debug)]
 struct Entry {
     follower: Follower,
-    /// The request that said where it is: what older ones say, and come late, is out of date.
+    /// The request that reported its position. Older requests that arrive late are ignored.
     sequence: u64,
     view: Option<Arc<PartitionView>>,
     subscription: Arc<Subscription>,
@@ -85,8 +85,8 @@ impl Drop for Entry {
 }
 
 impl ReplicaServer {
-    /// A server without sessions, which reads on the runtime `data`. High watermarks alone are told at
-    /// once only if followers have readers: it would double the number of answers.
+    /// A server without sessions, which reads on the runtime `data`. A new high watermark triggers a
+    /// response only with `has_readers`, because that doubles the number of responses.
     pub fn new(
         routing: Arc<RoutingTable>,
         image: Watch<MetadataImage>,
@@ -165,7 +165,8 @@ impl ReplicaServer {
         let session = Arc::new(Session {
             id: progress.session,
             node,
-            queue: Arc::default(),
+            queue: Arc::new(Queue::new(self.inner.has_readers)),
+            watermarks: Mutex::default(),
             entries: Mutex::default(),
         });
         if let Some(older) = sessions.insert(node, session.clone()) {
@@ -183,6 +184,7 @@ impl ReplicaServer {
     }
 
     fn take(&self, session: &Arc<Session>, progress: Progress) {
+        let _sending = self.inner.routing.batcher().ticket();
         let mut entries = session.entries();
         let sequence = progress.sequence;
         let is_older = |entry: &Entry| entry.sequence < sequence;
@@ -231,25 +233,29 @@ impl ReplicaServer {
         };
         self.take(&session, fetch.progress);
         let wait = Duration::from_millis(fetch.max_wait_ms.into()).min(MAX_WAIT);
-        let mut deadline = self.inner.clock.sleep(wait);
+        let clock = &self.inner.clock;
+        let age = session.watermarks().age(clock.monotonic());
+        let mut deadline = clock.sleep(wait.saturating_sub(age));
         let mut waiter = Waiter::new();
         waiter.register(&session.queue.signal);
-        let mut unmentioned = BTreeSet::new();
         let mut parts = loop {
             if session.queue.is_closed() {
                 return unknown;
             }
-            let parts = self.collect(&session, &mut unmentioned).await;
+            let parts = self.collect(&session).await;
             if !parts.is_empty() {
                 break parts;
             }
             tokio::select! {
                 biased;
-                () = waiter.wait() => {}
-                () = &mut deadline => break parts,
+                () = waiter.wait() => self.inner.routing.batcher().settled(clock).await,
+                () = &mut deadline => break self.collect(&session).await,
             }
         };
-        for key in unmentioned {
+        let due = session
+            .watermarks()
+            .take_due(clock.monotonic(), parts.is_empty());
+        for key in due {
             match parts.len() < MAX_PARTS {
                 true => parts.extend(session.mention(key)),
                 false => session.ring(key),
@@ -258,12 +264,11 @@ impl ReplicaServer {
         Answer { known: true, parts }
     }
 
-    /// What there is for the followers whose partitions rang, as much as fits; those of which only the
-    /// high watermark moved are noted.
-    async fn collect(&self, session: &Arc<Session>, unmentioned: &mut BTreeSet<Key>) -> Vec<Part> {
+    /// Returns the parts of the changed partitions, as many as fit. Those with only a new high watermark are deferred.
+    async fn collect(&self, session: &Arc<Session>) -> Vec<Part> {
         let mut parts = Vec::new();
         let mut left = REPLY_BYTES;
-        // What rings meanwhile is for the next answer.
+        // Changes that occur meanwhile go into the next response.
         for _ in 0..session.queue.len() {
             if left == 0 || parts.len() == MAX_PARTS {
                 break;
@@ -271,7 +276,7 @@ impl ReplicaServer {
             let Some(key) = session.queue.next() else {
                 break;
             };
-            let part = self.part(session, key, left, parts.is_empty(), unmentioned);
+            let part = self.part(session, key, left, parts.is_empty());
             if let Some(part) = part.await {
                 left = left.saturating_sub(part.records.len());
                 parts.push(part);
@@ -287,7 +292,6 @@ impl ReplicaServer {
         key: Key,
         left: usize,
         first: bool,
-        unmentioned: &mut BTreeSet<Key>,
     ) -> Option<Part> {
         session.tell_again(key, &self.inner.routing);
         let (view, follower, next, leader) = session.look(key)?;
@@ -298,7 +302,7 @@ impl ReplicaServer {
             Next::Nothing => return None,
             Next::Mention if self.inner.has_readers => {}
             Next::Mention => {
-                unmentioned.insert(key);
+                session.watermarks().defer(key);
                 return None;
             }
             Next::Send if is_throttled && self.is_held_back(session, key) => return None,

@@ -1,6 +1,7 @@
-//! What a leader's node knows of the followers of one other node, and what it tells each of them.
-//!
-//! Pure, but for the handles it keeps.
+//! Decides what a leader's node sends to each follower on one other node. Pure.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_log::Provenance;
@@ -11,6 +12,40 @@ use super::wire::{Outcome, Part, Position};
 
 /// More parts than a follower leaves unanswered.
 const MANY: u32 = 1 << 16;
+
+/// How often responses with records also carry the high watermarks of other partitions.
+const WATERMARK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The partitions whose only change is their high watermark. Sending it costs the follower a message, and a busy
+/// partition's next records carry it anyway. Times are monotonic.
+#[derive(Debug, Default)]
+pub(super) struct DeferredWatermarks {
+    keys: BTreeSet<Key>,
+    sent_at: Duration,
+}
+
+impl DeferredWatermarks {
+    pub(super) fn defer(&mut self, key: Key) {
+        self.keys.insert(key);
+    }
+
+    /// The longest time that one of them can have waited. It counts towards the wait of the next fetch.
+    pub(super) fn age(&self, now: Duration) -> Duration {
+        match self.keys.is_empty() {
+            true => Duration::ZERO,
+            false => now.saturating_sub(self.sent_at),
+        }
+    }
+
+    /// Takes the partitions to add to a response. `is_idle` means that it would otherwise be empty.
+    pub(super) fn take_due(&mut self, now: Duration, is_idle: bool) -> BTreeSet<Key> {
+        if !is_idle && now < self.sent_at + WATERMARK_INTERVAL {
+            return BTreeSet::new();
+        }
+        self.sent_at = now;
+        std::mem::take(&mut self.keys)
+    }
+}
 
 /// A follower within a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

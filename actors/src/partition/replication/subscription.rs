@@ -1,4 +1,4 @@
-//! How a partition tells the sessions of its followers that it has something new.
+//! Notifies the sessions of a partition's followers of its changes, so that an idle partition costs them nothing.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
@@ -9,33 +9,31 @@ use odeon_kernel::locks;
 
 use super::Key;
 
-/// The partitions that a session has to look at, each once, in the order of their ringing.
+/// The partitions that a session has to check, each once, in the order of their changes.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     keys: Mutex<VecDeque<Arc<Subscription>>>,
-    /// Notified when a key comes or the queue is closed.
+    /// Notified when a change needs a response, or the queue is closed.
     pub(crate) signal: Signal,
     closed: AtomicBool,
+    has_readers: bool,
 }
 
 impl Queue {
-    /// Puts a partition in, unless it is there.
-    pub(crate) fn ring(&self, subscription: &Arc<Subscription>) {
-        if subscription.queued.swap(true, Ordering::AcqRel) {
-            return;
+    /// An empty queue. With `has_readers`, a new high watermark wakes its session.
+    pub(crate) fn new(has_readers: bool) -> Self {
+        Self {
+            has_readers,
+            ..Self::default()
         }
-        let mut keys = locks::lock(&self.keys);
-        keys.push_back(subscription.clone());
-        drop(keys);
-        self.signal.notify();
     }
 
-    /// Takes the next partition. What rings it from now on puts it in again.
+    /// Takes the next partition. Any later change queues it again.
     pub(crate) fn next(&self) -> Option<Key> {
         let mut keys = locks::lock(&self.keys);
         let subscription = keys.pop_front()?;
         subscription.queued.store(false, Ordering::Release);
-        // What rang it must be seen by whoever looks now.
+        // The caller must see the change that queued it.
         fence(Ordering::SeqCst);
         Some(subscription.key)
     }
@@ -45,7 +43,7 @@ impl Queue {
         keys.len()
     }
 
-    /// Ends the session: whoever waits shall not.
+    /// Ends the session and wakes its fetch.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::Release);
         self.signal.notify();
@@ -70,12 +68,20 @@ impl Subscription {
         Arc::new(Self { key, queue, queued })
     }
 
+    /// Queues the partition and wakes the session.
     pub(crate) fn ring(self: &Arc<Self>) {
-        self.queue.ring(self);
+        self.enqueue();
+        self.queue.signal.notify();
+    }
+
+    fn enqueue(self: &Arc<Self>) {
+        if !self.queued.swap(true, Ordering::AcqRel) {
+            locks::lock(&self.queue.keys).push_back(self.clone());
+        }
     }
 }
 
-/// Who follows a partition. Without followers a ring is a fence and a load.
+/// The sessions that follow a partition. Without followers a ring is a fence and a load.
 #[derive(Debug, Default)]
 pub(crate) struct Subscribers {
     count: AtomicUsize,
@@ -96,13 +102,25 @@ impl Subscribers {
         self.count.store(list.len(), Ordering::Relaxed);
     }
 
-    /// Tells everybody. What is new must be visible before.
+    /// Wakes all sessions. The change must be visible before the call.
     pub(crate) fn ring(&self) {
+        self.for_each(Subscription::ring);
+    }
+
+    /// As [`Self::ring`] for a new high watermark, which can wait for the next response unless followers have readers.
+    pub(crate) fn note_high_watermark(&self) {
+        self.for_each(|subscription| match subscription.queue.has_readers {
+            true => subscription.ring(),
+            false => subscription.enqueue(),
+        });
+    }
+
+    fn for_each(&self, notify: fn(&Arc<Subscription>)) {
         fence(Ordering::SeqCst);
         if self.count.load(Ordering::Relaxed) == 0 {
             return;
         }
         let list = locks::read(&self.list);
-        list.iter().for_each(Subscription::ring);
+        list.iter().for_each(notify);
     }
 }

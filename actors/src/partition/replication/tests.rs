@@ -1,6 +1,6 @@
 use odeon_model::Uuid;
 
-use super::session::{Follower, Leader, Next};
+use super::session::{DeferredWatermarks, Follower, Leader, Next};
 use super::wire::{Answer, Outcome, Part, Position};
 
 /// A follower in epoch 5 that has all it has on disk.
@@ -178,4 +178,17 @@ fn the_largest_response_head_fits_its_limit() {
         parts: vec![part; super::wire::MAX_PARTS],
     };
     assert_eq!(Answer::parse(answer.to_bytes().unwrap()).unwrap(), answer);
+}
+
+#[test]
+fn a_deferred_high_watermark_is_sent_after_the_interval_or_in_an_idle_response() {
+    let (ms, key) = (std::time::Duration::from_millis, (Uuid::ONE, 0));
+    let mut watermarks = DeferredWatermarks::default();
+    watermarks.defer(key);
+    assert!(watermarks.take_due(ms(99), false).is_empty());
+    assert_eq!(watermarks.age(ms(99)), ms(99));
+    assert_eq!(watermarks.take_due(ms(100), false), [key].into());
+    assert_eq!(watermarks.age(ms(110)), ms(0));
+    watermarks.defer(key);
+    assert_eq!(watermarks.take_due(ms(110), true), [key].into());
 }

@@ -154,6 +154,9 @@ impl Reading {
                 () = waiter.wait() => is_stale = true,
                 () = &mut deadline => break,
             }
+            // The other partitions of the same write then fit into this response.
+            let node = context.node();
+            node.routing.batcher().settled(&node.clock).await;
         }
         if is_stale || has_dropped {
             self.read_all(context).await;

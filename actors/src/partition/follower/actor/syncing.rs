@@ -50,8 +50,16 @@ impl Following {
         if self.is_syncing || !self.writer.needs_sync()? {
             return Ok(());
         }
-        self.behind.sync_begins(self.arguments.clock.monotonic());
-        self.is_syncing = syncing::begin(&mut self.writer, lane, self.arguments.blocking, myself)?;
+        let arguments = &self.arguments;
+        self.behind.sync_begins(arguments.clock.monotonic());
+        self.is_syncing = syncing::begin(
+            &mut self.writer,
+            lane,
+            arguments.blocking,
+            &arguments.batcher,
+            &arguments.clock,
+            myself,
+        )?;
         Ok(())
     }
 
@@ -61,6 +69,10 @@ impl Following {
         turn: Turn,
     ) -> Result<(), LogError> {
         self.is_syncing = syncing::run(&mut self.writer, turn, self.arguments.blocking, myself)?;
+        if !self.is_syncing {
+            // The report of an append may have waited for this sync.
+            self.say();
+        }
         Ok(())
     }
 

@@ -62,6 +62,7 @@ impl Leading {
                 .run(move || writer.accept_loss())
                 .await?;
             self.arguments.view.wake_readers();
+            self.arguments.view.publish_log_end();
         }
         Ok(())
     }

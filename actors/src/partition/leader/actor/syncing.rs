@@ -43,8 +43,16 @@ impl Leading {
         if self.decide.is_syncing() || !self.writer.needs_sync()? {
             return Ok(());
         }
-        self.behind.sync_begins(self.arguments.clock.monotonic());
-        let is_under_way = syncing::begin(&mut self.writer, lane, self.arguments.blocking, myself)?;
+        let arguments = &self.arguments;
+        self.behind.sync_begins(arguments.clock.monotonic());
+        let is_under_way = syncing::begin(
+            &mut self.writer,
+            lane,
+            arguments.blocking,
+            &arguments.batcher,
+            &arguments.clock,
+            myself,
+        )?;
         self.decide.set_syncing(is_under_way);
         Ok(())
     }

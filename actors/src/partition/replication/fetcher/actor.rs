@@ -1,16 +1,17 @@
-//! The effects of a ReplicaFetcher: calls, timers, handing out.
+//! The ReplicaFetcher's shell: it makes the calls, sets the timers and passes responses to the followers.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_kernel::{Rng, SharedClock, Watch, spawn};
+use odeon_kernel::{Rng, SharedClock, TaskGuard, Watch, spawn};
 use odeon_mesh::{Mesh, encode};
 use odeon_metadata::MetadataImage;
+use odeon_model::config::Durability;
 use odeon_model::{LeaderEpoch, NodeId};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::FetcherHandle;
-use super::state::{FetcherState, Send};
+use super::state::{FetcherState, Reporting, Send};
 use crate::partition::RoutingTable;
 use crate::partition::follower::FollowerHandle;
 use crate::partition::replication::Key;
@@ -21,10 +22,10 @@ use crate::quota::BrokerQuota;
 
 /// How long a fetch waits at the leaders' node.
 const MAX_WAIT_MS: u32 = 500;
-/// How long an answer may take beyond that.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// How long the next fetch waits for the positions of followers that were handed records.
-const APPEND_PATIENCE: Duration = Duration::from_millis(5);
+/// How long a response may take beyond that.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the next fetch waits for the positions of the followers that received records.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(10);
 /// Between two attempts that fail, at first and at most.
 const RETRY_MIN: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(500);
@@ -58,7 +59,7 @@ pub struct FetcherArguments {
     pub rng: Arc<Rng>,
 }
 
-/// The vocabulary. All but the first three are the actor's own.
+/// The actor sends all but the first three to itself.
 #[derive(Debug)]
 pub(super) enum FetcherMsg {
     /// Fetch for a follower.
@@ -67,8 +68,8 @@ pub(super) enum FetcherMsg {
         follower: FollowerHandle,
         at: Position,
     },
-    /// A follower is somewhere else.
-    Moved { key: Key, at: Position },
+    /// A follower's new position, and its topic's durability.
+    Moved(Key, Position, Durability),
     /// Fetch no more.
     Unfollow { key: Key, leader_epoch: LeaderEpoch },
     /// A fetch ended; `None` if it failed.
@@ -78,8 +79,10 @@ pub(super) enum FetcherMsg {
     },
     /// Positions were taken, or not.
     Reported { session: u64, taken: bool },
-    /// Followers had time enough.
-    Overdue { session: u64 },
+    /// The followers have not all reported in time.
+    Overdue,
+    /// Send the positions that have been collected.
+    Flush,
     /// Partitions that were not served may be now.
     Again(Vec<Key>),
     /// Begin a new session.
@@ -94,6 +97,9 @@ pub(super) struct Fetching {
     arguments: FetcherArguments,
     state: FetcherState<FollowerHandle>,
     retry: Duration,
+    /// Sends `Overdue` while the next fetch waits for followers.
+    report_timer: Option<TaskGuard<()>>,
+    is_flush_queued: bool,
 }
 
 #[ractor::async_trait]
@@ -107,7 +113,7 @@ impl Actor for ReplicaFetcher {
         myself: ActorRef<FetcherMsg>,
         arguments: FetcherArguments,
     ) -> Result<Fetching, ActorProcessingErr> {
-        // What was said before this is asked for, what is said after it is heard.
+        // Positions arrive from here on, and earlier ones are requested again.
         if let Some(handle) = &arguments.handle {
             handle.leads_to(myself);
             for follower in arguments.routing.followers_of(arguments.source) {
@@ -119,6 +125,8 @@ impl Actor for ReplicaFetcher {
             arguments,
             state: FetcherState::new(session),
             retry: RETRY_MIN,
+            report_timer: None,
+            is_flush_queued: false,
         })
     }
 
@@ -132,10 +140,15 @@ impl Actor for ReplicaFetcher {
         let current = state.session();
         match message {
             FetcherMsg::Follow { key, follower, at } => state.follow(key, follower, at),
-            FetcherMsg::Moved { key, at } => {
+            FetcherMsg::Moved(key, at, durability) => {
                 state.moved(key, at);
+                if durability == Durability::PageCache {
+                    state.saw_page_cache(fetching.arguments.clock.monotonic());
+                }
                 fetching.hold_back(&myself, key);
+                fetching.collect_positions(&myself).await;
             }
+            FetcherMsg::Flush => fetching.is_flush_queued = false,
             FetcherMsg::Unfollow { key, leader_epoch } => state.unfollow(key, leader_epoch),
             FetcherMsg::Fetched { session, answer } if session == current => {
                 fetching.fetched(&myself, answer);
@@ -146,7 +159,7 @@ impl Actor for ReplicaFetcher {
                     fetching.fail(&myself);
                 }
             }
-            FetcherMsg::Overdue { session } if session == current => state.lose_patience(),
+            FetcherMsg::Overdue => state.stop_awaiting(),
             FetcherMsg::Again(keys) => {
                 for key in keys {
                     fetching.state.again(key);
@@ -157,7 +170,7 @@ impl Actor for ReplicaFetcher {
                 let session = fetching.arguments.rng.next_u64();
                 state.begin(session);
             }
-            // News of an older session.
+            // A result of an older session.
             _ => return Ok(()),
         }
         fetching.send(&myself);
@@ -166,8 +179,8 @@ impl Actor for ReplicaFetcher {
 }
 
 impl Fetching {
-    /// Says where a throttled follower is only when the quota allows it to get more, unless it has what
-    /// readers may see: others count on that one.
+    /// Withholds a throttled follower's position until the quota allows more records. A follower that has reached the
+    /// high watermark is exempt, because producers may be waiting for it.
     fn hold_back(&mut self, myself: &ActorRef<FetcherMsg>, key: Key) {
         if !self.state.is_behind(key) || !self.is_throttled(key) {
             return;
@@ -182,7 +195,23 @@ impl Fetching {
         self.arguments.routing.throttles_follower(key.0, key.1)
     }
 
+    /// Delays a progress report until the other followers of the same journal commit have reported too.
+    async fn collect_positions(&mut self, myself: &ActorRef<FetcherMsg>) {
+        if self.state.is_fetching() && !self.is_flush_queued {
+            self.is_flush_queued = true;
+            let batcher = self.arguments.routing.batcher();
+            batcher.settled(&self.arguments.clock).await;
+            let _ = myself.cast(FetcherMsg::Flush);
+        }
+    }
+
     fn send(&mut self, myself: &ActorRef<FetcherMsg>) {
+        if !self.state.is_awaiting() {
+            self.report_timer = None;
+        }
+        if self.is_flush_queued {
+            return;
+        }
         let image = self.arguments.image.get();
         let broker = image.broker(self.arguments.node_id);
         let epoch = broker.map_or(-1, |broker| broker.epoch);
@@ -203,7 +232,7 @@ impl Fetching {
             progress,
             max_wait_ms: MAX_WAIT_MS,
         };
-        let deadline = Duration::from_millis(MAX_WAIT_MS.into()) + PATIENCE;
+        let deadline = Duration::from_millis(MAX_WAIT_MS.into()) + TIMEOUT;
         let call = encode(&fetch, MAX_HEAD_BYTES).map(|request| {
             let (mesh, source) = (&self.arguments.mesh, self.arguments.source);
             mesh.call(source, FETCH, request, deadline)
@@ -226,7 +255,7 @@ impl Fetching {
         let session = progress.session;
         let call = encode(&progress, MAX_HEAD_BYTES).map(|request| {
             let (mesh, source) = (&self.arguments.mesh, self.arguments.source);
-            mesh.call(source, PROGRESS, request, PATIENCE)
+            mesh.call(source, PROGRESS, request, TIMEOUT)
         });
         let myself = myself.clone();
         spawn(async move {
@@ -244,10 +273,15 @@ impl Fetching {
         };
         self.retry = RETRY_MIN;
         self.state.fetched();
+        let size_bytes = answer.parts.iter().map(|part| part.records.len()).sum();
+        let reporting = self
+            .state
+            .reporting(size_bytes, self.arguments.clock.monotonic());
+        let _sending = self.arguments.routing.batcher().ticket();
         let mut again = Vec::new();
         for part in answer.parts {
             let key = part.key;
-            if !self.hand_out(part) {
+            if !self.hand_out(part, reporting) {
                 again.push(key);
             }
         }
@@ -255,13 +289,16 @@ impl Fetching {
             self.later(myself, AGAIN, FetcherMsg::Again(again));
         }
         if self.state.is_awaiting() {
-            let session = self.state.session();
-            self.later(myself, APPEND_PATIENCE, FetcherMsg::Overdue { session });
+            let (sleep, myself) = (self.arguments.clock.sleep(REPORT_TIMEOUT), myself.clone());
+            self.report_timer = Some(TaskGuard::spawn(async move {
+                sleep.await;
+                let _ = myself.cast(FetcherMsg::Overdue);
+            }));
         }
     }
 
     /// Gives a part to its follower; false if it is to be asked for again.
-    fn hand_out(&mut self, part: Part) -> bool {
+    fn hand_out(&mut self, part: Part, reporting: Reporting) -> bool {
         let (key, epoch) = (part.key, part.leader_epoch);
         let Some(follower) = self.state.follower(key, epoch) else {
             return true;
@@ -272,7 +309,8 @@ impl Fetching {
             Outcome::Diverging(..) | Outcome::OutOfRange(_) => true,
         };
         let (bytes, high_watermark) = (part.records.len(), part.high_watermark);
-        if !follower.fetched(part) {
+        let ticket = self.arguments.routing.batcher().ticket_for(bytes);
+        if !follower.fetched(part, reporting, ticket) {
             return false;
         }
         self.state.saw_high_watermark(key, high_watermark);

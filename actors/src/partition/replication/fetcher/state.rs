@@ -1,11 +1,26 @@
-//! What a fetcher has to say and when. Pure.
+//! Decides what a fetcher sends, and when. Pure.
+//!
+//! At most one fetch and one progress report are in flight, and every changed position is sent with one of them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use odeon_model::{BrokerEpoch, LeaderEpoch, Offset};
 
 use crate::partition::replication::Key;
-use crate::partition::replication::wire::{Change, MAX_CHANGES, Position, Progress};
+use crate::partition::replication::wire::{Change, MAX_CHANGES, Position, Progress, REPLY_BYTES};
+
+/// How long fetches stay pipelined after the last reason for it.
+pub(super) const PIPELINED_FOR: Duration = Duration::from_secs(1);
+
+/// When a follower in `fsync` mode reports the records that it has received. The next fetch waits for that report.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reporting {
+    /// Once they are on disk, so that one call acknowledges them and requests more.
+    AfterSync,
+    /// Also once they are written, so that the next records arrive during the sync. This takes more calls.
+    Pipelined,
+}
 
 /// What is to be sent.
 #[derive(Debug)]
@@ -33,8 +48,10 @@ pub(super) struct FetcherState<H> {
     is_reporting: bool,
     /// The leaders' high watermarks, as far as they were told.
     high_watermarks: BTreeMap<Key, Offset>,
-    /// Who was handed something and has not said how far it got.
+    /// The followers that have not reported since they received a part of the last response.
     awaited: BTreeSet<Key>,
+    /// When [`Reporting::Pipelined`] ends, in monotonic time.
+    pipelined_until: Duration,
 }
 
 impl<H> FetcherState<H> {
@@ -52,6 +69,7 @@ impl<H> FetcherState<H> {
             is_reporting: false,
             high_watermarks: BTreeMap::new(),
             awaited: BTreeSet::new(),
+            pipelined_until: Duration::ZERO,
         }
     }
 
@@ -59,7 +77,7 @@ impl<H> FetcherState<H> {
         self.session
     }
 
-    /// Begins a session in which everything is said again. Answers to the older one are for nobody.
+    /// Begins a session, in which all positions are sent again.
     pub(super) fn begin(&mut self, session: u64) {
         self.session = session;
         (self.begins, self.is_known) = (true, false);
@@ -68,7 +86,7 @@ impl<H> FetcherState<H> {
         (self.is_fetching, self.is_reporting) = (false, false);
     }
 
-    /// Registered anew, this node has to say so with every position. True if it has.
+    /// Returns whether this node has registered again. All positions must then be sent with the new epoch.
     pub(super) fn is_new_epoch(&mut self, broker_epoch: BrokerEpoch) -> bool {
         let is_new = self.broker_epoch != broker_epoch;
         self.broker_epoch = broker_epoch;
@@ -82,7 +100,7 @@ impl<H> FetcherState<H> {
         }
         self.followed.insert(key, (follower, at));
         self.changed.insert(key);
-        // Said later, it would be of this one.
+        // If it were sent later, it would remove the new follower.
         self.forgotten.remove(&key);
         self.awaited.remove(&key);
     }
@@ -97,7 +115,7 @@ impl<H> FetcherState<H> {
         }
     }
 
-    /// Says where a follower is only when it is [asked for again](Self::again).
+    /// Withholds a follower's position until [`Self::again`].
     pub(super) fn hold(&mut self, key: Key) {
         self.changed.remove(&key);
     }
@@ -130,16 +148,40 @@ impl<H> FetcherState<H> {
         (at.leader_epoch == leader_epoch).then_some(follower)
     }
 
-    /// The answer of a fetch is here.
+    /// The response to a fetch has arrived.
     pub(super) fn fetched(&mut self) {
         (self.is_fetching, self.is_known) = (false, true);
+    }
+
+    /// Decides how the followers report a response with this many bytes of records. If responses are large, one for
+    /// each sync would limit the throughput.
+    pub(super) fn reporting(&mut self, size_bytes: usize, now: Duration) -> Reporting {
+        if size_bytes >= REPLY_BYTES / 2 {
+            self.pipelined_until = now + PIPELINED_FOR;
+        }
+        match now < self.pipelined_until {
+            true => Reporting::Pipelined,
+            false => Reporting::AfterSync,
+        }
+    }
+
+    /// Notes that a follower of a `page-cache` topic is active. It must not wait for the syncs of other topics.
+    pub(super) fn saw_page_cache(&mut self, now: Duration) {
+        if now >= self.pipelined_until {
+            self.stop_awaiting();
+        }
+        self.pipelined_until = now + PIPELINED_FOR;
+    }
+
+    pub(super) fn is_fetching(&self) -> bool {
+        self.is_fetching
     }
 
     pub(super) fn reported(&mut self) {
         self.is_reporting = false;
     }
 
-    /// A follower was handed something that it answers with its position.
+    /// Makes the next fetch wait for this follower's position.
     pub(super) fn awaits(&mut self, key: Key) {
         self.awaited.insert(key);
     }
@@ -148,8 +190,8 @@ impl<H> FetcherState<H> {
         !self.awaited.is_empty()
     }
 
-    /// Waits no longer for those that are slow: they say it when they are done.
-    pub(super) fn lose_patience(&mut self) {
+    /// Lets the next fetch start without the slow followers, which report when they are done.
+    pub(super) fn stop_awaiting(&mut self) {
         self.awaited.clear();
     }
 

@@ -1,8 +1,10 @@
+use std::time::Duration;
+
 use odeon_model::Uuid;
 
-use super::state::{FetcherState, Send};
+use super::state::{FetcherState, PIPELINED_FOR, Reporting, Send};
 use crate::partition::replication::tests::at;
-use crate::partition::replication::wire::{MAX_CHANGES, Position, Progress};
+use crate::partition::replication::wire::{MAX_CHANGES, Position, Progress, REPLY_BYTES};
 
 const ONE: (Uuid, i32) = (Uuid::ONE, 0);
 const TWO: (Uuid, i32) = (Uuid::ONE, 1);
@@ -66,7 +68,7 @@ fn the_next_fetch_waits_for_those_who_append_but_not_for_ever() {
     assert!(state.next().is_none());
     state.moved(ONE, at(3, 5));
     assert!(state.next().is_none());
-    state.lose_patience();
+    state.stop_awaiting();
     assert_eq!(fetch(&mut state).changes.len(), 1);
     state.moved(TWO, at(9, 5));
     assert_eq!(report(&mut state).changes[0].at.log_end, 9);
@@ -147,4 +149,31 @@ fn a_follower_that_is_held_back_says_where_it_is_when_it_is_asked_for_again() {
     state.reported();
     state.moved(ONE, at(9, 5));
     assert!(!state.is_behind(ONE));
+}
+
+#[test]
+fn fetches_are_pipelined_only_for_a_while_after_a_large_response() {
+    let mut state = FetcherState::<()>::new(1);
+    assert_eq!(state.reporting(1, Duration::ZERO), Reporting::AfterSync);
+    assert_eq!(
+        state.reporting(REPLY_BYTES, Duration::ZERO),
+        Reporting::Pipelined
+    );
+    assert_eq!(state.reporting(1, PIPELINED_FOR / 2), Reporting::Pipelined);
+    assert_eq!(state.reporting(1, PIPELINED_FOR), Reporting::AfterSync);
+}
+
+#[test]
+fn a_page_cache_topic_does_not_wait_for_the_sync_of_another_topic() {
+    let mut state = FetcherState::new(1);
+    state.follow(ONE, (), at(0, -1));
+    state.follow(TWO, (), at(0, -1));
+    fetch(&mut state);
+    state.fetched();
+    state.awaits(ONE);
+    state.awaits(TWO);
+    state.moved(ONE, at(3, 5));
+    state.saw_page_cache(Duration::ZERO);
+    assert_eq!(fetch(&mut state).changes[0].key(), ONE);
+    assert_eq!(state.reporting(1, Duration::ZERO), Reporting::Pipelined);
 }

@@ -10,7 +10,7 @@ use odeon_model::LeaderEpoch;
 use super::{Entry, Session};
 use crate::partition::leader::Report;
 use crate::partition::replication::Key;
-use crate::partition::replication::session::{Follower, Leader, Next};
+use crate::partition::replication::session::{DeferredWatermarks, Follower, Leader, Next};
 use crate::partition::replication::subscription::Subscription;
 use crate::partition::replication::wire::{Change, Outcome, Part};
 use crate::partition::view::PartitionView;
@@ -19,6 +19,10 @@ use crate::partition::{Route, RoutingTable};
 impl Session {
     pub(super) fn entries(&self) -> MutexGuard<'_, BTreeMap<Key, Entry>> {
         locks::lock(&self.entries)
+    }
+
+    pub(super) fn watermarks(&self) -> MutexGuard<'_, DeferredWatermarks> {
+        locks::lock(&self.watermarks)
     }
 
     pub(super) fn end(&self) {

@@ -15,6 +15,7 @@ fn what_a_follower_is_told_in_an_older_epoch_does_not_touch_where_it_is_now() {
         node: 2,
         queue: Arc::default(),
         entries: Mutex::default(),
+        watermarks: Mutex::default(),
     };
     let key = (Uuid::ONE, 0);
     let place = |leader_epoch| {
