@@ -22,6 +22,7 @@ func newLibrdkafka(o options, r *recorder) (client, error) {
 	producer, err := kafka.NewProducer(&kafka.ConfigMap{
 		"bootstrap.servers":            o.bootstrap,
 		"enable.idempotence":           true,
+		"enable.sparse.connections":    o.sparse,
 		"compression.type":             "lz4",
 		"linger.ms":                    int(linger.Milliseconds()),
 		"queue.buffering.max.messages": maxBufferedRecords,

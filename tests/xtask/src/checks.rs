@@ -46,6 +46,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("sim", "--seeds 10"),
     ("sim --bugs", ""),
     ("counts", ""),
+    ("counts --cluster", ""),
     ("fuzz", "--seconds 5"),
     ("upgrade", ""),
     ("connectors upgrade", ""),

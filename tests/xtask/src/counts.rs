@@ -14,6 +14,8 @@ use std::process::{Command, Stdio};
 use crate::sh::{self, Result};
 use crate::sim;
 
+mod cluster;
+
 /// How much more it may be: compilers and processors are not all alike.
 const TOLERANCE: f64 = 0.05;
 const ROUNDS: [u64; 2] = [100, 600];
@@ -24,9 +26,15 @@ pub(crate) struct Arguments {
     /// Store the new counts in tests/suites/counted.txt
     #[arg(long)]
     update: bool,
+    /// Instead, count the messages, wake-ups, system calls and flushes of a produce on three nodes. Needs perf and root
+    #[arg(long, conflicts_with = "update")]
+    cluster: bool,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
+    if arguments.cluster {
+        return cluster::run();
+    }
     sh::need("valgrind")?;
     let kept = read(&file())?;
     let program = build()?;

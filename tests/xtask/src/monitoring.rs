@@ -13,8 +13,8 @@ use serde_json::Value;
 use crate::compat::{self, broker::fresh};
 use crate::sh::{self, Result};
 
-mod cluster;
-mod http;
+pub(crate) mod cluster;
+pub(crate) mod http;
 mod prometheus;
 mod scale;
 

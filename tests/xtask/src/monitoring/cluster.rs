@@ -11,7 +11,7 @@ use crate::compat::broker::{Ports, free_ports, voters};
 use crate::sh::Result;
 
 #[derive(Debug)]
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     odeon: PathBuf,
     home: PathBuf,
     /// For clients, the controller, the console and Connect.
@@ -21,7 +21,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn start(odeon: &Path, home: &Path) -> Result<Self> {
+    pub(crate) fn start(odeon: &Path, home: &Path) -> Result<Self> {
         let mut cluster = Self {
             odeon: odeon.to_owned(),
             home: home.to_owned(),
@@ -65,7 +65,15 @@ impl Cluster {
         self.nodes[index] = None;
     }
 
-    pub(super) fn consoles(&self) -> Vec<String> {
+    pub(crate) fn pids(&self) -> impl Iterator<Item = u32> {
+        self.nodes.iter().flatten().map(|node| node.id())
+    }
+
+    pub(crate) fn brokers(&self) -> Vec<String> {
+        self.addresses(0)
+    }
+
+    pub(crate) fn consoles(&self) -> Vec<String> {
         self.addresses(2)
     }
 
@@ -82,7 +90,7 @@ impl Cluster {
     /// Starts a steady load on `orders`, with the group `billing` and a sink. The group `audit` stays 90 records
     /// behind in `events`.
     pub(super) fn start_load(&mut self) -> Result<()> {
-        let brokers = format!("--bootstrap {}", self.addresses(0).join(","));
+        let brokers = format!("--bootstrap {}", self.brokers().join(","));
         let connect = format!("--url http://{}", self.addresses(3)[0]);
         self.run(&format!("topic create orders events -p 3 {brokers}"), "")?;
         for partition in 0..3 {
@@ -139,7 +147,7 @@ impl Cluster {
         )?)
     }
 
-    fn run(&self, arguments: &str, input: &str) -> Result<()> {
+    pub(crate) fn run(&self, arguments: &str, input: &str) -> Result<()> {
         match succeeds(
             &mut self.command(arguments),
             &self.home.join("commands.log"),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::sh::Result;
 
 /// The body of a response with status 200. HTTP/1.0 keeps the server from sending chunks.
-pub(super) fn get(address: &str, path: &str) -> Result<String> {
+pub(crate) fn get(address: &str, path: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_secs(30)))?;
     stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;

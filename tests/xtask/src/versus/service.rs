@@ -4,14 +4,13 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 use super::load::{PAGE_CACHE, TIMEOUT_S};
 use super::progress::Progress;
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
+mod neighbour;
 mod report;
 mod rows;
 mod run;
@@ -26,8 +25,6 @@ pub(super) const ROUNDS: usize = 3;
 pub(super) const SECONDS: f64 = 4.0;
 /// What a run takes besides its measured time: the group forms, the load warms up, and the disk is synced.
 const OVERHEAD_SECONDS: f64 = 2.5;
-/// How long the files of a deleted topic may stay.
-const DELETION_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What is measured, and for how long.
 #[derive(Debug)]
@@ -125,7 +122,7 @@ impl Service<'_> {
             if system == System::Kafka {
                 for row in Row::warm_ups(nodes) {
                     let load = self.create("warm-up", &row, system, &cluster)?;
-                    load.run(self.warm_up_seconds(nodes), None)?;
+                    load.run(self.warm_up_seconds(nodes))?;
                     self.delete(&load)?;
                 }
             }
@@ -153,9 +150,10 @@ impl Service<'_> {
                 // The order rotates, so that no system always follows the same other one.
                 let index = (round + turn) % loads.len();
                 let (system, load, samples) = &mut loads[index];
-                samples.push(match row.kills {
-                    true => self.kill_once(*system, load, round % row.nodes + 1)?,
-                    false => load.run(self.seconds, None)?,
+                samples.push(match row.neighbour {
+                    Some(neighbour) => self.run_beside(neighbour, *system, load)?,
+                    None if row.kills => self.kill_once(*system, load, round)?,
+                    None => load.run(self.seconds)?,
                 });
             }
         }
@@ -167,9 +165,20 @@ impl Service<'_> {
         Ok(Measured { row: *row, samples })
     }
 
-    /// Kills a node under load and restarts it. A restarted node leads nothing, so the topic is then created again.
-    fn kill_once(&self, system: System, load: &Load<'_>, node: usize) -> Result<Sample> {
-        let sample = load.run(self.seconds, Some(node))?;
+    /// Kills a leader under load and restarts it. A restarted node leads nothing, so the topic is then created again.
+    fn kill_once(&self, system: System, load: &Load<'_>, round: usize) -> Result<Sample> {
+        let mut describe = self.topic_command("describe", &load.topic, load.cluster);
+        let described = sh::output(describe.arg("--json").stdout(Stdio::piped()))?;
+        let topics: serde_json::Value = serde_json::from_slice(&described)?;
+        let leader = &topics[0]["partitions"][round % load.row.partitions as usize]["leader"];
+        let node = leader.as_u64().ok_or("a partition has no leader")? as usize;
+        let mut command = load.command(self.seconds);
+        // librdkafka has a timer of one second, and each kill is to meet it in another phase.
+        command.arg(format!("-warm-up={}ms", 1_000 + (round + 1) * 383 % 1_000));
+        let sample = load.run_with(command, &mut || {
+            odeon_launcher::send_signal(load.cluster.pids()[node - 1], "KILL");
+            Ok(())
+        })?;
         sh::run(&mut load.cluster.start_command(node))?;
         self.delete(load)?;
         self.create(&load.topic, &load.row, system, load.cluster)?;
@@ -206,16 +215,7 @@ impl Service<'_> {
     /// Deletes a topic and waits until its files are gone, so that their removal burdens no later run.
     fn delete(&self, load: &Load<'_>) -> Result<()> {
         sh::run(&mut self.topic_command("delete", &load.topic, load.cluster))?;
-        let began = Instant::now();
-        while !load.cluster.folders(&load.topic)?.is_empty() {
-            if began.elapsed() > DELETION_TIMEOUT {
-                return Err(
-                    format!("the files of the topic {} were not deleted", load.topic).into(),
-                );
-            }
-            sleep(Duration::from_millis(100));
-        }
-        Ok(())
+        load.await_deletion()
     }
 
     fn topic_command(&self, action: &str, topic: &str, cluster: &Nodes) -> Command {

@@ -132,7 +132,7 @@ pub(super) fn verdicts(measured: &Measured) -> Vec<(bool, String)> {
             Goal::P99OfPageCache => (
                 "p99 over page-cache mode's",
                 measured.ratio(System::PageCache, P99)?,
-                2.0,
+                1.5,
             ),
             Goal::Pause(ms) => (
                 "longest wait, ms",

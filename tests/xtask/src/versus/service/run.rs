@@ -3,7 +3,8 @@
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Instant;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
@@ -11,6 +12,11 @@ use super::Row;
 use crate::nodes::Nodes;
 use crate::sh::{self, Result};
 use crate::versus::stats::{cpu_s, forget_peak, machine_s, peak_mb};
+
+/// How long the files of a deleted topic may stay.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(90);
+
+type AtStart<'a> = &'a mut dyn FnMut() -> Result<()>;
 
 /// The load program's last line.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -53,10 +59,8 @@ pub(crate) fn program() -> Result<PathBuf> {
 }
 
 impl Load<'_> {
-    /// Measures for `seconds`. The node `victim`, if any, is killed when the measurement starts.
-    pub(super) fn run(&self, seconds: f64, victim: Option<usize>) -> Result<Sample> {
-        // Otherwise this run's fsyncs would compete with the writeback of what an earlier run left in the page cache.
-        rustix::fs::sync();
+    /// The load program, for a measurement of `seconds`.
+    pub(super) fn command(&self, seconds: f64) -> Command {
         let mut command = Command::new(self.program);
         command.args([
             format!("-bootstrap={}", self.cluster.addresses),
@@ -67,10 +71,32 @@ impl Load<'_> {
             format!("-duration={seconds}s"),
             format!("-consume={}", !self.row.kills),
         ]);
-        if let Some(victim) = victim {
-            // librdkafka has a timer of one second, and each kill is to meet it in another phase.
-            command.arg(format!("-warm-up={}ms", 1_000 + victim * 333));
+        command
+    }
+
+    /// Waits until the files of the deleted topic are gone.
+    pub(super) fn await_deletion(&self) -> Result<()> {
+        let began = Instant::now();
+        while !self.cluster.folders(&self.topic)?.is_empty() {
+            if began.elapsed() > DELETION_TIMEOUT {
+                return Err(
+                    format!("the files of the topic {} were not deleted", self.topic).into(),
+                );
+            }
+            sleep(Duration::from_millis(100));
         }
+        Ok(())
+    }
+
+    /// Measures for `seconds`.
+    pub(super) fn run(&self, seconds: f64) -> Result<Sample> {
+        self.run_with(self.command(seconds), &mut || Ok(()))
+    }
+
+    /// Measures a [`Self::command`], and calls `at_start` when the measured interval starts.
+    pub(super) fn run_with(&self, mut command: Command, at_start: AtStart<'_>) -> Result<Sample> {
+        // Otherwise this run's fsyncs would compete with the writeback of what an earlier run left in the page cache.
+        rustix::fs::sync();
         let mut child = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -79,7 +105,7 @@ impl Load<'_> {
             .stdout
             .take()
             .ok_or("the load program has no output")?;
-        let sample = self.observe(output, child.id(), victim);
+        let sample = self.observe(output, child.id(), at_start);
         if sample.is_err() {
             let _ = child.kill();
         }
@@ -87,7 +113,7 @@ impl Load<'_> {
         sample.map_err(|error| format!("{command:?}: {error}").into())
     }
 
-    fn observe(&self, output: impl Read, client: u32, victim: Option<usize>) -> Result<Sample> {
+    fn observe(&self, output: impl Read, client: u32, at_start: AtStart<'_>) -> Result<Sample> {
         let mut lines = BufReader::new(output).lines();
         let mut next_line =
             || -> Result<String> { Ok(lines.next().ok_or("the load program failed")??) };
@@ -96,9 +122,7 @@ impl Load<'_> {
         next_line()?;
         forget_peak(&pids);
         let (began, before) = (Instant::now(), times());
-        if let Some(pid) = victim.and_then(|node| pids.get(node - 1)) {
-            sh::run(Command::new("kill").args(["-KILL", &pid.to_string()]))?;
-        }
+        at_start()?;
         next_line()?;
         let (seconds, after) = (began.elapsed().as_secs_f64(), times());
         let [broker_cores, client_cores, all_cores] =

@@ -1,0 +1,54 @@
+//! Heavy work on a second topic, while a row's light load is measured.
+
+use std::process::{Command, Stdio};
+
+use odeon_launcher::Process;
+
+use super::rows::Neighbour;
+use super::{Load, Row, Sample, Service, System};
+use crate::sh::Result;
+use crate::versus::memory::evict;
+
+const TOPIC: &str = "neighbour";
+
+impl Service<'_> {
+    /// Measures `load` once. The neighbour starts with the measured interval.
+    pub(super) fn run_beside(
+        &self,
+        neighbour: Neighbour,
+        system: System,
+        load: &Load<'_>,
+    ) -> Result<Sample> {
+        let flood = self.create(TOPIC, &Row::flood(load.row.nodes), system, load.cluster)?;
+        if neighbour != Neighbour::Backfill {
+            flood.run(self.seconds * 3.0)?;
+            evict(&load.cluster.folders(TOPIC)?)?;
+        }
+        let mut command = match neighbour {
+            Neighbour::Backfill => flood.command(self.seconds),
+            Neighbour::ColdReader => {
+                let mut consume = Command::new(self.odeon);
+                consume.args(["consume", TOPIC, "--from", "beginning"]);
+                consume.args(["--bootstrap", &load.cluster.addresses]);
+                consume
+            }
+            Neighbour::Deletion => self.topic_command("delete", TOPIC, load.cluster),
+        };
+        let mut process = None;
+        let sample = load.run_with(load.command(self.seconds), &mut || {
+            process = Some(Process::from(command.stdout(Stdio::null()).spawn()?));
+            Ok(())
+        })?;
+        if let Some(mut process) = process
+            && let Some(status) = process.try_wait()?
+            && !status.success()
+        {
+            return Err(format!("{command:?}: {status}").into());
+        }
+        match neighbour {
+            Neighbour::Deletion => flood.await_deletion()?,
+            _ => self.delete(&flood)?,
+        }
+        Ok(sample)
+    }
+}
