@@ -3,6 +3,7 @@
 //! `cargo xtask fuzz` runs them under libFuzzer. `cargo test` runs each on a few seeded inputs.
 
 use arbitrary::{Arbitrary, Unstructured};
+use odeon_formats::Format;
 
 mod connect_data;
 #[cfg(feature = "node")]
@@ -14,6 +15,7 @@ mod messages;
 mod principal_rules;
 mod record_batch;
 mod sasl;
+mod schemas;
 
 /// The entry point of a target.
 pub type Check = fn(&[u8]);
@@ -55,6 +57,11 @@ pub const TARGETS: &[(&str, Check)] = &[
         });
     }),
     ("sasl", sasl::check),
+    ("schema_avro", |data| schemas::check(Format::Avro, data)),
+    ("schema_json", |data| schemas::check(Format::Json, data)),
+    ("schema_protobuf", |data| {
+        schemas::check(Format::Protobuf, data)
+    }),
     #[cfg(feature = "streams")]
     ("streams", odeon_streams::fuzz::decode),
 ];

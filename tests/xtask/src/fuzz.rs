@@ -26,7 +26,7 @@ const TARGETS: [(&str, &str); 4] = [
     (
         "",
         "connect_data journal_replay key_stores log_recovery principal_rules record_batch request_decode \
-         response_decode sasl",
+         response_decode sasl schema_avro schema_json schema_protobuf",
     ),
     (
         "connectors",
@@ -205,6 +205,7 @@ fn write_seeds() -> Result<()> {
     for (index, seed) in SASL_SEEDS.iter().enumerate() {
         write_seed(&folder("corpus/sasl"), index, seed.as_bytes())?;
     }
+    write_schema_seeds()?;
     let file = sh::target().join("fuzz-seeds");
     let mut cargo = Command::new("cargo");
     cargo
@@ -242,6 +243,29 @@ fn write_seeds() -> Result<()> {
                 &seed,
             )?;
         }
+    }
+    Ok(())
+}
+
+/// The pairs of schemas in the compatibility tests.
+fn write_schema_seeds() -> Result<()> {
+    let read = |name| fs::read_to_string(sh::root().join("client/formats/fixtures").join(name));
+    for (index, line) in read("verdicts.tsv")?.lines().enumerate() {
+        let columns: Vec<_> = line.splitn(4, '\t').collect();
+        write_seed(
+            &folder(&format!("corpus/schema_{}", columns[0].to_lowercase())),
+            index,
+            columns[3].as_bytes(),
+        )?;
+    }
+    for (index, line) in read("avro.jsonl")?.lines().enumerate() {
+        let pair: serde_json::Value = serde_json::from_str(line)?;
+        let texts = [0, 1].map(|at| pair[at]["input"].as_str().unwrap_or_default());
+        write_seed(
+            &folder("corpus/schema_avro"),
+            index,
+            texts.join("\t").as_bytes(),
+        )?;
     }
     Ok(())
 }
