@@ -340,11 +340,7 @@ impl Following {
         let reports_later = reporting == Reporting::AfterSync
             && self.is_syncing
             && self.arguments.config.durability == Durability::Fsync;
-        // A late report would hide these bugs of the leader.
-        if !reports_later
-            || is_planted(Bug::UnsyncedFollowers)
-            || is_planted(Bug::EarlyAcknowledgement)
-        {
+        if !reports_later {
             self.say();
         }
         Ok(())

@@ -159,7 +159,7 @@ impl Actor for ReplicaFetcher {
                     fetching.fail(&myself);
                 }
             }
-            FetcherMsg::Overdue => state.stop_awaiting(),
+            FetcherMsg::Overdue => state.overdue(fetching.arguments.clock.monotonic()),
             FetcherMsg::Again(keys) => {
                 for key in keys {
                     fetching.state.again(key);

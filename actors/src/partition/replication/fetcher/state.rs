@@ -10,8 +10,10 @@ use odeon_model::{BrokerEpoch, LeaderEpoch, Offset};
 use crate::partition::replication::Key;
 use crate::partition::replication::wire::{Change, MAX_CHANGES, Position, Progress, REPLY_BYTES};
 
-/// How long fetches stay pipelined after the last reason for it.
+/// How long fetches stay pipelined after a large response or a `page-cache` write.
 pub(super) const PIPELINED_FOR: Duration = Duration::from_secs(1);
+/// The same after a slow sync. It is shorter, because fast disks have an occasional one too.
+const PIPELINED_AFTER_SLOW_SYNC: Duration = Duration::from_millis(100);
 
 /// When a follower in `fsync` mode reports the records that it has received. The next fetch waits for that report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -168,7 +170,7 @@ impl<H> FetcherState<H> {
     /// Notes that a follower of a `page-cache` topic is active. It must not wait for the syncs of other topics.
     pub(super) fn saw_page_cache(&mut self, now: Duration) {
         if now >= self.pipelined_until {
-            self.stop_awaiting();
+            self.awaited.clear();
         }
         self.pipelined_until = now + PIPELINED_FOR;
     }
@@ -191,7 +193,10 @@ impl<H> FetcherState<H> {
     }
 
     /// Lets the next fetch start without the slow followers, which report when they are done.
-    pub(super) fn stop_awaiting(&mut self) {
+    pub(super) fn overdue(&mut self, now: Duration) {
+        if self.is_awaiting() && now >= self.pipelined_until {
+            self.pipelined_until = now + PIPELINED_AFTER_SLOW_SYNC;
+        }
         self.awaited.clear();
     }
 

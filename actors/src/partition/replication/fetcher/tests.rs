@@ -68,7 +68,8 @@ fn the_next_fetch_waits_for_those_who_append_but_not_for_ever() {
     assert!(state.next().is_none());
     state.moved(ONE, at(3, 5));
     assert!(state.next().is_none());
-    state.stop_awaiting();
+    state.overdue(Duration::ZERO);
+    assert_eq!(state.reporting(1, Duration::ZERO), Reporting::Pipelined);
     assert_eq!(fetch(&mut state).changes.len(), 1);
     state.moved(TWO, at(9, 5));
     assert_eq!(report(&mut state).changes[0].at.log_end, 9);
