@@ -4,6 +4,7 @@
 //! field, serde writes the compact form but reads only the other. A value is therefore written in the human-readable
 //! form only if its compact form does not decode whole. So whatever version 0.1.0 can read keeps its bytes.
 
+use std::any::TypeId;
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
@@ -28,12 +29,32 @@ impl<V: Stored> Format<V> for Internal {
     }
 }
 
+/// Whether every value of a type can be read back, so that none needs the check.
+#[inline]
+fn is_always_readable<V: 'static>() -> bool {
+    macro_rules! is_one_of {
+        ($($known:ty),*) => { $(TypeId::of::<V>() == TypeId::of::<$known>())||* };
+    }
+    is_one_of!(
+        String,
+        i64,
+        u64,
+        i32,
+        u32,
+        f64,
+        bool,
+        (),
+        Vec<u8>,
+        Vec<String>
+    )
+}
+
 /// Appends a value, or fails if neither of its forms can be read back.
 #[inline]
 pub(crate) fn put_value<V: Stored>(buffer: &mut Vec<u8>, value: &V) -> Result<(), BoxError> {
     let start = buffer.len();
     rmp_serde::encode::write_named(buffer, value)?;
-    if std::any::TypeId::of::<V>() == std::any::TypeId::of::<String>() {
+    if is_always_readable::<V>() {
         return Ok(());
     }
     let end = buffer.len();
