@@ -1,5 +1,6 @@
 //! Runs a topology in a test, without a broker.
 
+mod ask;
 mod cluster;
 mod output;
 
@@ -241,6 +242,17 @@ impl Driver {
         value: Option<&V>,
         timestamp: i64,
     ) -> Result<(), Error> {
+        let record = self.encode(topic, key, value, timestamp)?;
+        self.send_raw(&topic.name, record)
+    }
+
+    fn encode<K: Key, V: 'static>(
+        &mut self,
+        topic: &Topic<K, V>,
+        key: Option<&K>,
+        value: Option<&V>,
+        timestamp: i64,
+    ) -> Result<RawRecord, Error> {
         let (mut key_bytes, mut bytes) = (Vec::new(), Vec::new());
         let hash = topic.place(key, value, &mut key_bytes).hash.unwrap_or(0);
         let has_value = topic.encode(value, &mut bytes);
@@ -253,7 +265,7 @@ impl Driver {
         );
         let id = self.topic(&topic.name)?;
         record.partition = Some((hash % self.cluster()?.partitions.of_topic(id)).cast_signed());
-        self.send_raw(&topic.name, record)
+        Ok(record)
     }
 
     /// Sends a record as bytes.

@@ -19,9 +19,12 @@
 //! assert_eq!(driver.get("counts", &"be".to_owned())?, Some(2_i64));
 //! # Ok::<(), odeon_streams::Error>(())
 //! ```
+//!
+//! A [`DurableActor`] is state with a key and a command handler, which runs on the same tasks and stores.
 
 mod driver;
 mod dsl;
+mod durable;
 pub mod engine;
 mod error;
 mod format;
@@ -51,6 +54,7 @@ pub use dsl::table::Table;
 pub use dsl::window_store::WindowedTable;
 pub use dsl::windowed::WindowedStream;
 pub use dsl::windows::{FixedWindows, Hopping, JoinWindow, Sessions, Sliding, Tumbling, Windows};
+pub use durable::{AskError, Caller, Durable, DurableActor, Effects};
 pub use engine::{Counters, DropReason};
 pub use error::{BoxError, Error, Failure, OnError, RecordPosition, Stage};
 pub use format::{BigEndian, Format, Json, MessagePack, Nullable, Raw, Text};

@@ -17,3 +17,6 @@ struct Testing;
 
 #[doc = include_str!("../../../docs/streams/running.md")]
 struct Running;
+
+#[doc = include_str!("../../../docs/durable-actors.md")]
+struct DurableActors;

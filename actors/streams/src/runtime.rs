@@ -37,6 +37,7 @@ mod watermarks;
 pub use application::Application;
 pub use config::{Config, Guarantee, StartFrom};
 pub(crate) use group::fuzz as fuzz_group;
+pub(crate) use layout::{create as create_topics, existing as existing_topics};
 pub use queries::{Answer, Found, StoreHandle};
 pub use reset::{ResetPlan, ResetTo};
 pub use status::{Phase, Status, TaskStatus};

@@ -3,6 +3,7 @@
 mod backlogs;
 mod calls;
 mod differences;
+mod durable;
 mod failures;
 mod keys;
 mod plans;

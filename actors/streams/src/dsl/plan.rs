@@ -193,7 +193,7 @@ impl Plan {
     }
 
     /// Adds a source.
-    fn source<K: Key, V: Data, W: Data>(
+    pub(crate) fn source<K: Key, V: Data, W: Data>(
         &self,
         id: TopicId,
         topic: Topic<K, V>,

@@ -123,7 +123,7 @@ impl Open {
     }
 
     #[inline]
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.data.len()
             + self.outputs.len() * size_of::<OutputEntry>()
             + self.other_bytes
@@ -132,6 +132,17 @@ impl Open {
 
     pub(super) fn is_empty(&self) -> bool {
         self.outputs.is_empty() && self.other_bytes == 0
+    }
+
+    /// The current end of the outputs.
+    pub(crate) fn mark_outputs(&self) -> (usize, usize) {
+        (self.outputs.len(), self.data.len())
+    }
+
+    /// Removes the outputs after a mark.
+    pub(crate) fn truncate_outputs(&mut self, (outputs, bytes): (usize, usize)) {
+        self.outputs.truncate(outputs);
+        self.data.truncate(bytes);
     }
 
     fn copy(&mut self, bytes: &[u8]) -> Bytes {

@@ -40,7 +40,7 @@ pub enum StartFrom {
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Config {
-    pub(super) guarantee: Guarantee,
+    pub(crate) guarantee: Guarantee,
     pub(super) state_dir: Option<PathBuf>,
     pub(super) memory_bytes: usize,
     pub(super) cache: bool,
@@ -59,7 +59,7 @@ pub struct Config {
     pub(super) address: Option<String>,
     pub(super) replication_factor: Option<i16>,
     pub(super) compression: Codec,
-    pub(super) max_record_bytes: usize,
+    pub(crate) max_record_bytes: usize,
     pub(super) removed: Vec<String>,
     pub(super) engine: EngineConfig,
     pub(super) seams: Option<Seams>,

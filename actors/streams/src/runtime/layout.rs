@@ -13,7 +13,7 @@ use super::group::{Shape, SubShape};
 use super::instance::Context;
 use super::registry::{self, Entry, Registry};
 use super::state::Log;
-use super::{StartFrom, topic_configs};
+use super::{Config, StartFrom, topic_configs};
 use crate::engine::times;
 use crate::topology::GlobalRows;
 use crate::{Description, Error, PartitionCounts, TaskId, TopicId, TopicKind, Topology};
@@ -76,7 +76,7 @@ impl Layout {
             ..NewTopic::named(&*topic.name)
         });
         let missing: Vec<NewTopic> = missing.collect();
-        for created in create(context, missing).await? {
+        for created in create(client, &context.config, missing).await? {
             topics.insert(Arc::clone(&created.name), created);
         }
         // Another instance may have created them with other numbers.
@@ -247,7 +247,7 @@ async fn find(client: &Client, name: &str) -> Result<Option<Arc<Topic>>, ClientE
 }
 
 /// Returns those of the named topics that exist.
-pub(super) async fn existing(client: &Client, names: &[&str]) -> Result<Topics, ClientError> {
+pub(crate) async fn existing(client: &Client, names: &[&str]) -> Result<Topics, ClientError> {
     let mut topics = Topics::new();
     for (_, result) in client.admin().describe_topics(names).await? {
         topics.extend(unless_unknown(result)?.map(|topic| (Arc::clone(&topic.name), topic)));
@@ -267,8 +267,9 @@ async fn describe(context: &Context) -> Result<Topics, ClientError> {
 }
 
 /// Creates topics, unless another instance was faster, and waits until the client knows them.
-pub(super) async fn create(
-    context: &Context,
+pub(crate) async fn create(
+    client: &Client,
+    config: &Config,
     mut topics: Vec<NewTopic>,
 ) -> Result<Vec<Arc<Topic>>, ClientError> {
     let mut created = Vec::new();
@@ -277,11 +278,11 @@ pub(super) async fn create(
     }
     topics
         .iter_mut()
-        .for_each(|topic| topic.replication_factor = context.config.replication_factor);
-    for (name, result) in context.client.admin().create_topics(&topics, false).await? {
+        .for_each(|topic| topic.replication_factor = config.replication_factor);
+    for (name, result) in client.admin().create_topics(&topics, false).await? {
         match result {
             Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => return Err(error),
-            _ => created.push(context.client.topic(&name, false).await?),
+            _ => created.push(client.topic(&name, false).await?),
         }
     }
     Ok(created)

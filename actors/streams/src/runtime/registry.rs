@@ -119,7 +119,8 @@ impl Registry {
         if self.entries.is_empty() {
             let configs = vec![("cleanup.policy".to_owned(), "compact".to_owned())];
             layout::create(
-                context,
+                &context.client,
+                &context.config,
                 vec![NewTopic {
                     partitions: Some(1),
                     configs,

@@ -15,7 +15,7 @@ pub(crate) type Release<'a> = &'a mut dyn FnMut(&[u8], &[u8], &mut Task<'_>) -> 
 pub(crate) struct DueQueue(pub(crate) StoreId);
 
 impl DueQueue {
-    fn key(due: i64, suffix: &[u8], task: &mut TaskState) -> Vec<u8> {
+    pub(crate) fn key(due: i64, suffix: &[u8], task: &mut TaskState) -> Vec<u8> {
         let mut key = task.buffer();
         put_time(&mut key, due);
         key.extend_from_slice(suffix);

@@ -1,0 +1,279 @@
+//! Calls durable actors, with an idempotent producer and a consumer of one partition of the replies.
+//!
+//! The consumer's position is fixed before the first command is sent, so it misses no reply. A call is pending exactly
+//! as long as its future exists.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use odeon_client::{
+    ClientError, Consumer, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, Producer,
+    ProducerConfig, Record, Start, TopicPartition,
+};
+use odeon_kernel::{Ambient, SharedClock, TaskGuard, clock, locks};
+use tokio::sync::oneshot;
+
+use super::wire::{REPLY_TO, REQUEST_ID, decode_reply};
+use crate::engine::output::key_hash;
+use crate::{Client, Durable, DurableActor, Error, Key, SECOND};
+
+/// Why a call of a durable actor returned no reply.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AskError {
+    /// The handler returned this error. The command had no effect.
+    #[error("the actor rejected the command: {0}")]
+    Rejected(String),
+    /// The handler panicked, or the command or its results were invalid or too large. The command had no effect.
+    #[error("the command failed and had no effect: {0}")]
+    Failed(String),
+    /// This attempt did not leave the process. An earlier one with the same id may have.
+    #[error("the command was not sent: {0}")]
+    NotSent(String),
+    /// The command took effect, but its reply does not decode.
+    #[error("the command took effect, but its reply does not decode: {0}")]
+    InvalidReply(String),
+    /// The command may have taken effect, or may do so later. Only [`Caller::ask_with_id`] can be repeated safely.
+    #[error("the outcome of the command is unknown: {0}")]
+    OutcomeUnknown(String),
+}
+
+fn not_sent(error: impl fmt::Display) -> AskError {
+    AskError::NotSent(error.to_string())
+}
+
+fn unknown(error: impl fmt::Display) -> AskError {
+    AskError::OutcomeUnknown(error.to_string())
+}
+
+/// The calls that wait for a reply, by its key.
+type Pending = Mutex<BTreeMap<Bytes, oneshot::Sender<Result<Bytes, AskError>>>>;
+
+/// Removes a pending call when its future is dropped.
+struct PendingCall<'a>(&'a Pending, Bytes);
+
+impl Drop for PendingCall<'_> {
+    fn drop(&mut self) {
+        locks::lock(self.0).remove(&self.1);
+    }
+}
+
+/// Calls the durable actors of one type, in whichever process they run. Clones share a producer and a consumer.
+#[derive(Clone)]
+pub struct Caller<A> {
+    connection: Arc<Connection>,
+    timeout: Duration,
+    actor: PhantomData<fn() -> A>,
+}
+
+impl<A> fmt::Debug for Caller<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Caller")
+            .field(&self.connection.commands)
+            .finish()
+    }
+}
+
+impl<A: DurableActor> Durable<A> {
+    /// Returns a caller. Of the settings, it uses only the name and `max_record_bytes`.
+    ///
+    /// # Errors
+    /// No host has created the topics yet, access to them is denied, or the cluster does not respond.
+    pub async fn connect(&self, client: &Client) -> Result<Caller<A>, Error> {
+        let opening = Connection::open(
+            client,
+            self.commands().name,
+            self.replies(),
+            self.config.max_record_bytes,
+        );
+        Ok(Caller {
+            connection: Arc::new(Box::pin(opening).await?),
+            timeout: 30 * SECOND,
+            actor: PhantomData,
+        })
+    }
+}
+
+impl<A: DurableActor> Caller<A> {
+    /// Returns a clone whose calls end with [`AskError::OutcomeUnknown`] after this time. Default: 30 s.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self {
+            timeout,
+            ..self.clone()
+        }
+    }
+
+    /// Sends a command, and returns its reply once its effects are committed. Dropping the future does not withdraw
+    /// the command.
+    ///
+    /// # Errors
+    /// Each [`AskError`] states whether the command took effect.
+    pub async fn ask(
+        &self,
+        key: impl Into<A::Key>,
+        command: A::Command,
+    ) -> Result<A::Reply, AskError> {
+        let record = self.record(key.into(), command)?;
+        decode_reply(&self.in_time(self.connection.call(record)).await?)
+    }
+
+    /// Like [`Caller::ask`], but safe to repeat from any process. The actor handles the first command with this id,
+    /// and gives later ones the same outcome for [`Durable::id_retention`]. An id has 1 to 256 bytes.
+    ///
+    /// # Errors
+    /// As `ask`. After [`AskError::OutcomeUnknown`], call it again with the same id.
+    pub async fn ask_with_id(
+        &self,
+        id: &str,
+        key: impl Into<A::Key>,
+        command: A::Command,
+    ) -> Result<A::Reply, AskError> {
+        let record = self
+            .record(key.into(), command)?
+            .header(REQUEST_ID, id.to_owned());
+        decode_reply(&self.in_time(self.connection.call(record)).await?)
+    }
+
+    /// Sends a command, and returns once the brokers have stored it. If it is rejected, it becomes a dead letter.
+    ///
+    /// # Errors
+    /// [`AskError::NotSent`] or [`AskError::OutcomeUnknown`].
+    pub async fn tell(&self, key: impl Into<A::Key>, command: A::Command) -> Result<(), AskError> {
+        let record = self.record(key.into(), command)?;
+        self.in_time(self.connection.send(record)).await
+    }
+
+    fn record(&self, key: A::Key, command: A::Command) -> Result<Record, AskError> {
+        let key = crate::key::encoded(&key);
+        let partition = key_hash(A::Key::partition_bytes(&key)) % self.connection.partitions;
+        let record =
+            Record::to(Arc::clone(&self.connection.commands)).partition(partition.cast_signed());
+        Ok(record
+            .key(key)
+            .value(serde_json::to_vec(&command).map_err(not_sent)?))
+    }
+
+    async fn in_time<T>(
+        &self,
+        call: impl Future<Output = Result<T, AskError>>,
+    ) -> Result<T, AskError> {
+        let outcome = clock::timeout(&*self.connection.clock, self.timeout, call).await;
+        outcome.map_err(|_| {
+            unknown(format!(
+                "timed out after {:?}; check that the cluster and a host are running",
+                self.timeout
+            ))
+        })?
+    }
+}
+
+struct Connection {
+    commands: Arc<str>,
+    partitions: u32,
+    producer: Producer,
+    clock: SharedClock,
+    /// The partition of the replies, and a random id.
+    address: String,
+    calls: AtomicU64,
+    pending: Arc<Pending>,
+    _reader: TaskGuard<()>,
+}
+
+impl Connection {
+    async fn open(
+        client: &Client,
+        commands: String,
+        replies: String,
+        max_bytes: usize,
+    ) -> Result<Self, ClientError> {
+        client.disable_auto_create(&commands);
+        let (rng, clock) = (Ambient::current().rng, Arc::clone(&client.config().clock));
+        let partitions = client.topic(&commands, false).await?.partitions.len() as u32;
+        let index = rng.below(client.topic(&replies, false).await?.partitions.len() as u64);
+        let partition = TopicPartition::new(replies, index as i32);
+        let mut consumer = client.consumer(ConsumerConfig {
+            isolation: Isolation::ReadCommitted,
+            reset: OffsetReset::Earliest,
+            ..Default::default()
+        });
+        consumer.assign([(partition.clone(), Start::Find(OffsetSpec::Latest))]);
+        let end = consumer.end_offsets().await?.remove(&partition);
+        consumer.seek(
+            &partition,
+            Start::At(end.ok_or_else(|| ClientError::NoLeader(partition.clone()))?),
+        );
+        let producer = client.producer(ProducerConfig {
+            linger: Duration::from_millis(1),
+            batch_bytes: max_bytes.min(256 << 10),
+            buffer_bytes: max_bytes.max(32 << 20),
+            max_request_bytes: max_bytes,
+            ..Default::default()
+        })?;
+        let pending = Arc::default();
+        Ok(Self {
+            _reader: TaskGuard::spawn(read_replies(
+                consumer,
+                Arc::clone(&pending),
+                Arc::clone(&clock),
+            )),
+            commands: commands.into(),
+            address: format!("{index}:{:016x}", rng.next_u64()),
+            calls: AtomicU64::new(0),
+            partitions,
+            producer,
+            clock,
+            pending,
+        })
+    }
+
+    async fn send(&self, record: Record) -> Result<(), AskError> {
+        let mut delivery = Box::pin(self.producer.enqueue(record))
+            .await
+            .map_err(not_sent)?;
+        delivery.wait().await.map(drop).map_err(unknown)
+    }
+
+    async fn call(&self, record: Record) -> Result<Bytes, AskError> {
+        let number = self.calls.fetch_add(1, Ordering::Relaxed);
+        let (token, (sender, reply)) = (
+            Bytes::from(format!("{}-{number}", self.address)),
+            oneshot::channel(),
+        );
+        locks::lock(&self.pending).insert(token.clone(), sender);
+        let _pending = PendingCall(&self.pending, token.clone());
+        tokio::select! {
+            biased;
+            reply = reply => reply.map_err(unknown)?,
+            Err(error) = self.send(record.header(REPLY_TO, token)) => Err(error),
+        }
+    }
+}
+
+async fn read_replies(mut consumer: Consumer, pending: Arc<Pending>, clock: SharedClock) {
+    loop {
+        match Box::pin(consumer.poll(30 * SECOND)).await {
+            Ok(records) => {
+                for (key, value) in records
+                    .into_iter()
+                    .filter_map(|record| record.key.zip(record.value))
+                {
+                    let call = locks::lock(&pending).remove(&key);
+                    drop(call.map(|call| call.send(Ok(value))));
+                }
+            }
+            Err(error) => {
+                let calls = std::mem::take(&mut *locks::lock(&pending));
+                for call in calls.into_values() {
+                    drop(call.send(Err(unknown(format!("failed to read replies: {error}")))));
+                }
+                clock.sleep(SECOND).await;
+            }
+        }
+    }
+}
