@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
+mod actors;
 mod bench;
 mod large_state;
 mod twin;
@@ -27,6 +28,8 @@ enum Command {
     Bench(bench::Arguments),
     /// Run one application of the benchmark
     BenchApplication(bench::Application),
+    /// Measure durable actors or a typed consumer
+    Actors(actors::Arguments),
     /// One process of the word count with kills
     Wordcount(wordcount::Arguments),
     /// One process of the test with large state
@@ -38,6 +41,7 @@ fn main() -> ExitCode {
         Command::Twin(arguments) => twin::run(&arguments),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::BenchApplication(arguments) => bench::run_application(&arguments),
+        Command::Actors(arguments) => actors::run(&arguments),
         Command::Wordcount(arguments) => wordcount::run(&arguments),
         Command::LargeState(arguments) => large_state::run(&arguments),
     };

@@ -9,14 +9,27 @@ use odeon_streams::{Config, Error, Phase};
 use super::{Process, SECOND, Simulation, Site, simulate, word_count};
 use crate::client_machine::Mode;
 
-struct Run {
-    simulation: Simulation,
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Workload {
+    WordCount,
+    /// Its callers run in the background.
+    Bank,
+}
+
+pub(super) struct Run {
+    pub(super) simulation: Simulation,
+    workload: Workload,
     processes: Vec<Process>,
     config: Config,
 }
 
 impl Run {
-    async fn new(simulation: Simulation, instances: usize, tamper: fn(&mut TypedRequest)) -> Self {
+    pub(super) async fn new(
+        simulation: Simulation,
+        workload: Workload,
+        instances: usize,
+        tamper: fn(&mut TypedRequest),
+    ) -> Self {
         let rng = &simulation.rng;
         let config = Config::default()
             .standbys(rng.below(2) as usize)
@@ -28,6 +41,7 @@ impl Run {
             .memory_bytes(1 << 20);
         let mut run = Self {
             simulation,
+            workload,
             processes: Vec::new(),
             config,
         };
@@ -42,7 +56,11 @@ impl Run {
 
     async fn start(&mut self, site: Site) {
         loop {
-            match site.start(&word_count(), self.config.clone()).await {
+            let started = match self.workload {
+                Workload::WordCount => site.start(&word_count(), self.config.clone()).await,
+                Workload::Bank => super::bank::start_host(&site, self.config.clone()).await,
+            };
+            match started {
                 Ok(process) => return self.processes.push(process),
                 Err(Error::Client(error)) if error.is_retriable() => self.work(500, 500).await,
                 Err(error) => panic!("an instance did not start: {error}"),
@@ -51,7 +69,7 @@ impl Run {
     }
 
     /// Sends input for a random time.
-    async fn work(&mut self, least_ms: u64, most_ms: u64) {
+    pub(super) async fn work(&mut self, least_ms: u64, most_ms: u64) {
         let simulation = &mut self.simulation;
         let end = simulation.clock.monotonic()
             + Duration::from_millis(least_ms + simulation.rng.below(most_ms - least_ms + 1));
@@ -59,7 +77,9 @@ impl Run {
             .checked_sub(simulation.clock.monotonic())
             .filter(|left| !left.is_zero())
         {
-            simulation.send_lines(3).await;
+            if self.workload == Workload::WordCount {
+                simulation.send_lines(3).await;
+            }
             simulation
                 .clock
                 .sleep(left.min(Duration::from_millis(150)))
@@ -68,7 +88,7 @@ impl Run {
     }
 
     /// One fault, which has ended when this returns.
-    async fn fault(&mut self, kind: u64) {
+    pub(super) async fn fault(&mut self, kind: u64) {
         let (rng, cluster) = (self.simulation.rng.clone(), self.simulation.cluster.clone());
         let (victim, node) = (
             rng.below(self.processes.len() as u64) as usize,
@@ -159,7 +179,7 @@ fn run_seed(
     tamper: fn(&mut TypedRequest),
 ) -> Result<Vec<(u64, u64, u64)>, String> {
     simulate(3, seed, async move |simulation| {
-        let mut run = Run::new(simulation, 3, tamper).await;
+        let mut run = Run::new(simulation, Workload::WordCount, 3, tamper).await;
         for _ in 0..faults {
             run.fault(run.simulation.rng.below(8)).await;
         }
@@ -167,12 +187,19 @@ fn run_seed(
     })
 }
 
+/// The number of faults in each run, and the seeds.
+pub(super) fn seeds(default_faults: usize) -> (usize, std::ops::Range<u64>) {
+    let Ok(seeds) = std::env::var("ODEON_STREAMS_SEEDS") else {
+        return (default_faults, 0..1);
+    };
+    let (first, end) = seeds.split_once("..").expect("FIRST..END");
+    (6, first.parse().unwrap()..end.parse().unwrap())
+}
+
 #[test]
 fn no_seed_loses_or_repeats_a_result() {
-    let seeds = std::env::var("ODEON_STREAMS_SEEDS").ok();
-    let (faults, seeds) = seeds.as_deref().map_or((3, "0..1"), |seeds| (6, seeds));
-    let (first, end) = seeds.split_once("..").expect("FIRST..END");
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
+    let (faults, seeds) = seeds(3);
+    for seed in seeds {
         println!("seed {seed}");
         assert_eq!(
             run_seed(seed, faults, |_| {}).map(drop),
@@ -194,7 +221,7 @@ fn the_same_seed_gives_the_same_history() {
 /// An instance loses its group and continues to work while the other one takes its tasks.
 fn run_zombie(tamper: fn(&mut TypedRequest)) -> Result<(), String> {
     simulate(1, 0, async move |simulation| {
-        let mut run = Run::new(simulation, 2, tamper).await;
+        let mut run = Run::new(simulation, Workload::WordCount, 2, tamper).await;
         run.simulation.until_running(&run.processes[0], 2).await;
         run.fault(5).await;
         run.check().await.map(drop)

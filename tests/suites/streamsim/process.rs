@@ -38,6 +38,17 @@ impl Site {
     }
 
     pub async fn start(&self, topology: &Topology, config: Config) -> Result<Process, Error> {
+        self.start_with(config, |client, config| async move {
+            topology.start(&client, config).await
+        })
+        .await
+    }
+
+    pub async fn start_with<F: Future<Output = Result<Application, Error>>>(
+        &self,
+        config: Config,
+        start: impl FnOnce(Client, Config) -> F,
+    ) -> Result<Process, Error> {
         let (sender, mode) = watch::channel(Mode::Up);
         let machine = Machine {
             is_control: |_, api| {
@@ -58,7 +69,7 @@ impl Site {
             system: None,
         };
         let config = config.state_dir("/state").address(&self.name).seams(seams);
-        let application = Box::pin(topology.start(&client, config)).await?;
+        let application = Box::pin(start(client, config)).await?;
         Ok(Process {
             site: self.clone(),
             application,

@@ -49,7 +49,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
 }
 
-fn test(name: &str) -> Command {
+pub(crate) fn test(name: &str) -> Command {
     let mut cargo = program();
     cargo.args([name, "--", "--nocapture"]);
     cargo

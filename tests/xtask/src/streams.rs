@@ -2,10 +2,9 @@
 //!
 //! The programs are in `tests/streams`. This builds them, and provides brokers and Kafka's jars.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use clap::{Args, Subcommand};
 use odeon_launcher::Process;
@@ -14,6 +13,7 @@ use crate::compat::broker::{fresh, kafka_jars};
 use crate::compat::odeon;
 use crate::sh::{self, Result};
 
+mod bank;
 mod large_state;
 mod wordcount;
 
@@ -25,6 +25,26 @@ pub(crate) enum Suite {
     Wordcount(wordcount::Arguments),
     /// Measure memory, restarts and a restore with state of ten times the memory budget
     LargeState(large_state::Arguments),
+    /// Transfer money between durable actors in three processes that embed the cluster, with kills and pauses
+    Bank(bank::Arguments),
+    /// Measure the latency and memory of durable actors, and the rate of a typed consumer
+    Actors {
+        /// The size of the inputs, in percent
+        #[arg(long, default_value_t = 100)]
+        percent: u32,
+        /// The rows to measure
+        #[arg(default_values = ["ask", "ask-with-id", "memory", "consumer"])]
+        rows: Vec<String>,
+    },
+    /// Simulate the word count and the bank of durable actors with random faults
+    Sim {
+        /// The number of seeds
+        #[arg(long, default_value_t = 100)]
+        seeds: u64,
+        /// The first seed
+        #[arg(long, default_value_t = 0)]
+        from: u64,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -70,6 +90,13 @@ pub(crate) fn twin(crash: bool) -> Result<()> {
 pub(crate) fn run(suite: &Suite) -> Result<()> {
     match suite {
         Suite::Bench(arguments) => bench(arguments),
+        Suite::Bank(arguments) => bank::run(arguments),
+        Suite::Actors { percent, rows } => actors(*percent, rows),
+        Suite::Sim { seeds, from } => sh::run_tests(
+            crate::sim::test("streamsim::bank::no_seed")
+                .arg("streamsim::faults::no_seed")
+                .env("ODEON_STREAMS_SEEDS", format!("{from}..{}", from + seeds)),
+        ),
         Suite::Wordcount(arguments) => {
             wordcount::run(arguments, &streams("release")?.canonicalize()?)
         }
@@ -97,27 +124,11 @@ fn bench(arguments: &Bench) -> Result<()> {
         sh::run(javac.arg(sh::root().join("tests/streams/java/Bench.java")))?;
     }
     let mut bench = Command::new(streams("release")?);
-    let data = fresh(&home.join("data"))?;
-    let mut node = Command::new(odeon("release")?);
-    node.args([
-        "start",
-        "--json",
-        "--listen",
-        "127.0.0.1:0",
-        "--console",
-        "off",
-        "--data",
-    ])
-    .arg(&data);
-    let mut node = node
-        .stdout(Stdio::piped())
-        .stderr(File::create(home.join("node.log"))?)
-        .spawn()?;
-    let result = address(&mut node).and_then(|bootstrap| {
+    with_node(&home, |bootstrap| {
         bench.args([
             "bench",
             "--bootstrap",
-            &bootstrap,
+            bootstrap,
             "--class-path",
             &class_path,
         ]);
@@ -126,20 +137,51 @@ fn bench(arguments: &Bench) -> Result<()> {
             .arg(&home);
         bench.args(arguments.only.iter().map(|only| format!("--only={only}")));
         sh::run(bench.args(&arguments.rows))
-    });
-    node.kill()?;
-    node.wait()?;
-    fs::remove_dir_all(data)?;
-    result
+    })
 }
 
-/// Waits until a node is ready, and returns its address.
-fn address(node: &mut Child) -> Result<String> {
-    let mut line = String::new();
-    BufReader::new(node.stdout.as_mut().ok_or("the node has no output")?).read_line(&mut line)?;
-    let ready: serde_json::Value = serde_json::from_str(&line).unwrap_or_default();
-    let address = ready["bootstrap"]
-        .as_str()
-        .ok_or("the node did not start; see target/streams/bench/node.log")?;
-    Ok(address.to_owned())
+fn actors(percent: u32, rows: &[String]) -> Result<()> {
+    let (program, home) = (
+        streams("release")?,
+        fresh(&sh::target().join("streams/actors"))?,
+    );
+    with_node(&home, |bootstrap| {
+        rows.iter().try_for_each(|row| {
+            let mut measure = Command::new(&program);
+            measure.args([
+                "actors",
+                row,
+                "--bootstrap",
+                bootstrap,
+                "--percent",
+                &percent.to_string(),
+            ]);
+            sh::run(measure.arg("--state-dir").arg(home.join("state")))
+        })
+    })?;
+    Ok(fs::remove_dir_all(home)?)
+}
+
+/// Calls `work` with the address of a new node that has the default settings.
+fn with_node(home: &Path, work: impl FnOnce(&str) -> Result<()>) -> Result<()> {
+    let data = fresh(&home.join("data"))?;
+    let mut command = Command::new(odeon("release")?);
+    command.args([
+        "start",
+        "--json",
+        "--listen",
+        "127.0.0.1:0",
+        "--console",
+        "off",
+        "--data",
+    ]);
+    let node = Process::start(command.arg(&data), &home.join("node.log"))?;
+    let result = work(
+        node.ready()?["bootstrap"]
+            .as_str()
+            .ok_or("the node printed no address")?,
+    );
+    drop(node);
+    fs::remove_dir_all(data)?;
+    result
 }
