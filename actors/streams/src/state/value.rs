@@ -5,6 +5,7 @@
 //! form only if its compact form does not decode whole. So whatever version 0.1.0 can read keeps its bytes.
 
 use std::any::TypeId;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
@@ -26,6 +27,26 @@ impl<V: Stored> Format<V> for Internal {
 
     fn decode(&self, bytes: &Bytes) -> Result<V, BoxError> {
         read_value(bytes)
+    }
+}
+
+/// Counts bytes instead of copying them.
+struct Length(usize);
+
+impl io::Write for Length {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
+    }
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.write(bytes).map(drop)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -57,14 +78,13 @@ pub(crate) fn put_value<V: Stored>(buffer: &mut Vec<u8>, value: &V) -> Result<()
     if is_always_readable::<V>() {
         return Ok(());
     }
-    let end = buffer.len();
     let replacement = match read_compact::<V>(&buffer[start..]) {
         // A flattened `Option` reads what it cannot decode as `None`.
         Ok(read) => {
-            let is_whole = rmp_serde::encode::write_named(buffer, &read).is_ok()
-                && buffer.len() - end == end - start;
-            buffer.truncate(end);
-            if is_whole {
+            let mut length = Length(0);
+            if rmp_serde::encode::write_named(&mut length, &read).is_ok()
+                && length.0 == buffer.len() - start
+            {
                 None
             } else {
                 human_readable(value).ok()
