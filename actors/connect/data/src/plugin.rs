@@ -163,6 +163,7 @@ impl<T: ?Sized> fmt::Debug for Factory<T> {
 pub fn unsupported(class: &str) -> Option<&'static str> {
     let (package, simple) = class.rsplit_once('.').unwrap_or(("", class));
     let from = |prefix| package.starts_with(prefix);
+    let vendor = package.is_empty() || from("io.confluent.") || from("io.apicurio.");
     Some(match simple.strip_suffix("Converter").unwrap_or(simple) {
         "Avro" | "Protobuf" | "JsonSchema" | "ExtJson" if from("io.apicurio.") => {
             "Apicurio's converters are not implemented; use AvroConverter, ProtobufConverter or JsonSchemaConverter"
