@@ -68,8 +68,11 @@ pub struct TopicLag {
     pub topic: Arc<str>,
     /// The sum of the committed offsets.
     pub committed: u64,
-    /// The sum of the high watermarks minus the committed offsets; `None` if a high watermark is unknown.
+    /// The sum of the high watermarks minus the committed offsets; `None` if a high watermark is unknown, or if no
+    /// partition has a valid offset.
     pub lag: Option<u64>,
+    /// The topic's partitions that have no committed offset, and so are not part of the sums.
+    pub uncommitted_partitions: usize,
 }
 
 /// Serves the high watermarks of the partitions that this node leads to other nodes.
@@ -192,6 +195,7 @@ impl Lags {
             let offsets = offsets.iter().filter(|(partition, offset)| {
                 *offset >= 0 && topic.partition(*partition).is_some()
             });
+            let count = offsets.clone().count();
             for &(partition, offset) in offsets {
                 committed = committed.saturating_add(offset.unsigned_abs());
                 let end = high_watermark(topic.id, partition);
@@ -202,7 +206,8 @@ impl Lags {
             topics.push(TopicLag {
                 topic: Arc::clone(name),
                 committed,
-                lag,
+                lag: lag.filter(|_| count > 0),
+                uncommitted_partitions: topic.partitions.len().saturating_sub(count),
             });
         }
         self.groups.push(GroupLag {

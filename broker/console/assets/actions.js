@@ -5,8 +5,10 @@
 // `data-typed` the user must also type that text. A button with `data-open` opens that dialog with `data-fields`.
 
 import { find, on, reveal } from "./dom.js";
-import { refresh } from "./live.js";
+import { isProxyError, refresh } from "./live.js";
 
+/** The address of the console, which a proxy may serve under any path. It has no slash at its end. */
+const ROOT = new URL("../..", import.meta.url).href.slice(0, -1);
 const TOAST_MS = 6000;
 const TOAST_KEY = "odeon-toast";
 
@@ -37,11 +39,13 @@ export async function send(method, path, body = {}) {
   const json = typeof body === "string" ? body : JSON.stringify(body);
   const headers = { "content-type": "application/json" };
   const content = ["GET", "DELETE"].includes(method) ? {} : { headers, body: json };
-  const response = await fetch(`/api/v1${path}`, { method, ...content }).catch(() => {
+  const response = await fetch(`${ROOT}/api/v1${path}`, { method, ...content }).catch(() => null);
+  if (!response || isProxyError(response)) {
     throw new Error("The node is unreachable. If the request arrived, it may still take effect.");
-  });
-  const result = await response.json().catch(() => ({}));
-  if (!response.ok) throw new Error(result.error ?? `The node responded with status ${response.status}.`);
+  }
+  const result = await response.json().catch(() => null);
+  if (!response.ok) throw new Error(result?.error ?? `The node responded with status ${response.status}.`);
+  if (!result) throw new Error("The response is incomplete, or is a proxy's own page. Reload this page.");
   return result;
 }
 
@@ -54,7 +58,7 @@ export async function finish(message, destination) {
   for (const dialog of document.querySelectorAll("dialog")) dialog.close();
   if (destination) {
     if (message) sessionStorage.setItem(TOAST_KEY, message);
-    location.assign(destination);
+    location.assign(ROOT + destination);
   } else {
     if (message) toast(message);
     await refresh();
@@ -95,7 +99,7 @@ export async function confirmAction(typed) {
  * @param {string} id
  * @param {Record<string, string>} [fields]
  */
-function openDialog(id, fields = {}) {
+export function openDialog(id, fields = {}) {
   const dialog = find(document, `#${id}`, HTMLDialogElement);
   const form = dialog.querySelector("form");
   if (form) {

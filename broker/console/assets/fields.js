@@ -58,5 +58,6 @@ export class Fields {
  * @param {string} name
  */
 export function pathOf(collection, name) {
-  return ["", ".", ".."].includes(name) ? `${collection}/-?name=${name}` : `${collection}/${encodeURIComponent(name)}`;
+  const isSegment = !["", ".", ".."].includes(name) && !name.includes("/");
+  return `${collection}/${isSegment ? "" : "-?name="}${encodeURIComponent(name)}`;
 }

@@ -3,6 +3,7 @@
 import { confirmAction, finish, messageOf, once, send } from "./actions.js";
 import { createConnector, editConnector } from "./connector_form.js";
 import { find, on } from "./dom.js";
+import { exportRecords } from "./export.js";
 import { Fields, pathOf } from "./fields.js";
 import { resetOffsets } from "./offset_reset.js";
 
@@ -38,6 +39,7 @@ const HANDLERS = {
   confirm: (fields) => confirmAction(fields.text("typed")),
   "create-connector": createConnector,
   "edit-connector": editConnector,
+  export: exportRecords,
   "reset-offsets": resetOffsets,
 
   async login(fields) {

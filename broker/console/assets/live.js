@@ -20,6 +20,11 @@ function report(problem) {
   document.body.classList.toggle("stale", problem !== "");
 }
 
+/** @param {Response} response Is a proxy's report that it cannot reach the node. A node never sends these statuses. */
+export function isProxyError(response) {
+  return [502, 504].includes(response.status);
+}
+
 /**
  * Fetches a page of the console. If that fails, shows the reason and returns null.
  * @param {string | URL} url
@@ -27,6 +32,8 @@ function report(problem) {
 export async function fetchPage(url) {
   try {
     const response = await fetch(url, { headers: { accept: "text/html" }, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    if (isProxyError(response)) throw new Error(response.statusText);
+    if (response.redirected) location.reload();
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     if (response.status === 401 && !document.querySelector("dialog[open]")) location.reload();
     if (!response.ok) {

@@ -18,8 +18,8 @@
 //! On a secured node, every path but `/health` goes through [`HttpAccess`]: `/kill` needs Alter on the cluster, and
 //! `/metrics`, `/clients` and `/tree` need Describe.
 //!
-//! actix-web runs on an actix-rt system of its own thread, so that a slow reader of `/metrics` stalls
-//! nobody.
+//! actix-web runs on an actix-rt system of its own thread, so that a slow reader of `/metrics` does not
+//! stall the broker.
 
 use std::fmt;
 use std::sync::Arc;
@@ -46,6 +46,7 @@ mod listen;
 mod metrics;
 mod pages;
 mod registry_rest;
+mod secrets;
 mod server;
 mod site;
 mod starting;
@@ -56,6 +57,7 @@ pub use connect_rest::ConnectRest;
 pub use listen::PortSecurity;
 pub use metrics::{Metrics, Readiness};
 pub use registry_rest::RegistryRest;
+pub use secrets::hide_secrets;
 pub use starting::serve_while_starting;
 
 /// How many children of one supervisor `/tree` shows.
@@ -193,7 +195,8 @@ fn serve(
             .app_data(web::JsonConfig::default().limit(16 << 10))
             .app_data(guarded.clone())
             .service(site::scope(api.clone(), is_loopback))
-            .service(routes);
+            .service(routes)
+            .default_service(web::to(not_served));
     };
     listen::serve(
         socket,
@@ -210,6 +213,13 @@ async fn index(request: HttpRequest, access: web::Data<HttpAccess>) -> HttpRespo
             .body("Odeon\n\n/health\n/metrics\n/clients\n/tree\n"),
         Err(rejection) => guard::rejected(&access, &rejection),
     }
+}
+
+async fn not_served() -> HttpResponse {
+    HttpResponse::NotFound().insert_header(ContentType::plaintext()).body(
+        "Not found, or not served to this client. To use the console from another host or through a proxy, see the \
+         settings odeon.http.console.open, odeon.http.allowed.hosts and odeon.http.console.mode.\n",
+    )
 }
 
 async fn health(sources: web::Data<Sources>) -> HttpResponse {

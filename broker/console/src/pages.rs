@@ -2,11 +2,14 @@
 //!
 //! A page has no access to the cluster but through the API, so it shows exactly what its user may see. Its script
 //! changes things through the API too.
+//!
+//! Every link is relative: it starts with `root`, the way from the page to the console's top. A reverse proxy can
+//! therefore serve the console under any path.
 
 use std::collections::BTreeMap;
 
 use actix_web::http::StatusCode;
-use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE, ContentType};
+use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE, ContentType, LOCATION};
 use actix_web::{HttpRequest, HttpResponse, web};
 use minijinja::{Value, context};
 
@@ -26,6 +29,7 @@ const PAGES: &[(&str, &str)] = &[
     ("/topics", "topics.html"),
     ("/topics/{name}", "topic/records.html"),
     ("/topics/{name}/partitions", "topic/partitions.html"),
+    ("/topics/{name}/consumers", "topic/consumers.html"),
     ("/topics/{name}/configs", "topic/configs.html"),
     ("/groups", "groups.html"),
     ("/groups/{name}", "group.html"),
@@ -50,7 +54,7 @@ pub(crate) fn routes(config: &mut web::ServiceConfig) {
     for (path, template) in PAGES {
         config.route(
             path,
-            web::get().to(|request, name| page(request, name, template)),
+            web::get().to(|request, name| page(request, name, Some(template))),
         );
     }
 }
@@ -71,10 +75,23 @@ async fn asset(path: web::Path<(String, String)>) -> HttpResponse {
         .body(content)
 }
 
+/// Responds to a path that has no page.
+pub(crate) async fn not_found(request: HttpRequest) -> HttpResponse {
+    page(request, None, None).await
+}
+
+/// The relative reference from a path to the console's top, without a slash at its end.
+fn root(path: &str) -> String {
+    match path.matches('/').count() {
+        0 | 1 => ".".to_owned(),
+        depth => vec![".."; depth - 1].join("/"),
+    }
+}
+
 async fn page(
     request: HttpRequest,
     name: Option<web::Path<String>>,
-    template: &str,
+    template: Option<&str>,
 ) -> HttpResponse {
     let query = web::Query::<BTreeMap<String, String>>::from_query(request.query_string());
     let query = query.map(web::Query::into_inner).unwrap_or_default();
@@ -83,13 +100,30 @@ async fn page(
         (Some(name), Some(given)) if name == "-" => Some(given.clone()),
         (name, _) => name,
     };
+    let path = request.path();
     let context =
-        context! { name, query, path => request.path(), assets => embedded::VERSION.as_str() };
+        context! { name, query, path, root => root(path), assets => embedded::VERSION.as_str() };
     let session = match resources::fetch(&request, "/session").await {
         Ok(session) => session,
         Err(failure) => return failure_page(failure, context),
     };
+    let sees_cluster = session.get_attr("can_describe_cluster");
     let context = context! { session, ..context };
+    let Some(template) = template else {
+        let message = "the console has no page at this address".to_owned();
+        return failure_page(
+            Failure {
+                status: 404,
+                message,
+            },
+            context,
+        );
+    };
+    if path == "/" && !sees_cluster.is_ok_and(|value| value.is_true()) {
+        return HttpResponse::SeeOther()
+            .insert_header((LOCATION, "topics"))
+            .finish();
+    }
     match Resources::default()
         .render(&request, template, &context)
         .await
@@ -122,6 +156,18 @@ fn failure_page(failure: Failure, context: Value) -> HttpResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_root_is_relative_to_the_directory_of_a_page() {
+        let paths = [
+            "/",
+            "/topics",
+            "/topics/",
+            "/groups/a%2Fb",
+            "/topics/a/configs",
+        ];
+        assert_eq!(paths.map(root), [".", ".", "..", "..", "../.."]);
+    }
 
     #[test]
     fn every_page_has_a_template() {

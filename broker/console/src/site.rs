@@ -48,6 +48,7 @@ pub(crate) fn scope(api: Arc<Api>, is_loopback: bool) -> impl HttpServiceFactory
         .app_data(web::Data::from(api))
         .route("/api/{path:.*}", web::route().to(api::serve))
         .configure(crate::pages::routes)
+        .default_service(web::to(crate::pages::not_found))
 }
 
 fn header(request: &RequestHead, name: impl AsHeaderName) -> Option<&str> {

@@ -1,6 +1,6 @@
-//! `odeon dump-log`: what the files of partitions say, and what is wrong with them.
+//! `odeon dump-log`: prints the contents of log files, and the faults in them. It prints no password.
 //!
-//! Lines have the field names of Kafka's own tool, so that what reads those reads these.
+//! Lines have the field names of Kafka's own tool, so that scripts for that tool work with this one.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -68,7 +68,7 @@ pub(super) fn run(args: &DumpLogArgs) -> Result<(), Failure> {
     };
     for path in &args.files {
         let (disk, path) = piped::load(path)?.unwrap_or_else(|| (disk.clone(), path.clone()));
-        // Both sides of one reading print.
+        // Both callbacks print.
         let shared = std::cell::RefCell::new(&mut printer);
         let read = dump(
             &disk,
@@ -236,6 +236,8 @@ impl Printer<'_> {
             fields.push(("payload", "[hidden]".into()));
             return fields;
         }
+        let mut record = record.clone();
+        odeon_console::hide_secrets(&mut record);
         for (name, bytes) in [("key", &record.key), ("payload", &record.value)] {
             if let Some(bytes) = bytes {
                 fields.push((name, String::from_utf8_lossy(bytes).into()));

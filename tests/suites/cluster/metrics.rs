@@ -149,6 +149,9 @@ fn lag_includes_partitions_that_the_coordinator_has_no_replica_of() {
             // The last offset is beyond the end, and must not hide the others' lag.
             let offset = [1, 2, 100][partition as usize];
             coordinator = commit(&cluster, "billing", ("orders", partition, offset)).await;
+            let uncommitted =
+                "odeon_group_uncommitted_partitions{group=\"billing\",topic=\"orders\"}";
+            expect(&cluster, uncommitted, f64::from(2 - partition)).await;
         }
         let labels = "{group=\"billing\",topic=\"orders\"}";
         let lag = format!("odeon_group_lag_records{labels}");

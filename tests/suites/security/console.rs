@@ -8,6 +8,7 @@ use super::pki::until;
 
 mod access;
 mod connectors;
+mod groups;
 mod records;
 
 /// A client of `/api/v1`.
@@ -146,6 +147,14 @@ async fn topics_are_created_listed_changed_and_deleted_from_any_node() {
         (1, &json!("compact"), &json!("delete"))
     );
 
+    let compact = json!({"configs": {"cleanup.policy": "compact"}});
+    api.ok("PATCH", "/topics/audit/configs", compact).await;
+    let audit = api.get("/topics/audit").await;
+    assert!(
+        audit["records"].is_null() && audit["offsets"] == 1,
+        "{audit}"
+    );
+
     api.ok("DELETE", "/topics/orders", Value::Null).await;
     let deep = (0..200).fold(json!(1), |inner, _| json!([inner]));
     for (method, path, body, expected) in [
@@ -242,54 +251,5 @@ async fn the_overview_and_the_trees_show_a_node_that_is_down_or_of_an_older_rele
         json!(3),
     )
     .await;
-    stop(nodes).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reset_is_previewed_and_then_changes_a_groups_lag() {
-    let (nodes, apis) = cluster(Node::builder()).await;
-    let api = &apis[2];
-    api.create_topic("orders", 3).await;
-    let records: Vec<_> = (0..9)
-        .map(|index| json!({"partition": index % 3}))
-        .collect();
-    api.post("/topics/orders/records", json!({"records": records}))
-        .await;
-    let group = "/groups/a%2F%3Cb%3E";
-    let reset = format!("{group}/reset");
-    api.post(&reset, json!({"to": "beginning", "topic": "orders"}))
-        .await;
-    let list = api.until("/groups", "/items/0/lag", json!(9)).await;
-    assert_eq!(list["items"][0]["id"], "a/<b>");
-    assert_eq!(list["items"][0]["topics"], json!(["orders"]));
-
-    let preview = api.post(&reset, json!({"shift": 2, "dry_run": true})).await;
-    assert_eq!(column(&preview["changes"], "/new_offset"), json!([2, 2, 2]));
-    assert_eq!(api.get(group).await["history"][0]["lag"], 9);
-    api.post(
-        &reset,
-        json!({"to": 99, "topic": "orders", "partitions": [1]}),
-    )
-    .await;
-    let offsets = api.get(&format!("{group}/offsets")).await;
-    assert_eq!(column(&offsets["items"], "/lag"), json!([3, 0, 3]));
-
-    let client = nodes[0].client().await.unwrap();
-    let mut consumer = client.consumer(Default::default());
-    let config = odeon_client::GroupConfig::new("a/<b>", vec!["orders".to_owned()]);
-    consumer.subscribe(config);
-    while consumer.assignment().is_empty() {
-        consumer
-            .poll(std::time::Duration::from_millis(50))
-            .await
-            .unwrap();
-    }
-    api.until(group, "/members/0/partitions", json!(3)).await;
-    assert_eq!(api.status("POST", &reset, json!({"to": "end"})).await, 409);
-    assert_eq!(api.status("DELETE", group, Value::Null).await, 409);
-    consumer.close().await.unwrap();
-    api.until(group, "/state", json!("Empty")).await;
-    api.ok("DELETE", group, Value::Null).await;
-    assert_eq!(api.status("GET", group, Value::Null).await, 404);
     stop(nodes).await;
 }

@@ -6,11 +6,11 @@ use futures_util::future::{join, join_all};
 use odeon_client::{ClusterHealth, ConfigResource, HealthStatus, LogDir, ProblemKind};
 use odeon_gateway::{Operation, Resource};
 use odeon_kernel::locks;
-use odeon_model::NodeId;
+use odeon_model::{CONTROL_TOPIC_PREFIX, NodeId};
 use serde_json::{Value, json};
 
 use super::target::{DEFAULT_ITEMS, MAX_ITEMS};
-use super::{ApiError, Call, Outcome, topics};
+use super::{ApiError, Call, Outcome, connectors, topics};
 use crate::agent::samples::{INTERVAL_MS, MAX_POINTS, Sample, rounded};
 use crate::agent::{NodeStatus, QUERY_TIMEOUT, Task, TreeFilter};
 
@@ -157,13 +157,9 @@ impl Survey {
         self.statuses.iter().map(describe).collect()
     }
 
-    fn health_json(&self) -> Value {
-        let problems = &self.health.problems;
-        let summary = match (self.health.status(), problems.first()) {
-            (HealthStatus::Healthy, _) | (_, None) => "No problems were found.",
-            (_, Some(worst)) => &worst.message,
-        };
-        let problems = problems.iter().map(|problem| {
+    /// The brokers' health, and that of the connectors.
+    async fn health_json(&self, call: &Call) -> Value {
+        let problems = self.health.problems.iter().map(|problem| {
             json!({
                 "kind": problem.kind.name(),
                 "severity": problem.severity.name(),
@@ -171,11 +167,31 @@ impl Survey {
                 "nodes": problem.nodes,
             })
         });
-        json!({
-            "status": self.health.status().name(),
-            "summary": summary,
-            "problems": problems.collect::<Value>(),
-        })
+        let mut problems: Vec<Value> = problems.collect();
+        let is_control = |name: &str| name.starts_with(CONTROL_TOPIC_PREFIX);
+        let has_connect = call
+            .gateway()
+            .node
+            .image
+            .get()
+            .topics()
+            .any(|topic| is_control(&topic.name));
+        if has_connect {
+            match connectors::problems(call).await {
+                Ok(found) => problems.extend(found),
+                Err(error) => call.warn(format!("connectors were not checked: {}", error.message)),
+            }
+        }
+        let status = match self.health.status() {
+            HealthStatus::Healthy if !problems.is_empty() => HealthStatus::Degraded,
+            status => status,
+        };
+        let summary = match problems.first() {
+            Some(worst) => worst["message"].clone(),
+            None if call.warnings().is_empty() => "No problems were found.".into(),
+            None => "Not everything could be checked.".into(),
+        };
+        json!({"status": status.name(), "summary": summary, "problems": problems})
     }
 }
 
@@ -196,7 +212,7 @@ pub(super) async fn overview(call: &Call) -> Outcome {
     };
     let statuses = survey.statuses.values().flatten();
     Ok(json!({
-        "health": survey.health_json(),
+        "health": survey.health_json(call).await,
         "totals": {
             "nodes": nodes.len(),
             "nodes_up": nodes.iter().filter(|node| node["state"] == "up").count(),

@@ -5,11 +5,14 @@
 use futures_util::StreamExt;
 use odeon_connect::{Request, User};
 use odeon_gateway::{Operation, Resource};
+use odeon_kernel::clock::timeout;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::target::{MAX_ITEMS, lag_order};
 use super::{ApiError, Call, Outcome, history};
+use crate::agent::QUERY_TIMEOUT;
 
 /// How many connectors of a list are described concurrently.
 const CONCURRENT_CONNECTORS: usize = 16;
@@ -119,7 +122,9 @@ pub(super) async fn list(call: &Call) -> Outcome {
     let all = all.as_object().into_iter().flatten();
     let mut matching: Vec<_> = all.filter(|(name, _)| paging.matches(name)).collect();
     matching.sort_by_key(|(name, _)| *name);
-    let mut items: Vec<Value> = futures_util::stream::iter(paging.select(&matching))
+    let by_lag = call.target.sorts_by_lag()?;
+    let candidates = paging.candidates(&matching, by_lag, MAX_ITEMS)?;
+    let mut items: Vec<Value> = futures_util::stream::iter(candidates)
         .map(|(name, parts)| Box::pin(load(call, name, &parts["status"])))
         .buffered(CONCURRENT_CONNECTORS)
         .collect()
@@ -127,7 +132,42 @@ pub(super) async fn list(call: &Call) -> Outcome {
     for item in items.iter_mut().filter_map(Value::as_object_mut) {
         item.retain(|field, _| !matches!(&**field, "config" | "history" | "allowed"));
     }
+    if by_lag {
+        items.sort_by_key(|item| lag_order(item["lag"].as_u64()));
+        items = paging.select(&items).to_vec();
+    }
     Ok(paging.json(items, call.warnings()))
+}
+
+/// The overview's problems for the caller's connectors that have a failed or unassigned task.
+pub(super) async fn problems(call: &Call) -> Result<Vec<Value>, ApiError> {
+    let request = Box::pin(rest(call, "GET", "/connectors?expand=status", None));
+    let all = timeout(&*call.gateway().node.clock, QUERY_TIMEOUT, request).await;
+    let all =
+        all.map_err(|_| ApiError::new(503, "the Connect worker did not respond in time"))??;
+    let kinds = [
+        ("FAILED", "connector_failed", "has failed"),
+        (
+            "UNASSIGNED",
+            "connector_unassigned",
+            "has a task that is not running yet",
+        ),
+    ];
+    let problem = |(name, parts): (&String, &Value)| {
+        let tasks = parts["status"]["tasks"].as_array()?;
+        let has = |state: &str| tasks.iter().any(|task| task["state"] == state);
+        let (_, kind, event) = kinds.iter().find(|(state, ..)| has(state))?;
+        let message = format!("Connector {name} {event}.");
+        Some(
+            json!({"kind": kind, "severity": "degraded", "message": message, "nodes": [], "connector": name}),
+        )
+    };
+    Ok(all
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter_map(problem)
+        .collect())
 }
 
 pub(super) async fn describe(call: &Call, name: &str) -> Outcome {

@@ -97,6 +97,8 @@ pub(super) async fn resend(call: &Call, name: &str) -> Outcome {
             return Err(reject("belongs to another connector"));
         } else if context(&letter, "truncated.from.bytes").is_some() {
             return Err(reject("was truncated"));
+        } else if crate::secrets::is_hidden(&letter) {
+            return Err(reject("is a connector's configuration"));
         }
         let origin = origin(&details, context(&letter, "topic"));
         let topic = body.topic.as_deref().or(origin);

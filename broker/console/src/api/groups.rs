@@ -1,23 +1,29 @@
 //! Consumer groups, their lag, and resetting their offsets.
+//!
+//! A lag is never too low: a sum is unknown if the lag of one of its partitions is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::StreamExt;
 use futures_util::future::{join, join_all};
 use odeon_client::{DescribedGroup, GroupMember, OffsetTarget, TopicPartition};
-use odeon_gateway::Resource;
+use odeon_gateway::{Operation, Resource};
 use odeon_model::{ErrorCode, PartitionId};
 use odeon_protocol::messages::ListGroupsRequest;
+use odeon_protocol::messages::list_groups_response::ListedGroup;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::offsets::{END, Leaders, Offsets};
+use super::offsets::{END, Leaders, Offsets, START};
 use super::records::Place;
+use super::target::{MAX_ITEMS, Paging, lag_order};
 use super::{ApiError, Call, Outcome, history, routes, topics};
 
 const LIST_GROUPS_VERSION: i16 = 5;
 /// How many groups of a list are described concurrently.
 const CONCURRENT_GROUPS: usize = 25;
+/// The most groups that are sorted by lag, or searched for the consumers of a topic.
+const MAX_COMPARED_GROUPS: usize = 10_000;
 
 struct Group {
     described: DescribedGroup,
@@ -36,6 +42,8 @@ impl Group {
         let (described, committed) = (call.check(described)?, call.check(committed)?);
         let assigned = described.members.iter().flat_map(|one| &one.assignment);
         let mut offsets: BTreeMap<_, _> = assigned.map(|one| (one.clone(), None)).collect();
+        // A member's assignment can name topics that the caller may not see.
+        offsets.retain(|one, _| call.may(Operation::Describe, Resource::topic(&one.topic)));
         offsets.extend(
             committed
                 .into_iter()
@@ -48,44 +56,60 @@ impl Group {
         self.offsets.keys().map(|one| &*one.topic).collect()
     }
 
-    /// The lag of a partition that has a committed offset, if its end is known.
-    fn lag(&self, partition: &TopicPartition, ends: &Offsets) -> Option<u64> {
-        let committed = (*self.offsets.get(partition)?)?;
-        Some(
-            ends.get(partition)?
-                .saturating_sub(committed)
-                .max(0)
-                .unsigned_abs(),
-        )
+    /// Without a committed offset, a consumer may be anywhere in a partition, so only an empty one has a known lag.
+    fn lag(&self, partition: &TopicPartition, bounds: &Bounds) -> Option<u64> {
+        let end = bounds.ends.get(partition)?;
+        match self.offsets.get(partition)? {
+            Some(committed) => Some(end.saturating_sub(*committed).max(0).unsigned_abs()),
+            None => (bounds.starts.get(partition)? == end).then_some(0),
+        }
     }
 
-    /// The sum over the partitions that have a committed offset. Unknown if the lag of one is.
+    /// The sum over those of `partitions` that the caller may see. Unknown if there are none.
     fn total_lag(
         &self,
         partitions: &mut dyn Iterator<Item = &TopicPartition>,
-        ends: &Offsets,
+        bounds: &Bounds,
     ) -> Option<u64> {
-        let committed = partitions.filter(|one| matches!(self.offsets.get(*one), Some(Some(_))));
-        committed
-            .map(|one| self.lag(one, ends))
-            .try_fold(0, |sum: u64, lag| sum.checked_add(lag?))
+        let visible = partitions.filter(|one| self.offsets.contains_key(*one));
+        let lags = visible.map(|one| self.lag(one, bounds));
+        lags.reduce(|sum, lag| sum?.checked_add(lag?))?
     }
 }
 
-/// Finds the end offsets of partitions.
-async fn ends(call: &Call, partitions: BTreeSet<&TopicPartition>) -> Result<Offsets, ApiError> {
-    let mut topics: Vec<&str> = partitions.iter().map(|one| &*one.topic).collect();
-    topics.dedup();
-    // A member's assignment can name topics that the caller may not see.
-    topics.retain(|topic| call.may(odeon_gateway::Operation::Describe, Resource::topic(topic)));
-    let client = call.client().await?;
-    call.check(Box::pin(client.admin().describe_topics(&topics)).await)?;
-    let leaders = Leaders::of(&client.cluster(), partitions.into_iter().cloned().collect());
-    Ok(leaders.offsets(call, END, false).await)
+/// The offsets that the lag of some groups depends on.
+struct Bounds {
+    /// Only of the partitions for which a group has not committed.
+    starts: Offsets,
+    ends: Offsets,
 }
 
-pub(super) async fn list(call: &Call) -> Outcome {
-    let mut paging = call.target.paging()?;
+impl Bounds {
+    async fn of(call: &Call, groups: &[&Group]) -> Result<Self, ApiError> {
+        let offsets = groups.iter().flat_map(|group| &group.offsets);
+        let all: BTreeSet<_> = offsets.clone().map(|(one, _)| one).collect();
+        let uncommitted = offsets.filter_map(|(one, offset)| offset.is_none().then_some(one));
+        let mut topics: Vec<&str> = all.iter().map(|one| &*one.topic).collect();
+        topics.dedup();
+        let client = call.client().await?;
+        call.check(Box::pin(client.admin().describe_topics(&topics)).await)?;
+        let [uncommitted, all] = [uncommitted.collect(), all]
+            .map(|set| Leaders::of(&client.cluster(), set.into_iter().cloned().collect()));
+        let starts = uncommitted.offsets(call, START, false).await;
+        let ends = all.offsets(call, END, false).await;
+        if starts
+            .iter()
+            .any(|(one, start)| ends.get(one) > Some(start))
+        {
+            let message = "a group's lag is unknown until it commits an offset in each assigned partition with records";
+            call.warn(message.to_owned());
+        }
+        Ok(Self { starts, ends })
+    }
+}
+
+/// The groups of all brokers that match the search, by id.
+async fn find(call: &Call, paging: &Paging) -> Result<Vec<ListedGroup>, ApiError> {
     let (cluster, request) = (call.client().await?.cluster(), ListGroupsRequest::default());
     let brokers = cluster.brokers.keys();
     let requests = brokers.map(|id| call.link.call(*id, LIST_GROUPS_VERSION, &request));
@@ -105,20 +129,35 @@ pub(super) async fn list(call: &Call) -> Outcome {
             .filter(|one| paging.matches(&one.group_id));
         listed.extend(matching.map(|group| (group.group_id.clone(), group)));
     }
-    let listed: Vec<_> = listed.into_values().collect();
-    let shown = paging.select(&listed);
-    let groups: Vec<Option<Group>> = futures_util::stream::iter(shown)
+    Ok(listed.into_values().collect())
+}
+
+/// The entries of a list. With `topic`, only those of its consumers, and with their lag in that topic.
+async fn summaries(
+    call: &Call,
+    listed: &[ListedGroup],
+    topic: Option<&str>,
+) -> Result<Vec<Value>, ApiError> {
+    let groups: Vec<Option<Group>> = futures_util::stream::iter(listed)
         .map(|one| Box::pin(Group::load(call, &one.group_id)))
         .buffered(CONCURRENT_GROUPS)
-        .map(|group| call.optional(group))
+        .map(|group| {
+            let mut group = call.optional(group)?;
+            group
+                .offsets
+                .retain(|one, _| topic.is_none_or(|name| *one.topic == *name));
+            (topic.is_none() || !group.offsets.is_empty()).then_some(group)
+        })
         .collect()
         .await;
-    let partitions = groups.iter().flatten().flat_map(|one| one.offsets.keys());
-    let ends = ends(call, partitions.collect()).await?;
-    let items = shown.iter().zip(&groups).map(|(listed, group)| {
+    let bounds = Bounds::of(call, &Vec::from_iter(groups.iter().flatten())).await?;
+    let shown = listed
+        .iter()
+        .zip(&groups)
+        .filter(|(_, group)| topic.is_none() || group.is_some());
+    let items = shown.map(|(listed, group)| {
         let group = group.as_ref();
-        let lag = group.and_then(|group| group.total_lag(&mut group.offsets.keys(), &ends));
-        history::record(call, "groups", &listed.group_id, lag, None);
+        let lag = group.and_then(|group| group.total_lag(&mut group.offsets.keys(), &bounds));
         json!({
             "id": listed.group_id,
             "state": listed.group_state,
@@ -129,12 +168,40 @@ pub(super) async fn list(call: &Call) -> Outcome {
             "lag": lag,
         })
     });
-    Ok(paging.json(items.collect(), call.warnings()))
+    Ok(items.collect())
+}
+
+pub(super) async fn list(call: &Call) -> Outcome {
+    let (mut paging, by_lag) = (call.target.paging()?, call.target.sorts_by_lag()?);
+    let topic = call.target.text("topic");
+    if let Some(name) = topic {
+        call.topic(name).await?;
+    }
+    let (listed, needs_all) = (find(call, &paging).await?, by_lag || topic.is_some());
+    let mut items = Vec::new();
+    for chunk in paging
+        .candidates(&listed, needs_all, MAX_COMPARED_GROUPS)?
+        .chunks(MAX_ITEMS)
+    {
+        items.extend(summaries(call, chunk, topic).await?);
+    }
+    if by_lag {
+        items.sort_by_key(|item| lag_order(item["lag"].as_u64()));
+    }
+    if needs_all {
+        items = paging.select(&items).to_vec();
+    }
+    for item in &items {
+        if let (None, Some(id)) = (topic, item["id"].as_str()) {
+            history::record(call, "groups", id, item["lag"].as_u64(), None);
+        }
+    }
+    Ok(paging.json(items, call.warnings()))
 }
 
 pub(super) async fn describe(call: &Call, id: &str) -> Outcome {
     let group = Group::load(call, id).await?;
-    let ends = ends(call, group.offsets.keys().collect()).await?;
+    let bounds = Bounds::of(call, &[&group]).await?;
     let member = |member: &GroupMember| {
         let mut by_topic: BTreeMap<&str, BTreeSet<PartitionId>> = BTreeMap::new();
         for one in &member.assignment {
@@ -151,7 +218,10 @@ pub(super) async fn describe(call: &Call, id: &str) -> Outcome {
             "client_id": member.client_id,
             "host": member.host,
             "partitions": member.assignment.len(),
-            "lag": group.total_lag(&mut member.assignment.iter(), &ends),
+            "lag": match member.assignment.is_empty() {
+                true => Some(0),
+                false => group.total_lag(&mut member.assignment.iter(), &bounds),
+            },
             "assignment": assignment.collect::<Value>(),
         })
     };
@@ -159,10 +229,10 @@ pub(super) async fn describe(call: &Call, id: &str) -> Outcome {
     let topics = partitions
         .chunk_by(|a, b| a.topic == b.topic)
         .map(|partitions| {
-            let lag = group.total_lag(&mut partitions.iter().copied(), &ends);
+            let lag = group.total_lag(&mut partitions.iter().copied(), &bounds);
             json!({"topic": partitions[0].topic, "partitions": partitions.len(), "lag": lag})
         });
-    let lag = group.total_lag(&mut group.offsets.keys(), &ends);
+    let lag = group.total_lag(&mut group.offsets.keys(), &bounds);
     let points = history::record(call, "groups", id, lag, None);
     history::watch(call, "groups", id);
     Ok(json!({
@@ -179,23 +249,32 @@ pub(super) async fn describe(call: &Call, id: &str) -> Outcome {
 }
 
 pub(super) async fn offsets(call: &Call, id: &str) -> Outcome {
-    let (mut paging, group) = (call.target.paging()?, Group::load(call, id).await?);
-    let matching: Vec<_> = (group.offsets.keys())
-        .filter(|one| paging.matches(&one.topic))
-        .collect();
+    let (mut paging, mut group) = (call.target.paging()?, Group::load(call, id).await?);
+    group.offsets.retain(|one, _| paging.matches(&one.topic));
+    let mut matching: Vec<_> = group.offsets.keys().cloned().collect();
+    let by_lag = call.target.sorts_by_lag()?;
+    if !by_lag {
+        let shown = paging.select(&matching);
+        group
+            .offsets
+            .retain(|one, _| shown.binary_search(one).is_ok());
+    }
+    let bounds = Bounds::of(call, &[&group]).await?;
+    if by_lag {
+        matching.sort_by_cached_key(|one| lag_order(group.lag(one, &bounds)));
+    }
     let shown = paging.select(&matching);
-    let ends = ends(call, shown.iter().copied().collect()).await?;
     let owners: BTreeMap<_, _> = (group.described.members.iter())
         .flat_map(|member| member.assignment.iter().map(move |one| (one, member)))
         .collect();
-    let items = shown.iter().map(|&partition| {
+    let items = shown.iter().map(|partition| {
         let owner = owners.get(partition);
         json!({
             "topic": partition.topic,
             "partition": partition.partition,
             "offset": group.offsets[partition],
-            "end_offset": ends.get(partition),
-            "lag": group.lag(partition, &ends),
+            "end_offset": bounds.ends.get(partition),
+            "lag": group.lag(partition, &bounds),
             "member_id": owner.map(|member| &member.member_id),
             "client_id": owner.map(|member| &member.client_id),
         })

@@ -53,10 +53,15 @@ pub(super) async fn describe(call: &Call, name: &str) -> Outcome {
     let keys = entries(&definitions).filter(|key| seen.insert(key["name"].as_str()));
     let keys = keys.map(|key| {
         let own = entries(&plugin["keys"]).find(|own| own["name"] == key["name"]);
+        // A key that an older name can replace is required only by its documentation.
+        let is_required = key["required"] == true
+            || key["documentation"]
+                .as_str()
+                .is_some_and(|text| text.ends_with(" Required."));
         json!({
             "name": key["name"],
             "type": key["type"],
-            "required": key["required"],
+            "required": is_required,
             "default": key["default_value"],
             "documentation": key["documentation"],
             "group": key["group"],

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use odeon_client::{RecordView, Topic, TopicPartition};
 use odeon_gateway::offload::Job;
 use odeon_gateway::{Operation, Resource};
@@ -19,6 +18,7 @@ use super::{ApiError, Call, MAX_FOLLOWERS, Outcome};
 
 mod batches;
 mod position;
+mod render;
 mod scan;
 
 pub(super) use position::Place;
@@ -77,14 +77,15 @@ pub(super) async fn read(
     let cursor = Box::pin(reader.first_cursor()).await?;
     let wait = Duration::from_millis(wait_ms as u64);
     let Page { scan, follow } = Box::pin(reader.wait_for_page(cursor, wait)).await?;
-    let records = scan.taken.iter().filter_map(|(partition, record)| {
+    let records = scan.taken.iter().filter_map(|(partition, found)| {
+        let record = &found.record;
         if record.headers.len() > MAX_HEADERS {
             let (offset, count) = (record.offset, record.headers.len());
             call.warn(format!(
                 "the record at {offset} of {topic}-{partition} has {count} headers; only {MAX_HEADERS} are returned"
             ));
         }
-        let mut json = record_json(*partition, record, truncate.unwrap_or(usize::MAX));
+        let mut json = render::record_json(*partition, found, truncate.unwrap_or(usize::MAX));
         extend(record, &mut json).then_some(json)
     });
     let mut page = json!({
@@ -125,7 +126,7 @@ impl<'a> Reader<'a> {
             offsets: [(partition, offset.max(0))].into(),
         };
         let mut page = Box::pin(self.page(&cursor)).await?;
-        let found = page.scan.taken.pop().map(|(_, record)| record);
+        let found = page.scan.taken.pop().map(|(_, found)| found.record);
         found.filter(|one| one.offset == offset).ok_or_else(|| {
             let topic = self.topic;
             match self.call.warnings().pop() {
@@ -251,16 +252,21 @@ impl<'a> Reader<'a> {
         let leaders = self
             .leaders(&topic, &cursor.offsets.keys().copied().collect())
             .await?;
-        let (starts, ends) = leaders.bounds(call, self.is_committed).await;
+        let ends = leaders.offsets(call, END, self.is_committed);
+        let ((starts, stable), ends) = join(leaders.bounds(call, true), Box::pin(ends)).await;
+        let stable = if self.is_committed { &ends } else { &stable };
         let bounds: BTreeMap<_, _> = (starts.iter())
-            .filter_map(|(one, start)| Some((one.partition, (*start, *ends.get(one)?))))
+            .filter_map(|(one, start)| {
+                Some((one.partition, [*start, *stable.get(one)?, *ends.get(one)?]))
+            })
             .collect();
-        let end = |index: &PartitionId| (*index, bounds.get(index).map_or(END, |bounds| bounds.1));
+        let end = |index: &PartitionId| (*index, bounds.get(index).map_or(END, |bounds| bounds[2]));
         let follow = Cursor {
             is_backward: false,
             offsets: cursor.offsets.keys().map(end).collect(),
         };
         let mut scan = Scan::new(cursor, &bounds, self.limit, self.filter);
+        scan.shows_aborted = !self.is_committed;
         let mut needs = scan.advance();
         if !needs.is_empty() {
             let _permit = call.api.scans.acquire().await;
@@ -282,15 +288,16 @@ impl<'a> Reader<'a> {
         scan: &mut Scan,
         deadline: Duration,
     ) -> Result<(), ApiError> {
-        let mut by_leader: BTreeMap<NodeId, Vec<Need>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<(NodeId, bool), Vec<Need>> = BTreeMap::new();
         for need in needs {
             let leader = topic.partition(need.partition).and_then(|one| one.leader);
             by_leader
-                .entry(leader.unwrap_or(-1))
+                .entry((leader.unwrap_or(-1), need.is_stable))
                 .or_default()
                 .push(need);
         }
-        let fetches = (by_leader.iter()).map(|(leader, needs)| self.fetch_from(*leader, needs));
+        let fetches =
+            (by_leader.iter()).map(|((leader, _), needs)| self.fetch_from(*leader, needs));
         for (needs, response) in by_leader.values().zip(join_all(fetches).await) {
             let response = match response {
                 Err(error) if error.status == 429 && scan.scanned_records == 0 => {
@@ -310,7 +317,7 @@ impl<'a> Reader<'a> {
                     }
                     code => self.call.warn(ApiError::of_code(what(), code).message),
                 }
-                let aborted = one.aborted_transactions.unwrap_or_default();
+                let aborted = one.aborted_transactions;
                 let (gateway, batches) = (self.call.gateway(), one.records.unwrap_or_default());
                 let is_late = scan.scanned_records > 0
                     && gateway.node.clock.monotonic() > deadline + SCAN_TIME;
@@ -342,7 +349,7 @@ impl<'a> Reader<'a> {
         });
         let request = FetchRequest {
             max_bytes: FETCH_BYTES,
-            isolation_level: self.is_committed.into(),
+            isolation_level: needs.iter().all(|need| need.is_stable).into(),
             topics: vec![FetchTopic {
                 topic: self.topic.to_owned(),
                 partitions: partitions.collect(),
@@ -352,43 +359,4 @@ impl<'a> Reader<'a> {
         };
         self.call.link.call(leader, FETCH_VERSION, &request).await
     }
-}
-
-fn record_json(partition: PartitionId, record: &RecordView, max_bytes: usize) -> Value {
-    let data =
-        |bytes: Option<&[u8]>| bytes.map_or(Value::Null, |bytes| data_json(bytes, max_bytes));
-    let headers = record.headers.iter().take(MAX_HEADERS).map(|header| {
-        let key = String::from_utf8_lossy(&header.key[..header.key.len().min(max_bytes.max(256))]);
-        Value::from_iter([
-            ("key", key.into()),
-            ("value", data(header.value.as_deref())),
-        ])
-    });
-    Value::from_iter([
-        ("partition", Value::from(partition)),
-        ("offset", record.offset.into()),
-        ("timestamp_ms", record.timestamp.into()),
-        ("key", data(record.key.as_deref())),
-        ("value", data(record.value.as_deref())),
-        ("headers", headers.collect()),
-    ])
-}
-
-fn data_json(bytes: &[u8], max_bytes: usize) -> Value {
-    let is_binary = |one: char| one.is_control() && !matches!(one, '\t' | '\n' | '\r');
-    let content = match str::from_utf8(bytes) {
-        Ok(text) if !text.contains(is_binary) => {
-            ("text", text[..text.floor_char_boundary(max_bytes)].into())
-        }
-        _ => {
-            let shown = &bytes[..bytes.len().min(max_bytes)];
-            ("base64", Value::from(BASE64_STANDARD.encode(shown)))
-        }
-    };
-    let is_truncated = bytes.len() > max_bytes;
-    Value::from_iter([
-        content,
-        ("size", bytes.len().into()),
-        ("truncated", is_truncated.into()),
-    ])
 }

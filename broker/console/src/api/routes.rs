@@ -9,6 +9,7 @@ use super::{
 use crate::bodies::{MAX_PARSED_BYTES, parsed_bytes};
 
 const LIST: &str = "search page per_page";
+const SORTED_LIST: &str = "search page per_page sort";
 const RECORDS: &str = "from partition cursor limit filter wait_ms truncate isolation";
 
 pub(super) async fn route(call: &Call) -> Outcome {
@@ -83,13 +84,13 @@ fn find<'a>(
         ("GET", ["topics", name, "records"]) => (RECORDS, records::list(call, name).boxed_local()),
         ("POST", ["topics", name, "records"]) => ("", produce::produce(call, name).boxed_local()),
 
-        ("GET", ["groups"]) => (LIST, groups::list(call).boxed_local()),
+        ("GET", ["groups"]) => ("search page per_page sort topic", groups::list(call).boxed_local()),
         ("GET", ["groups", id]) => ("", groups::describe(call, id).boxed_local()),
         ("DELETE", ["groups", id]) => ("", groups::delete(call, id).boxed_local()),
-        ("GET", ["groups", id, "offsets"]) => (LIST, groups::offsets(call, id).boxed_local()),
+        ("GET", ["groups", id, "offsets"]) => (SORTED_LIST, groups::offsets(call, id).boxed_local()),
         ("POST", ["groups", id, "reset"]) => ("", groups::reset(call, id).boxed_local()),
 
-        ("GET", ["connectors"]) => (LIST, connectors::list(call).boxed_local()),
+        ("GET", ["connectors"]) => (SORTED_LIST, connectors::list(call).boxed_local()),
         ("POST", ["connectors"]) => ("", connectors::create(call).boxed_local()),
         ("GET", ["connectors", name]) => ("", connectors::describe(call, name).boxed_local()),
         ("PATCH", ["connectors", name]) => ("", connectors::alter(call, name).boxed_local()),

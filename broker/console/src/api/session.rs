@@ -3,8 +3,8 @@
 use actix_web::http::Method;
 use actix_web::http::header::{AUTHORIZATION, COOKIE, SET_COOKIE};
 use actix_web::{HttpRequest, HttpResponse, web};
-use odeon_gateway::Resource;
 use odeon_gateway::http::{Caller, Login};
+use odeon_gateway::{Operation, Resource};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -65,11 +65,13 @@ pub(super) async fn identify(api: &Api, request: &HttpRequest) -> Result<Identif
 
 pub(super) async fn describe(call: &Call) -> Outcome {
     let (gateway, principal) = (call.gateway(), &call.caller.principal);
+    let is_open = gateway.acls.is_none() && !call.api.access.requires_login();
     Ok(json!({
         "user": principal.strip_prefix("User:").unwrap_or(principal),
         "principal": principal,
         "login_required": call.api.access.requires_login(),
         "can_log_out": call.has_session,
+        "can_describe_cluster": is_open || call.may(Operation::Describe, Resource::CLUSTER),
         "read_only": call.api.is_read_only(),
         "node_id": gateway.node.node_id,
         "cluster_id": gateway.node.cluster_id,

@@ -1,5 +1,6 @@
 //! The path and the parameters of a request, and the paging of lists.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -115,6 +116,11 @@ impl Target {
         Ok(self.choice(name, &["false", "true"])? == "true")
     }
 
+    /// Whether a list is to be sorted with [`lag_order`], and not by name.
+    pub(super) fn sorts_by_lag(&self) -> Result<bool, ApiError> {
+        Ok(self.choice("sort", &["name", "lag"])? == "lag")
+    }
+
     pub(super) fn paging(&self) -> Result<Paging, ApiError> {
         Ok(Paging {
             search: self.needle("search")?.trim().to_lowercase(),
@@ -123,6 +129,11 @@ impl Target {
             total: 0,
         })
     }
+}
+
+/// The sort key that puts the largest lag first, and an unknown lag before those that are known to be zero.
+pub(super) fn lag_order(lag: Option<u64>) -> (bool, Reverse<Option<u64>>) {
+    (lag == Some(0), Reverse(lag))
 }
 
 fn decode(text: &str) -> Result<String, ApiError> {
@@ -151,6 +162,23 @@ impl Paging {
         self.total = all.len();
         let start = (self.page - 1).saturating_mul(self.per_page).min(all.len());
         &all[start..all.len().min(start + self.per_page)]
+    }
+
+    /// Returns the items to examine: the page's, or all if `needs_all`, of which there may be `limit`.
+    pub(super) fn candidates<'a, T>(
+        &mut self,
+        all: &'a [T],
+        needs_all: bool,
+        limit: usize,
+    ) -> Result<&'a [T], ApiError> {
+        match needs_all {
+            false => Ok(self.select(all)),
+            true if all.len() <= limit => Ok(all),
+            true => Err(ApiError::invalid(format!(
+                "this list compares at most {limit} entries, and there are {}; narrow it with a search",
+                all.len()
+            ))),
+        }
     }
 
     pub(super) fn json(&self, items: Vec<Value>, warnings: Vec<String>) -> Value {

@@ -36,11 +36,12 @@ impl Stats {
         })
     }
 
-    fn records(&self, partition: &TopicPartition) -> Option<i64> {
+    /// The distance between the start and end offsets.
+    fn offsets(&self, partition: &TopicPartition) -> Option<i64> {
         Some((self.ends.get(partition)? - self.starts.get(partition)?).max(0))
     }
 
-    fn topic_json(&self, topic: &Topic) -> Value {
+    fn topic_json(&self, call: &Call, topic: &Topic) -> Value {
         let count = |wanted| {
             topic
                 .partitions
@@ -49,6 +50,8 @@ impl Stats {
                 .count()
         };
         let size = |one| self.sizes.get(&one).copied();
+        let offsets: Option<i64> = partitions_of(topic).map(|one| self.offsets(&one)).sum();
+        let is_compacted = is_compacted(call, topic);
         json!({
             "name": topic.name,
             "internal": is_internal(topic),
@@ -56,10 +59,25 @@ impl Stats {
             "replication_factor": topic.partitions.iter().map(|one| one.replicas.len()).min(),
             "under_replicated": count(UNDER_REPLICATED),
             "offline": count(OFFLINE),
-            "records": partitions_of(topic).map(|one| self.records(&one)).sum::<Option<i64>>(),
+            "compacted": is_compacted,
+            "offsets": offsets,
+            "records": max_records(offsets, is_compacted),
             "size_bytes": partitions_of(topic).map(size).sum::<Option<u64>>(),
         })
     }
+}
+
+fn is_compacted(call: &Call, topic: &Topic) -> bool {
+    call.gateway()
+        .node
+        .topic_config(&topic.name)
+        .cleanup_policy
+        .compact
+}
+
+/// The most records that a range of offsets holds. Compaction can remove nearly all of them, so it is unknown then.
+fn max_records(offsets: Option<i64>, is_compacted: bool) -> Option<i64> {
+    offsets.filter(|count| !is_compacted || *count == 0)
 }
 
 /// The size of each partition's largest replica. Empty if the caller may not see sizes.
@@ -128,14 +146,14 @@ pub(super) async fn list(call: &Call) -> Outcome {
     let shown = paging.select(&topics);
     let partitions = shown.iter().flat_map(|topic| partitions_of(topic));
     let stats = Stats::of(call, partitions.collect()).await?;
-    let items = shown.iter().map(|topic| stats.topic_json(topic));
+    let items = shown.iter().map(|topic| stats.topic_json(call, topic));
     Ok(paging.json(items.collect(), call.warnings()))
 }
 
 pub(super) async fn describe(call: &Call, name: &str) -> Outcome {
     let topic = call.topic(name).await?;
     let stats = Stats::of(call, partitions_of(&topic).collect()).await?;
-    let mut json = stats.topic_json(&topic);
+    let mut json = stats.topic_json(call, &topic);
     json["id"] = topic.id.to_string().into();
     json["allowed"] = call.allowed(Resource::topic(name)).into();
     json["warnings"] = call.warnings().into();
@@ -152,6 +170,7 @@ pub(super) async fn partitions(call: &Call, name: &str) -> Outcome {
     let shown = paging.select(&matching);
     let id = |one: &Partition| TopicPartition::new(topic.name.clone(), one.index);
     let stats = Stats::of(call, shown.iter().map(|one| id(one)).collect()).await?;
+    let is_compacted = is_compacted(call, &topic);
     let items = shown.iter().map(|one| {
         let id = id(one);
         json!({
@@ -164,7 +183,7 @@ pub(super) async fn partitions(call: &Call, name: &str) -> Outcome {
             "state": state(one),
             "start_offset": stats.starts.get(&id),
             "end_offset": stats.ends.get(&id),
-            "records": stats.records(&id),
+            "records": max_records(stats.offsets(&id), is_compacted),
             "size_bytes": stats.sizes.get(&id),
         })
     });

@@ -56,20 +56,27 @@ pub(super) fn write(out: &mut Exposition, lags: Lags, limit: usize) -> usize {
         for (topic, topics) in named.chain((!others.is_empty()).then_some((OTHER_TOPICS, others))) {
             let lag: Option<f64> = topics.iter().map(|one| Some(one.lag? as f64)).sum();
             let committed: f64 = topics.iter().map(|one| one.committed as f64).sum();
-            rows.push(([&**label, topic], lag, committed));
+            let uncommitted: usize = topics.iter().map(|one| one.uncommitted_partitions).sum();
+            rows.push(([&**label, topic], lag, committed, uncommitted));
         }
     }
     out.gauges(
         "odeon_group_lag_records",
         "High watermarks minus a group's committed offsets, summed over a topic's partitions.",
         ["group", "topic"],
-        (rows.iter()).filter_map(|(labels, lag, _)| Some((*labels, (*lag)?))),
+        (rows.iter()).filter_map(|(labels, lag, ..)| Some((*labels, (*lag)?))),
     );
     out.gauges(
         "odeon_group_committed_offsets",
         "A group's committed offsets, summed over a topic's partitions. It grows while the group makes progress.",
         ["group", "topic"],
-        (rows.iter()).map(|(labels, _, committed)| (*labels, *committed)),
+        (rows.iter()).map(|(labels, _, committed, _)| (*labels, *committed)),
+    );
+    out.gauges(
+        "odeon_group_uncommitted_partitions",
+        "A topic's partitions that a group's lag leaves out, because it has committed no offset for them.",
+        ["group", "topic"],
+        (rows.iter()).map(|(labels, .., uncommitted)| (*labels, *uncommitted as f64)),
     );
     out.gauge(
         "odeon_group_unknown_lag_partitions",

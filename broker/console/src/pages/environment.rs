@@ -127,9 +127,9 @@ fn url(pattern: String, name: Option<String>, parameters: Kwargs) -> Result<Stri
     let encode = |text: &str| utf8_percent_encode(text, RESERVED).to_string();
     let mut query = Vec::new();
     let mut url = match name.as_deref() {
-        // Browsers remove these segments, even if they are percent-encoded.
-        Some(name @ ("" | "." | "..")) => {
-            query.push(format!("name={name}"));
+        // Browsers remove these segments, even if they are percent-encoded. Proxies decode or reject a slash.
+        Some(name) if matches!(name, "" | "." | "..") || name.contains('/') => {
+            query.push(format!("name={}", encode(name)));
             pattern.replace("{}", "-")
         }
         Some(name) => pattern.replace("{}", &encode(name)),
@@ -188,6 +188,18 @@ mod tests {
     }
 
     #[test]
+    fn no_template_has_a_link_that_would_leave_a_proxys_path() {
+        for (name, source) in embedded::TEMPLATES {
+            for absolute in ["href=\"/", "src=\"/", "href=\"{{ url("] {
+                assert!(
+                    !source.contains(absolute),
+                    "{name}: {absolute} needs `root`"
+                );
+            }
+        }
+    }
+
+    #[test]
     fn every_way_to_write_a_name_escapes_it() {
         let name = "\"<\u{202e}";
         assert_eq!(rendered("{{ name }}", name), "&quot;&lt;⟨U+202E⟩");
@@ -203,8 +215,12 @@ mod tests {
     fn a_name_stays_one_segment_of_a_url() {
         let source = "{{ url('/groups/{}/offsets', name, page=2, search=none, sort=missing) }}";
         assert_eq!(
-            rendered(source, "a/b?c %"),
-            "/groups/a%2Fb%3Fc%20%25/offsets?page=2"
+            rendered(source, "b?c %"),
+            "/groups/b%3Fc%20%25/offsets?page=2"
+        );
+        assert_eq!(
+            rendered(source, "a/&"),
+            "/groups/-/offsets?name=a%2F%26&amp;page=2"
         );
         assert_eq!(
             rendered(source, ".."),

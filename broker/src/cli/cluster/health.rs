@@ -16,6 +16,8 @@ use crate::cli::{ClusterArgs, Failure, diagnosis, output};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const EXIT_CODES: &str = "\
+Connectors are not checked. `odeon connector list` shows their states.
+
 Exit codes:
   0  healthy
   1  unknown: no node responds, or the user may not describe the cluster

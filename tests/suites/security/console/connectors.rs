@@ -53,6 +53,11 @@ async fn a_connector_is_managed_without_showing_secrets_and_its_dead_letter_is_s
     assert!(!format!("{described}{list}{validated}").contains("hunter2"));
     let topics = column(&api.get("/topics").await["items"], "/name").to_string();
     assert!(!topics.contains("odeon-connect-"), "{topics}");
+    let control = "/topics/odeon-connect-connect-cluster/records?from=beginning&filter";
+    for (filter, values) in [("config/to", json!(["[hidden]"])), ("hunter", json!([]))] {
+        let page = api.get(&format!("{control}={filter}")).await;
+        assert_eq!(column(&page["records"], "/value/text"), values);
+    }
     let letters = api.get(&format!("{path}/dead-letters")).await;
     let origin = json!({"topic": "orders", "partition": 0, "offset": 0});
     assert_eq!(letters["records"][0]["origin"], origin);

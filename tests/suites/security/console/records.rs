@@ -69,7 +69,7 @@ async fn records_of_all_nodes_are_browsed_filtered_and_followed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_larger_than_a_message_of_the_mesh_is_read_and_an_aborted_one_can_be_hidden() {
+async fn a_record_larger_than_a_message_of_the_mesh_is_read_and_transactions_show_their_outcome() {
     let (nodes, apis) =
         cluster(Node::builder().set("transaction.state.log.num.partitions", "1")).await;
     let topic =
@@ -102,6 +102,21 @@ async fn a_record_larger_than_a_message_of_the_mesh_is_read_and_an_aborted_one_c
         column(&all["records"], "/value/size"),
         json!([1, 1_200_000, 999_000])
     );
+
+    let transaction = producer.begin().await.unwrap();
+    transaction.send(Record::to("orders")).await.unwrap();
+    let outcomes = async |from: &str| {
+        let page = api.get(&format!("{RECORDS}?truncate=0&from={from}")).await;
+        column(&page["records"], "/transaction")
+    };
+    assert_eq!(
+        outcomes("newest").await,
+        json!(["pending", null, "aborted", null])
+    );
+    assert_eq!(outcomes("1").await, json!(["aborted", null, "pending"]));
+    transaction.commit().await.unwrap();
+    api.until(&path, "/records/0/transaction", json!("committed"))
+        .await;
     stop(nodes).await;
 }
 

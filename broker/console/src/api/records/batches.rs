@@ -1,4 +1,6 @@
-//! The batches in a fetch response, and which of them a reader sees.
+//! The batches in a fetch response, and the outcomes of their transactions.
+//!
+//! Every record that the console reads is decoded here. Its secrets are hidden before a filter can match them.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -9,19 +11,32 @@ use odeon_records::{
     ControlRecord, Limits, RecordView, RecordsError, check_crc, records, split_batches,
 };
 
+/// What became of the transaction that wrote a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Transaction {
+    Committed,
+    Aborted,
+    /// At or after the last stable offset: this transaction or an earlier one is still open.
+    Pending,
+}
+
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) offsets: Range<i64>,
     bytes: Bytes,
-    /// False for a transaction's marker, and for the records of an aborted one.
+    pub(super) transaction: Option<Transaction>,
+    /// False for a transaction's marker, and for aborted records unless they are requested.
     is_visible: bool,
 }
 
-/// Returns the whole batches of a partition, up to one that is corrupt. `aborted` is empty for `read_uncommitted`.
+/// Returns the whole batches of a partition, up to one that is corrupt. `aborted` is `None` for `read_uncommitted`.
 pub(super) fn split(
     bytes: Bytes,
-    mut aborted: Vec<AbortedTransaction>,
+    aborted: Option<Vec<AbortedTransaction>>,
+    shows_aborted: bool,
 ) -> (Vec<Batch>, Option<RecordsError>) {
+    let (is_stable, mut aborted) = (aborted.is_some(), aborted.unwrap_or_default());
     aborted.sort_by_key(|one| std::cmp::Reverse(one.first_offset));
     let (mut batches, mut aborting) = (Vec::new(), HashSet::new());
     for batch in split_batches(bytes) {
@@ -41,7 +56,14 @@ pub(super) fn split(
         batches.push(Batch {
             offsets: header.base_offset..header.next_offset(),
             bytes,
-            is_visible: !is_aborted && !header.is_control(),
+            transaction: header
+                .is_transactional()
+                .then_some(match (is_stable, is_aborted) {
+                    (false, _) => Transaction::Pending,
+                    (true, true) => Transaction::Aborted,
+                    (true, false) => Transaction::Committed,
+                }),
+            is_visible: (shows_aborted || !is_aborted) && !header.is_control(),
         });
     }
     (batches, None)
@@ -74,7 +96,9 @@ impl Batch {
             ..Limits::default()
         };
         for record in records(&self.bytes, limits) {
-            if !each(record?) {
+            let mut record = record?;
+            crate::hide_secrets(&mut record);
+            if !each(record) {
                 break;
             }
         }

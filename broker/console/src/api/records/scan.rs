@@ -3,6 +3,9 @@
 //! Each partition is a lane with a buffer of matching records. A record is taken only when every lane that has more to
 //! read has one buffered, so the caller fetches for the empty lanes and takes records in turns. A log can only be read
 //! forwards, so a backward lane reads a window of offsets before its position, and then the window before that.
+//!
+//! Only a `read_committed` fetch reports aborted transactions, and it ends at the last stable offset. So no fetch
+//! crosses that offset, and each one before it is `read_committed`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -13,7 +16,7 @@ use odeon_model::PartitionId;
 use odeon_protocol::messages::fetch_response::AbortedTransaction;
 use odeon_records::{RecordView, RecordsError};
 
-use super::batches::{self, Batch};
+use super::batches::{self, Batch, Transaction};
 use super::position::Cursor;
 
 /// The bytes that one request examines.
@@ -30,9 +33,17 @@ const MAX_BUFFERED_HEADERS: usize = MAX_SCANNED_BYTES / OVERHEAD_BYTES;
 const MAX_PARTITION_BYTES: usize = 1 << 20;
 const MIN_PARTITION_BYTES: usize = 16 << 10;
 
+/// A record that matches the filter.
+#[derive(Debug)]
+pub(super) struct Found {
+    pub(super) record: RecordView,
+    pub(super) transaction: Option<Transaction>,
+}
+
 #[derive(Debug)]
 struct Lane {
     start: i64,
+    stable: i64,
     end: i64,
     /// The boundary between what has been scanned and what has not.
     position: i64,
@@ -40,7 +51,7 @@ struct Lane {
     window: i64,
     fetch_bytes: usize,
     /// In the order of output.
-    buffer: VecDeque<RecordView>,
+    buffer: VecDeque<Found>,
     has_failed: bool,
 }
 
@@ -50,40 +61,44 @@ pub(super) struct Need {
     pub(super) partition: PartitionId,
     pub(super) offset: i64,
     pub(super) max_bytes: usize,
+    /// Whether the offset is before the last stable offset.
+    pub(super) is_stable: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Scan {
     is_backward: bool,
+    pub(super) shows_aborted: bool,
     limit: usize,
     /// In lower case.
     filter: Option<Finder<'static>>,
     lanes: BTreeMap<PartitionId, Lane>,
     /// The cursor's offsets of partitions whose leader did not report their bounds.
     unavailable: BTreeMap<PartitionId, i64>,
-    pub(super) taken: Vec<(PartitionId, RecordView)>,
+    pub(super) taken: Vec<(PartitionId, Found)>,
     taken_bytes: usize,
     pub(super) scanned_records: u64,
     scanned_bytes: usize,
 }
 
 impl Scan {
-    /// `bounds` has the start and end offsets of the partitions that can be read.
+    /// `bounds` has the start, last stable and end offsets of the partitions that can be read.
     pub(super) fn new(
         cursor: &Cursor,
-        bounds: &BTreeMap<PartitionId, (i64, i64)>,
+        bounds: &BTreeMap<PartitionId, [i64; 3]>,
         limit: usize,
         filter: &str,
     ) -> Self {
         let (mut lanes, mut unavailable) = (BTreeMap::new(), BTreeMap::new());
         let count = bounds.len().max(1);
         for (&partition, &offset) in &cursor.offsets {
-            let Some(&(start, end)) = bounds.get(&partition) else {
+            let Some(&[start, stable, end]) = bounds.get(&partition) else {
                 unavailable.insert(partition, offset);
                 continue;
             };
             let lane = Lane {
                 start,
+                stable,
                 end,
                 position: match offset {
                     crate::api::offsets::END => end,
@@ -99,6 +114,7 @@ impl Scan {
         }
         Self {
             is_backward: cursor.is_backward,
+            shows_aborted: false,
             limit,
             filter: (!filter.is_empty())
                 .then(|| Finder::new(&filter.to_ascii_lowercase()).into_owned()),
@@ -125,6 +141,7 @@ impl Scan {
                     partition,
                     offset: lane.fetch_offset(self.is_backward),
                     max_bytes: lane.fetch_bytes,
+                    is_stable: lane.fetch_offset(self.is_backward) < lane.stable,
                 })
                 .collect();
             if !needs.is_empty() || !self.take_one() {
@@ -142,12 +159,12 @@ impl Scan {
     fn take_one(&mut self) -> bool {
         let is_backward = self.is_backward;
         let heads = self.lanes.iter_mut().filter_map(|(&partition, lane)| {
-            let time = lane.buffer.front()?.timestamp;
+            let time = lane.buffer.front()?.record.timestamp;
             Some((if is_backward { !time } else { time }, partition, lane))
         });
         let first = heads.min_by_key(|(order, ..)| *order);
         let record = first.and_then(|(_, id, lane)| Some((id, lane.buffer.pop_front()?)));
-        self.taken_bytes += record.as_ref().map_or(0, |(_, record)| {
+        self.taken_bytes += record.as_ref().map_or(0, |(_, Found { record, .. })| {
             weight(record) + RETURNED_HEADER_BYTES * record.headers.len()
         });
         record.map(|record| self.taken.push(record)).is_some()
@@ -165,10 +182,10 @@ impl Scan {
         &mut self,
         partition: PartitionId,
         batches: Bytes,
-        aborted: Vec<AbortedTransaction>,
+        aborted: Option<Vec<AbortedTransaction>>,
     ) -> Option<RecordsError> {
         let mut lane = self.lanes.remove(&partition)?;
-        let (batches, corruption) = batches::split(batches, aborted);
+        let (batches, corruption) = batches::split(batches, aborted, self.shows_aborted);
         lane.has_failed = corruption.is_some();
         let failure = match self.is_backward {
             true => self.read_backward(&mut lane, &batches),
@@ -187,7 +204,7 @@ impl Scan {
             failure = failure.or(error);
             lane.buffer.extend(found);
             if let Some(last) = lane.buffer.get(self.limit - 1) {
-                lane.position = last.offset + 1;
+                lane.position = last.record.offset + 1;
                 break;
             }
             lane.position = lane.position.max(batch.offsets.end.min(lane.end));
@@ -222,7 +239,7 @@ impl Scan {
             let last = lane.buffer.get(self.limit - 1);
             if last.is_some() || self.is_spent() {
                 let start = batch.offsets.start.max(window.start);
-                lane.position = last.map_or(start, |last| last.offset);
+                lane.position = last.map_or(start, |last| last.record.offset);
                 return failure;
             }
         }
@@ -236,7 +253,7 @@ impl Scan {
         batch: &Batch,
         offsets: Range<i64>,
         room: usize,
-    ) -> (VecDeque<RecordView>, Option<RecordsError>) {
+    ) -> (VecDeque<Found>, Option<RecordsError>) {
         let (mut found, mut scratch, mut bytes) = (VecDeque::new(), Vec::new(), 0);
         let mut headers = 0;
         let decoded = batch.decode(MAX_SCANNED_BYTES, &mut |record| {
@@ -246,10 +263,13 @@ impl Scan {
                 self.scanned_records += 1;
                 if matches(self.filter.as_ref(), &record, &mut scratch) {
                     headers += record.headers.len();
-                    found.push_back(record);
+                    found.push_back(Found {
+                        record,
+                        transaction: batch.transaction,
+                    });
                 }
                 if found.len() > room {
-                    headers -= found.pop_front().map_or(0, |old| old.headers.len());
+                    headers -= found.pop_front().map_or(0, |old| old.record.headers.len());
                 }
             }
             continues && headers <= MAX_BUFFERED_HEADERS && (self.is_backward || found.len() < room)
@@ -264,7 +284,7 @@ impl Scan {
                 Some(RecordsError::TooLarge { what, limit }),
             );
         }
-        found.iter_mut().for_each(detach);
+        found.iter_mut().for_each(|one| detach(&mut one.record));
         (found, decoded.err())
     }
 
@@ -284,7 +304,7 @@ impl Scan {
         let mut offsets = self.unavailable.clone();
         offsets.extend(self.lanes.iter().map(|(&partition, lane)| {
             let head = lane.buffer.front();
-            let before_head = head.map(|head| head.offset + i64::from(self.is_backward));
+            let before_head = head.map(|head| head.record.offset + i64::from(self.is_backward));
             (partition, before_head.unwrap_or(lane.position))
         }));
         Cursor {
@@ -303,8 +323,10 @@ impl Lane {
     }
 
     fn fetch_offset(&self, is_backward: bool) -> i64 {
+        let window_start = self.position.saturating_sub(self.window).max(self.start);
         match is_backward {
-            true => self.position.saturating_sub(self.window).max(self.start),
+            true if self.position > self.stable => window_start.max(self.stable),
+            true => window_start,
             false => self.position,
         }
     }

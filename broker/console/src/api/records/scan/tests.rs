@@ -35,7 +35,10 @@ fn logs(rng: &Rng, value_bytes: usize) -> (Vec<Log>, Vec<Written>) {
 /// One request, against a broker that returns a first batch whole and cuts the others at the limit.
 fn page(logs: &[Log], cursor: &Cursor, limit: usize, filter: &str) -> Scan {
     let end = |log: &Log| log.last().map_or(0, |(next, _)| *next);
-    let bounds = (0..).zip(logs).map(|(index, log)| (index, (0, end(log))));
+    let stable = |log: &Log| log.get(log.len() / 2).map_or(0, |(next, _)| *next);
+    let bounds = (0..)
+        .zip(logs)
+        .map(|(index, log)| (index, [0, stable(log), end(log)]));
     let mut scan = Scan::new(cursor, &bounds.collect(), limit, filter);
     for _round in 0..1_000 {
         let needs = scan.advance();
@@ -44,7 +47,11 @@ fn page(logs: &[Log], cursor: &Cursor, limit: usize, filter: &str) -> Scan {
             return scan;
         }
         for (index, need) in needs.into_iter().enumerate() {
-            let log = logs[need.partition as usize].iter();
+            let log = &logs[need.partition as usize];
+            assert_eq!(need.is_stable, need.offset < stable(log));
+            let log = log
+                .iter()
+                .filter(|(next, _)| !need.is_stable || *next <= stable(log));
             let mut bytes = Vec::new();
             for (_, batch) in log.filter(|(next, _)| *next > need.offset) {
                 let room = match bytes.len() + index {
@@ -53,10 +60,7 @@ fn page(logs: &[Log], cursor: &Cursor, limit: usize, filter: &str) -> Scan {
                 };
                 bytes.extend_from_slice(&batch[..batch.len().min(room)]);
             }
-            assert!(
-                scan.absorb(need.partition, bytes.into(), Vec::new())
-                    .is_none()
-            );
+            assert!(scan.absorb(need.partition, bytes.into(), None).is_none());
         }
     }
     panic!("the scan makes no progress");
@@ -90,7 +94,11 @@ fn paging_returns_every_matching_record_once_and_in_order_of_time() {
             let scan = page(&logs, &cursor, limit, filter);
             was_cut_short |= scan.is_spent();
             assert!(scan.taken.len() <= limit, "seed {seed}");
-            read.extend(scan.taken.iter().map(|(index, one)| (*index, one.offset)));
+            read.extend(
+                scan.taken
+                    .iter()
+                    .map(|(index, one)| (*index, one.record.offset)),
+            );
             if !scan.has_more() {
                 break;
             }
@@ -116,10 +124,10 @@ fn a_filter_without_matches_stops_at_the_limit_and_can_continue() {
         (offset + 1, batch.build().unwrap())
     };
     let cursor = Cursor::parse("f0:0").unwrap();
-    let mut scan = Scan::new(&cursor, &[(0, (0, 1_000))].into(), 50, "needle");
+    let mut scan = Scan::new(&cursor, &[(0, [0, 0, 1_000])].into(), 50, "needle");
     scan.scanned_bytes = MAX_SCANNED_BYTES - 2_000_000;
     while let [need] = scan.advance()[..] {
-        scan.absorb(0, batch(need.offset).1.into(), Vec::new());
+        scan.absorb(0, batch(need.offset).1.into(), None);
     }
     assert!(scan.is_spent() && scan.has_more());
     assert_eq!(scan.cursor().to_string(), "f0:3");

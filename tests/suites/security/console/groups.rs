@@ -1,0 +1,114 @@
+//! Groups, their lag, and resetting their offsets.
+
+use odeon::Node;
+use serde_json::{Value, json};
+
+use super::{cluster, column, stop};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reset_is_previewed_and_then_changes_a_groups_lag() {
+    let (nodes, apis) = cluster(Node::builder()).await;
+    let api = &apis[2];
+    api.create_topic("orders", 3).await;
+    let records: Vec<_> = (0..9)
+        .map(|index| json!({"partition": index % 3}))
+        .collect();
+    api.post("/topics/orders/records", json!({"records": records}))
+        .await;
+    let group = "/groups/a%2F%3Cb%3E";
+    let reset = format!("{group}/reset");
+    api.post(&reset, json!({"to": "beginning", "topic": "orders"}))
+        .await;
+    let list = api.until("/groups", "/items/0/lag", json!(9)).await;
+    assert_eq!(list["items"][0]["id"], "a/<b>");
+    assert_eq!(list["items"][0]["topics"], json!(["orders"]));
+
+    let preview = api.post(&reset, json!({"shift": 2, "dry_run": true})).await;
+    assert_eq!(column(&preview["changes"], "/new_offset"), json!([2, 2, 2]));
+    assert_eq!(api.get(group).await["history"][0]["lag"], 9);
+    api.post(
+        &reset,
+        json!({"to": 99, "topic": "orders", "partitions": [1]}),
+    )
+    .await;
+    let offsets = api.get(&format!("{group}/offsets")).await;
+    assert_eq!(column(&offsets["items"], "/lag"), json!([3, 0, 3]));
+
+    let client = nodes[0].client().await.unwrap();
+    let mut consumer = client.consumer(Default::default());
+    let config = odeon_client::GroupConfig::new("a/<b>", vec!["orders".to_owned()]);
+    consumer.subscribe(config);
+    while consumer.assignment().is_empty() {
+        consumer
+            .poll(std::time::Duration::from_millis(50))
+            .await
+            .unwrap();
+    }
+    api.until(group, "/members/0/partitions", json!(3)).await;
+    assert_eq!(api.status("POST", &reset, json!({"to": "end"})).await, 409);
+    assert_eq!(api.status("DELETE", group, Value::Null).await, 409);
+    consumer.close().await.unwrap();
+    api.until(group, "/state", json!("Empty")).await;
+    api.ok("DELETE", group, Value::Null).await;
+    assert_eq!(api.status("GET", group, Value::Null).await, 404);
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lag_is_unknown_without_a_commit_and_lists_are_sorted_by_it_across_pages() {
+    let (nodes, apis) = cluster(Node::builder()).await;
+    let api = &apis[0];
+    for topic in ["orders", "returns"] {
+        api.create_topic(topic, 2).await;
+        let records = json!({"records": [{"partition": 1}, {"partition": 1}]});
+        api.post(&format!("/topics/{topic}/records"), records).await;
+    }
+    for (group, topic, partition, offset) in [
+        ("a", "orders", 1, 2),
+        ("b", "orders", 0, 0),
+        ("c", "returns", 1, 1),
+        ("d", "orders", 1, 1),
+        ("d", "returns", 1, 0),
+    ] {
+        let reset = json!({"to": offset, "topic": topic, "partitions": [partition]});
+        api.post(&format!("/groups/{group}/reset"), reset).await;
+    }
+    let mut consumer = nodes[0]
+        .client()
+        .await
+        .unwrap()
+        .consumer(Default::default());
+    let mut config = odeon_client::GroupConfig::new("b", vec!["orders".to_owned()]);
+    config.auto_commit_interval = None;
+    consumer.subscribe(config);
+    while consumer.assignment().is_empty() {
+        consumer
+            .poll(std::time::Duration::from_millis(50))
+            .await
+            .unwrap();
+    }
+    let group = api
+        .until("/groups/b", "/members/0/partitions", json!(2))
+        .await;
+    for pointer in ["/lag", "/members/0/lag", "/topics/0/lag"] {
+        assert_eq!(group.pointer(pointer), Some(&Value::Null), "{pointer}");
+    }
+    for (path, lags) in [
+        ("/groups", json!([0, null, 1, 3])),
+        ("/groups?sort=lag&per_page=3", json!([3, 1, null])),
+        ("/groups?topic=returns", json!([1, 2])),
+        ("/groups?topic=orders&sort=lag", json!([1, null, 0])),
+        ("/groups/d/offsets?sort=lag&per_page=1", json!([2])),
+    ] {
+        assert_eq!(
+            column(&api.get(path).await["items"], "/lag"),
+            lags,
+            "{path}"
+        );
+    }
+    assert_eq!(
+        api.status("GET", "/groups?topic=none", Value::Null).await,
+        404
+    );
+    stop(nodes).await;
+}
