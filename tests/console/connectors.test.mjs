@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import fs from "node:fs";
 
-import { click, fill, row, see, submit, suite } from "./support/browser.mjs";
+import { click, exported, fill, row, see, submit, suite } from "./support/browser.mjs";
 import { eventually } from "./support/cluster.mjs";
 
 const { cluster, scenario } = await suite();
@@ -41,10 +41,29 @@ scenario("a connector is created from its plugin's form, which shows errors at t
   await see(page, "Created the connector writer.");
 });
 
-scenario("a failed connector shows its error in the list and on its page", async (page) => {
-  await page.goto("/connectors");
+scenario("a form starts with the required keys, and then the login", async (page) => {
+  await page.goto("/plugins/PostgresConnector");
+  const keys = await page.locator("section.settings .field > span > code").allInnerTexts();
+  const required = ["database.dbname", "database.hostname", "database.user", "topic.prefix"];
+  assert.deepEqual(keys.slice(0, 6), [...required, "database.port", "database.password"]);
+});
+
+scenario("the control topic's page and its dump show no configuration", async (page) => {
+  const topic = "odeon-connect-connect-cluster";
+  await page.goto(`/topics/${topic}?start=beginning&filter=config/writer`);
+  await see(page.locator(".record"), "[hidden]");
+  const dump = await eventually(() => cluster.cli(`dump-log --deep odeon-data-1/${topic}-0`));
+  assert.match(dump, /config\/writer payload: \[hidden\]/);
+  assert.doesNotMatch(dump + (await page.content()), /db\.password/);
+});
+
+scenario("a failed connector shows its error in the list and on its page, and is in the overview", async (page) => {
+  await page.goto("/connectors?sort=lag");
   await see(row(page, "writer"), /^Failed$/);
-  await page.getByRole("link", { name: "writer" }).click();
+  await page.goto("/");
+  await see(page, "The cluster is degraded");
+  await see(page, "Connector writer has failed.");
+  await page.getByRole("link", { name: "Show the connector" }).click();
   await see(page.locator(".notice", { hasText: "Last error" }), /JSON/i);
   await page.getByRole("link", { name: "Dead letters" }).click();
   await see(page, "This connector has no dead letter queue");
@@ -58,7 +77,8 @@ scenario("a change of the configuration keeps a hidden secret", async (page) => 
   });
   await see(page.locator("h1"), "Running");
   await written(/"id":1/);
-  assert.doesNotMatch(await (await page.request.get("/connectors/writer/config")).text(), /value="secret"/);
+  await page.goto("/connectors/writer/config");
+  assert.doesNotMatch(await page.content(), /value="secret"/);
   const stored = await (await fetch(`${cluster.connectUrl}/connectors/writer/config`)).json();
   assert.equal(stored["db.password"], "secret");
 });
@@ -70,6 +90,7 @@ scenario("a dead letter shows its error, and is delivered when it is sent again"
   });
   await reconfigure(page, { "value.converter\\s": "StringConverter" });
   await page.getByRole("link", { name: "Dead letters" }).click();
+  assert.match(await exported(page), /"not json"/);
   await page.locator(".record summary").first().click();
   await see(page.locator(".payload"), "not json");
   await see(page, /orders, partition\s+0, offset 1/);

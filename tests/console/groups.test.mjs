@@ -70,3 +70,19 @@ scenario("a group with a member shows it, and is neither reset nor deleted", asy
   await submit(page, "Delete group");
   await see(page, "No consumer groups yet");
 });
+
+scenario("a topic lists its consumers, which are sorted by their lag in it", async (page) => {
+  await cluster.cli("topic create returns --partitions 1");
+  await cluster.cli("produce returns", "record\n".repeat(500));
+  const reads = [["orders", "a", 100], ["orders", "b 100%?", 5], ["returns", "a", 1], ["returns", "c", 1]];
+  for (const [topic, group, count] of reads) {
+    await cluster.cli(["consume", topic, "--group", group, "--from", "beginning", "--max", `${count}`]);
+  }
+  await page.goto("/topics/orders");
+  await page.getByRole("link", { name: "Consumers" }).click();
+  await page.getByRole("link", { name: "Lag" }).click();
+  await page.waitForURL(/sort=lag/);
+  assert.deepEqual(await page.locator("main td:last-child").allInnerTexts(), ["120", "25"]);
+  await page.getByRole("link", { name: "b 100%?" }).click();
+  await see(page, "lag 120");
+});

@@ -25,14 +25,14 @@ async function tabTo(page, text) {
 scenario("a topic is created and a record is produced and opened with the keyboard alone", async (page) => {
   await page.goto("/");
   await press(page, "g", "t");
-  await page.waitForURL("/topics");
+  await page.waitForURL(`${cluster.url()}/topics`);
   await press(page, "Tab", "Enter");
   await tabTo(page, "Create topic");
   await press(page, "Enter", "Escape");
   assert.equal(await page.locator(":focus").innerText(), "Create topic");
   await press(page, "Enter");
   await page.keyboard.type("orders\n");
-  await page.waitForURL("/topics/orders");
+  await page.waitForURL(`${cluster.url()}/topics/orders`);
 
   await tabTo(page, "Produce a record");
   await press(page, "Enter", "Tab", "Tab", "Tab");
@@ -48,7 +48,7 @@ scenario("a topic is created and a record is produced and opened with the keyboa
 scenario("shortcuts search and turn pages, and a live update keeps focus and scroll position", async (page) => {
   for (let index = 10; index < 65; index++) {
     const data = { name: `topic-${index}`, partitions: 1, replication_factor: 1 };
-    assert.ok((await page.request.post("/api/v1/topics", { data })).ok());
+    assert.ok((await page.request.post(`${cluster.url()}/api/v1/topics`, { data })).ok());
   }
   await page.goto("/topics");
   await press(page, "]");
@@ -67,6 +67,16 @@ scenario("shortcuts search and turn pages, and a live update keeps focus and scr
   assert.ok(Math.abs((await link.boundingBox()).y - before.y) < 2);
 });
 
+scenario("an unknown address has a page that leads back to the start", async (page) => {
+  for (const path of ["/nothing", "/topics/", "/topics/orders/no/such/tab"]) {
+    assert.equal((await page.goto(path)).status(), 404);
+    await page.getByRole("link", { name: "Go to the start page" }).click();
+    await see(page.locator("h1"), "Overview");
+  }
+  await page.goto(cluster.url());
+  await see(page.locator("h1"), "Overview");
+});
+
 scenario("the theme follows the system until one is chosen", { colorScheme: "dark" }, async (page) => {
   const red = () => page.evaluate(() => Number(getComputedStyle(document.body).backgroundColor.match(/\d+/)[0]));
   await page.goto("/");
@@ -79,7 +89,7 @@ scenario("the theme follows the system until one is chosen", { colorScheme: "dar
 scenario("on a phone, every page fits the width, and every control has a name", { viewport: PHONE }, async (page) => {
   await cluster.cli("consume orders --group billing --from beginning --until-end");
   await cluster.addFileSink("writer", { topics: "orders" });
-  const topic = ["", "/partitions", "/configs"].map((tab) => `/topics/orders${tab}`);
+  const topic = ["", "/partitions", "/consumers", "/configs"].map((tab) => `/topics/orders${tab}`);
   const connector = ["", "/config", "/dead-letters"].map((tab) => `/connectors/writer${tab}`);
   const lists = ["/topics", "/groups", "/connectors", "/plugins", "/users", "/acls", "/actors"];
   const others = ["/", "/nodes/1", "/groups/billing", "/plugins/FileSource", "/acls/explain"];

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { click, fill, see, submit, suite } from "./support/browser.mjs";
+import { click, exported, fill, see, submit, suite } from "./support/browser.mjs";
 import { eventually } from "./support/cluster.mjs";
 
 const { cluster, scenario } = await suite();
@@ -46,7 +46,7 @@ scenario("records are read from an offset, from a time and through a filter", as
 
   const tomorrow = Date.now() + 86_400_000;
   const records = [{ value: "late", timestamp_ms: Date.now() + 1_800_000 }];
-  assert.ok((await page.request.post("/api/v1/topics/events/records", { data: { records } })).ok());
+  assert.ok((await page.request.post(`${cluster.url()}/api/v1/topics/events/records`, { data: { records } })).ok());
   const minute = (time) => new Date(time).toISOString().slice(0, 16);
   await fill(page, { "Start at": "A time", Time: minute(Date.now() + 600_000), Filter: "" });
   await click(page, "Show");
@@ -99,4 +99,43 @@ scenario("a long value is shortened in the list, and whole on its own page", asy
   assert.doesNotMatch(await record.innerText(), /the end/);
   await record.getByRole("link", { name: "Show all" }).click();
   await see(page, "the end");
+});
+
+scenario("an export continues beyond the page, with its position and filter, and with whole values", async (page) => {
+  await page.goto("/topics/events?start=offset&offset=118&filter=event");
+  const lines = (await exported(page, { "File type": "jsonl", "Most records": "1502" })).trimEnd().split("\n");
+  assert.deepEqual(lines.map((line) => JSON.parse(line).value.text), [...numbered(118, 2), ...numbered(1000, 1500)]);
+  await see(page, "Exported 1502 records. The topic has more.");
+  await page.goto("/topics/formats");
+  assert.match(await exported(page), /x the end/);
+});
+
+scenario("a CSV export has no cell that a spreadsheet would run as a formula", async (page) => {
+  const cases = [
+    ["=1+1", `"'=1+1","text"`],
+    [" @A1", `"' @A1","text"`],
+    ["\t-1", `"'\t'-1","text"`],
+    ['a;"+1\n=2', `"a;'""+1\n'=2","text"`],
+    ['é, "a=b"', `"é, ""a=b""","text"`],
+    [{ base64: "+/8=" }, `"'+/8=","base64"`],
+    ["", `"","text"`],
+    [null, `"","null"`],
+  ];
+  await cluster.cli("topic create cells --partitions 1 --config retention.ms=-1");
+  const headers = [{ key: "=h", value: "v" }];
+  const records = cases.map(([value]) => ({ key: value, value, headers, timestamp_ms: 1 }));
+  const url = `${cluster.url()}/api/v1/topics/cells/records`;
+  await eventually(async () => assert.ok((await page.request.post(url, { data: { records } })).ok()));
+  await page.goto("/topics/cells?start=beginning");
+  const line = ([, cells], offset) => `0,${offset},"1970-01-01T00:00:00.001Z","",${cells},${cells},"[[""=h"",""v""]]"`;
+  assert.deepEqual((await exported(page)).split("\r\n").slice(1, -1), cases.map(line));
+});
+
+scenario("an export fails if a partition cannot be read", async (page) => {
+  await cluster.cli("topic create fragile --partitions 3 --replication-factor 1");
+  await eventually(async () => assert.ok((await page.goto("/topics/fragile")).ok()));
+  await cluster.kill(3);
+  await click(page, "Export");
+  await submit(page, "Download");
+  await see(page, "The export would be incomplete");
 });

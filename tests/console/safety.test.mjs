@@ -113,7 +113,7 @@ scenario("a read-only console has no action, and rejects a change", async (page)
     await see(page, "Read-only");
     assert.equal(await page.locator("main :is([data-url], [data-open])").count(), 0, path);
   }
-  const status = await page.evaluate(async () => (await fetch("/api/v1/topics/orders", { method: "DELETE" })).status);
+  const status = await page.evaluate(async () => (await fetch("api/v1/topics/orders", { method: "DELETE" })).status);
   assert.equal(status, 403);
   assert.match(await cluster.cli("topic list"), /orders/);
 });

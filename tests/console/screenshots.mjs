@@ -20,6 +20,8 @@ const DETAILS = [
   ["produce", "/topics/orders", (page) => click(page, "Produce a record")],
   ["delete-topic", "/topics/orders", (page) => click(page, "Delete topic")],
   ["partitions", "/topics/orders/partitions"],
+  ["consumers", "/topics/orders/consumers?sort=lag"],
+  ["export", "/topics/orders", (page) => click(page, "Export")],
   ["configs", "/topics/orders/configs"],
   ["group", "/groups/billing"],
   ["reset", "/groups/fraud-review", async (page) => {
@@ -35,6 +37,7 @@ const DETAILS = [
   ["plugin", "/plugins/FileSource"],
   ["add-acls", "/acls", (page) => click(page, "Add ACLs")],
   ["denial", "/acls/explain?principal=checkout&operation=read&resource_type=topic&name=orders"],
+  ["no-page", "/no/such/page"],
   ["not-found", "/topics/missing"],
 ];
 

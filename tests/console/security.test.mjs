@@ -46,7 +46,7 @@ scenario("a user without rights sees and changes nothing", async (page) => {
     assert.doesNotMatch(await page.content(), /salaries|payroll|exporter|admin|__consumer_offsets|odeon-data/, path);
     await see(page, /Not allowed|No .* yet/);
   }
-  const topic = ["", "/partitions", "/configs"].map((tab) => `/topics/salaries${tab}`);
+  const topic = ["", "/partitions", "/consumers", "/configs"].map((tab) => `/topics/salaries${tab}`);
   for (const path of [...topic, "/groups/payroll", "/connectors/exporter", "/connectors/exporter/dead-letters"]) {
     assert.ok([403, 404].includes((await page.goto(path)).status()), path);
     assert.equal(await page.locator("main :is([data-url], [data-open], table, .record)").count(), 0, path);
@@ -64,8 +64,9 @@ scenario("a user without rights sees and changes nothing", async (page) => {
     ["POST", "/acls", { acls: [acl] }],
   ]) {
     const request = { method, headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
-    const send = async ([path, request]) => (await fetch(`/api/v1${path}`, request)).status;
-    assert.equal(await page.evaluate(send, [path, request]), 403, `${method} ${path}`);
+    const send = async ([url, request]) => (await fetch(url, request)).status;
+    const url = `${cluster.url()}/api/v1${path}`;
+    assert.equal(await page.evaluate(send, [url, request]), 403, `${method} ${path}`);
   }
   assert.equal(await cluster.cli("consume salaries --from beginning --until-end"), "confidential\n");
   assert.doesNotMatch(await cluster.cli("acl list"), /alice/);
@@ -87,6 +88,19 @@ scenario("a user who may read a topic gets its records and no action", async (pa
   assert.equal(await page.locator("main :is([data-url], [data-open])").count(), 0);
   await page.getByRole("link", { name: "Configuration" }).click();
   await see(page, "Not allowed");
+});
+
+scenario("an ordinary user lands on the topics, and is offered only pages that are allowed", async (page) => {
+  await logIn(page, ALICE, "/");
+  assert.equal(page.url(), `${cluster.url()}/topics`);
+  const sections = page.getByRole("navigation", { name: "Sections" }).getByRole("link");
+  assert.deepEqual(await sections.allInnerTexts(), ["Topics", "Groups", "Connectors", "Security"]);
+  for (const url of await sections.evaluateAll((links) => links.map((link) => link.href))) {
+    await page.goto(url);
+    assert.doesNotMatch(await page.content(), /Not allowed/, url);
+  }
+  await page.goto("/topics/salaries/consumers");
+  await see(page, "No group was found");
 });
 
 scenario("ACLs are added and deleted, and HTML in them stays text", async (page) => {

@@ -2,10 +2,12 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import fs from "node:fs";
 import { createRequire } from "node:module";
 import { after, test } from "node:test";
 
 import { Cluster, eventually, TIMEOUT_MS } from "./cluster.mjs";
+import { PREFIX } from "./proxy.mjs";
 
 // Only `require` searches NODE_PATH.
 const { chromium } = createRequire(import.meta.url)("playwright-core");
@@ -18,11 +20,22 @@ export function launch() {
   return chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
 }
 
-/** Opens a tab. Its `faults` are script errors, violations of the content security policy and alerts. */
+/**
+ * Opens a tab, whose `goto` takes paths of the console. Its `faults` are script errors, violations of the content
+ * security policy, alerts, and links that leave the console.
+ */
 export async function openTab(browser, options) {
   const page = await browser.newPage({ viewport: LAPTOP, ...options });
   page.setDefaultTimeout(TIMEOUT_MS);
   page.faults = [];
+  const goto = page.goto.bind(page);
+  page.goto = async (path) => {
+    if (!PREFIX || !path.startsWith("/")) return goto(path);
+    const response = await goto(PREFIX + path);
+    const links = await page.locator("[href], [src]").evaluateAll((all) => all.map((one) => one.href ?? one.src));
+    page.faults.push(...links.filter((link) => !link.startsWith(`${options.baseURL}/`)));
+    return response;
+  };
   page.on("pageerror", (error) => page.faults.push(error.message));
   page.on("console", (line) => line.text().includes("Content Security Policy") && page.faults.push(line.text()));
   page.on("dialog", (dialog) => {
@@ -98,6 +111,14 @@ export async function submit(page, button, values = {}) {
   const dialog = page.getByRole("dialog");
   await fill(dialog, values);
   await click(dialog, button);
+}
+
+/** Exports the page's records with these values in the dialog, and returns the file's text. */
+export async function exported(page, values) {
+  await page.waitForLoadState();
+  await click(page, "Export");
+  const [download] = await Promise.all([page.waitForEvent("download"), submit(page, "Download", values)]);
+  return fs.readFileSync(await download.path(), "utf8");
 }
 
 /** Opens a page of a secured cluster through the login form. */

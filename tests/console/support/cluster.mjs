@@ -10,6 +10,8 @@ import readline from "node:readline";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
 
+import { PREFIX, USES_PROXY, startProxy } from "./proxy.mjs";
+
 const BINARY = process.env.ODEON_BINARY;
 if (!BINARY) throw new Error("ODEON_BINARY is not set; run this through `cargo xtask console`");
 
@@ -59,19 +61,25 @@ export class Cluster {
     process.on("exit", () => cluster.stop());
     for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
     cluster.#settings = ["offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", ...settings];
-    cluster.#firstPort = await freePorts(9);
+    cluster.#firstPort = await freePorts(12);
     fs.mkdirSync(cluster.file(""));
     if (secure) {
       await cluster.#run(["secure", "init", "--hosts", cluster.#addresses]);
       const client = fs.readFileSync(path.join(cluster.directory, "odeon-secure/admin.properties"), "utf8");
       cluster.admin = { username: "admin", password: client.match(/password="([^"]+)"/)[1] };
     }
+    if (USES_PROXY) {
+      if (!secure) cluster.#settings.push("odeon.http.console.open=true");
+      const ports = NODES.map((id) => [cluster.#port(id, 3), cluster.#port(id, 2)]);
+      cluster.#clients.push(startProxy(cluster.directory, ports));
+      await eventually(() => fetch(cluster.url()));
+    }
     await Promise.all(NODES.map((id) => cluster.startNode(id)));
     return cluster;
   }
 
   #port(id, offset) {
-    return this.#firstPort + (id - 1) * 3 + offset;
+    return this.#firstPort + (id - 1) * 4 + offset;
   }
 
   get #addresses() {
@@ -80,7 +88,7 @@ export class Cluster {
 
   /** The address of a node's console. */
   url(id = 1) {
-    return `http://127.0.0.1:${this.#port(id, 2)}`;
+    return `http://127.0.0.1:${this.#port(id, USES_PROXY ? 3 : 2)}${PREFIX}`;
   }
 
   /** The path of a file that connectors may use. */
@@ -93,7 +101,7 @@ export class Cluster {
     const identity = this.admin
       ? ["--config", `odeon-secure/node-${id}/server.properties`]
       : ["--cluster", this.#addresses, "--node", `${id}`];
-    const ports = ["--console", new URL(this.url(id)).host, "--connect", "127.0.0.1:0"];
+    const ports = ["--console", `127.0.0.1:${this.#port(id, 2)}`, "--connect", "127.0.0.1:0"];
     const overrides = [...this.#settings, ...settings].flatMap((setting) => ["--set", setting]);
     const log = path.join(this.directory, `${id}.log`);
     const node = spawn(BINARY, ["start", "--json", ...identity, ...ports, ...overrides], {
@@ -121,6 +129,7 @@ export class Cluster {
   }
 
   #withConnection(command) {
+    if (command[0] === "dump-log") return command;
     const address = command[0] === "connector" ? ["--url", this.connectUrl] : ["--bootstrap", this.#addresses];
     return [...command, ...address, ...(this.admin ? ["--command-config", "odeon-secure/admin.properties"] : [])];
   }

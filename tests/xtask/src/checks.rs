@@ -31,6 +31,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("procedures", ""),
     ("monitoring", ""),
     ("console", ""),
+    ("console --proxy", "quick"),
     ("connect failover", "--kills 3 --megabytes 10"),
     ("connect kafka", "--kills 3 --megabytes 10"),
     ("connect rest", ""),

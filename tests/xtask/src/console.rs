@@ -15,12 +15,15 @@ pub(crate) struct Arguments {
     /// The suites to run [default: all]. `quick` selects the first three
     #[arg(value_parser = [QUICK, OTHERS, &["quick"]].concat())]
     suites: Vec<String>,
+    /// Reach every node through nginx, under a sub-path, with the configuration in `docs/console.md`
+    #[arg(long)]
+    proxy: bool,
     /// Instead of testing, write screenshots of every page to this directory
     #[arg(long, value_name = "DIRECTORY", conflicts_with = "suites")]
     screenshots: Option<PathBuf>,
     /// Instead of testing, time every page on a cluster with this many partitions, built in release mode
     #[arg(long, value_name = "PARTITIONS", num_args = 0..=1, default_missing_value = "10000")]
-    #[arg(conflicts_with_all = ["suites", "screenshots"])]
+    #[arg(conflicts_with_all = ["suites", "screenshots", "proxy"])]
     time: Option<u32>,
 }
 
@@ -38,6 +41,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let mut node = Command::new("node");
     node.env("ODEON_BINARY", compat::odeon(profile)?)
         .env("NODE_PATH", home.join("node_modules"));
+    if arguments.proxy {
+        sh::need("nginx")?;
+        node.env("ODEON_TEST_PROXY", "1");
+    }
     if let Some(directory) = &arguments.screenshots {
         node.arg(script("screenshots")).arg(directory);
     } else if let Some(partitions) = arguments.time {
