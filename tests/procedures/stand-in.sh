@@ -12,8 +12,8 @@ stop() {
 start() {
     exec 9>node.lock
     flock --nonblock 9 || return 0
-    read -ra arguments <arguments
-    odeon start "${arguments[@]}" </dev/null >>node.log 2>&1 &
+    read -ra options <arguments
+    odeon start "${options[@]}" </dev/null >>node.log 2>&1 &
     echo $! >node.pid
 }
 

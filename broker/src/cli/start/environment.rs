@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use odeon_model::config::{ConfigMap, find_broker_or_listener, nearest_broker_key};
+use odeon_model::config::{BrokerConfig, ConfigMap, find_broker_or_listener, nearest_broker_key};
 use odeon_model::parse_properties;
 
 use crate::cli::{Failure, text_file};
@@ -95,6 +95,33 @@ impl Environment {
     /// Returns the variable that set a key.
     pub(super) fn variable(&self, key: &str) -> Option<&str> {
         self.sources.get(key).map(String::as_str)
+    }
+
+    /// Rejects an open node that Bitnami's variables meant to have logins.
+    pub(super) fn check_sasl(&self, config: &BrokerConfig) -> Result<(), Failure> {
+        let uses_sasl = config
+            .network
+            .listeners
+            .iter()
+            .any(|one| one.protocol.uses_sasl());
+        for (key, value) in &self.settings {
+            let asks = key.contains("sasl.") && !value.trim().is_empty()
+                || key.ends_with("listeners") && value.contains("SASL_");
+            let variable = self
+                .variable(key)
+                .filter(|name| name.starts_with(BITNAMI_PREFIX));
+            if let Some(variable) = variable
+                && asks
+                && !uses_sasl
+            {
+                let failure =
+                    Failure::usage(format!("{variable} asks for SASL, but no listener uses it"));
+                return Err(
+                    failure.hint("Give a listener the protocol SASL_SSL, or remove the variable.")
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Logs which variables are in force in `properties`, and which are not. Values may be secrets and are not
@@ -288,6 +315,24 @@ pub(super) mod tests {
         let found = environment("KAFKA_CFG_LISTENERS=SASL_SSL://:9092\nKAFKA_CFG_SASL_MISSPELT=x");
         let expected = parse_properties("listeners=SASL_SSL://:9092\nsasl.misspelt=x");
         assert_eq!(found.settings, expected.unwrap());
+    }
+
+    #[test]
+    fn bitnamis_sasl_settings_are_rejected_on_a_node_without_sasl() {
+        let address = odeon_client::parse_address("127.0.0.1").unwrap();
+        let properties = crate::defaults::default_properties(&address, "data");
+        let (open, _) = BrokerConfig::from_properties(&properties).unwrap();
+        for (line, is_allowed) in [
+            ("KAFKA_CFG_SASL_ENABLED_MECHANISMS=PLAIN", false),
+            ("KAFKA_CFG_LISTENERS=SASL_SSL://:9092", false),
+            ("KAFKA_CFG_NUM_PARTITIONS=3", true),
+        ] {
+            assert_eq!(
+                environment(line).check_sasl(&open).is_ok(),
+                is_allowed,
+                "{line}"
+            );
+        }
     }
 
     #[test]

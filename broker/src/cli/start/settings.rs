@@ -95,6 +95,7 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
             (None, None) => failure,
         }
     })?;
+    environment.check_sasl(&config)?;
     Ok(Settings {
         config,
         console: console(args.console.as_deref(), Some(&address))?,
