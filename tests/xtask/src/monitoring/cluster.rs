@@ -48,6 +48,7 @@ impl Cluster {
              log.dirs=data-{id}\n\
              default.replication.factor=3\n\
              min.insync.replicas=2\n\
+             odeon.http.console.open=true\n\
              offsets.topic.num.partitions=6\n\
              transaction.state.log.num.partitions=3\n\
              group.initial.rebalance.delay.ms=0\n{}",
