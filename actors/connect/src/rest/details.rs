@@ -57,7 +57,7 @@ pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
                 Box::pin(sink_lag(worker, group, &record)),
             )
             .await;
-            lag.ok().and_then(Result::ok)
+            lag.ok().and_then(Result::ok).flatten()
         }
         None => reports
             .iter()
@@ -96,27 +96,37 @@ pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
     }))
 }
 
-/// The offsets from the first record that the sink has not committed to the end of each partition.
+/// The offsets from the first record that the sink has not committed to the end of each partition. `None` if it
+/// is not known yet which topics its `topics.regex` selects.
 async fn sink_lag(
     worker: &Shared,
     group: &str,
     record: &ConnectorRecord,
-) -> Result<u64, ClientError> {
+) -> Result<Option<u64>, ClientError> {
     let (client, committed) = (
         worker.admin().await?,
         offsets::of_group(worker, group).await?,
     );
+    let members;
     let mut names: Vec<&str> = match record
         .config
         .get("topics")
         .filter(|topics| !topics.trim().is_empty())
     {
         Some(topics) => topics.split(',').map(str::trim).collect(),
-        None => committed
-            .keys()
-            .map(|partition| &*partition.topic)
-            .collect(),
+        None => {
+            members = client.admin().describe_group(group).await?.members;
+            if members.is_empty() && committed.is_empty() {
+                return Ok(None);
+            }
+            let mut names: Vec<&str> = committed.keys().map(|one| &*one.topic).collect();
+            for member in &members {
+                names.extend(member.assignment.iter().map(|one| &*one.topic));
+            }
+            names
+        }
     };
+    names.sort_unstable();
     names.dedup();
     let rights = Rights::of_connector(worker, &record.users);
     names.retain(|name| rights.may_describe(name));
@@ -154,7 +164,7 @@ async fn sink_lag(
     loop {
         ends.retain(|partition, end| consumer.position(partition) < Some(*end));
         if ends.is_empty() {
-            return Ok(lag);
+            return Ok(Some(lag));
         }
         if let Some(first) = consumer.poll(LAG_POLL).await?.first() {
             lag += ends
