@@ -26,8 +26,8 @@ resources:
 
 # No two nodes share a value of this label. Empty allows them to, as a test cluster with one machine requires.
 topologyKey: kubernetes.io/hostname
-# The time that a restarted node gets to catch up before an update restarts the next one.
-minReadySeconds: 30
+# The time that a restarted node gets to catch up before an update or a drain stops the next one.
+catchUpSeconds: 30
 clusterDomain: cluster.local
 
 # Runs the pods without their nodes, for offline commands such as `odeon cluster recover`.

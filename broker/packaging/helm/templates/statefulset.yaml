@@ -9,7 +9,6 @@ spec:
   replicas: {{ .Values.replicas }}
   # No node is ready until a quorum runs.
   podManagementPolicy: Parallel
-  minReadySeconds: {{ .Values.minReadySeconds }}
   selector:
     matchLabels: {{ include "odeon.labels" . }}
   template:
@@ -47,6 +46,8 @@ spec:
             httpGet: {path: /health, port: 9644}
             periodSeconds: 5
             timeoutSeconds: 3
+            # Unlike minReadySeconds, this also applies to parallel pods and to the disruption budget.
+            successThreshold: {{ div .Values.catchUpSeconds 5 | add1 }}
           # A restart does not help a node that is loading its logs or waiting for a quorum.
           livenessProbe:
             tcpSocket: {port: 9644}
