@@ -27,8 +27,8 @@ struct Cluster {
     home: tempfile::TempDir,
     /// For each node: its port for clients, which the controller's follows, and its console's port.
     ports: BTreeMap<i32, [u16; 2]>,
-    /// The `odeon.cluster.id` of the nodes that start next.
-    id: String,
+    /// Further properties of the nodes that start next.
+    settings: String,
 }
 
 /// Polls until `check` succeeds.
@@ -42,7 +42,7 @@ impl Cluster {
             home: tempfile::TempDir::with_prefix("odeon-membership-").unwrap(),
             ports: (1..=nodes).map(|id| (id, free_port_pairs())).collect(),
             running: BTreeMap::new(),
-            id: "chosen".to_owned(),
+            settings: "odeon.cluster.id=chosen".to_owned(),
         }
     }
 
@@ -71,10 +71,10 @@ impl Cluster {
         let text = format!(
             "node.id={id}\nprocess.roles={roles}\nlisteners={}\ncontroller.listener.names=CONTROLLER\n\
              controller.quorum.bootstrap.servers={}\ncontroller.quorum.election.timeout.ms=500\n\
-             odeon.cluster.id={}\nlog.dirs={}\n",
+             {}\nlog.dirs={}\n",
             listeners.collect::<Vec<_>>().join(","),
             servers.join(","),
-            self.id,
+            self.settings,
             self.data(id).display()
         );
         let file = self.home.path().join(format!("{id}.properties"));

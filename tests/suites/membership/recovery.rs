@@ -35,7 +35,9 @@ fn a_recovered_cluster_stops_the_old_quorum_and_takes_a_survivor_and_an_empty_no
     assert_eq!(single["partitions_lost"].as_array().unwrap().len(), 1);
     let executed = cluster.recover(1, "--survivors 2 --execute").unwrap();
     assert_eq!(executed["report"], dry_run["report"]);
-    cluster.id = executed["new_cluster_id"].as_str().unwrap().to_owned();
+    let new_id = executed["new_cluster_id"].as_str().unwrap();
+    // The elections must wait for node 2, however slow the machine is.
+    cluster.settings = format!("odeon.cluster.id={new_id}\nodeon.election.wait.ms=600000");
     cluster.start(1, BOTH, &ALL);
     for id in [2, 3] {
         assert!(!cluster.exit(id));
@@ -43,7 +45,7 @@ fn a_recovered_cluster_stops_the_old_quorum_and_takes_a_survivor_and_an_empty_no
     }
 
     cluster
-        .recover(2, &format!("--into {} --execute", cluster.id))
+        .recover(2, &format!("--into {new_id} --execute"))
         .unwrap();
     fs::remove_dir_all(cluster.data(3)).unwrap();
     cluster.start(2, BOTH, &ALL);
