@@ -129,15 +129,17 @@ impl Actor for Probe {
         Ok(())
     }
 
-    /// A singleton that has written tries once more, whether or not it was replaced.
+    /// A singleton that has written writes again, with one retry, whether or not it was replaced.
     async fn post_stop(
         &self,
         _: ActorRef<Message>,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         let mut outcome = None;
-        if state.has_written {
-            outcome = Some(state.write("last".to_owned(), true).await);
+        for _ in 0..2 {
+            if state.has_written && !matches!(outcome, Some(Ok(()))) {
+                outcome = Some(state.write("last".to_owned(), true).await);
+            }
         }
         self.log(format!("stopped: {outcome:?}"));
         Ok(())

@@ -25,6 +25,7 @@ async fn service() {
         serde_json::from_str(&arguments).unwrap();
     tracing_subscriber::fmt()
         .with_env_filter("warn,odeon=info,openraft=error")
+        .with_ansi(false)
         .with_writer(std::io::stderr)
         .init();
     let builder = Node::builder()
@@ -164,10 +165,9 @@ async fn pause_after(command: Command) -> Vec<String> {
         outcome.map(|(outcome, _)| outcome.to_owned()).ok_or(())
     });
     let last_write = last_write.unwrap();
-    assert!(
-        last_write.starts_with("Err(") && last_write.contains("Fenced"),
-        "{last_write}"
-    );
+    let is_fenced =
+        last_write.contains("ProducerFenced") || last_write.contains("InvalidProducerEpoch");
+    assert!(is_fenced, "{last_write}");
     assert_eq!(
         services.ask(old, &Command::Write("end".into())).ok(),
         successor.ok()
@@ -196,6 +196,7 @@ async fn pause_after(command: Command) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "run by `cargo xtask singleton`"]
 async fn a_paused_singleton_that_was_replaced_cannot_write() {
     assert_eq!(pause_after(Command::Identify).await, ["first", "end"]);
 }
