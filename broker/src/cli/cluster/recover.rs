@@ -1,6 +1,9 @@
-//! `odeon cluster recover`: reports what a stopped node may lack, and moves it to a new cluster. It opens no connection.
+//! `odeon cluster recover`: reports what a stopped node may lack, and moves it to a new cluster.
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -116,14 +119,18 @@ fn node_config(args: &RecoverArgs, disk: &SharedDisk) -> Result<BrokerConfig, Fa
     if let (None, Ok(Some(meta))) = (&args.config, MetaProperties::read(disk, dir)) {
         config.node_id = meta.node_id;
     }
-    if let Ok(file) = rustix::fs::stat(dir.join("meta.properties"))
+    // A new pipe has the owner that new files get.
+    let user = File::from(OwnedFd::from(std::io::pipe()?.0))
+        .metadata()?
+        .uid();
+    if let Ok(file) = dir.join("meta.properties").metadata()
         && args.execute
-        && file.st_uid != rustix::process::geteuid().as_raw()
+        && file.uid() != user
     {
         let text = format!(
             "{} belongs to user {}, who could not read the new files",
             dir.display(),
-            file.st_uid
+            file.uid()
         );
         return Err(Failure::new(text).hint("Run the command as the user that runs the node."));
     }
