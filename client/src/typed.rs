@@ -179,7 +179,35 @@ impl TypedConsumer {
     where
         F: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
-        member::start(self, Arc::new(move |record| Box::pin(handler(record)))).await
+        self.start_with_decoder(|record| std::future::ready(Ok(record)), handler)
+            .await
+    }
+
+    /// Like [`start`](Self::start), with a decoder that may depend on a service such as a schema registry. The timeout
+    /// does not apply to the decoder. Unless its error is a [`Reject`], the record is blocked and retried indefinitely.
+    ///
+    /// # Errors
+    /// As `start`.
+    pub async fn start_with_decoder<T, D, F>(
+        self,
+        decoder: impl Fn(ConsumedRecord) -> D + Send + Sync + 'static,
+        handler: impl Fn(T) -> F + Send + Sync + 'static,
+    ) -> Result<Subscription, ClientError>
+    where
+        T: Send + 'static,
+        D: Future<Output = Result<T, HandlerError>> + Send + 'static,
+        F: Future<Output = Result<(), HandlerError>> + Send + 'static,
+    {
+        let handler = Arc::new(handler);
+        let function: handler::HandlerFn = Arc::new(move |record| {
+            let (decoding, handler) = (decoder(record), Arc::clone(&handler));
+            Box::pin(async move {
+                let value = decoding.await?;
+                let call: handler::Call = Box::pin(async move { handler(value).await });
+                Ok(call)
+            })
+        });
+        member::start(self, function).await
     }
 
     fn check(&self) -> Result<(), ClientError> {

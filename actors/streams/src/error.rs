@@ -41,6 +41,10 @@ pub enum Error {
     /// The instance cannot use its state directory, or one of its actors has failed.
     #[error("{0}")]
     Runtime(String),
+    /// A service that a [`Format`](crate::Format) needs for decoding is unavailable. The record does not go to the
+    /// error handler: its task restarts with backoff, indefinitely.
+    #[error("{0}")]
+    Unavailable(String),
 }
 
 /// The step at which a record failed.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::{BoxError, Key};
+use crate::{BoxError, Key, RecordHeader};
 
 /// How values of type `T` are written to a topic and read from it (Kafka Streams: `Serde`).
 #[diagnostic::on_unimplemented(
@@ -23,8 +23,17 @@ pub trait Format<T>: Send + Sync + 'static {
     /// Reads a value.
     ///
     /// # Errors
-    /// If the bytes are not valid. The record then goes to the error handler.
+    /// If the bytes are not valid. The record then goes to the error handler, unless the error is
+    /// [`Error::Unavailable`](crate::Error::Unavailable).
     fn decode(&self, bytes: &Bytes) -> Result<T, BoxError>;
+
+    /// Reads the value of an input record that has these headers. Default: [`Format::decode`].
+    ///
+    /// # Errors
+    /// As `decode`.
+    fn decode_with_headers(&self, bytes: &Bytes, _headers: &[RecordHeader]) -> Result<T, BoxError> {
+        self.decode(bytes)
+    }
 
     /// The value of a record whose value is null. Default: none, so that a stream skips the record.
     fn null(&self) -> Option<T> {
@@ -145,6 +154,14 @@ impl<T, F: Format<T>> Format<Option<T>> for Nullable<F> {
 
     fn decode(&self, bytes: &Bytes) -> Result<Option<T>, BoxError> {
         self.0.decode(bytes).map(Some)
+    }
+
+    fn decode_with_headers(
+        &self,
+        bytes: &Bytes,
+        headers: &[RecordHeader],
+    ) -> Result<Option<T>, BoxError> {
+        self.0.decode_with_headers(bytes, headers).map(Some)
     }
 
     fn null(&self) -> Option<Option<T>> {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::engine::output::{Placement, key_hash};
 use crate::engine::program::Flow;
 use crate::engine::task::TaskState;
-use crate::{BoxError, Format, Key, TopicId};
+use crate::{BoxError, Format, Key, RecordHeader, TopicId};
 
 type TimeFunction<V> = Arc<dyn Fn(Timing<'_, V>) -> i64 + Send + Sync>;
 type Partitioner<K, V> = Arc<dyn Fn(Option<&K>, Option<&V>) -> u32 + Send + Sync>;
@@ -141,10 +141,14 @@ impl<K: Key, V: 'static> Topic<K, V> {
     }
 
     #[inline]
-    pub(crate) fn decode(&self, value: Option<&Bytes>) -> Result<Option<V>, BoxError> {
+    pub(crate) fn decode(
+        &self,
+        value: Option<&Bytes>,
+        headers: &[RecordHeader],
+    ) -> Result<Option<V>, BoxError> {
         value.map_or_else(
             || Ok(self.format.null()),
-            |bytes| self.format.decode(bytes).map(Some),
+            |bytes| self.format.decode_with_headers(bytes, headers).map(Some),
         )
     }
 

@@ -16,8 +16,16 @@ const MAX_MESSAGE_BYTES: usize = 4096;
 /// The shortest backoff of a blocked record, each attempt of which is logged.
 const BLOCKED_BACKOFF: Duration = Duration::from_secs(1);
 
+/// One call of the user's handler, which has not started yet.
+pub(super) type Call = BoxFuture<'static, Result<(), HandlerError>>;
+/// Decodes a record.
 pub(super) type HandlerFn =
-    Arc<dyn Fn(ConsumedRecord) -> BoxFuture<'static, Result<(), HandlerError>> + Send + Sync>;
+    Arc<dyn Fn(ConsumedRecord) -> BoxFuture<'static, Result<Call, HandlerError>> + Send + Sync>;
+
+/// A decoder's error for which the record is not at fault.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct Outage(HandlerError);
 
 pub(super) struct Handler {
     pub(super) config: TypedConsumer,
@@ -38,12 +46,14 @@ impl Handler {
             .filter(|to| to.topic != partition.topic);
         let mut listing = None;
         while let Err(error) = self.call(record).await {
-            failures = failures.saturating_add(1);
-            let (mut reason, mut backoff) = (describe(&error), config.backoff.delay(failures));
-            if failures <= config.retries && !error.is::<Reject>() {
+            let is_outage = error.is::<Outage>();
+            failures = failures.saturating_add(u32::from(!is_outage));
+            let (mut reason, mut backoff) =
+                (describe(&error), config.backoff.delay(failures.max(1)));
+            if failures <= config.retries && !error.is::<Reject>() && !is_outage {
                 tracing::debug!(%partition, offset, group, reason, "the handler failed; retrying the record");
             } else {
-                if let Some(dead_letters) = dead_letters {
+                if let Some(dead_letters) = dead_letters.filter(|_| !is_outage) {
                     match Box::pin(dead_letters.write(record, &reason)).await {
                         Ok(()) => return,
                         Err(error) => {
@@ -63,7 +73,12 @@ impl Handler {
     }
 
     async fn call(&self, record: &ConsumedRecord) -> Result<(), HandlerError> {
-        let call = catch_panic(async { (self.function)(record.clone()).await });
+        let call = match catch_panic(async { (self.function)(record.clone()).await }).await {
+            Ok(Ok(call)) => catch_panic(call),
+            Ok(Err(error)) if error.is::<Reject>() => return Err(error),
+            Ok(Err(error)) => return Err(Outage(error).into()),
+            Err(panic) => return Err(format!("the decoder panicked: {panic}").into()),
+        };
         let limit = self.config.timeout;
         match clock::timeout(&**self.config.client.clock(), limit, call).await {
             Ok(Ok(result)) => result,

@@ -140,6 +140,35 @@ async fn a_failing_record_without_a_usable_dead_letter_topic_blocks_only_its_par
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_decoders_outage_blocks_its_record_whatever_the_retries_and_the_timeout() {
+    let (_node, client) = start().await;
+    send_all(&client, (0..3).map(|value| number(0, value))).await;
+    let (is_down, (sender, mut seen)) = (AtomicBool::new(true), mpsc::unbounded_channel::<i64>());
+    let decoder = move |record: ConsumedRecord| {
+        let is_down = is_down.swap(false, Ordering::Relaxed);
+        async move {
+            tokio::time::sleep(10 * MILLISECOND).await;
+            match record.offset {
+                _ if is_down => Err(HandlerError::from("the registry is down")),
+                1 => Err(Reject::because("invalid")),
+                offset => Ok(offset),
+            }
+        }
+    };
+    let handler =
+        move |value: i64| std::future::ready(sender.send(value).map_err(HandlerError::from));
+    let consumer = client
+        .typed_consumer(group())
+        .retries(0)
+        .timeout(MILLISECOND)
+        .dead_letters("dead");
+    let subscription = consumer.start_with_decoder(decoder, handler).await.unwrap();
+    assert_eq!([next(&mut seen).await, next(&mut seen).await], [0, 2]);
+    subscription.stop().await;
+    assert_eq!(committed(&client, "g").await, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn other_keys_overtake_a_slow_record_but_the_commit_does_not_and_a_stop_drains_it() {
     let (_node, client) = start().await;
     send_all(

@@ -41,7 +41,7 @@ impl Driver {
             let key = raw.key.as_deref().map(K::decode).transpose()?;
             Ok(Record {
                 key,
-                value: topic.decode(raw.value.as_ref())?,
+                value: topic.decode(raw.value.as_ref(), &raw.headers)?,
                 timestamp: raw.timestamp,
             })
         };

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use super::build::{Wiring, push};
 use super::graph::{Graph, Node, PortId};
-use crate::engine::program::{FaultKind, Flow, NodeId, Out, Push};
+use crate::engine::program::{Flow, NodeId, Out, Push, not_decoded};
 use crate::engine::source::{Decoder, SourceSpec};
 use crate::engine::task::Task;
 use crate::engine::{DropReason, Input};
 use crate::topic::KeyPartitioner;
 use crate::{
-    Data, Error, Failure, Key, OnError, Record, Stage, StoreId, Stored, Stream, Table, Timing,
-    Topic, TopicId, Topology,
+    Data, Error, Failure, Key, OnError, Record, StoreId, Stored, Stream, Table, Timing, Topic,
+    TopicId, Topology,
 };
 
 /// Collects the operators of an application (Kafka Streams: `StreamsBuilder`).
@@ -257,10 +257,12 @@ struct TopicDecoder<K, V, W> {
 
 impl<K: Key, V: Data, W: Data> Decoder for TopicDecoder<K, V, W> {
     fn decode(&mut self, input: &Input, partition_time: i64) -> Flow<Option<i64>> {
-        let invalid = |error| Box::new(FaultKind::Record(Stage::Decode, error));
         let key = input.key.as_deref().map(K::decode).transpose();
-        let key = key.map_err(|error| invalid(format!("invalid key: {error}").into()))?;
-        let value = self.topic.decode(input.value.as_ref()).map_err(invalid)?;
+        let key = key.map_err(|error| not_decoded(format!("invalid key: {error}").into()))?;
+        let value = self
+            .topic
+            .decode(input.value.as_ref(), &input.headers)
+            .map_err(not_decoded)?;
         let timestamp = input.timestamp;
         let time = match &self.topic.time {
             None => Some(timestamp),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::build::push;
 
+use crate::engine::program::Fault;
 use crate::key::SameKey;
 use crate::topology::QueryKind;
 use crate::{Data, DropReason, Key, Plan, Record, StoreId, Stored, Stream, Table, Topic};
@@ -218,6 +219,11 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
                             .map(|bytes| topic.format.decode(&bytes))
                             .transpose()
                             .map_err(|error| {
+                                if let Some(outage @ crate::Error::Unavailable(_)) =
+                                    error.downcast_ref::<crate::Error>()
+                                {
+                                    return Fault::from(outage.clone());
+                                }
                                 // The record that joins is not at fault, so the error handler does not get it.
                                 let error =
                                     format!("invalid record in topic {}: {error}", topic.name);

@@ -34,6 +34,15 @@ pub(crate) fn failed(error: impl Into<BoxError>) -> Fault {
     Box::new(FaultKind::Record(Stage::Process, error.into()))
 }
 
+/// The fault for a value that a format has not decoded. It is fatal if the format reports an outage.
+#[cold]
+pub(crate) fn not_decoded(error: BoxError) -> Fault {
+    match error.downcast_ref::<Error>() {
+        Some(outage @ Error::Unavailable(_)) => outage.clone().into(),
+        _ => Box::new(FaultKind::Record(Stage::Decode, error)),
+    }
+}
+
 /// Runs user code, and turns a panic into a fault.
 #[inline]
 pub(crate) fn catch<T>(run: impl FnOnce() -> Flow<T>) -> Flow<T> {

@@ -143,7 +143,10 @@ pub(super) async fn run(instance: Arc<Instance>, id: TaskId, spec: StateSpec) ->
     if let Err(error) = &outcome {
         stored.set_readable(false);
         instance.report(id, |report| {
-            report.strikes += u32::from(!matches!(error, Error::Client(_) | Error::Runtime(_)));
+            report.strikes += u32::from(!matches!(
+                error,
+                Error::Client(_) | Error::Runtime(_) | Error::Unavailable(_)
+            ));
             report.status.failures += 1;
             report.status.error = Some(error.clone());
             report.stored.get_or_insert_default();

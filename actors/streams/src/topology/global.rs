@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::engine::WarningLimit;
-use crate::engine::program::{FaultKind, catch};
-use crate::{BoxError, Failure, Key, RecordPosition, Stage, StoreId, StoreInfo, Topic, Topology};
+use crate::engine::program::{FaultKind, catch, not_decoded};
+use crate::{BoxError, Failure, Key, RecordPosition, StoreId, StoreInfo, Topic, Topology};
 
 /// The [`Topic`] of a global table, without its types.
 pub(crate) trait GlobalTopic: Any + fmt::Debug + Send + Sync {
@@ -46,7 +46,8 @@ impl GlobalRows {
     }
 
     /// Whether a record does not decode and the handler skips it. A bad record that is not skipped becomes a row, and
-    /// stops the tasks that read it until the topic has a good one.
+    /// stops the tasks that read it until the topic has a good one. A record that cannot be checked because of an
+    /// outage is not skipped.
     pub(crate) fn skips(
         &mut self,
         store: StoreId,
@@ -59,8 +60,7 @@ impl GlobalRows {
         let Some((topic, value)) = store.global.as_ref().zip(value) else {
             return false;
         };
-        let invalid = |error| Box::new(FaultKind::Record(Stage::Decode, error));
-        let checked = catch(|| topic.check(key, value).map_err(invalid));
+        let checked = catch(|| topic.check(key, value).map_err(not_decoded));
         let Err(FaultKind::Record(stage, cause)) = checked.map_err(|fault| *fault) else {
             return false;
         };
