@@ -19,6 +19,7 @@ use std::ops::Index;
 
 use indexmap::{IndexMap, IndexSet};
 
+pub use self::compatibility::can_read;
 use crate::ordered::{Json, Object};
 use crate::{Error, MAX_DEPTH};
 

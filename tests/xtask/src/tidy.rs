@@ -74,6 +74,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("odeon-connect-s3", &["connect", "formats"]),
     ("odeon-connect-mqtt", &["connect"]),
     ("odeon-streams", &["client", "kernel"]),
+    ("odeon-serdes", &["streams", "formats", "client", "kernel"]),
     (
         "odeon-registry",
         &[

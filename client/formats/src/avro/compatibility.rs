@@ -52,7 +52,7 @@ impl Check<'_> {
                     &self.reader[read].name,
                     |name| name.len(),
                 ))?;
-                if matches(&self.reader[read], node)
+                if can_read(&self.reader[read], node)
                     && found.insert(self.parts(read, written, depth)?).is_empty()
                 {
                     break;
@@ -148,7 +148,7 @@ fn branches<'a>(schema: &'a Schema, id: &'a NodeId) -> &'a [NodeId] {
 }
 
 /// Whether the types have the same kind and name, or the writer's can be promoted.
-fn matches(reader: &Node, writer: &Node) -> bool {
+pub fn can_read(reader: &Node, writer: &Node) -> bool {
     match (&reader.kind, &writer.kind) {
         (Kind::Long, Kind::Int)
         | (Kind::Float | Kind::Double, Kind::Int | Kind::Long | Kind::Float)
