@@ -209,6 +209,59 @@ async fn the_pipeline_also_runs_in_protobuf_and_json_schema() {
     }
 }
 
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn every_postgres_type_and_default_reaches_a_sink_as_it_does_in_json() {
+    let (database, (odeon, _)) = tokio::join!(Postgres::start(), start_node());
+    let tables = include_str!("../fixtures/postgres/tables.sql");
+    database
+        .sql(&format!(
+            "{tables}; create table zz as select 'last row' as text"
+        ))
+        .await;
+    let copy = async |class: &str| {
+        let (name, file) = (class.to_lowercase(), odeon.directory.file(class));
+        let format = json!({
+            "key.converter": class, "value.converter": class, "value.converter.schemas.enable": true,
+            "value.converter.replace.null.with.default": false, "value.converter.ignore.default.for.nullables": true,
+            "key.converter.schemas.enable": true,
+        });
+        let source = json!({
+            "slot.name": name, "field.name.adjustment.mode": "avro", "schema.name.adjustment.mode": "avro",
+            "hstore.handling.mode": "map", "transforms": "route", "transforms.route.type": "RegexRouter",
+            "transforms.route.regex": ".*", "transforms.route.replacement": name,
+            "key.converter.key.subject.name.strategy": "TopicRecordNameStrategy",
+            "value.converter.value.subject.name.strategy": "TopicRecordNameStrategy",
+        });
+        let sink = json!({
+            "connector.class": "FileStreamSink", "topics": name, "file": file, "transforms": "row",
+            "transforms.row.type": "ExtractField$Value", "transforms.row.field": "after",
+        });
+        odeon.create_topic(&name, 1).await;
+        odeon
+            .create(
+                &name,
+                crate::postgres::config(database.port, merged(source, format.clone())),
+            )
+            .await;
+        odeon
+            .create(&format!("{name}-sink"), merged(sink, format))
+            .await;
+        wait_for(class, async || {
+            std::fs::read_to_string(&file)
+                .ok()
+                .filter(|rows| rows.contains("last row"))
+                .ok_or(())
+        })
+        .await
+    };
+    let expected = copy("Json").await;
+    assert!(expected.lines().count() > 10);
+    for class in ["Avro", "JsonSchema"] {
+        assert_eq!(copy(class).await, expected, "{class}");
+    }
+}
+
 /// A node whose registry needs TLS and a login.
 fn secured_registry(directory: &Scratch, certificates: &Certificates, port: u16) -> Process {
     let [key, chain] =
@@ -219,6 +272,7 @@ fn secured_registry(directory: &Scratch, certificates: &Certificates, port: u16)
         "node.id=1
         process.roles=broker,controller
         log.dirs=data
+        offsets.topic.replication.factor=1
         controller.quorum.voters=1@127.0.0.1:{controller}
         controller.listener.names=CONTROLLER
         listeners=SASL_PLAINTEXT://127.0.0.1:{broker},CONTROLLER://127.0.0.1:{controller}
@@ -234,6 +288,8 @@ fn secured_registry(directory: &Scratch, certificates: &Certificates, port: u16)
     let mut node = Process::new(&Odeon::binary(), directory.path());
     node.add_args([
         "--console",
+        "off",
+        "--connect",
         "off",
         "--config",
         &directory.write("server.properties", properties),
@@ -251,7 +307,7 @@ async fn an_outage_or_a_denial_of_an_outside_registry_skips_no_record() {
     let url = |port| format!("https://127.0.0.1:{port}");
     let config = |port, login: &str| {
         let tolerant = json!({
-            "errors.tolerance": "all", "errors.retry.timeout": 0, "errors.retry.delay.max.ms": 500,
+            "errors.tolerance": "all", "errors.retry.delay.max.ms": 500,
             "errors.deadletterqueue.topic.name": "dead", "report.null.values.to.dlq": false,
         });
         let settings = [

@@ -105,7 +105,9 @@ fn a_reference_is_stored_by_name_and_compared_by_content() {
 
 #[test]
 fn json_has_plain_nullables_and_exact_decimals_and_rejects_what_would_be_lost() {
-    let decimal = json!({"type": "fixed", "name": "D", "size": 3, "logicalType": "decimal", "precision": 4, "scale": 2});
+    let decimal = json!({
+        "type": "fixed", "name": "D", "size": 3, "logicalType": "decimal", "precision": 4, "scale": 2,
+    });
     let schema = parse(record("R", json!(["null", decimal]))).unwrap();
     assert_eq!(
         schema.encode(r#"{"a":-5e-2}"#).unwrap(),

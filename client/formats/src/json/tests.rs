@@ -10,7 +10,11 @@ fn problems(reader: Value, writer: Value) -> Result<Vec<String>, Error> {
 
 #[test]
 fn a_problem_names_the_property_inside_unions() {
-    let schema = |kind| json!({"properties": {"a": {"oneOf": [{"properties": {"b": {"type": kind}}, "type": "object"}, {"type": "null"}]}}});
+    let schema = |kind| {
+        json!({"properties": {"a": {"oneOf": [
+            {"properties": {"b": {"type": kind}}, "type": "object"}, {"type": "null"},
+        ]}}})
+    };
     let found = problems(schema("integer"), schema("string")).unwrap();
     assert_eq!(
         found,
@@ -67,7 +71,11 @@ fn shared_definitions_are_compared_once_and_long_chains_are_rejected() {
 
 #[test]
 fn keywords_beside_a_union_apply_to_its_branches() {
-    let schema = |kind| json!({"properties": {"a": {"type": kind}}, "anyOf": [{"required": ["a"]}, {"required": ["b"]}]});
+    let schema = |kind| {
+        json!({
+            "properties": {"a": {"type": kind}}, "anyOf": [{"required": ["a"]}, {"required": ["b"]}],
+        })
+    };
     assert_eq!(problems(schema("number"), schema("integer")), Ok(vec![]));
     assert_eq!(
         problems(schema("integer"), schema("number")).unwrap().len(),

@@ -67,7 +67,9 @@ fn compare_fields(
             compare_fields(&read, &written, pending, problems);
         }
     } else if encoding(&reader) != encoding(&writer) {
-        problems.push(format!("{name}: the reader's type {reader:?} is encoded differently from the writer's {writer:?}"));
+        problems.push(format!(
+            "{name}: the reader's type {reader:?} cannot read the writer's {writer:?}"
+        ));
     } else if let Kind::Message(message) = writer {
         pending.push(message);
     } else if !matches!(writer, Kind::String | Kind::Bytes)

@@ -39,7 +39,9 @@ fn an_applications_schema_keeps_every_value_or_rejects_the_record() {
         &schema,
         json!({"id": 1.0, "note": null, "free": {"a": 1}, "next": {"id": 2}, "either": "x"}),
     );
-    let either = json!({"io.confluent.connect.json.OneOf.field.0": null, "io.confluent.connect.json.OneOf.field.1": "x"});
+    let either = json!({
+        "io.confluent.connect.json.OneOf.field.0": null, "io.confluent.connect.json.OneOf.field.1": "x",
+    });
     assert_eq!(
         found.unwrap(),
         json!({"id": 1, "note": null, "absent": null, "free": r#"{"a":1}"#, "next": r#"{"id":2}"#, "either": either})
