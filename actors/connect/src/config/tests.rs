@@ -61,7 +61,7 @@ fn each_bad_key_is_named_with_its_allowed_values() {
             SOURCE,
             "value.converter=io.apicurio.registry.utils.converter.AvroConverter",
             "value.converter",
-            "is not implemented",
+            "are not implemented",
         ),
         (
             SOURCE,

@@ -93,7 +93,7 @@ fn json_converter() -> Box<dyn Converter> {
 }
 
 /// The data in one of `JsonConverter`'s envelopes.
-pub(super) fn from_envelope(envelope: &Json) -> Data {
+pub(super) fn from_envelope(envelope: &impl ToString) -> Data {
     json_converter()
         .decode("t", Some(envelope.to_string().into()))
         .unwrap()

@@ -103,7 +103,7 @@ fn a_change_in_an_imported_message_is_found() {
         )
         .unwrap()
     });
-    let expected = "P.a: the reader's type int32 is encoded differently from the writer's string";
+    let expected = "P.a: the reader's type int32 cannot read the writer's string";
     assert_eq!(reader.incompatibilities(&writer).unwrap(), [expected]);
 }
 

@@ -36,7 +36,9 @@ fn schemas_bytes_and_decoded_values_equal_confluents() {
                 .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap());
             framed(&bytes.collect::<Vec<_>>())
         });
-        let input = case.get("connect");
+        // The order of parameters is part of the schema text.
+        let ordered = odeon_formats::ordered::Json::parse(line).unwrap();
+        let input = ordered.get("connect");
         let registry = OneSchema::with(Format::Avro, if input.is_some() { "" } else { text });
         let mut converter = converter("Avro", &case["config"], &registry).unwrap();
         let encoded = input.map_or(Ok(bytes.clone()), |input| {
