@@ -102,7 +102,7 @@ async fn serve(accounts: &Caller<Account>, id: &str, request: &str) -> Result<u6
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     tracing_subscriber::fmt()
-        .with_env_filter("warn")
+        .with_env_filter("odeon=warn,odeon_streams=info")
         .with_writer(std::io::stderr)
         .init();
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -120,10 +120,7 @@ async fn main() -> Result<(), BoxError> {
         .output(&ledger())
         .configure(|config| config.state_dir(format!("{data}/state")));
     let host = bank.start(&client).await?;
-    let accounts = bank
-        .connect(&client)
-        .await?
-        .with_timeout(Duration::from_secs(5));
+    let accounts = bank.connect(&client).await?;
     println!("ready");
 
     // Reading blocks only the main thread. The node and the requests run on Tokio's workers.
