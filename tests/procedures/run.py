@@ -118,7 +118,7 @@ def recover(machines: Machines, load: Load) -> None:
     machines.kill("bc")
     for host, directory in (("b", "odeon-data-2"), ("c", "odeon-data-3"), ("c", "disk-2")):
         machines.empty(host, directory)
-    machines.run(*blocks(BACKUP, "Recover from a survivor"))
+    machines.run(*blocks(BACKUP, "Recover from a survivor"), *blocks(BACKUP, "After a recovery"))
     expect_voters(machines, [1, 2, 3])
     load.check("recover from the loss of two nodes' disks")
 
@@ -128,7 +128,7 @@ def restore(machines: Machines, load: Load) -> None:
     load.stop()
     machines.run(*blocks(BACKUP, "Back up"), *blocks(BACKUP, "Read a backup"), *blocks(BACKUP, "Restore a backup"))
     machines.empty("c", "disk-2")
-    machines.run(*blocks(BACKUP, "Recover from a survivor"))
+    machines.run(*blocks(BACKUP, "Recover from a survivor"), *blocks(BACKUP, "After a recovery"))
     load.start(load.settings)
     load.check("restore a backup")
 
