@@ -1,5 +1,6 @@
 """A producer and a consumer group of librdkafka, and the check that no acknowledged record is missing."""
 
+import collections
 import itertools
 import logging
 import threading
@@ -85,5 +86,6 @@ class Load:
         stored = [int(line) for line in (self.machines.operator / "stored").read_text().split()]
         missing = self.acknowledged - set(stored)
         assert not missing, f"acknowledged records are missing: {sorted(missing)}"
-        assert len(stored) == len(self.acknowledged), "the topic has duplicates, or records that were not acknowledged"
+        extra = collections.Counter(stored) - collections.Counter(self.acknowledged)
+        assert not extra, f"records are duplicated, or were not acknowledged: {sorted(extra)}"
         print(f"ok: the topic has each of the {len(stored)} acknowledged records once", flush=True)
