@@ -82,8 +82,10 @@ public class AvroCases {
         Type type = type(path, false);
         String value = choose(path + "!", 20) > 0 ? type.value : pick(path + "w", "null", "1.0", "2147483648", "'a'");
         String name = choose(path + "#", 30) > 0 ? pick(path + "f", "f", "g") : pick(path + "f", "1", "a-", "\\u00e9");
+        // Java fails on a field that is its own alias, which Odeon accepts.
+        String aliases = name.equals("f") ? "'h','g0'" : "'f" + path + "'";
         return "{" + pick(path + "e", "", "'default':" + value + ",")
-            + pick(path + "o", "", "'order':'IGNORE','p':[],", "'doc':'',", "'aliases':['f" + path + "','g0'],")
+            + pick(path + "o", "", "'order':'IGNORE','p':[],", "'doc':'',", "'aliases':[" + aliases + "],")
             + "'type':" + type.text + ",'name':'" + name + path + "'}";
     }
 
@@ -141,7 +143,7 @@ public class AvroCases {
             Object datum = new GenericDatumReader<>(schema, schema, data).read(null, decoder);
             new GenericDatumWriter<>(schema).write(datum, encoder);
             encoder.flush();
-            side.put("json", json.toString(StandardCharsets.UTF_8));
+            if (json.size() > 0) side.put("json", json.toString(StandardCharsets.UTF_8));
         }
         return schema;
     }

@@ -1,7 +1,8 @@
 //! Converts a record to JSON.
 //!
 //! The result is Avro's JSON encoding with two changes for readability: a union of null and one other type is not
-//! wrapped in an object, and a decimal of up to 16 bytes is a number. As in Java, trailing bytes are ignored.
+//! wrapped in an object unless that would be ambiguous, and a decimal of up to 16 bytes is a number. As in Java,
+//! trailing bytes are ignored.
 
 use std::fmt::{Display, Write};
 
@@ -65,12 +66,17 @@ impl Schema {
             }),
             Kind::Union(branches) => {
                 let branch = branches[input.index(branches.len())?];
-                if matches!(self[branch].kind, Kind::Null) || self.only_branch(branches).is_some() {
-                    return self.read(branch, input, depth, out);
+                let (start, label) = (out.len(), self[branch].label());
+                self.read(branch, input, depth, out)?;
+                let after_label = out[start..]
+                    .strip_prefix("{\"")
+                    .and_then(|rest| rest.strip_prefix(label));
+                let looks_wrapped = after_label.is_some_and(|rest| rest.starts_with('"'));
+                if label == "null" || !looks_wrapped && self.only_branch(branches).is_some() {
+                    return Ok(());
                 }
-                enclose(out, ['{', '}'], |out| {
-                    member(self[branch].label(), branch, input, out)
-                })
+                out.insert_str(start, &format!("{{{}:", Json::from(label)));
+                put(out, '}')
             }
         }
     }

@@ -206,10 +206,9 @@ impl Encoder<'_> {
                 value,
             ))
         });
-        // The form that `decode` writes comes first.
         let plain = match (schema.only_branch(branches), wrapped) {
-            (Some(at), _) if *json != Json::Null => at..at + 1,
             (_, Some(_)) => 0..0,
+            (Some(at), _) if *json != Json::Null => at..at + 1,
             _ => 0..branches.len(),
         };
         let (start, mut result) = (out.len(), Err(Error::new("the union has no branches")));

@@ -57,6 +57,8 @@ struct Parser {
     /// A node with a name and the type null is used, but not defined yet.
     nodes: Vec<Node>,
     named: HashMap<String, NodeId>,
+    /// The records whose fields are being parsed.
+    open: Vec<NodeId>,
     names_bytes: usize,
     strict: bool,
 }
@@ -137,7 +139,12 @@ impl Parser {
     /// Finds a name in the enclosing namespace or in the null namespace, or else reserves a node for it.
     fn reference(&mut self, written: &str, space: &str) -> Result<NodeId, Error> {
         let name = self.full_name(written, space)?;
-        if let Some(id) = self.named.get(&name).or_else(|| self.named.get(written)) {
+        // From another namespace, Java 1.12 does not find an enclosing record in the null namespace.
+        let unqualified = self
+            .named
+            .get(written)
+            .filter(|id| !(self.strict && self.open.contains(id)));
+        if let Some(id) = self.named.get(&name).or(unqualified) {
             return Ok(*id);
         }
         self.named.insert(name.clone(), NodeId(self.nodes.len()));
@@ -200,7 +207,9 @@ impl Parser {
             is_error,
         };
         if matches!(node.kind, Kind::Record(_)) {
+            self.open.push(id);
             self.nodes[id.0].kind = Kind::Record(self.fields(json, space, deeper(depth)?)?);
+            self.open.pop();
         }
         Ok(id)
     }

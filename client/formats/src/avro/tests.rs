@@ -171,3 +171,11 @@ fn schemas_and_records_beyond_the_limits_are_rejected() {
             .contains("out of range")
     );
 }
+
+#[test]
+fn a_value_that_looks_like_a_unions_wrapper_is_wrapped() {
+    let schema = parse(json!(["null", {"type": "map", "values": "int"}])).unwrap();
+    for json in [r#"{"map":{"map":1}}"#, r#"{"maps":1}"#] {
+        assert_eq!(schema.decode(&schema.encode(json).unwrap()).unwrap(), json);
+    }
+}

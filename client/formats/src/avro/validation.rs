@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::{Kind, Node, NodeId, Schema, ensure, in_field, quoted};
+use super::{Field, Kind, Node, NodeId, Schema, ensure, in_field, quoted};
 use crate::ordered::Json;
 use crate::{Error, MAX_STEPS};
 
@@ -57,11 +57,7 @@ impl Schema {
             Kind::Enum(symbols, _) => symbols.iter().try_for_each(|symbol| check_name(symbol)),
             Kind::Record(fields) => fields.iter().try_for_each(|(name, field)| {
                 check_name(name)?;
-                let is_valid = match (&field.default, &self[field.node].kind) {
-                    // The parser leaves only NaN and the infinities as strings.
-                    (None, _) | (Some(Json::String(_)), Kind::Float | Kind::Double) => true,
-                    (Some(default), _) => self.is_default(field.node, default, 0, steps),
-                };
+                let is_valid = field.default.is_none() || self.has_valid_default(field, 0, steps);
                 ensure(
                     *steps <= MAX_STEPS,
                     format_args!("the defaults are too complex to check"),
@@ -73,6 +69,16 @@ impl Schema {
                 .map_err(in_field(name))
             }),
             _ => Ok(()),
+        }
+    }
+
+    fn has_valid_default(&self, field: &Field, depth: usize, steps: &mut usize) -> bool {
+        *steps += 1;
+        match (&field.default, &self[field.node].kind) {
+            // The parser leaves only NaN and the infinities as strings.
+            (Some(Json::String(_)), Kind::Float | Kind::Double) => true,
+            (Some(default), _) => self.is_default(field.node, default, depth, steps),
+            (None, _) => false,
         }
     }
 
@@ -102,8 +108,10 @@ impl Schema {
                 .any(|id| self.is_default(*id, json, depth, steps)),
             (Kind::Record(fields), Json::Object(members)) => fields.iter().all(|(name, field)| {
                 *steps += name.len() / 64;
-                let value = members.get(name).or(field.default.as_ref());
-                value.is_some_and(|value| self.is_default(field.node, value, depth, steps))
+                match members.get(name) {
+                    Some(value) => self.is_default(field.node, value, depth, steps),
+                    None => self.has_valid_default(field, depth, steps),
+                }
             }),
             _ => false,
         }
