@@ -82,6 +82,8 @@ pub(super) struct Following {
     writer: LogWriter,
     state: FollowerState,
     is_syncing: bool,
+    /// Whether the report of the last append waits for its sync.
+    is_report_deferred: bool,
     /// The leader has asked for a sync up to this offset.
     sync_to: Offset,
     /// Whether the log start offset is being saved.
@@ -125,6 +127,7 @@ impl Actor for PartitionFollower {
             writer,
             state: FollowerState::default(),
             is_syncing: false,
+            is_report_deferred: false,
             sync_to: 0,
             is_saving_start: false,
             maintenance_running: false,
@@ -166,6 +169,11 @@ impl Actor for PartitionFollower {
             }
             FollowerMsg::Sync(SyncNews::StartSaved(saved)) => {
                 following.start_saved(&myself, saved)?
+            }
+            FollowerMsg::ReportDeferred => {
+                if std::mem::take(&mut following.is_report_deferred) {
+                    following.say();
+                }
             }
             FollowerMsg::TryAgain => {
                 following.save_start(&myself);
@@ -264,6 +272,7 @@ impl Following {
             return Ok(());
         }
         self.refuses = false;
+        self.is_report_deferred = false;
         self.heard = part.number;
         if let Some(from) = self.arguments.log.damage() {
             return self.repair(myself, from).await;
@@ -337,10 +346,10 @@ impl Following {
         }
         self.follow_leader(myself, part)?;
         self.sync(myself)?;
-        let reports_later = reporting == Reporting::AfterSync
+        self.is_report_deferred = reporting == Reporting::AfterSync
             && self.is_syncing
             && self.arguments.config.durability == Durability::Fsync;
-        if !reports_later {
+        if !self.is_report_deferred {
             self.say();
         }
         Ok(())

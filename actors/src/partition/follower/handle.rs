@@ -47,6 +47,11 @@ impl FollowerHandle {
         let _ = self.slot.cast(FollowerMsg::TryAgain);
     }
 
+    /// Requests a report that waits for a sync, so that fetching continues during that sync.
+    pub(crate) fn report_deferred(&self) {
+        let _ = self.slot.cast(FollowerMsg::ReportDeferred);
+    }
+
     /// Takes over changed settings.
     pub(crate) fn configure(&self, config: Arc<TopicConfig>, producer_id_expiration_ms: i64) {
         self.settings.put(config.clone(), producer_id_expiration_ms);

@@ -16,6 +16,8 @@ pub(super) enum FollowerMsg {
     Fetched(Box<Part>, Reporting, Option<Ticket>),
     /// Report the position to a fetcher that has just started.
     Report(FetcherHandle),
+    /// Report the last append now, if that report waits for a sync.
+    ReportDeferred,
     /// News of a sync.
     Sync(SyncNews),
     /// What could not be written may be now.

@@ -82,6 +82,7 @@ impl Following {
         done: SyncDone,
     ) -> Result<(), LogError> {
         self.is_syncing = false;
+        self.is_report_deferred = false;
         self.writer.complete_sync(done)?;
         self.say();
         self.sync(myself)

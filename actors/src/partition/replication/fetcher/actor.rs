@@ -143,7 +143,10 @@ impl Actor for ReplicaFetcher {
             FetcherMsg::Moved(key, at, durability) => {
                 state.moved(key, at);
                 if durability == Durability::PageCache {
-                    state.saw_page_cache(fetching.arguments.clock.monotonic());
+                    state.saw_page_cache(
+                        fetching.arguments.clock.monotonic(),
+                        FollowerHandle::report_deferred,
+                    );
                 }
                 fetching.hold_back(&myself, key);
                 fetching.collect_positions(&myself).await;
@@ -159,7 +162,10 @@ impl Actor for ReplicaFetcher {
                     fetching.fail(&myself);
                 }
             }
-            FetcherMsg::Overdue => state.overdue(fetching.arguments.clock.monotonic()),
+            FetcherMsg::Overdue => state.overdue(
+                fetching.arguments.clock.monotonic(),
+                FollowerHandle::report_deferred,
+            ),
             FetcherMsg::Again(keys) => {
                 for key in keys {
                     fetching.state.again(key);

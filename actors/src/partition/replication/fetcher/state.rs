@@ -168,9 +168,9 @@ impl<H> FetcherState<H> {
     }
 
     /// Notes that a follower of a `page-cache` topic is active. It must not wait for the syncs of other topics.
-    pub(super) fn saw_page_cache(&mut self, now: Duration) {
+    pub(super) fn saw_page_cache(&mut self, now: Duration, request_report: impl FnMut(&H)) {
         if now >= self.pipelined_until {
-            self.awaited.clear();
+            self.overdue(now, request_report);
         }
         self.pipelined_until = now + PIPELINED_FOR;
     }
@@ -192,12 +192,16 @@ impl<H> FetcherState<H> {
         !self.awaited.is_empty()
     }
 
-    /// Lets the next fetch start without the slow followers, which report when they are done.
-    pub(super) fn overdue(&mut self, now: Duration) {
+    /// Lets the next fetch start without the slow followers, and calls `request_report` for each of them.
+    pub(super) fn overdue(&mut self, now: Duration, mut request_report: impl FnMut(&H)) {
         if self.is_awaiting() && now >= self.pipelined_until {
             self.pipelined_until = now + PIPELINED_AFTER_SLOW_SYNC;
         }
-        self.awaited.clear();
+        for key in std::mem::take(&mut self.awaited) {
+            if let Some((follower, _)) = self.followed.get(&key) {
+                request_report(follower);
+            }
+        }
     }
 
     /// A partition is to be asked for again.

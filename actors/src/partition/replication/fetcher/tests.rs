@@ -68,7 +68,9 @@ fn the_next_fetch_waits_for_those_who_append_but_not_for_ever() {
     assert!(state.next().is_none());
     state.moved(ONE, at(3, 5));
     assert!(state.next().is_none());
-    state.overdue(Duration::ZERO);
+    let mut requests = 0;
+    state.overdue(Duration::ZERO, |()| requests += 1);
+    assert_eq!(requests, 1);
     assert_eq!(state.reporting(1, Duration::ZERO), Reporting::Pipelined);
     assert_eq!(fetch(&mut state).changes.len(), 1);
     state.moved(TWO, at(9, 5));
@@ -174,7 +176,9 @@ fn a_page_cache_topic_does_not_wait_for_the_sync_of_another_topic() {
     state.awaits(ONE);
     state.awaits(TWO);
     state.moved(ONE, at(3, 5));
-    state.saw_page_cache(Duration::ZERO);
+    let mut requests = 0;
+    state.saw_page_cache(Duration::ZERO, |()| requests += 1);
+    assert_eq!(requests, 1);
     assert_eq!(fetch(&mut state).changes[0].key(), ONE);
     assert_eq!(state.reporting(1, Duration::ZERO), Reporting::Pipelined);
 }
