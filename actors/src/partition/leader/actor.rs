@@ -206,6 +206,10 @@ impl Actor for PartitionLeader {
             high_watermark: offsets.high_watermark(),
         };
         let decide = LeaderState::new(replicas, Rules::from(&*arguments.config), begins);
+        let lost = match !is_restart && arguments.leader_epoch > 0 && arguments.replicas.len() > 1 {
+            true => Lost::after_election(now),
+            false => Lost::new(is_restart, now),
+        };
         let mut leading = Leading {
             arguments,
             writer,
@@ -223,7 +227,7 @@ impl Actor for PartitionLeader {
             isr_check_scheduled: false,
             is_full: false,
             appended_ms: 0,
-            lost: Lost::new(is_restart, now),
+            lost,
         };
         leading.begin_guards()?;
         leading.take_over_metadata();

@@ -11,6 +11,8 @@ use odeon_log::LogError;
 
 /// Requests that were on their way when the leader's predecessor ended have come by then.
 const IN_FLIGHT: Duration = Duration::from_secs(30);
+/// Batches that a client pipelined while this node was becoming the leader have arrived by then.
+const PIPELINED: Duration = Duration::from_secs(5);
 /// More producers than that are not remembered.
 const MAX_PRODUCERS: usize = 10_000;
 
@@ -27,6 +29,15 @@ impl Lost {
         Self {
             producers: BTreeSet::new(),
             anyones_until: if is_restart { now + IN_FLIGHT } else { now },
+        }
+    }
+
+    /// After an election, a client can learn of the new leader before that leader has started. Its first batch is then
+    /// rejected, and the next one arrives with a gap.
+    pub(super) fn after_election(now: Duration) -> Self {
+        Self {
+            producers: BTreeSet::new(),
+            anyones_until: now + PIPELINED,
         }
     }
 

@@ -341,6 +341,9 @@ fn a_gap_is_the_leaders_until_its_producer_is_back_or_requests_of_a_predecessor_
     let restarted = Lost::new(true, NOW);
     assert!(restarted.explains(&gap(2), NOW));
     assert!(!restarted.explains(&gap(2), NOW + Duration::from_secs(30)));
+    let elected = Lost::after_election(Duration::ZERO);
+    assert!(elected.explains(&gap(1), Duration::from_secs(4)));
+    assert!(!elected.explains(&gap(1), Duration::from_secs(5)));
 }
 
 #[test]
