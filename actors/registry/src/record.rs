@@ -182,6 +182,9 @@ impl Version {
             hash.update(&reference.subject);
             hash.update(reference.version.to_be_bytes());
         }
+        if !is_default(&self.metadata) {
+            hash.update([1]);
+        }
         self.metadata.strings().for_each(|text| hash.update(text));
         self.guid = u128::from_be_bytes(hash.finalize().into());
     }
