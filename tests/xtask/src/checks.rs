@@ -34,6 +34,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("console --proxy", "quick"),
     ("connect failover", "--kills 3 --megabytes 10"),
     ("connect kafka", "--kills 3 --megabytes 10"),
+    ("registry", ""),
     ("connect rest", ""),
     ("connect singer", ""),
     ("connect isolation", ""),

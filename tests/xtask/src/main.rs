@@ -30,6 +30,7 @@ mod package;
 mod portable;
 mod procedures;
 mod records;
+mod registry;
 mod release;
 mod released;
 mod sh;
@@ -71,6 +72,8 @@ enum Command {
     ConnectData(connect_data::Arguments),
     /// Compare Avro schemas, compatibility and records with Apache Avro for Java
     Avro(avro::Arguments),
+    /// Test the schema registry with Python, Node and Go clients
+    Registry,
     /// Compare ACL verdicts and filters with Kafka's StandardAuthorizer on generated cases
     Acls(acls::Arguments),
     /// Test and measure Connect with real processes, Apache Kafka and a Singer tap
@@ -209,6 +212,7 @@ fn main() -> ExitCode {
         Command::Records { fixtures } => records::run(fixtures),
         Command::Compat(arguments) => compat::run(&arguments),
         Command::Avro(arguments) => avro::run(&arguments),
+        Command::Registry => registry::run(),
         Command::ConnectData(arguments) => connect_data::run(&arguments),
         Command::Acls(arguments) => acls::run(&arguments),
         Command::Connect(arguments) => connect::run(&arguments),
