@@ -26,6 +26,8 @@ impl Leading {
         if let Err(code) = self.decide.admit(acks)
             && !must_wait
         {
+            // The ISR may grow before the next pipelined batch arrives.
+            self.lost.lose(batch.header().producer_id);
             let _ = reply.send(Err(code.into()));
             return;
         }
