@@ -30,6 +30,7 @@ mod produce;
 mod records;
 mod rights;
 mod routes;
+mod schemas;
 mod session;
 mod target;
 mod topics;
@@ -60,6 +61,8 @@ pub(crate) struct Api {
     requests: Semaphore,
     followers: Semaphore,
     scans: Semaphore,
+    /// Bounds the threads that decode records, which can outlive their requests.
+    decoders: Arc<Semaphore>,
     queries: Semaphore,
     bodies: Bodies,
     node_history: Mutex<cluster::NodeHistory>,
@@ -82,6 +85,7 @@ impl Api {
             requests: Semaphore::new(MAX_REQUESTS),
             followers: Semaphore::new(MAX_FOLLOWERS),
             scans: Semaphore::new(MAX_SCANS),
+            decoders: Arc::new(Semaphore::new(MAX_SCANS)),
             queries: Semaphore::new(MAX_QUERIES),
             bodies: Bodies::default(),
             node_history: Mutex::default(),

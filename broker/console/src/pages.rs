@@ -16,6 +16,7 @@ use minijinja::{Value, context};
 use self::resources::{Failure, Resources};
 
 mod chart;
+mod diff;
 mod embedded;
 mod environment;
 mod payload;
@@ -31,6 +32,8 @@ const PAGES: &[(&str, &str)] = &[
     ("/topics/{name}/partitions", "topic/partitions.html"),
     ("/topics/{name}/consumers", "topic/consumers.html"),
     ("/topics/{name}/configs", "topic/configs.html"),
+    ("/schemas", "schemas.html"),
+    ("/schemas/{name}", "schema.html"),
     ("/groups", "groups.html"),
     ("/groups/{name}", "group.html"),
     ("/connectors", "connectors.html"),

@@ -10,6 +10,7 @@ mod access;
 mod connectors;
 mod groups;
 mod records;
+mod schemas;
 
 /// A client of `/api/v1`.
 #[derive(Clone)]

@@ -92,7 +92,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "odeon-console",
         &[
             "gateway", "actors", "metadata", "connect", "client", "kernel", "model", "mesh",
-            "protocol", "records", "security", "registry",
+            "protocol", "records", "security", "registry", "formats",
         ],
     ),
     (

@@ -14,9 +14,10 @@ use serde_json::{Value, json};
 
 use super::offsets::{END, Leaders, START};
 use super::target::{DEFAULT_ITEMS, MAX_ITEMS};
-use super::{ApiError, Call, MAX_FOLLOWERS, Outcome};
+use super::{ApiError, Call, MAX_FOLLOWERS, Outcome, schemas};
 
 mod batches;
+mod decode;
 mod position;
 mod render;
 mod scan;
@@ -73,11 +74,13 @@ pub(super) async fn read(
         ..Reader::new(call, topic)?
     };
     let truncate = target.number("truncate", 0..=i32::MAX as usize)?;
+    let max_bytes = truncate.unwrap_or(usize::MAX);
+    let decodes = target.flag("decode")?;
     let wait_ms = target.number("wait_ms", 0..=MAX_WAIT_MS)?.unwrap_or(0);
     let cursor = Box::pin(reader.first_cursor()).await?;
     let wait = Duration::from_millis(wait_ms as u64);
     let Page { scan, follow } = Box::pin(reader.wait_for_page(cursor, wait)).await?;
-    let records = scan.taken.iter().filter_map(|(partition, found)| {
+    let records = scan.taken.iter().map(|(partition, found)| {
         let record = &found.record;
         if record.headers.len() > MAX_HEADERS {
             let (offset, count) = (record.offset, record.headers.len());
@@ -85,9 +88,16 @@ pub(super) async fn read(
                 "the record at {offset} of {topic}-{partition} has {count} headers; only {MAX_HEADERS} are returned"
             ));
         }
-        let mut json = render::record_json(*partition, found, truncate.unwrap_or(usize::MAX));
-        extend(record, &mut json).then_some(json)
+        render::record_json(*partition, found, max_bytes)
     });
+    let mut records: Vec<Value> = records.collect();
+    if decodes && schemas::has_topic(call) {
+        decode::add_decoded(call, topic, &scan.taken, &mut records, max_bytes).await;
+    }
+    let records = records
+        .into_iter()
+        .zip(&scan.taken)
+        .filter_map(|(mut json, (_, found))| extend(&found.record, &mut json).then_some(json));
     let mut page = json!({
         "next": scan.cursor().to_string(),
         "follow": follow.to_string(),

@@ -4,13 +4,13 @@ use futures_util::future::{FutureExt, LocalBoxFuture};
 
 use super::{
     ApiError, Call, Outcome, acls, cluster, connectors, dead_letters, groups, plugins, produce,
-    records, rights, session, topics, users,
+    records, rights, schemas, session, topics, users,
 };
 use crate::bodies::{MAX_PARSED_BYTES, parsed_bytes};
 
 const LIST: &str = "search page per_page";
 const SORTED_LIST: &str = "search page per_page sort";
-const RECORDS: &str = "from partition cursor limit filter wait_ms truncate isolation";
+const RECORDS: &str = "from partition cursor limit filter wait_ms truncate isolation decode";
 
 pub(super) async fn route(call: &Call) -> Outcome {
     let segments: Vec<&str> = call.target.segments.iter().map(String::as_str).collect();
@@ -83,6 +83,9 @@ fn find<'a>(
         ("PATCH", ["topics", name, "configs"]) => ("", topics::alter_configs(call, name).boxed_local()),
         ("GET", ["topics", name, "records"]) => (RECORDS, records::list(call, name).boxed_local()),
         ("POST", ["topics", name, "records"]) => ("", produce::produce(call, name).boxed_local()),
+
+        ("GET", ["schemas"]) => (LIST, schemas::list(call).boxed_local()),
+        ("GET", ["schemas", subject]) => ("version compare", schemas::describe(call, subject).boxed_local()),
 
         ("GET", ["groups"]) => ("search page per_page sort topic", groups::list(call).boxed_local()),
         ("GET", ["groups", id]) => ("", groups::describe(call, id).boxed_local()),

@@ -71,6 +71,7 @@ pub(super) async fn describe(call: &Call) -> Outcome {
         "principal": principal,
         "login_required": call.api.access.requires_login(),
         "can_log_out": call.has_session,
+        "schemas": super::schemas::has_topic(call),
         "can_describe_cluster": is_open || call.may(Operation::Describe, Resource::CLUSTER),
         "read_only": call.api.is_read_only(),
         "node_id": gateway.node.node_id,

@@ -35,6 +35,8 @@ pub(super) const TEMPLATES: &[(&str, &str)] = files! {
     "parts/records.html",
     "plugin.html",
     "plugins.html",
+    "schema.html",
+    "schemas.html",
     "security/acls.html",
     "security/explain.html",
     "security/layout.html",

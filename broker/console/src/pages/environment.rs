@@ -12,7 +12,7 @@ use minijinja::{
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::{chart, embedded, payload, units};
+use super::{chart, diff, embedded, payload, units};
 
 /// Stands for a number that is unknown.
 const UNKNOWN: &str = "–";
@@ -72,6 +72,9 @@ fn environment() -> Environment<'static> {
     environment.add_filter("hex", |base64: String| payload::hex(&decode(&base64)));
     environment.add_filter("hex_dump", |base64: String| {
         payload::hex_dump(&decode(&base64))
+    });
+    environment.add_function("diff", |old: String, new: String| {
+        Value::from_safe_string(diff::diff_html(&old, &new))
     });
     environment.add_function("url", url);
     environment.add_function("plot", plot);

@@ -29,8 +29,8 @@ pub(super) fn record_json(partition: PartitionId, found: &Found, max_bytes: usiz
     ])
 }
 
-/// Renders a key, a value or a header's value. No other code turns their bytes into text.
-fn data_json(bytes: &[u8], max_bytes: usize) -> Value {
+/// Renders a key, a value, their decoded JSON or a header's value.
+pub(super) fn data_json(bytes: &[u8], max_bytes: usize) -> Value {
     let is_binary = |one: char| one.is_control() && !matches!(one, '\t' | '\n' | '\r');
     let content = match str::from_utf8(bytes) {
         Ok(text) if !text.contains(is_binary) => {
