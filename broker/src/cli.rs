@@ -34,6 +34,7 @@ mod produce;
 mod profile;
 mod quota;
 mod reassignment;
+mod schema;
 mod secure;
 mod selection;
 mod signal;
@@ -108,6 +109,9 @@ enum Command {
     Quota(quota::QuotaCommand),
     /// Print the principal as which the cluster knows this client.
     Whoami(acl::WhoamiArgs),
+    /// List, register, check and delete schemas in the schema registry.
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
     /// Create, inspect and control connectors.
     #[command(subcommand)]
     Connector(connector::ConnectorCommand),
@@ -181,6 +185,7 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
         Command::Start(args) => Box::pin(start::run(args, plugins)).await,
         Command::Connect(args) => Box::pin(connect::run(args, plugins)).await,
         Command::Connector(command) => interruptible(connector::run(command)).await,
+        Command::Schema(command) => interruptible(schema::run(command)).await,
         Command::Topic(command) => topic::run(command).await,
         Command::Produce(args) => Box::pin(produce::run(args)).await,
         Command::Consume(args) => Box::pin(consume::run(args)).await,

@@ -15,6 +15,7 @@ mod administration;
 mod losses;
 mod profiles;
 mod scale_out;
+mod schemas;
 mod transactions;
 
 /// Runs the binary to its end with this input.

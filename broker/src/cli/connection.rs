@@ -79,9 +79,19 @@ impl ClusterArgs {
     }
 
     pub(super) fn client_config(&self) -> Result<odeon_client::ClientConfig, Failure> {
-        let settings = self
-            .file
-            .settings(Service::Kafka, self.bootstrap.as_deref())?;
+        self.config_of(self.settings()?)
+    }
+
+    /// Reads the settings. A command does this once, because their file may be a pipe.
+    pub(super) fn settings(&self) -> Result<Settings, Failure> {
+        self.file
+            .settings(Service::Kafka, self.bootstrap.as_deref())
+    }
+
+    pub(super) fn config_of(
+        &self,
+        settings: Settings,
+    ) -> Result<odeon_client::ClientConfig, Failure> {
         let bootstrap = parse_addresses(settings.address().unwrap_or(DEFAULT_BOOTSTRAP))?;
         let mut config = settings.client;
         config.bootstrap = bootstrap;

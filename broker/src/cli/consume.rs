@@ -1,4 +1,5 @@
-//! `odeon consume`: records to lines.
+//! `odeon consume`: prints records. A group's offsets never pass a record that failed to print or decode, unless the
+//! user chose to skip it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,8 +15,9 @@ use odeon_model::TopicPartition;
 use super::format::{FORMAT_HELP, Format, write_json};
 use super::offset_spec::{PLACE_HELP, Place};
 use super::output::{self, Output};
+use super::schema::records::{DecodeArgs, Decoder};
 use super::signal::Interrupts;
-use super::{ClusterArgs, Failure};
+use super::{ClusterArgs, Failure, diagnosis};
 
 mod outage;
 
@@ -60,6 +62,8 @@ pub(super) struct ConsumeArgs {
     /// Print each record as a line of JSON.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    decoding: DecodeArgs,
 }
 
 fn from_help() -> String {
@@ -77,8 +81,10 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
     let mut interrupts = Interrupts::new()?;
     let clock = SystemClock::new();
     let set_up = async {
-        let client = args.cluster.connect().await?;
-        let reader = Reader::new(&args, &client).await?;
+        let settings = args.cluster.settings()?;
+        let decoder = Decoder::new(&args.decoding, &args.cluster, &settings)?;
+        let client = diagnosis::connect(args.cluster.config_of(settings)?).await?;
+        let reader = Reader::new(&args, &client, decoder).await?;
         Ok::<_, Failure>((client, reader))
     };
     let (_client, mut reader) = tokio::select! {
@@ -110,6 +116,7 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
 
 struct Reader {
     consumer: Consumer,
+    decoder: Decoder,
     outage: OutageCheck,
     /// Where each partition is to end; found at the start, or when a group's assignment is known.
     ends: Option<BTreeMap<TopicPartition, i64>>,
@@ -123,7 +130,7 @@ struct Reader {
 }
 
 impl Reader {
-    async fn new(args: &ConsumeArgs, client: &Client) -> Result<Self, Failure> {
+    async fn new(args: &ConsumeArgs, client: &Client, decoder: Decoder) -> Result<Self, Failure> {
         let config = ConsumerConfig {
             isolation: if args.committed {
                 Isolation::ReadCommitted
@@ -154,6 +161,7 @@ impl Reader {
         }
         Ok(Self {
             consumer,
+            decoder,
             outage: OutageCheck::new(client.admin(), args.until_end || args.max.is_some()),
             ends,
             unprinted: None,
@@ -189,7 +197,8 @@ impl Reader {
             if args.until_end && args.group.is_some() {
                 self.find_ends_of_assignment().await?;
             }
-            for record in &records {
+            for mut record in records {
+                let record = &mut record;
                 if !self.is_wanted(record) {
                     self.end(record);
                     continue;
@@ -200,9 +209,12 @@ impl Reader {
                         .seek(&record.partition, Start::At(record.offset));
                     break;
                 }
+                let value = record.value.as_ref().map_or(0, |value| value.len() as u64);
+                if !self.decode(record).await? {
+                    continue;
+                }
                 self.left -= 1;
                 self.count += 1;
-                let value = record.value.as_ref().map_or(0, |value| value.len() as u64);
                 self.bytes += value;
                 self.bar.inc(value);
                 text.clear();
@@ -220,6 +232,15 @@ impl Reader {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether to print the record. After a failure, a group resumes at this record.
+    async fn decode(&mut self, record: &mut ConsumedRecord) -> Result<bool, Failure> {
+        let result = self.decoder.decode(record).await;
+        if result.is_err() && self.out.flush().is_ok() && !self.out.is_closed() {
+            self.unprinted = Some((record.partition.clone(), record.offset));
+        }
+        result
     }
 
     fn is_wanted(&self, record: &ConsumedRecord) -> bool {

@@ -5,6 +5,7 @@ use std::io;
 use std::process::ExitCode;
 
 use odeon_client::ClientError;
+use odeon_formats::client::RegistryError;
 
 use super::output;
 use super::printable::printable;
@@ -137,6 +138,12 @@ impl From<ClientError> for Failure {
             }
             _ => failure,
         }
+    }
+}
+
+impl From<RegistryError> for Failure {
+    fn from(error: RegistryError) -> Self {
+        Self::new(error.to_string())
     }
 }
 

@@ -1,14 +1,20 @@
-//! The HTTP client of the commands that use a node's console or Connect's REST API.
+//! The HTTP client of the commands that use a node's console, Connect's REST API or a schema registry.
 
+use std::fmt;
+use std::path::Path;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use odeon_client::{TokenEndpoint, https};
+use odeon_formats::client::Transport;
 use odeon_model::config::ConfigMap;
 use odeon_sasl::jaas;
 use odeon_tls::{TlsContext, TlsSettings};
 
-use super::Failure;
+use super::{Failure, text_file};
+
+/// The largest response that a [`RestClient`] reads.
+const MAX_RESPONSE_BYTES: u64 = 256 << 20;
 
 /// An agent for one server, and the login for it.
 pub(super) struct HttpClient {
@@ -29,6 +35,8 @@ impl HttpClient {
         // Requests contain passwords, which neither a proxy nor the target of a redirect may see.
         let config = ureq::Agent::config_builder()
             .timeout_global(Some(timeout))
+            // Servers close idle connections after a few seconds, which would fail a request in flight.
+            .max_idle_age(Duration::from_secs(1))
             .http_status_as_error(false)
             .proxy(None)
             .max_redirects(0)
@@ -57,6 +65,78 @@ impl HttpClient {
             agent,
             authorization,
         })
+    }
+}
+
+/// A blocking client of a JSON API. `Debug` shows only its URL.
+pub(super) struct RestClient {
+    pub(super) url: String,
+    http: HttpClient,
+}
+
+impl RestClient {
+    /// A `url` without a scheme uses HTTP. The login in the file `credentials` replaces that of `properties`.
+    pub(super) fn new(
+        url: &str,
+        properties: &ConfigMap,
+        credentials: Option<&Path>,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let url = url.trim_end_matches('/');
+        let scheme = if url.starts_with("https://") {
+            "https://"
+        } else {
+            "http://"
+        };
+        let address = url.strip_prefix(scheme).unwrap_or(url);
+        let url = format!("{scheme}{address}");
+        if address.contains("://")
+            || address.contains('@')
+            || url.parse::<ureq::http::Uri>().is_err()
+        {
+            let failure = Failure::usage("the URL must be http://HOST:PORT or https://HOST:PORT");
+            return Err(
+                failure.hint("A user and password go into the file that --credentials names.")
+            );
+        }
+        let login = credentials.map(|file| {
+            let text = text_file::read(file)?;
+            let pairs = odeon_connect::parse_credentials(&text)
+                .map_err(|problem| Failure::usage(format!("{}: {problem}", file.display())))?;
+            let (user, password) = pairs[0];
+            Ok::<_, Failure>(basic(user, password))
+        });
+        let http = HttpClient::new(&url, properties, login.transpose()?, timeout)?;
+        Ok(Self { url, http })
+    }
+}
+
+impl fmt::Debug for RestClient {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.url)
+    }
+}
+
+impl Transport for RestClient {
+    fn request(&self, method: &str, path: &str, body: &[u8]) -> Result<(u16, Vec<u8>), String> {
+        let url = &self.url;
+        let mut request = ureq::http::Request::builder()
+            .method(method)
+            .uri(format!("{url}{path}"))
+            .header("content-type", "application/json");
+        if let Some(authorization) = &self.http.authorization {
+            request = request.header("authorization", authorization);
+        }
+        let failed = |error: ureq::Error| format!("{url}: {error}");
+        let request = request
+            .body(body)
+            .map_err(|error| format!("{url}: {error}"))?;
+        let (head, body) = self.http.agent.run(request).map_err(failed)?.into_parts();
+        let body = body
+            .into_with_config()
+            .limit(MAX_RESPONSE_BYTES)
+            .read_to_vec();
+        Ok((head.status.as_u16(), body.map_err(failed)?))
     }
 }
 

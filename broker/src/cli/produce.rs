@@ -1,4 +1,4 @@
-//! `odeon produce`: lines to records.
+//! `odeon produce`: sends each line as a record. It stops at the first line that it cannot read or encode.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -13,8 +13,9 @@ use odeon_kernel::{Clock, SystemClock};
 use serde_json::json;
 
 use super::input::Lines;
+use super::schema::records::{EncodeArgs, Encoder};
 use super::signal::Interrupts;
-use super::{ClusterArgs, Failure, format, output};
+use super::{ClusterArgs, Failure, diagnosis, format, output};
 
 /// Records that may be on their way before the first must have arrived.
 const MAX_PENDING: usize = 100_000;
@@ -88,6 +89,8 @@ pub(super) struct ProduceArgs {
     /// Print a summary as JSON.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    encoding: EncodeArgs,
 }
 
 /// At least one byte.
@@ -194,8 +197,14 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     let mut lines = Lines::open(args.file.as_deref(), args.max_record_bytes, args.raw)?;
     let mut interrupts = Interrupts::new()?;
     let clock = SystemClock::new();
-    let client = tokio::select! {
-        client = args.cluster.connect() => client?,
+    let set_up = async {
+        let settings = args.cluster.settings()?;
+        let encoder = Encoder::new(&args.encoding, &args.topic, &args.cluster, &settings).await?;
+        let client = diagnosis::connect(args.cluster.config_of(settings)?).await?;
+        Ok::<_, Failure>((client, encoder))
+    };
+    let (client, encoder) = tokio::select! {
+        result = set_up => result?,
         _ = interrupts.next() => return Err(Failure::interrupted()),
     };
     let producer = client.producer(config(&args))?;
@@ -208,7 +217,7 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
         bar: output::progress(lines.size_bytes()),
     };
     let cut_short = tokio::select! {
-        result = pump(&producer, &template, &mut lines, &mut run) => result?,
+        result = pump(&producer, &template, &encoder, &mut lines, &mut run) => result?,
         _ = interrupts.next() => Some(Failure::interrupted()),
     };
     // What was read is sent, also after Ctrl-C or behind a line that is none; a second one gives it up.
@@ -239,6 +248,7 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
 async fn pump(
     producer: &Producer,
     template: &Template,
+    encoder: &Encoder,
     lines: &mut Lines,
     run: &mut Run,
 ) -> Result<Option<Failure>, Failure> {
@@ -249,8 +259,11 @@ async fn pump(
         };
         for line in burst.lines {
             let bytes = line.len() as u64;
-            let record = template.record(line);
+            let mut record = template.record(line);
             let number = run.sent + 1;
+            if let Err(failure) = encoder.encode(&mut record) {
+                return Ok(Some(failure.prefix(&format!("line {number}"))));
+            }
             match producer.enqueue(record).await {
                 Ok(delivery) => run.pending.push_back(delivery),
                 Err(error) => return Ok(Some(Failure::new(format!("line {number}: {error}")))),

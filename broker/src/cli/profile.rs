@@ -23,7 +23,7 @@ Examples:
   odeon profile use prod";
 
 /// The endings of the keys whose values `show` prints. Any other value may be a secret.
-const SHOWN: [&str; 12] = [
+const SHOWN: [&str; 13] = [
     "bootstrap.servers",
     "client.id",
     "security.protocol",
@@ -32,6 +32,7 @@ const SHOWN: [&str; 12] = [
     "sasl.username",
     "odeon.connect.url",
     "odeon.console.url",
+    "odeon.registry.url",
     ".algorithm",
     ".location",
     ".ms",
@@ -72,8 +73,8 @@ pub(super) struct SetArgs {
     /// Use TLS, and trust the certificate authorities in this PEM file.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<String>,
-    /// Set a client property, or odeon.connect.url or odeon.console.url. A secret must be a reference, such as
-    /// ${env:NAME}. Can be repeated.
+    /// Set a client property, or odeon.connect.url, odeon.console.url or odeon.registry.url. A secret must be a
+    /// reference, such as ${env:NAME}. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
     /// Remove a property. Can be repeated.
@@ -213,7 +214,7 @@ fn check(properties: &ConfigMap) -> Result<(), Failure> {
     let has = |key: &str| properties.contains_key(key);
     match properties.get(Service::Kafka.key()) {
         Some(servers) if !servers.contains("${") => drop(parse_addresses(servers)?),
-        None if !has(Service::Connect.key()) => {
+        None if !has(Service::Connect.key()) && !has(Service::Registry.key()) => {
             return Err(Failure::usage("the profile has no address").hint("Add --bootstrap."));
         }
         _ => {}

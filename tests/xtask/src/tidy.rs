@@ -101,6 +101,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "console",
             "gateway",
             "registry",
+            "formats",
             "connect",
             "client",
             "actors",

@@ -27,7 +27,8 @@ const PROVIDERS: [(&str, &str); 4] = [
     ("config.providers.env.class", "EnvVarConfigProvider"),
 ];
 /// Each variable with the property that it sets, and the other properties with which a file says the same.
-const VARIABLES: [(&str, &str, &[&str]); 5] = [
+const VARIABLES: [(&str, &str, &[&str]); 6] = [
+    (Service::Registry.variable(), Service::Registry.key(), &[]),
     ("ODEON_SECURITY_PROTOCOL", PROTOCOL, &[]),
     (
         "ODEON_SASL_MECHANISM",
@@ -49,6 +50,7 @@ pub(in crate::cli) enum Service {
     Kafka,
     Connect,
     Console,
+    Registry,
 }
 
 impl Service {
@@ -58,6 +60,7 @@ impl Service {
             Self::Kafka => "bootstrap.servers",
             Self::Connect => "odeon.connect.url",
             Self::Console => "odeon.console.url",
+            Self::Registry => "odeon.registry.url",
         }
     }
 
@@ -66,6 +69,7 @@ impl Service {
             Self::Kafka => "ODEON_BOOTSTRAP",
             Self::Connect => "ODEON_CONNECT_URL",
             Self::Console => "ODEON_CONSOLE_URL",
+            Self::Registry => "ODEON_REGISTRY_URL",
         }
     }
 }
@@ -160,6 +164,11 @@ impl Settings {
         value(&self.properties, self.service.key())
     }
 
+    /// The address of the cluster's schema registry, if it is set.
+    pub(in crate::cli) fn registry_url(&self) -> Option<&str> {
+        value(&self.properties, Service::Registry.key())
+    }
+
     pub(in crate::cli) fn resolve(
         args: &ConfigFileArgs,
         service: Service,
@@ -238,7 +247,9 @@ impl Settings {
 
         let (client, mut ignored) = ClientConfig::from_properties(&properties)
             .map_err(|error| invalid(&resolved.mask(&error)))?;
-        ignored.retain(|key| !is_used_for_http(key, value(&properties, service.key())));
+        for used in [service, Service::Registry] {
+            ignored.retain(|key| !is_used_for_http(key, value(&properties, used.key())));
+        }
         if !ignored.is_empty() {
             tracing::warn!(file = %origin, keys = ?ignored, "ignoring properties that have no effect");
         }
@@ -260,7 +271,9 @@ fn value<'a>(properties: &'a ConfigMap, key: &str) -> Option<&'a str> {
 /// `ssl.*` keys, whatever `security.protocol` says.
 fn is_used_for_http(key: &str, address: Option<&str>) -> bool {
     let is_https = address.is_some_and(|address| address.starts_with("https://"));
-    let is_address = key == Service::Connect.key() || key == Service::Console.key();
+    let is_address = [Service::Connect, Service::Console, Service::Registry]
+        .iter()
+        .any(|service| service.key() == key);
     is_address || (is_https && key.starts_with("ssl."))
 }
 

@@ -4,16 +4,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use odeon_formats::client::Transport;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
+use crate::cli::Failure;
 use crate::cli::connection::{ConfigFileArgs, Service};
-use crate::cli::http_client::{HttpClient, basic};
-use crate::cli::{Failure, text_file};
+use crate::cli::http_client::RestClient;
 
 const DEFAULT_URL: &str = "http://127.0.0.1:8083";
-/// The largest response that is read.
-const MAX_RESPONSE_BYTES: u64 = 256 << 20;
 
 /// How to reach a worker.
 #[derive(Debug, Args)]
@@ -43,52 +42,22 @@ pub(super) fn path(connector: &str) -> String {
 }
 
 pub(super) struct Api {
-    agent: ureq::Agent,
-    url: String,
-    authorization: Option<String>,
+    rest: RestClient,
     pub(super) timeout: Duration,
 }
 
 impl Api {
     pub(super) fn new(args: &ApiArgs) -> Result<Self, Failure> {
         let settings = args.file.settings(Service::Connect, args.url.as_deref())?;
-        let url = settings
-            .address()
-            .unwrap_or(DEFAULT_URL)
-            .trim_end_matches('/');
-        let scheme = if url.starts_with("https://") {
-            "https://"
-        } else {
-            "http://"
-        };
-        let address = url.strip_prefix(scheme).unwrap_or(url);
-        if address.contains("://") || address.contains('@') {
-            let failure = Failure::usage("--url must be http://HOST:PORT or https://HOST:PORT");
-            return Err(
-                failure.hint("A user and password go into the file that --credentials names.")
-            );
-        }
-        let authorization = args.credentials.as_ref().map(|file| {
-            let text = text_file::read(file)?;
-            let pairs = odeon_connect::parse_credentials(&text)
-                .map_err(|problem| Failure::usage(format!("{}: {problem}", file.display())))?;
-            let (user, password) = pairs[0];
-            Ok::<_, Failure>(basic(user, password))
-        });
+        let url = settings.address().unwrap_or(DEFAULT_URL);
         let timeout = Duration::from_secs(args.timeout);
-        let url = format!("{scheme}{address}");
-        let client = HttpClient::new(
-            &url,
+        let rest = RestClient::new(
+            url,
             &settings.properties,
-            authorization.transpose()?,
+            args.credentials.as_deref(),
             timeout,
         )?;
-        Ok(Self {
-            agent: client.agent,
-            url,
-            authorization: client.authorization,
-            timeout,
-        })
+        Ok(Self { rest, timeout })
     }
 
     pub(super) fn get(&self, route: &str) -> Result<Value, Failure> {
@@ -102,37 +71,23 @@ impl Api {
         route: &str,
         body: Option<&Value>,
     ) -> Result<Value, Failure> {
-        let url = &self.url;
-        let mut request = ureq::http::Request::builder()
-            .method(method)
-            .uri(format!("{url}{route}"));
-        if let Some(authorization) = &self.authorization {
-            request = request.header("authorization", authorization);
-        }
-        let request = request
-            .header("content-type", "application/json")
-            .body(body.map(Value::to_string).unwrap_or_default());
-        let request = request
-            .map_err(|error| Failure::usage(format!("--url {url} is not valid: {error}")))?;
-        let unreachable = |error: ureq::Error| {
-            Failure::new(format!("no response from the Connect worker at {url}: {error}"))
+        let url = &self.rest.url;
+        let body = body.map(Value::to_string).unwrap_or_default();
+        let unreachable = |error: String| {
+            Failure::new(format!("no response from the Connect worker at {error}"))
                 .hint("`odeon` starts a node and prints its Connect address; --url selects another worker.")
         };
-        let mut response = self.agent.run(request).map_err(unreachable)?;
-        let bytes = response
-            .body_mut()
-            .with_config()
-            .limit(MAX_RESPONSE_BYTES)
-            .read_to_vec()
+        let (status, bytes) = self
+            .rest
+            .request(method, route, body.as_bytes())
             .map_err(unreachable)?;
         let body = if bytes.is_empty() {
             Ok(Value::Null)
         } else {
             serde_json::from_slice(&bytes)
         };
-        let status = response.status().as_u16();
         let message = match body {
-            Ok(body) if response.status().is_success() => return Ok(body),
+            Ok(body) if (200..300).contains(&status) => return Ok(body),
             Ok(body) if body["message"].is_string() => {
                 body["message"].as_str().unwrap_or_default().to_owned()
             }
