@@ -14,7 +14,7 @@ for (const format of ["Avro", "Json", "Protobuf"]) {
   const record = readFileSync(`${topic}.bin`);
   const id = record.readInt32BE(1);
   const reader = new confluent[`${format}Deserializer`](client(), confluent.SerdeType.VALUE, {});
-  assert.equal((await reader.deserialize(topic, record)).part.name, "bolt");
+  assert.equal((await reader.deserialize(topic, record)).part.name, "washer");
   const { schema, schemaType, references } = await client().getLatestSchemaMetadata(`${topic}-value`);
   assert.equal(await client().register(`node-${topic}`, { schema, schemaType, references }), id);
   console.log("ok @confluentinc/schemaregistry", topic);

@@ -19,8 +19,8 @@ from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, Proto
 from confluent_kafka.serialization import MessageField, SerializationContext
 from grpc_tools import protoc
 
-BROKER = {"bootstrap.servers": os.environ["BOOTSTRAP"]}
-ORDER = {"part": {"name": "bolt"}}
+BROKER = {"bootstrap.servers": os.environ["BOOTSTRAP"], "log_level": 3}
+ORDER = {"part": {"name": "washer"}}
 
 
 def registry() -> SchemaRegistryClient:
