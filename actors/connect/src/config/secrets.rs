@@ -92,3 +92,13 @@ impl std::fmt::Debug for Secrets {
         f.write_str("Secrets")
     }
 }
+
+#[test]
+fn the_logins_of_a_schema_registry_are_secret() {
+    assert!(is_secret("key.converter.basic.auth.user.info", "u:p", &[]));
+    assert!(is_secret(
+        "key.converter.schema.registry.url",
+        "http://a,http://u:p/q@b",
+        &[]
+    ));
+}

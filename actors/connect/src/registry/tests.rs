@@ -8,7 +8,6 @@ use serde_json::{Value as Json, json};
 
 use super::*;
 use crate::api::TaskContext;
-use crate::config::secrets::is_secret;
 
 /// A registry that has at most one schema, with id 1 and version 1 in every subject.
 #[derive(Debug, Default)]
@@ -285,10 +284,4 @@ fn a_security_setting_that_is_not_honoured_is_rejected_without_showing_a_passwor
             "{errors}"
         );
     }
-    assert!(is_secret("key.converter.basic.auth.user.info", "u:p", &[]));
-    assert!(is_secret(
-        "key.converter.schema.registry.url",
-        "http://a,http://u:p/q@b",
-        &[]
-    ));
 }
