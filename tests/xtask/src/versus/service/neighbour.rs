@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use odeon_launcher::Process;
+use odeon_launcher::{Process, READY_LIMIT};
 
 use super::rows::Neighbour;
 use super::{Load, Row, Sample, Service, System};
@@ -12,7 +12,7 @@ use crate::versus::memory::evict;
 const TOPIC: &str = "neighbour";
 
 impl Service<'_> {
-    /// Measures `load` once. The neighbour starts with the measured interval.
+    /// Measures `load` once. A backfill is at full speed before the measured interval; the others start with it.
     pub(super) fn run_beside(
         &self,
         neighbour: Neighbour,
@@ -25,7 +25,7 @@ impl Service<'_> {
             evict(&load.cluster.folders(TOPIC)?)?;
         }
         let mut command = match neighbour {
-            Neighbour::Backfill => flood.command(self.seconds),
+            Neighbour::Backfill => flood.command(self.seconds + 60.0),
             Neighbour::ColdReader => {
                 let mut consume = Command::new(self.odeon);
                 consume.args(["consume", TOPIC, "--from", "beginning"]);
@@ -35,8 +35,15 @@ impl Service<'_> {
             Neighbour::Deletion => self.topic_command("delete", TOPIC, load.cluster),
         };
         let mut process = None;
+        if neighbour == Neighbour::Backfill {
+            let backfill = Process::start(&mut command, &self.home.join("backfill.log"))?;
+            backfill.next_line(READY_LIMIT)?;
+            process = Some(backfill);
+        }
         let sample = load.run_with(load.command(self.seconds), &mut || {
-            process = Some(Process::from(command.stdout(Stdio::null()).spawn()?));
+            if process.is_none() {
+                process = Some(Process::from(command.stdout(Stdio::null()).spawn()?));
+            }
             Ok(())
         })?;
         if let Some(mut process) = process
