@@ -84,7 +84,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
             let knows_roles = args.config.is_some() || report.voters.contains(&config.node_id);
             if args.execute && !(knows_roles && config.roles.controller) {
                 return Err(Failure::usage("only a controller can become the voter of the new cluster").hint(
-                    "Use --into, or pass a --config that gives this node the controller role and a controller listener.",
+                    "Use --into, or pass a --config with the controller role and a controller listener.",
                 ));
             }
         }
