@@ -216,7 +216,7 @@ async fn every_postgres_type_and_default_reaches_a_sink_as_it_does_in_json() {
     let tables = include_str!("../fixtures/postgres/tables.sql");
     database
         .sql(&format!(
-            "{tables}; create table zz as select 'last row' as text"
+            "{tables}; create table zz (text text primary key); insert into zz values ('last row')"
         ))
         .await;
     let copy = async |class: &str| {
