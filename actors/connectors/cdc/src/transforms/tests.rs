@@ -195,7 +195,8 @@ proptest! {
 
     #[test]
     fn an_expanded_payload_has_its_schema(json in documents(), keeps_nulls: bool, keeps_empty_arrays: bool) {
-        if let Ok(data) = (Expansion { names: NameAdjustment::None, keeps_nulls, keeps_empty_arrays }).expand("p", &json.to_string()) {
+        let expansion = Expansion { keeps_nulls, keeps_empty_arrays, ..EXPANSION };
+        if let Ok(data) = expansion.expand("p", &json.to_string()) {
             prop_assert_eq!(data.schema.unwrap().validate(&data.value), Ok(()));
         }
     }
