@@ -17,7 +17,8 @@
 mod avro;
 mod registry;
 mod schema;
-#[cfg(all(test, feature = "streams"))]
+#[cfg(test)]
+#[cfg(feature = "streams")]
 mod tests;
 
 pub use odeon_formats::client::{Http, Login, RegistryError, SubjectStrategy, Transport};
