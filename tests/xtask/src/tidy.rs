@@ -75,7 +75,6 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("odeon-connect-mqtt", &["connect"]),
     ("odeon-streams", &["client", "kernel"]),
     ("odeon-serdes", &["streams", "formats", "client", "kernel"]),
-    ("odeon-serdes", &["streams", "formats", "client", "kernel"]),
     (
         "odeon-registry",
         &[
