@@ -27,6 +27,11 @@ pub trait Format<T>: Send + Sync + 'static {
     /// [`Error::Unavailable`](crate::Error::Unavailable).
     fn decode(&self, bytes: &Bytes) -> Result<T, BoxError>;
 
+    /// A header that outputs in this format must not inherit, because it describes an input's encoding.
+    fn stale_header(&self) -> Option<&str> {
+        None
+    }
+
     /// Reads the value of an input record that has these headers. Default: [`Format::decode`].
     ///
     /// # Errors
@@ -146,6 +151,10 @@ impl Format<Vec<u8>> for Raw {
 pub struct Nullable<F>(pub F);
 
 impl<T, F: Format<T>> Format<Option<T>> for Nullable<F> {
+    fn stale_header(&self) -> Option<&str> {
+        self.0.stale_header()
+    }
+
     fn encode(&self, value: &Option<T>, buffer: &mut Vec<u8>) -> Result<(), BoxError> {
         value
             .as_ref()

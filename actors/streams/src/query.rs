@@ -88,7 +88,10 @@ macro_rules! query {
             }
 
             fn decoded<T>(&self, result: Result<T, BoxError>) -> Result<T, Error> {
-                result.map_err(|error| undecodable(&self.info.name, &error))
+                result.map_err(|error| match error.downcast_ref::<Error>() {
+                    Some(outage @ Error::Unavailable(_)) => outage.clone(),
+                    _ => undecodable(&self.info.name, &error),
+                })
             }
         }
     };

@@ -160,10 +160,22 @@ impl<K: Key, V: 'static> Topic<K, V> {
         value: Option<&V>,
         task: &mut TaskState,
     ) -> Flow {
-        task.write(
+        let mut original = None;
+        if let Some(headers) = &mut task.origin.headers
+            && let Some(name) = self.format.stale_header()
+            && headers.iter().any(|header| header.key == name.as_bytes())
+        {
+            original = Some(Arc::clone(headers));
+            Arc::make_mut(headers).retain(|header| header.key != name.as_bytes());
+        }
+        let written = task.write(
             to,
             |data| self.place(key, value, data),
             |data| self.encode(value, data),
-        )
+        );
+        if original.is_some() {
+            task.origin.headers = original;
+        }
+        written
     }
 }

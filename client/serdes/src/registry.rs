@@ -248,6 +248,10 @@ impl<T: 'static> Serde<T> {
 
 #[cfg(feature = "streams")]
 impl<T: 'static> odeon_streams::Format<T> for Serde<T> {
+    fn stale_header(&self) -> Option<&str> {
+        Some(self.0.schema.part.header())
+    }
+
     fn encode(&self, value: &T, buffer: &mut Vec<u8>) -> Result<(), HandlerError> {
         Ok(self.0.write(value, buffer)?)
     }

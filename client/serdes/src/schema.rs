@@ -45,12 +45,19 @@ impl<T: Serialize + DeserializeOwned> Schema<T> {
         )
     }
 
-    /// A JSON Schema. Values are not validated against it.
+    /// A JSON Schema. Values are not validated against it. `Some(f64::NAN)` is written as null.
     pub fn json(text: &str) -> Self {
         Self::new(
             Format::Json,
             text,
-            |_, value, out| serde_json::to_writer(out, value).map_err(Error::new),
+            |_, value, out| {
+                let start = out.len();
+                serde_json::to_writer(&mut *out, value).map_err(Error::new)?;
+                // NaN and infinity are written as null, which a float cannot read.
+                serde_json::from_slice::<T>(&out[start..])
+                    .map(drop)
+                    .map_err(Error::new)
+            },
             |_, _, bytes| serde_json::from_slice(bytes).map_err(Error::new),
         )
     }

@@ -348,3 +348,25 @@ async fn an_outage_makes_no_dead_letter_and_skips_no_global_row() {
     driver.send_raw("in", raw(b"junk")).unwrap();
     assert_eq!(driver.counters().dead_letters, 1);
 }
+
+#[tokio::test]
+async fn an_output_does_not_inherit_the_schema_id_header_of_its_input() {
+    let registry = Registry::with_transport(Arc::new(odeon_registry::MemoryRegistry::default()));
+    let serde = registry.writer("t", long()).await.unwrap();
+    let [input, output] = ["in", "out"].map(|name| Topic::<String, i64>::new(name, serde.clone()));
+    let (plan, bytes) = (Plan::new("app"), serde.write(&7).unwrap());
+    plan.stream(&input).to(&output);
+    let mut driver = Driver::new(plan.build().unwrap());
+    let mut record = RawRecord::new(Some(b"k"), Some(&bytes[5..]), 0);
+    record
+        .headers
+        .push(RecordHeader::new("__value_schema_id", bytes.slice(..5)));
+    driver.send_raw("in", record).unwrap();
+    assert!(driver.read_raw("out").unwrap()[0].headers.is_empty());
+
+    let floats = registry
+        .writer("f", Schema::<f64>::json("{}"))
+        .await
+        .unwrap();
+    assert!(floats.write(&1.0).is_ok() && floats.write(&f64::NAN).is_err());
+}

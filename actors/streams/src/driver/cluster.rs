@@ -156,7 +156,7 @@ impl Cluster {
                 if !self
                     .global_rows
                     .as_mut()
-                    .is_some_and(|rows| rows.skips(id, at, row, 0))
+                    .is_some_and(|rows| matches!(rows.skips(id, at, row, 0), Ok(true)))
                 {
                     self.globals.put(id, key, record.value.as_deref());
                 }

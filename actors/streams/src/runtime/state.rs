@@ -240,16 +240,14 @@ impl TaskState {
         batches.read_batch(|record| records.push(record))?;
         if let Some(rows) = &self.spec.global_rows {
             let mut rows = locks::lock(rows);
-            records.retain(|record| {
-                let (at, value) = (
-                    (log.partition.partition, record.offset),
-                    record.value.as_ref(),
-                );
-                record
-                    .key
-                    .as_ref()
-                    .is_some_and(|key| !rows.skips(log.store, at, (key, value), now_ms))
-            });
+            for record in std::mem::take(&mut records) {
+                let at = (log.partition.partition, record.offset);
+                if let Some(key) = &record.key
+                    && !rows.skips(log.store, at, (key, record.value.as_ref()), now_ms)?
+                {
+                    records.push(record);
+                }
+            }
         }
         let mut view = locks::write(&self.spec.view);
         for record in &records {

@@ -47,22 +47,24 @@ impl GlobalRows {
 
     /// Whether a record does not decode and the handler skips it. A bad record that is not skipped becomes a row, and
     /// stops the tasks that read it until the topic has a good one. A record that cannot be checked because of an
-    /// outage is not skipped.
+    /// outage is an error, so that it is read again.
     pub(crate) fn skips(
         &mut self,
         store: StoreId,
         (partition, offset): (i32, i64),
         (key, value): (&[u8], Option<&Bytes>),
         now: i64,
-    ) -> bool {
+    ) -> Result<bool, crate::Error> {
         let description = self.topology.description();
         let store = &description.stores[store];
         let Some((topic, value)) = store.global.as_ref().zip(value) else {
-            return false;
+            return Ok(false);
         };
         let checked = catch(|| topic.check(key, value).map_err(not_decoded));
-        let Err(FaultKind::Record(stage, cause)) = checked.map_err(|fault| *fault) else {
-            return false;
+        let (stage, cause) = match checked.map_err(|fault| *fault) {
+            Err(FaultKind::Record(stage, cause)) => (stage, cause),
+            Err(FaultKind::Fatal(error)) => return Err(error),
+            _ => return Ok(false),
         };
         let topic = Arc::clone(&description.topics[store.topic].name);
         let failure = Failure {
@@ -85,6 +87,6 @@ impl GlobalRows {
                 "a global table skipped a record that failed"
             );
         }
-        skips
+        Ok(skips)
     }
 }
