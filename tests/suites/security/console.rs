@@ -152,7 +152,7 @@ async fn topics_are_created_listed_changed_and_deleted_from_any_node() {
     api.ok("PATCH", "/topics/audit/configs", compact).await;
     let audit = api.get("/topics/audit").await;
     assert!(
-        audit["records"].is_null() && audit["offsets"] == 1,
+        audit["compacted"] == true && audit["records"] == 1,
         "{audit}"
     );
 

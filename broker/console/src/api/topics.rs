@@ -60,8 +60,7 @@ impl Stats {
             "under_replicated": count(UNDER_REPLICATED),
             "offline": count(OFFLINE),
             "compacted": is_compacted,
-            "offsets": offsets,
-            "records": max_records(offsets, is_compacted),
+            "records": offsets,
             "size_bytes": partitions_of(topic).map(size).sum::<Option<u64>>(),
         })
     }
@@ -73,11 +72,6 @@ fn is_compacted(call: &Call, topic: &Topic) -> bool {
         .topic_config(&topic.name)
         .cleanup_policy
         .compact
-}
-
-/// The most records that a range of offsets holds. Compaction can remove nearly all of them, so it is unknown then.
-fn max_records(offsets: Option<i64>, is_compacted: bool) -> Option<i64> {
-    offsets.filter(|count| !is_compacted || *count == 0)
 }
 
 /// The size of each partition's largest replica. Empty if the caller may not see sizes.
@@ -170,7 +164,6 @@ pub(super) async fn partitions(call: &Call, name: &str) -> Outcome {
     let shown = paging.select(&matching);
     let id = |one: &Partition| TopicPartition::new(topic.name.clone(), one.index);
     let stats = Stats::of(call, shown.iter().map(|one| id(one)).collect()).await?;
-    let is_compacted = is_compacted(call, &topic);
     let items = shown.iter().map(|one| {
         let id = id(one);
         json!({
@@ -183,7 +176,7 @@ pub(super) async fn partitions(call: &Call, name: &str) -> Outcome {
             "state": state(one),
             "start_offset": stats.starts.get(&id),
             "end_offset": stats.ends.get(&id),
-            "records": max_records(stats.offsets(&id), is_compacted),
+            "records": stats.offsets(&id),
             "size_bytes": stats.sizes.get(&id),
         })
     });
