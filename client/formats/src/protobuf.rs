@@ -140,6 +140,9 @@ fn compile(pool: &mut DescriptorPool, name: &str, text: &str) -> Result<Schema, 
     };
     let mut file = source.file_descriptor_proto().clone();
     check_names(&file)?;
+    if !matches!(file.syntax.as_deref(), None | Some("proto2" | "proto3")) {
+        return Err(Error::new("the syntax must be proto2 or proto3"));
+    }
     for import in &file.dependency {
         if !built_in::add(pool, import)? {
             return Err(Error(format!(

@@ -351,7 +351,7 @@ async fn an_outage_makes_no_dead_letter_and_skips_no_global_row() {
 
 #[tokio::test]
 async fn an_output_does_not_inherit_the_schema_id_header_of_its_input() {
-    let registry = Registry::with_transport(Arc::new(odeon_registry::MemoryRegistry::default()));
+    let registry = Registry::with_transport(Arc::new(MemoryRegistry::default()));
     let serde = registry.writer("t", long()).await.unwrap();
     let [input, output] = ["in", "out"].map(|name| Topic::<String, i64>::new(name, serde.clone()));
     let (plan, bytes) = (Plan::new("app"), serde.write(&7).unwrap());

@@ -77,6 +77,12 @@ fn every_built_in_file_compiles() {
 
 #[test]
 fn an_invalid_schema_is_rejected_with_the_cause() {
+    assert!(
+        Schema::parse("YgER", &[], true)
+            .unwrap_err()
+            .0
+            .contains("syntax")
+    );
     let deep = format!("option (a) = {}", "{ a: /* } */ '}' ".repeat(100_000));
     for (body, cause) in [
         (
