@@ -100,13 +100,19 @@ fn only_the_named_section_is_replaced() {
 
 #[test]
 fn top_level_pages_with_rust_examples_are_doctests() {
-    let doctests = include_str!("../manual.rs");
+    let doctests = [
+        "broker/src/manual.rs",
+        "actors/streams/src/manual.rs",
+        "client/serdes/src/lib.rs",
+    ]
+    .map(|file| read(&root().join(file)))
+    .concat();
     for path in all() {
         let page = path.strip_prefix(root()).unwrap();
         // The examples of a subdirectory, such as `docs/connect`, are compiled by the crate that they describe.
         if page.components().count() <= 2 && read(&path).contains("```rust") {
-            let included = format!("include_str!(\"../../{}\")", page.display());
-            assert!(doctests.contains(&included), "manual.rs lacks {included}");
+            let included = format!("../../{}\")", page.display());
+            assert!(doctests.contains(&included), "no crate includes {page:?}");
         }
     }
 }

@@ -51,8 +51,8 @@ fn a_setting_that_cannot_be_honoured_is_rejected_by_name() {
     let cases: &[(&[(&str, &str)], &str)] = &[
         (
             &[
-                ("format.class", "AvroFormat"),
                 ("s3.compression.type", "gzip"),
+                ("format.class", "AvroFormat"),
             ],
             "avro.codec",
         ),

@@ -23,6 +23,7 @@ fn stale_image() -> MetadataImage {
         .into(),
         PartitionRecord {
             topic_id,
+            partition_id: 0,
             replicas: vec![2, 1, 3],
             isr: vec![2, 1],
             leader: 2,
