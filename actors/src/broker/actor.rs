@@ -135,6 +135,9 @@ impl ractor::Message for BrokerMsg {}
 pub struct BrokerState {
     arguments: BrokerArguments,
     acted_on: View<MetadataImage>,
+    /// The logs that existed at the start, until they are checked for strays. A later one may belong to an import
+    /// whose topic is not created yet.
+    unchecked_logs: Vec<odeon_log::Log>,
     /// Replicas that could not be started.
     unled: Vec<Action>,
     /// The next attempt to start them.
@@ -159,6 +162,7 @@ impl Actor for BrokerActor {
         myself: ActorRef<BrokerMsg>,
         arguments: BrokerArguments,
     ) -> Result<BrokerState, ActorProcessingErr> {
+        let unchecked_logs = arguments.logs.logs();
         let server = ReplicaServer::new(
             arguments.routing.clone(),
             arguments.image.clone(),
@@ -188,6 +192,7 @@ impl Actor for BrokerActor {
         Ok(BrokerState {
             arguments,
             acted_on,
+            unchecked_logs,
             unled: Vec::new(),
             retrying: None,
             sorted_out: false,
@@ -312,7 +317,7 @@ impl BrokerState {
     }
 
     /// Renames the directories of logs that belong to no partition of this broker. Like Kafka, it does not delete them.
-    async fn set_strays_aside(&self, image: &Arc<MetadataImage>) {
+    async fn set_strays_aside(&mut self, image: &Arc<MetadataImage>) {
         let (node, logs, known) = (self.arguments.node_id, &self.arguments.logs, image.clone());
         let logs = logs.clone();
         let is_wanted = move |name: &_, topic_id| !is_stray(node, &known, name, topic_id);
@@ -320,7 +325,7 @@ impl BrokerState {
         if let Err(error) = self.arguments.blocking.run(sort_out).await {
             tracing::error!(%error, "failed to set aside logs that could not be loaded; they stay in place");
         }
-        for log in self.arguments.logs.logs() {
+        for log in std::mem::take(&mut self.unchecked_logs) {
             let (name, topic_id) = (log.partition(), log.topic_id());
             if is_stray(self.arguments.node_id, image, name, topic_id) {
                 let which = Which {
