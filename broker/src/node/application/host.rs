@@ -310,7 +310,7 @@ impl Drop for Running<'_> {
     fn drop(&mut self) {
         *lock(&self.host.entry.inbox) = None;
         self.host.counter.set_role(None, None);
-        // An actor that is only slow must not go on to its next message.
+        // An actor that is only slow must not handle its next message.
         self.host.cell.get_children().iter().for_each(kill_tree);
         if let Some(mut thread) = self.thread.take() {
             match self.progress.borrow().exit {
