@@ -62,6 +62,8 @@ pub enum Bug {
     HungDiskLeads,
     /// Compaction removes a tombstone after `delete.retention.ms`, although a replica has not yet received it.
     EarlyTombstoneRemoval,
+    /// A share partition confirms an acknowledgement before the coordinator has stored it.
+    EarlyShareAcknowledgement,
 }
 
 thread_local! {
