@@ -80,8 +80,8 @@ pub use odeon_model::acl::{
 };
 pub use odeon_model::config::HostPort;
 pub use odeon_model::{
-    ErrorCode, LeaderEpoch, LossKind, NodeId, Offset, PartitionId, RecordLoss, TopicId,
-    TopicPartition,
+    ErrorCode, LeaderEpoch, LossKind, NodeId, Offset, PartitionId, RecordLoss, TieredStats,
+    TopicId, TopicPartition,
 };
 pub use odeon_model::{PropertiesError, parse_properties};
 pub use odeon_records::{Codec, Compression, Limits, RecordHeader, RecordView};

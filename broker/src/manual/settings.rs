@@ -124,7 +124,7 @@ fn ignored() -> String {
 
 #[test]
 fn the_settings_reference_is_current() {
-    let is_own = |def: &&ConfigDef| def.name.starts_with("odeon.");
+    let is_own = |def: &&ConfigDef| def.name.starts_with("odeon.") || def.name.starts_with("rsm.");
     let kafkas = |scope| effective().filter(move |def| def.scope == scope && !is_own(def));
     let sections = [
         (

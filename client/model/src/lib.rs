@@ -8,6 +8,7 @@ mod error_code;
 mod ids;
 mod loss;
 mod properties;
+mod tiered;
 mod topic_name;
 
 pub use error_code::ErrorCode;
@@ -17,4 +18,5 @@ pub use ids::{
 };
 pub use loss::{LossKind, RecordLoss};
 pub use properties::{PropertiesError, parse_properties};
+pub use tiered::TieredStats;
 pub use topic_name::{check_topic_name, is_topic_character, topic_name_problem};

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::{join_all, join3};
 use odeon_kernel::clock::timeout;
-use odeon_model::{ErrorCode, NodeId, Offset, RecordLoss, TopicPartition};
+use odeon_model::{ErrorCode, NodeId, Offset, RecordLoss, TieredStats, TopicPartition};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use odeon_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use odeon_protocol::messages::elect_leaders_request::TopicPartitions;
-use odeon_protocol::messages::{DescribeLogDirsRequest, ElectLeadersRequest};
+use odeon_protocol::messages::{CreateTopicsRequest, DescribeLogDirsRequest, ElectLeadersRequest};
 
 use super::Admin;
 use crate::error::check;
@@ -36,6 +37,8 @@ pub struct LogDir {
     pub replica_sizes: BTreeMap<TopicPartition, u64>,
     /// The lost and unreadable records of its replicas, up to 1,000 entries. Only Odeon reports them.
     pub losses: Vec<RecordLoss>,
+    /// The tiered partitions that the broker leads. Only Odeon reports them.
+    pub tiered: BTreeMap<TopicPartition, TieredStats>,
 }
 
 /// The log directories of each live broker, or why the broker did not report them.
@@ -53,24 +56,29 @@ pub struct PartitionStats {
     pub size_bytes: Option<u64>,
     /// The size of each replica that was reported, in bytes.
     pub replica_sizes: BTreeMap<NodeId, u64>,
+    /// The state in tiered storage, if the partition uses it. The other sizes count only local segments.
+    pub tiered: Option<TieredStats>,
 }
 
 /// How often offsets are requested. A leader rejects the request for a moment after its election.
 const OFFSET_ATTEMPTS: usize = 4;
 
 impl LogDir {
-    /// Returns `None` if the list of losses is malformed.
+    /// Returns `None` if one of Odeon's tagged fields is malformed.
     fn read(result: DescribeLogDirsResult) -> Option<Self> {
         let losses = result
             .unknown_tagged_fields
             .iter()
             .find(|field| field.tag == RecordLoss::TAG);
         let losses = str::from_utf8(losses.map_or(&[], |field| &field.value)).ok()?;
-        let mut replica_sizes = BTreeMap::new();
+        let (mut replica_sizes, mut tiered) = (BTreeMap::new(), BTreeMap::new());
         for topic in result.topics {
             let name: Arc<str> = topic.name.into();
             for one in topic.partitions.iter().filter(|one| !one.is_future_key) {
                 let partition = TopicPartition::new(name.clone(), one.partition_index);
+                if let Some(json) = tiering_field(&one.unknown_tagged_fields) {
+                    tiered.insert(partition.clone(), serde_json::from_slice(&json).ok()?);
+                }
                 replica_sizes.insert(partition, u64::try_from(one.partition_size).unwrap_or(0));
             }
         }
@@ -80,12 +88,18 @@ impl LogDir {
             total_bytes: u64::try_from(result.total_bytes).ok(),
             usable_bytes: u64::try_from(result.usable_bytes).ok(),
             replica_sizes,
+            tiered,
             losses: losses
                 .lines()
                 .map(RecordLoss::from_line)
                 .collect::<Option<_>>()?,
         })
     }
+}
+
+fn tiering_field(fields: &[RawTaggedField]) -> Option<Bytes> {
+    let field = fields.iter().find(|field| field.tag == TieredStats::TAG)?;
+    Some(field.value.clone())
 }
 
 impl Admin {
@@ -144,7 +158,7 @@ impl Admin {
         let dirs: Option<_> = response.results.into_iter().map(LogDir::read).collect();
         dirs.ok_or_else(|| ClientError::Malformed {
             address: format!("broker {broker}").into(),
-            reason: "invalid list of lost records".into(),
+            reason: "invalid list of lost records or tiered partitions".into(),
         })
     }
 
@@ -184,6 +198,29 @@ impl Admin {
             response.error_code,
             None,
         )
+    }
+
+    /// Sends a request of `odeon topic restore` to any broker. Returns `None` if the broker lacks that feature.
+    #[doc(hidden)]
+    pub async fn restore_request(
+        &self,
+        json: Bytes,
+        limit: Duration,
+    ) -> Result<Option<Bytes>, ClientError> {
+        let request = CreateTopicsRequest {
+            unknown_tagged_fields: vec![RawTaggedField {
+                tag: TieredStats::TAG,
+                value: json,
+            }],
+            ..Default::default()
+        };
+        let attempt = || async {
+            let connection = self.client.any_broker().await?;
+            let version = connection.version_up_to::<CreateTopicsRequest>(i16::MAX)?;
+            connection.call_at(&request, version, limit).await
+        };
+        let response = self.client.patiently(attempt).await?;
+        Ok(tiering_field(&response.unknown_tagged_fields))
     }
 
     /// Fails with a timeout if `call` takes longer than `limit`.
@@ -238,7 +275,12 @@ impl Admin {
             };
             let replica_sizes: BTreeMap<_, _> = log_dirs.iter().filter_map(size_on).collect();
             let of_leader = leaders.get(partition).and_then(|id| replica_sizes.get(id));
+            let leader_dirs = leaders
+                .get(partition)
+                .and_then(|id| log_dirs.get(id)?.as_ref().ok());
+            let mut leader_dirs = leader_dirs.into_iter().flatten();
             let one = PartitionStats {
+                tiered: leader_dirs.find_map(|dir| dir.tiered.get(partition).cloned()),
                 start_offset: offset(&starts),
                 end_offset: offset(&ends),
                 size_bytes: of_leader.or(replica_sizes.values().max()).copied(),

@@ -24,6 +24,8 @@ mod store;
 mod upload;
 
 use odeon_connect::Plugin;
+#[doc(hidden)]
+pub use store::Bucket;
 
 /// The plugins of this crate, to add to a worker.
 pub fn plugins() -> Vec<Plugin> {

@@ -1,5 +1,6 @@
 //! The requests to the bucket. No request overwrites an object.
 
+mod bucket;
 mod endpoint;
 mod errors;
 mod role;
@@ -7,7 +8,9 @@ mod transport;
 
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, Checksum};
+use object_store::aws::{
+    AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredentialProvider, Checksum,
+};
 use object_store::client::{HttpRequest, HttpRequestBody, HttpService};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
@@ -19,6 +22,7 @@ use odeon_connect::{ConfigError, ConnectError, Result, TaskContext};
 
 use crate::config::S3Config;
 use crate::ledger::Extent;
+pub use bucket::Bucket;
 pub(crate) use endpoint::validate;
 use errors::{Explainer, elements};
 use transport::Transport;
@@ -61,32 +65,42 @@ pub(crate) struct Store {
     explainer: Explainer,
 }
 
+fn builder(
+    config: &S3Config,
+    url: &str,
+    credentials: AwsCredentialProvider,
+    transport: &Transport,
+) -> AmazonS3Builder {
+    let backoff = Duration::from_millis(config.s3_retry_backoff_ms.max(1).into());
+    let retry = RetryConfig {
+        backoff: BackoffConfig {
+            init_backoff: backoff,
+            max_backoff: RETRY_TIMEOUT,
+            base: 2.0,
+        },
+        max_retries: config.s3_part_retries as usize,
+        retry_timeout: RETRY_TIMEOUT,
+    };
+    // In this style the library takes the endpoint as the bucket's URL.
+    let mut builder = AmazonS3Builder::new()
+        .with_virtual_hosted_style_request(true)
+        .with_endpoint(url)
+        .with_bucket_name(&config.s3_bucket_name)
+        .with_region(&config.s3_region)
+        .with_credentials(credentials)
+        .with_retry(retry)
+        .with_http_connector(transport.clone());
+    if config.s3_send_digest {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
+    builder
+}
+
 impl Store {
     pub(crate) fn new(config: &S3Config, task: &TaskContext) -> Result<Self, ConfigError> {
         let url = endpoint::bucket_url(config)?;
         let transport = Transport::new(config, &url, task)?;
-        let backoff = Duration::from_millis(config.s3_retry_backoff_ms.max(1).into());
-        let retry = RetryConfig {
-            backoff: BackoffConfig {
-                init_backoff: backoff,
-                max_backoff: RETRY_TIMEOUT,
-                base: 2.0,
-            },
-            max_retries: config.s3_part_retries as usize,
-            retry_timeout: RETRY_TIMEOUT,
-        };
-        // In this style the library takes the endpoint as the bucket's URL.
-        let mut builder = AmazonS3Builder::new()
-            .with_virtual_hosted_style_request(true)
-            .with_endpoint(&url)
-            .with_bucket_name(&config.s3_bucket_name)
-            .with_region(&config.s3_region)
-            .with_credentials(role::credentials(config, task)?)
-            .with_retry(retry)
-            .with_http_connector(transport.clone());
-        if config.s3_send_digest {
-            builder = builder.with_checksum_algorithm(Checksum::SHA256);
-        }
+        let builder = builder(config, &url, role::credentials(config, task)?, &transport);
         let client = |headers| {
             let options = ClientOptions::new().with_default_headers(headers);
             builder

@@ -10,12 +10,13 @@ mod logins;
 mod logs;
 mod network;
 mod other;
+mod remote_store;
 mod security;
 mod tiered;
 mod transactions;
 
 /// All themes; each is sorted by name, together they are not.
-pub(super) static ALL: [&[ConfigDef]; 11] = [
+pub(super) static ALL: [&[ConfigDef]; 12] = [
     acls::KEYS,
     cluster::KEYS,
     groups::KEYS,
@@ -24,6 +25,7 @@ pub(super) static ALL: [&[ConfigDef]; 11] = [
     logs::KEYS,
     network::KEYS,
     other::KEYS,
+    remote_store::KEYS,
     security::KEYS,
     tiered::KEYS,
     transactions::KEYS,

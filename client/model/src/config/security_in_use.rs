@@ -30,7 +30,8 @@ const SECURITY_KEYS: &[(Relevance, &str)] = &[
     (Relevance::Always,
         "alter.config.policy.class.name authorizer.class.name client.quota.callback.class config.providers
          create.topic.policy.class.name listener.security.protocol.map odeon.audit.* odeon.cluster.secret*
-         odeon.http.* remote.log.storage.system.enable security.inter.broker.protocol"),
+         odeon.http.* remote.log.storage.system.enable rsm.config.encryption.* rsm.config.storage.s3.ss*
+         security.inter.broker.protocol"),
     (Relevance::Tls, "odeon.ssl.* ssl.*"),
     (Relevance::Mechanism("GSSAPI"), "sasl.kerberos.*"),
     (Relevance::Mechanism("OAUTHBEARER"), "sasl.oauthbearer.*"),

@@ -70,7 +70,6 @@ pub(super) const TICKET_REQUESTS: &str =
     "sasl.kerberos.kinit.cmd sasl.kerberos.min.* sasl.kerberos.service.name sasl.kerberos.ticket.*";
 
 const JAVA: Support = Unsupported("Odeon cannot load Java classes");
-const TIERED: Support = Unsupported("tiered storage is not supported");
 const SHARE: Support = Unsupported("share groups are not supported");
 const STREAMS: Support = Unsupported("streams groups (KIP-1071) are not supported");
 const THREADS: Support = NotApplicable("Odeon has no such thread pool or queue");
@@ -101,13 +100,23 @@ const MARKS: &[Mark] = &[
     broker(NotApplicable("Odeon's quotas do not use sample windows"),
         "alter.log.dirs.replication.quota.* controller.quota.* quota.window.* replication.quota.*"),
 
+    // Tiered storage.
+    broker(Unsupported("only the store can encrypt objects; set rsm.config.storage.s3.ssea.name"),
+        "rsm.config.encryption.*"),
+    broker(Honoured,
+        "log.local.retention.* log.remote.* remote.log.manager.copier.* remote.log.manager.copy.max.*
+         remote.log.manager.fetch.max.* remote.log.manager.task.interval.ms remote.log.reader.threads
+         remote.log.storage.system.enable rsm.config.*"),
+    broker(NotApplicable("a new replica of a tiered topic always copies only the local tail"),
+        "follower.fetch.last.tiered.offset.enable"),
+    broker(NotApplicable("Odeon's tiered storage is built in, and has no such plugin, pool or timer"), "remote.*"),
+
     // Features that Odeon lacks.
     broker(JAVA,
         "alter.config.policy.class.name client.quota.callback.class create.topic.policy.class.name
          security.providers"),
     broker(Unsupported("Odeon serves its metrics over HTTP and has no reporters or JMX"),
         "kafka.metrics.* metric.reporters metrics.*"),
-    broker(TIERED, "follower.fetch.last.tiered.offset.enable log.local.retention.* log.remote.* remote.*"),
     broker(SHARE, "errors.deadletterqueue.* group.share.* share.*"),
     broker(STREAMS, "group.streams.*"),
     broker(Unsupported("log directories cannot be cordoned"), "cordoned.log.dirs"),
@@ -168,7 +177,7 @@ const MARKS: &[Mark] = &[
          producer.id.expiration.ms transaction.* transactional.id.expiration.ms"),
 
     row(Scope::Topic, SHARE, "errors.deadletterqueue.*"),
-    row(Scope::Topic, TIERED, "local.retention.* remote.*"),
+    row(Scope::Topic, Honoured, "local.retention.* remote.*"),
     row(Scope::Topic, PREALLOCATION, "preallocate"),
     row(Scope::Topic, Honoured,
         "cleanup.policy compression.* confluent.* delete.retention.ms file.delete.delay.ms flush.*

@@ -177,7 +177,7 @@ fn a_group_is_described_as_kafka_does() {
 fn a_broker_is_described_as_kafka_does() {
     let golden = Golden::new();
     let mut described = describe_broker(golden.layers());
-    described.retain(|one| !one.name.contains("odeon."));
+    described.retain(|one| !one.name.contains("odeon.") && !one.name.starts_with("rsm."));
     assert_as_kafka(&described, include_str!("tests/broker.tsv"));
     let defaults = describe_broker_defaults(&golden.dynamic_default);
     assert_eq!(defaults.len(), golden.dynamic_default.len());
@@ -215,7 +215,7 @@ fn every_key_has_a_valid_default_and_a_sentence() {
         assert!(keys.is_sorted_by(|a, b| a.name < b.name));
     }
     assert!(broker_configs().is_sorted_by(|a, b| a.name < b.name));
-    assert_eq!((topic_configs().len(), broker_configs().len()), (44, 425));
+    assert_eq!((topic_configs().len(), broker_configs().len()), (44, 444));
     assert_eq!(group_configs().len(), 27);
 }
 

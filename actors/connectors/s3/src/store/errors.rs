@@ -11,6 +11,7 @@ use crate::config::S3Config;
 const BUCKET: &str = "s3.bucket.name";
 const KEY_ID: &str = "aws.access.key.id";
 
+#[derive(Debug)]
 pub(super) struct Explainer {
     bucket: String,
     url: String,
@@ -84,7 +85,7 @@ impl Explainer {
             ),
             "RequestTimeTooSkewed" => (
                 "",
-                "the worker's clock differs too much from the store's".into(),
+                "this machine's clock differs too much from the store's".into(),
             ),
             "AccessDenied" | "" if is_denied => (
                 KEY_ID,

@@ -8,7 +8,7 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use odeon_connect::{ConfigError, TaskContext};
+use odeon_connect::{Access, ConfigError, TaskContext};
 
 use super::endpoint;
 use crate::config::S3Config;
@@ -26,18 +26,32 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 #[derive(Debug, Clone)]
 pub(super) struct Transport {
     client: reqwest::Client,
-    task: TaskContext,
+    /// The task whose current call each request extends.
+    task: Option<TaskContext>,
+    max_response_bytes: usize,
 }
 
 impl Transport {
-    /// A client for requests to the host of `url`.
+    /// A task's client for requests to the host of `url`.
     pub(super) fn new(
         config: &S3Config,
         url: &str,
         task: &TaskContext,
     ) -> Result<Self, ConfigError> {
+        Ok(Self {
+            task: Some(task.clone()),
+            ..Self::without_task(config, url, task.access(), MAX_RESPONSE_BYTES)?
+        })
+    }
+
+    pub(super) fn without_task(
+        config: &S3Config,
+        url: &str,
+        access: &Access,
+        max_response_bytes: usize,
+    ) -> Result<Self, ConfigError> {
         let mut builder = reqwest::Client::builder()
-            .tls_backend_preconfigured(endpoint::tls(config, task.access(), url)?)
+            .tls_backend_preconfigured(endpoint::tls(config, access, url)?)
             .http1_only()
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
@@ -50,20 +64,23 @@ impl Transport {
         }
         Ok(Self {
             client: builder.build().map_err(endpoint::unusable)?,
-            task: task.clone(),
+            task: None,
+            max_response_bytes,
         })
     }
 
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let response = HttpService::call(&self.client, request).await;
         let (head, body) = response.map_err(retriable)?.into_parts();
-        let (mut chunks, mut bytes) = (body.bytes_stream(), Vec::new());
+        let limit = self.max_response_bytes;
+        let length = head.headers.get(reqwest::header::CONTENT_LENGTH);
+        let length = length.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
+        let mut bytes = Vec::with_capacity(length.unwrap_or(0).min(limit));
+        let mut chunks = body.bytes_stream();
         while let Some(chunk) = chunks.try_next().await? {
             bytes.extend_from_slice(&chunk);
-            if bytes.len() > MAX_RESPONSE_BYTES {
-                let error = io::Error::other(format!(
-                    "the response has more than {MAX_RESPONSE_BYTES} bytes"
-                ));
+            if bytes.len() > limit {
+                let error = io::Error::other(format!("the response has more than {limit} bytes"));
                 return Err(HttpError::new(HttpErrorKind::Decode, error));
             }
         }
@@ -72,7 +89,7 @@ impl Transport {
 }
 
 /// Makes `object_store` retry after a lost connection, which it does not do for a conditional write. That is safe
-/// because the sink handles an object that exists. A replay needs it: MinIO resets connections after such conflicts.
+/// because callers handle an object that exists. A replay needs it: MinIO resets connections after such conflicts.
 fn retriable(error: HttpError) -> HttpError {
     match error.kind() {
         HttpErrorKind::Interrupted | HttpErrorKind::Unknown => {
@@ -102,7 +119,9 @@ fn timeout(request: &HttpRequest) -> Duration {
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let limit = timeout(&request);
-        self.task.extend_call(limit + CALL_MARGIN);
+        if let Some(task) = &self.task {
+            task.extend_call(limit + CALL_MARGIN);
+        }
         tokio::time::timeout(limit, self.exchange(request))
             .await
             .unwrap_or_else(|_| {

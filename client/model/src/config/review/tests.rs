@@ -28,7 +28,7 @@ fn is_rejected(node: &str, line: &str) -> bool {
 fn honoured_settings_and_features_that_are_off_are_not_reported() {
     for line in [
         "num.partitions=3",
-        "remote.log.storage.system.enable= FALSE ",
+        "rsm.config.encryption.enabled= FALSE ",
         "create.topic.policy.class.name=",
         "odeon.connect.anything=1",
         "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
@@ -71,8 +71,8 @@ fn a_kerberos_listener_honours_its_name_rules_and_ignores_settings_for_requestin
 #[test]
 fn an_unsupported_feature_is_rejected_however_it_is_spelled() {
     for line in [
-        "remote.log.storage.system.enable=True",
-        "remote.log.storage.system.enable=\\tTRUE ",
+        "rsm.config.encryption.enabled=True",
+        "rsm.config.encryption.enabled=\\tTRUE ",
         "listener.name.plaintext.create.topic.policy.class.name=x",
         "listener.name.plaintext.authorizer.class.name=x",
         "Authorizer.Class.Name=x",

@@ -110,6 +110,7 @@ fn failed_and_full_disks_and_silent_nodes_are_problems_but_a_denial_is_not() {
         usable_bytes: Some(usable),
         replica_sizes: BTreeMap::new(),
         losses: Vec::new(),
+        tiered: Default::default(),
     };
     let denied = ClientError::refused(
         "describe",

@@ -1,0 +1,28 @@
+//! What the leader of a tiered partition reports about its remote segments.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Offset;
+
+/// The state of a partition in tiered storage. The remote values are `None` until its leader has reached the store.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TieredStats {
+    /// The first offset on the leader's disk. Earlier records are read from the store.
+    pub local_start_offset: Offset,
+    /// The offset after the last uploaded record.
+    pub remote_end_offset: Option<Offset>,
+    /// The size of the uploaded segments.
+    pub remote_bytes: Option<u64>,
+    /// The size of the closed segments that are not uploaded yet.
+    pub upload_lag_bytes: u64,
+    /// Why the last attempt to upload or delete failed, until one succeeds.
+    pub error: Option<String>,
+}
+
+impl TieredStats {
+    /// Odeon's tagged field for tiered storage, which holds JSON. In a partition of a DescribeLogDirs result, it has
+    /// these values. In CreateTopics, it has a request of `odeon topic restore` or its response.
+    #[doc(hidden)]
+    pub const TAG: u32 = 0x0DF5;
+}
