@@ -175,6 +175,11 @@ pub trait DiskFile: Send + Sync + Debug {
     fn write_all_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
     /// Makes the bytes and the length durable.
     fn sync_data(&self) -> io::Result<()>;
+    /// Writes the dirty pages at the end of the file in small steps, so that another file's sync waits for one step
+    /// at most. Nothing is durable before [`DiskFile::sync_data`], but an error is a failed sync. A disk may ignore it.
+    fn write_back(&self) -> io::Result<()> {
+        Ok(())
+    }
     /// Cuts or extends (with zeros) the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// The length in bytes.

@@ -183,6 +183,9 @@ impl DiskFile for GatheredFile {
         }
         self.file.sync_data()
     }
+    fn write_back(&self) -> io::Result<()> {
+        self.file.write_back()
+    }
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.file.set_len(len)
     }

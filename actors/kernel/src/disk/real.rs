@@ -238,6 +238,14 @@ impl DiskFile for RealFile {
         timed(|| sync(&self.file, File::sync_data))
     }
 
+    fn write_back(&self) -> io::Result<()> {
+        #[cfg(target_os = "linux")]
+        if uses_linux_calls() {
+            return linux::write_back(&self.file, self.len()?);
+        }
+        Ok(())
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.file.set_len(len)
     }

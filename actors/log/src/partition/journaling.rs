@@ -175,7 +175,8 @@ impl Log {
         if view.recovery_point() >= offset {
             return Ok(());
         }
-        let (work, end, dir) = (core.all_unsynced(), view.log_end(), shared.dir());
+        let (mut work, end, dir) = (core.all_unsynced(), view.log_end(), shared.dir());
+        work.is_paced = true;
         let generation = shared.generation.load(Ordering::Acquire);
         drop(core);
         sync_all(shared, &dir, &work)?;

@@ -69,6 +69,8 @@ pub(crate) struct Unsynced {
     pub(crate) made: bool,
     /// An earlier process may have left names in the folder unsynced. The first sync covers them.
     pub(crate) inherited_names: bool,
+    /// Whether the segments are written in small steps, so that commits of the journal can pass.
+    pub(crate) is_paced: bool,
 }
 
 impl Unsynced {

@@ -117,11 +117,11 @@ fn sync_files(shared: &Shared, work: &Unsynced) -> Result<()> {
     journaled.retain(|one| !work.segments.iter().any(|other| Arc::ptr_eq(one, other)));
     for segment in journaled.iter().chain(&work.segments) {
         let sync = || {
-            segment
-                .log
-                .get()?
-                .sync_data()
-                .at("syncing", &segment.log.path())
+            let (file, path) = (segment.log.get()?, segment.log.path());
+            if work.is_paced {
+                file.write_back().at("syncing", &path)?;
+            }
+            file.sync_data().at("syncing", &path)
         };
         unless_removed(shared, segment, sync())?;
     }

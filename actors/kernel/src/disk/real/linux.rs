@@ -14,6 +14,10 @@ use crate::disk::{DiskFile, DiskTree, SpareFile};
 
 /// More than two blocks of any file system.
 const APART_BYTES: u64 = 256 << 10;
+/// How much one step of a write-back sends to the device.
+const WRITE_BACK_STEP_BYTES: u64 = 1 << 20;
+/// How much of a file's end is written back in steps: what a journal file of the default size can cover.
+const WRITE_BACK_BYTES: u64 = 64 << 20;
 /// `TMPFS_MAGIC` and `RAMFS_MAGIC`.
 const MEMORY_FILE_SYSTEMS: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 
@@ -112,9 +116,40 @@ pub(super) fn lock_against_java(file: &File) -> io::Result<()> {
     }
 }
 
+/// See [`DiskFile::write_back`]. The last step is left to the sync that follows.
+#[expect(unsafe_code, reason = "rustix has no binding for sync_file_range")]
+pub(super) fn write_back(file: &File, len: u64) -> io::Result<()> {
+    let flags = libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+    let step = WRITE_BACK_STEP_BYTES;
+    for index in len.saturating_sub(WRITE_BACK_BYTES) / step..len / step {
+        let offset = (index * step) as i64;
+        // SAFETY: the call takes no pointer, and the descriptor is open.
+        if unsafe { libc::sync_file_range(file.as_raw_fd(), offset, step as i64, flags) } != 0 {
+            let error = io::Error::last_os_error();
+            // Some sandboxes lack the call. Any other error must be reported, because the kernel reports it only once.
+            return match error.raw_os_error() {
+                Some(libc::ENOSYS) => Ok(()),
+                _ => Err(error),
+            };
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_write_back_reports_the_kernels_error() {
+        let len = 3 * WRITE_BACK_STEP_BYTES;
+        let file = tempfile::tempfile().unwrap();
+        file.set_len(len).unwrap();
+        write_back(&file, len).unwrap();
+        let pipe = File::from(rustix::pipe::pipe().unwrap().1);
+        let error = write_back(&pipe, len).unwrap_err();
+        assert_eq!(error.raw_os_error(), Some(libc::ESPIPE));
+    }
 
     /// procfs rejects `RWF_NOWAIT` as overlayfs does, and needs no privilege to mount.
     #[test]
