@@ -11,6 +11,7 @@
 //! | [`mover`] | Mover | moves of replicas between log directories |
 //! | [`storage`] | Storage | the upkeep of the log directories |
 //! | [`cleaner`] | Cleaner | compaction |
+//! | [`tiering`] | Archiver, RemoteCache | segments in remote storage |
 //! | [`internal_topics`] | - | the rules for the coordinators' topics |
 //! | [`schemas_topic`] | - | the rules for the schema registry's topic |
 //! | [`lag`] | - | the lag of consumer groups, for metrics |
@@ -38,6 +39,7 @@ pub mod schemas_topic;
 pub mod settings;
 pub mod shell;
 pub mod storage;
+pub mod tiering;
 pub mod transaction;
 
 #[cfg(test)]
