@@ -59,8 +59,8 @@ pub use review::{
 pub use security_in_use::SecurityInUse;
 pub use support::{Support, support};
 pub use topic::{
-    CleanupPolicy, Durability, SubjectStrategy, ThrottledReplicas, TimestampType, TopicCompression,
-    TopicConfig, validate_topic,
+    CleanupPolicy, Durability, REMOTE_OWNER, SubjectStrategy, ThrottledReplicas, Tiering,
+    TimestampType, TopicCompression, TopicConfig, validate_topic,
 };
 pub use value::{MAX_VALUE_BYTES, Value, iso_duration_ms, parse_value, validate};
 

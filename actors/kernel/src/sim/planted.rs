@@ -62,6 +62,8 @@ pub enum Bug {
     HungDiskLeads,
     /// Compaction removes a tombstone after `delete.retention.ms`, although a replica has not yet received it.
     EarlyTombstoneRemoval,
+    /// Local retention removes a segment of a tiered topic before its upload is committed.
+    EarlyLocalDeletion,
     /// A share partition confirms an acknowledgement before the coordinator has stored it.
     EarlyShareAcknowledgement,
 }

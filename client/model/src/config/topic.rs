@@ -1,4 +1,4 @@
-//! A topic's configs as the log and the partition leader want them.
+//! A topic's configs in typed form, and their validation.
 
 use std::fmt;
 
@@ -6,7 +6,10 @@ use super::error::{ConfigError, shorten};
 use super::layers::{BrokerLayers, effective};
 use super::registry::{ConfigMap, find_topic};
 use super::value::{Value, validate};
-use crate::{NodeId, PartitionId};
+use crate::{NodeId, PartitionId, Uuid};
+
+/// The topic setting that holds [`Tiering::owner`]. The controller sets it.
+pub const REMOTE_OWNER: &str = "odeon.remote.owner";
 
 /// When a write with acks=all is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -14,7 +17,7 @@ pub enum Durability {
     /// When it is on disk on every in-sync replica.
     #[default]
     Fsync,
-    /// When every in-sync replica has written it, disk or not; Kafka's habit.
+    /// When every in-sync replica has written it, disk or not; Kafka's default.
     PageCache,
 }
 
@@ -114,6 +117,27 @@ pub struct TopicConfig {
     pub follower_throttled_replicas: ThrottledReplicas,
     /// How the schema ids of keys and of values are validated, if they are.
     pub schema_validation: [Option<SubjectStrategy>; 2],
+    /// The settings of tiered storage, if the topic uses it.
+    pub tiering: Option<Tiering>,
+}
+
+/// The settings of a topic with `remote.storage.enable`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Tiering {
+    /// The token that the topic's manifests must have. It changes whenever tiering is enabled.
+    pub owner: Uuid,
+    /// `local.retention.ms`, or else `retention.ms`; negative is unlimited.
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes`, or else `retention.bytes`; negative is unlimited.
+    pub local_retention_bytes: i64,
+    /// `remote.copy.lag.ms`; -1 follows the local retention.
+    pub copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`; -1 follows the local retention.
+    pub copy_lag_bytes: i64,
+    /// `remote.log.copy.disable`.
+    pub is_copy_disabled: bool,
+    /// `odeon.remote.roll.ms`: the age at which a segment is closed, even without an append.
+    pub roll_ms: i64,
 }
 
 /// How the subject of a record's schema is named.
@@ -209,6 +233,7 @@ impl TopicConfig {
                 "page-cache" => Durability::PageCache,
                 _ => Durability::Fsync,
             },
+            tiering: view.tiering(),
             schema_validation: ["key", "value"].map(|side| view.schema_validation(side)),
             leader_throttled_replicas: ThrottledReplicas::parse(
                 &view.list("leader.replication.throttled.replicas"),
@@ -275,6 +300,22 @@ impl View<'_> {
                     _ => SubjectStrategy::Topic,
                 }
             })
+    }
+
+    fn tiering(&self) -> Option<Tiering> {
+        let local = |unit| match self.long(&format!("local.retention.{unit}")) {
+            -2 => self.long(&format!("retention.{unit}")),
+            limit => limit,
+        };
+        Some(Tiering {
+            owner: self.overrides.get(REMOTE_OWNER)?.parse().ok()?,
+            local_retention_ms: local("ms"),
+            local_retention_bytes: local("bytes"),
+            copy_lag_ms: self.long("remote.copy.lag.ms"),
+            copy_lag_bytes: self.long("remote.copy.lag.bytes"),
+            is_copy_disabled: self.boolean("remote.log.copy.disable"),
+            roll_ms: self.long("odeon.remote.roll.ms"),
+        })
     }
 
     fn compression(&self) -> TopicCompression {

@@ -45,6 +45,8 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     int("min.insync.replicas", text("1"), "Fewest in-sync replicas with which a write with acks=all is accepted.").min(1).synonyms(&[same("min.insync.replicas")]),
     string("odeon.acks.durability", text("fsync"), "What acks=all means: `fsync` waits until the batch is on disk on every in-sync replica, `page-cache` only until it is in their page cache, as Kafka does.").valid(Validator::OneOf(&["fsync", "page-cache"])).high().synonyms(&[same("odeon.log.acks.durability")]),
     boolean("odeon.registry.owner", text("false"), "On `_schemas`, whether the built-in schema registry is the topic's only writer.").internal(),
+    string("odeon.remote.owner", NULL, "The token that marks a tiered topic's objects as this cluster's; the controller sets it.").internal(),
+    long("odeon.remote.roll.ms", text("3600000"), "Age at which a tiered topic's segment is closed for upload, even if nothing is appended.").min(1).internal().synonyms(&[same("odeon.remote.roll.ms")]),
     boolean("preallocate", text("false"), "Whether a new segment's file gets its full size at once.").synonyms(&[same("log.preallocate")]),
     long("remote.copy.lag.bytes", text("-1"), "Bytes that a closed segment waits behind the log end before it is copied to remote storage; -1 follows the local retention.").min(-1).synonyms(&[same("log.remote.copy.lag.bytes")]),
     long("remote.copy.lag.ms", text("0"), "Time that a closed segment waits before it is copied to remote storage; -1 follows the local retention.").min(-1).synonyms(&[same("log.remote.copy.lag.ms")]),
