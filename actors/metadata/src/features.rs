@@ -17,6 +17,10 @@ pub const METADATA_VERSION_FEATURE: &str = "metadata.version";
 pub const TRANSACTION_VERSION_FEATURE: &str = "transaction.version";
 /// The feature whose level 1 lets groups use the consumer protocol (KIP-848).
 pub const GROUP_VERSION_FEATURE: &str = "group.version";
+/// The feature whose level 1 enables share groups (KIP-932), and level 2 their dead letter topics (KIP-1191).
+pub const SHARE_VERSION_FEATURE: &str = "share.version";
+/// The feature whose level 1 enables streams groups (KIP-1071).
+pub const STREAMS_VERSION_FEATURE: &str = "streams.version";
 /// The feature whose level 1 keeps replicas eligible to lead that left an ISR which was too small to
 /// commit anything more (KIP-966).
 pub const ELIGIBLE_LEADER_REPLICAS_FEATURE: &str = "eligible.leader.replicas.version";
@@ -35,7 +39,7 @@ pub struct Feature {
 }
 
 /// All features.
-pub const FEATURES: [Feature; 4] = [
+pub const FEATURES: [Feature; 6] = [
     Feature {
         name: METADATA_VERSION_FEATURE,
         min: MIN_METADATA_VERSION,
@@ -50,6 +54,18 @@ pub const FEATURES: [Feature; 4] = [
     },
     Feature {
         name: GROUP_VERSION_FEATURE,
+        min: 0,
+        max: 1,
+        initial: 1,
+    },
+    Feature {
+        name: SHARE_VERSION_FEATURE,
+        min: 0,
+        max: 2,
+        initial: 2,
+    },
+    Feature {
+        name: STREAMS_VERSION_FEATURE,
         min: 0,
         max: 1,
         initial: 1,
@@ -94,6 +110,16 @@ impl MetadataImage {
     /// The level of `group.version`: 0 or 1.
     pub fn group_version(&self) -> i16 {
         self.feature(GROUP_VERSION_FEATURE)
+    }
+
+    /// The level of `share.version`: 0 to 2.
+    pub fn share_version(&self) -> i16 {
+        self.feature(SHARE_VERSION_FEATURE)
+    }
+
+    /// The level of `streams.version`: 0 or 1.
+    pub fn streams_version(&self) -> i16 {
+        self.feature(STREAMS_VERSION_FEATURE)
     }
 
     /// Whether replicas may be eligible to lead that are in no ISR.

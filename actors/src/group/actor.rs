@@ -9,7 +9,7 @@ use odeon_metadata::MetadataImage;
 use odeon_model::{ErrorCode, Uuid};
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 
-use super::command::{Command, GroupMessage};
+use super::command::{Command, Decision, GroupMessage};
 use super::config::GroupConfig;
 use super::log;
 use super::message::{JoinReply, JoinRequest, SyncReply, SyncRequest};
@@ -154,57 +154,12 @@ impl CoordinatorState {
             }
             Command::ConsumerHeartbeat(request, port) => {
                 let unique = Uuid::from_random(self.arguments.rng.bytes16());
-                self.decide_for(myself, port, |groups, now, fx| {
-                    groups.consumer_heartbeat(now, *request, unique, fx)
+                let decision = Decision::new(false, port, move |groups, now, effects| {
+                    groups.consumer_heartbeat(now, *request, unique, effects)
                 });
+                self.decide_and_reply(myself, decision);
             }
-            Command::Leave(request, port) => {
-                self.decide_for(myself, port, |groups, now, fx| {
-                    groups.leave(now, request, fx)
-                });
-            }
-            Command::Commit(request, port) => {
-                self.decide_for(myself, port, |groups, now, fx| {
-                    groups.commit(now, request, fx)
-                });
-            }
-            Command::BeginOffsets(producer, port) => {
-                self.decide_for(myself, port, |groups, _, _| groups.begin_offsets(producer));
-            }
-            Command::CommitInTransaction(request, within, port) => {
-                self.decide_for(myself, port, |groups, now, fx| {
-                    groups.commit_in_transaction(now, &request, within, fx)
-                });
-            }
-            Command::EndTransaction(marker, port) => {
-                self.decide_for(myself, port, |groups, now, fx| {
-                    groups.end_transaction(now, &marker, fx)
-                });
-            }
-            Command::DeleteOffsets(request, port) => {
-                self.decide_for(myself, port, |groups, now, fx| {
-                    groups.delete_offsets(now, &request, fx)
-                });
-            }
-            Command::Delete(ids, port) => {
-                self.decide_for(myself, port, |groups, now, fx| {
-                    Ok(groups.delete(now, &ids, fx))
-                });
-            }
-            Command::Fetch(request, port) => {
-                self.decide_for(myself, port, |groups, _, _| groups.fetch(&request));
-            }
-            Command::Describe(id, port) => {
-                self.decide_for(myself, port, |groups, _, _| Ok(groups.describe(&id)));
-            }
-            Command::DescribeConsumers(id, port) => {
-                self.decide_for(myself, port, |groups, _, _| {
-                    Ok(groups.describe_consumer(&id))
-                });
-            }
-            Command::List(filter, port) => {
-                self.decide_for(myself, port, |groups, _, _| Ok(groups.list(&filter)));
-            }
+            Command::Decide(decision) => self.decide_and_reply(myself, decision),
             Command::Progress(after, port) => {
                 // Metrics do not wait for commits, so they work while the log has too few replicas.
                 let groups = self.groups.as_ref();
@@ -267,25 +222,15 @@ impl CoordinatorState {
         self.next_token
     }
 
-    /// Decides, and answers `port` when the decision, and all it may have seen, is committed.
-    fn decide_for<T: Send + 'static>(
-        &mut self,
-        myself: &ActorRef<GroupMessage>,
-        port: RpcReplyPort<Result<T, ErrorCode>>,
-        decide: impl FnOnce(&mut Groups, Now, &mut Effects) -> Result<T, ErrorCode>,
-    ) {
+    fn decide_and_reply(&mut self, myself: &ActorRef<GroupMessage>, decision: Decision) {
         let mut effects = Effects::default();
         let now = self.now();
         let Some(groups) = &mut self.groups else {
             return;
         };
         groups.see(self.arguments.image.get());
-        let reply = decide(groups, now, &mut effects);
-        self.perform(
-            myself,
-            effects,
-            Some(Box::new(move || drop(port.send(reply)))),
-        );
+        let reply = (decision.run)(Ok((&mut **groups, now, &mut effects)));
+        self.perform(myself, effects, Some(reply));
     }
 
     /// Decides something that answers nobody but those who are parked.

@@ -1,5 +1,6 @@
 //! What the coordinator's mailbox holds.
 
+use std::fmt;
 use std::sync::Arc;
 
 use odeon_model::ErrorCode;
@@ -7,12 +8,10 @@ use ractor::RpcReplyPort;
 
 use super::config::GroupConfig;
 use super::message::*;
-use super::producers::OffsetsGuard;
 use super::state::{GroupProgress, Groups};
+use super::turn::{Effects, Now};
 use crate::coordinators::CoordinatorLogError;
-use crate::coordinators::journal::Appended;
-use crate::producer_ids::Producer;
-use crate::transaction::markers::Marker;
+use crate::coordinators::journal::{Appended, Release};
 
 /// A message of `GroupCoordinator`; only [`super::GroupHandle`] makes them.
 #[derive(Debug)]
@@ -20,10 +19,36 @@ pub struct GroupMessage(pub(super) Command);
 
 impl ractor::Message for GroupMessage {}
 
-/// The answers of a request about several partitions.
-pub(super) type TopicsReply = Result<Vec<TopicErrors>, ErrorCode>;
+/// What a decision works on, or the reason why the coordinator cannot decide now.
+type Input<'a> = Result<(&'a mut Groups, Now, &'a mut Effects), ErrorCode>;
 
-/// The vocabulary. The last four are the actor's own.
+/// A call of a method of [`Groups`]. Its reply is sent once all records that it wrote or saw are committed.
+pub(super) struct Decision {
+    must_write: bool,
+    pub(super) run: Box<dyn FnOnce(Input<'_>) -> Release + Send>,
+}
+
+impl Decision {
+    pub(super) fn new<T: Send + 'static>(
+        must_write: bool,
+        port: RpcReplyPort<Result<T, ErrorCode>>,
+        decide: impl FnOnce(&mut Groups, Now, &mut Effects) -> Result<T, ErrorCode> + Send + 'static,
+    ) -> Self {
+        let run = Box::new(move |input: Input<'_>| -> Release {
+            let reply = input.and_then(|(groups, now, effects)| decide(groups, now, effects));
+            Box::new(move || drop(port.send(reply)))
+        });
+        Self { must_write, run }
+    }
+}
+
+impl fmt::Debug for Decision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Decision")
+    }
+}
+
+/// The coordinator's messages. It sends the last four to itself.
 #[derive(Debug)]
 pub(super) enum Command {
     /// JoinGroup; parked until its generation begins.
@@ -37,50 +62,8 @@ pub(super) enum Command {
         Box<ConsumerHeartbeatRequest>,
         RpcReplyPort<Result<ConsumerHeartbeatReply, ErrorCode>>,
     ),
-    /// LeaveGroup.
-    Leave(
-        LeaveRequest,
-        RpcReplyPort<Result<Vec<LeftMember>, ErrorCode>>,
-    ),
-    /// OffsetCommit.
-    Commit(CommitRequest, RpcReplyPort<TopicsReply>),
-    /// What a producer needs to commit offsets in its transaction.
-    BeginOffsets(
-        Producer,
-        RpcReplyPort<Result<Option<OffsetsGuard>, ErrorCode>>,
-    ),
-    /// TxnOffsetCommit.
-    CommitInTransaction(
-        CommitRequest,
-        (Producer, Option<OffsetsGuard>),
-        RpcReplyPort<TopicsReply>,
-    ),
-    /// A transaction with offsets here ends.
-    EndTransaction(Marker, RpcReplyPort<Result<(), ErrorCode>>),
-    /// OffsetFetch, one group.
-    Fetch(
-        FetchRequest,
-        RpcReplyPort<Result<Vec<FetchedTopic>, ErrorCode>>,
-    ),
-    /// OffsetDelete.
-    DeleteOffsets(OffsetDeleteRequest, RpcReplyPort<TopicsReply>),
-    /// DescribeGroups, one group.
-    Describe(String, RpcReplyPort<Result<DescribedGroup, ErrorCode>>),
-    /// ConsumerGroupDescribe, one group.
-    DescribeConsumers(
-        String,
-        RpcReplyPort<Result<DescribedConsumerGroup, ErrorCode>>,
-    ),
-    /// ListGroups, those of this coordinator.
-    List(
-        ListFilter,
-        RpcReplyPort<Result<Vec<ListedGroup>, ErrorCode>>,
-    ),
-    /// DeleteGroups, those of this coordinator.
-    Delete(
-        Vec<String>,
-        RpcReplyPort<Result<Vec<(String, ErrorCode)>, ErrorCode>>,
-    ),
+    /// Any other request.
+    Decide(Decision),
     /// A page of the groups whose ids follow this one, for metrics.
     Progress(
         Option<Arc<str>>,
@@ -101,20 +84,15 @@ pub(super) enum Command {
 }
 
 impl Command {
-    /// Whether it comes to nothing without a record. Decisions that cannot be written yet are kept, so it is
-    /// better refused than kept each time that it is tried again.
+    /// Whether the request always writes a record. While the log accepts no writes, such requests are rejected, so
+    /// that their retries do not accumulate in memory.
     pub(super) fn must_write(&self) -> bool {
         match self {
-            Self::Join(..)
-            | Self::Leave(..)
-            | Self::Commit(..)
-            | Self::CommitInTransaction(..)
-            | Self::EndTransaction(..)
-            | Self::DeleteOffsets(..)
-            | Self::Delete(..) => true,
-            // The leader's.
+            Self::Join(..) => true,
+            Self::Decide(decision) => decision.must_write,
+            // Only the group's leader sends assignments.
             Self::Sync(request, _) => !request.assignments.is_empty(),
-            // Of one that comes or goes.
+            // The member joins or leaves.
             Self::ConsumerHeartbeat(request, _) => request.member_epoch <= 0,
             _ => false,
         }
@@ -129,17 +107,7 @@ impl Command {
             Self::Sync(_, port) => drop(port.send(SyncReply::refused(error))),
             Self::Heartbeat(_, port) => drop(port.send(error)),
             Self::ConsumerHeartbeat(_, port) => drop(port.send(Err(error))),
-            Self::Leave(_, port) => drop(port.send(Err(error))),
-            Self::BeginOffsets(_, port) => drop(port.send(Err(error))),
-            Self::EndTransaction(_, port) => drop(port.send(Err(error))),
-            Self::Commit(_, port)
-            | Self::CommitInTransaction(_, _, port)
-            | Self::DeleteOffsets(_, port) => drop(port.send(Err(error))),
-            Self::Fetch(_, port) => drop(port.send(Err(error))),
-            Self::Describe(_, port) => drop(port.send(Err(error))),
-            Self::DescribeConsumers(_, port) => drop(port.send(Err(error))),
-            Self::List(_, port) => drop(port.send(Err(error))),
-            Self::Delete(_, port) => drop(port.send(Err(error))),
+            Self::Decide(decision) => (decision.run)(Err(error))(),
             Self::Progress(_, port) => drop(port.send(Err(error))),
             Self::TopicsDeleted(_)
             | Self::Configure(_)

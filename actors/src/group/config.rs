@@ -31,6 +31,8 @@ pub struct GroupConfig {
     pub max_batch_bytes: usize,
     /// How many members of a group may hold an id without having joined: a bound of ours.
     pub max_pending_members: usize,
+    /// `group.share.max.size`: members per share group.
+    pub share_max_size: usize,
     /// What holds for groups under the consumer protocol.
     pub consumer: ConsumerGroupConfig,
 }
@@ -60,6 +62,7 @@ impl Default for GroupConfig {
             commit_timeout: Duration::from_secs(5),
             max_batch_bytes: 1_048_588,
             max_pending_members: 10_000,
+            share_max_size: 200,
             consumer: ConsumerGroupConfig::default(),
         }
     }

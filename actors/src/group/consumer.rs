@@ -22,16 +22,16 @@
 pub(crate) mod assignor;
 mod classic;
 mod config;
-mod describe;
+pub(crate) mod describe;
 mod epochs;
-mod hash;
+pub(crate) mod hash;
 mod heartbeat;
 pub(crate) mod member;
 mod membership;
 pub(crate) mod partitions;
 pub(crate) mod pattern;
 mod reconcile;
-mod record;
+pub(crate) mod record;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -45,6 +45,8 @@ pub(crate) use heartbeat::check;
 pub(crate) use record::ConsumerRecord;
 
 use super::classic::MemberId;
+use super::managed::{self, ManagedGroup};
+use super::timers::TimerKey;
 use super::turn::Turn;
 use config::Pace;
 use member::{CurrentAssignment, Member, MemberState};
@@ -97,16 +99,7 @@ impl ConsumerGroup {
     /// `UNKNOWN_SERVER_ERROR`, as Kafka says, if it is too large for the log; nothing has changed
     /// then. A record that forgets always fits.
     fn write(&mut self, turn: &mut Turn<'_>, record: ConsumerRecord) -> Result<(), ErrorCode> {
-        let encoded = record.encode(&self.id).ok();
-        let max_bytes = turn.config.max_record_bytes();
-        let Some(encoded) = encoded.filter(|encoded| encoded.size_bytes() <= max_bytes) else {
-            tracing::error!(
-                group = &*self.id,
-                "cannot store a group record: it exceeds the maximum batch size of __consumer_offsets"
-            );
-            return Err(ErrorCode::UnknownServerError);
-        };
-        turn.effects.records.push(encoded);
+        managed::append(turn, &self.id, record.encode(&self.id))?;
         self.apply(record);
         Ok(())
     }
@@ -202,17 +195,31 @@ impl ConsumerGroup {
         self.members.is_empty()
     }
 
-    pub(crate) fn member_count(&self) -> usize {
+    /// The names of all topics that the group reads.
+    fn subscribed(&self) -> BTreeSet<&str> {
+        let named = self
+            .members
+            .values()
+            .flat_map(|member| &member.subscription.topics);
+        let matched = self.patterns.values().flat_map(|resolved| &resolved.topics);
+        named.chain(matched).map(String::as_str).collect()
+    }
+}
+
+impl ManagedGroup for ConsumerGroup {
+    fn kind(&self) -> &'static str {
+        "consumer"
+    }
+
+    fn member_count(&self) -> usize {
         self.members.len()
     }
 
-    /// Nobody is in it, and the log has nothing to forget.
-    pub(crate) fn is_forgettable(&self) -> bool {
+    fn is_forgettable(&self) -> bool {
         self.is_empty() && !self.persisted
     }
 
-    /// Kafka's name of where the group stands.
-    pub(crate) fn state(&self) -> &'static str {
+    fn state(&self) -> &'static str {
         let is_there = |member: &Member| {
             let current = &member.current;
             current.state == MemberState::Stable && current.epoch == self.target_epoch
@@ -228,8 +235,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether a member reads `topic`.
-    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
+    fn is_subscribed_to(&self, topic: &str) -> bool {
         self.members
             .values()
             .any(|member| member.subscription.topics.contains(topic))
@@ -239,14 +245,16 @@ impl ConsumerGroup {
                 .any(|resolved| resolved.topics.contains(topic))
     }
 
-    /// The names of all topics that the group reads.
-    fn subscribed(&self) -> BTreeSet<&str> {
-        let named = self
-            .members
-            .values()
-            .flat_map(|member| &member.subscription.topics);
-        let matched = self.patterns.values().flat_map(|resolved| &resolved.topics);
-        named.chain(matched).map(String::as_str).collect()
+    fn loaded(&mut self, turn: &mut Turn<'_>) {
+        self.start_timers(turn);
+    }
+
+    fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
+        self.expire_member(turn, key);
+    }
+
+    fn dissolve(&mut self, turn: &mut Turn<'_>) {
+        self.delete_records(turn);
     }
 }
 

@@ -48,6 +48,7 @@ pub fn describe_record(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Stri
                 members.collect::<Vec<_>>().join(",")
             )
         }
+        Some(GroupRecord::Share { group, record }) => format!("group={group}: {record}"),
         Some(GroupRecord::Consumer { group, record }) => {
             format!("group={group}: {}", describe_consumer(&record))
         }

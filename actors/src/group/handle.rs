@@ -7,11 +7,12 @@ use odeon_kernel::{Slot, SlotError};
 use odeon_model::{ErrorCode, PartitionId};
 use ractor::RpcReplyPort;
 
-use super::command::{Command, GroupMessage};
+use super::command::{Command, Decision, GroupMessage};
 use super::config::GroupConfig;
 use super::message::*;
 use super::producers::OffsetsGuard;
-use super::state::GroupProgress;
+use super::state::{GroupProgress, Groups};
+use super::turn::{Effects, Now};
 use crate::coordinators::running::Coordinator;
 use crate::producer_ids::Producer;
 use crate::transaction::markers::Marker;
@@ -85,7 +86,10 @@ impl GroupHandle {
     /// # Errors
     /// The code for the whole request.
     pub async fn leave(&self, request: LeaveRequest) -> Result<Vec<LeftMember>, ErrorCode> {
-        self.ask(|port| Command::Leave(request, port)).await?
+        self.decide(true, move |groups, now, effects| {
+            groups.leave(now, request, effects)
+        })
+        .await
     }
 
     /// OffsetCommit.
@@ -94,7 +98,10 @@ impl GroupHandle {
     /// The code for every partition. Versions before 9 show `GROUP_ID_NOT_FOUND` as
     /// `ILLEGAL_GENERATION`.
     pub async fn commit(&self, request: CommitRequest) -> Result<Vec<TopicErrors>, ErrorCode> {
-        self.ask(|port| Command::Commit(request, port)).await?
+        self.decide(true, move |groups, now, effects| {
+            groups.commit(now, request, effects)
+        })
+        .await
     }
 
     /// What a producer needs to commit offsets in its transaction: nothing while that is open here,
@@ -106,8 +113,8 @@ impl GroupHandle {
         &self,
         producer: Producer,
     ) -> Result<Option<OffsetsGuard>, ErrorCode> {
-        self.ask(|port| Command::BeginOffsets(producer, port))
-            .await?
+        self.read(move |groups| groups.begin_offsets(producer))
+            .await
     }
 
     /// TxnOffsetCommit: the offsets count once the producer's transaction is committed.
@@ -122,8 +129,10 @@ impl GroupHandle {
         guard: Option<OffsetsGuard>,
     ) -> Result<Vec<TopicErrors>, ErrorCode> {
         let within = (producer, guard);
-        self.ask(|port| Command::CommitInTransaction(request, within, port))
-            .await?
+        self.decide(true, move |groups, now, effects| {
+            groups.commit_in_transaction(now, &request, within, effects)
+        })
+        .await
     }
 
     /// Ends a transaction: its offsets count from now on, or never.
@@ -131,8 +140,10 @@ impl GroupHandle {
     /// # Errors
     /// `TRANSACTION_COORDINATOR_FENCED`, `INVALID_PRODUCER_EPOCH`.
     pub(crate) async fn end_transaction(&self, marker: Marker) -> Result<(), ErrorCode> {
-        self.ask(|port| Command::EndTransaction(marker, port))
-            .await?
+        self.decide(true, move |groups, now, effects| {
+            groups.end_transaction(now, &marker, effects)
+        })
+        .await
     }
 
     /// OffsetFetch, for one group.
@@ -140,7 +151,7 @@ impl GroupHandle {
     /// # Errors
     /// The code for the whole group.
     pub async fn fetch(&self, request: FetchRequest) -> Result<Vec<FetchedTopic>, ErrorCode> {
-        self.ask(|port| Command::Fetch(request, port)).await?
+        self.read(move |groups| groups.fetch(&request)).await
     }
 
     /// OffsetDelete.
@@ -151,8 +162,10 @@ impl GroupHandle {
         &self,
         request: OffsetDeleteRequest,
     ) -> Result<Vec<TopicErrors>, ErrorCode> {
-        self.ask(|port| Command::DeleteOffsets(request, port))
-            .await?
+        self.decide(true, move |groups, now, effects| {
+            groups.delete_offsets(now, &request, effects)
+        })
+        .await
     }
 
     /// DescribeGroups, for one group. What is wrong with the group stands in its description.
@@ -160,7 +173,8 @@ impl GroupHandle {
     /// # Errors
     /// What is wrong with the coordinator.
     pub async fn describe(&self, group_id: String) -> Result<DescribedGroup, ErrorCode> {
-        self.ask(|port| Command::Describe(group_id, port)).await?
+        self.read(move |groups| Ok(groups.describe(&group_id)))
+            .await
     }
 
     /// ConsumerGroupDescribe, for one group. What is wrong with the group stands in its description.
@@ -171,8 +185,8 @@ impl GroupHandle {
         &self,
         group_id: String,
     ) -> Result<DescribedConsumerGroup, ErrorCode> {
-        self.ask(|port| Command::DescribeConsumers(group_id, port))
-            .await?
+        self.read(move |groups| Ok(groups.describe_consumer(&group_id)))
+            .await
     }
 
     /// ListGroups: those of this coordinator.
@@ -180,7 +194,7 @@ impl GroupHandle {
     /// # Errors
     /// The code for the whole answer.
     pub async fn list(&self, filter: ListFilter) -> Result<Vec<ListedGroup>, ErrorCode> {
-        self.ask(|port| Command::List(filter, port)).await?
+        self.read(move |groups| Ok(groups.list(&filter))).await
     }
 
     /// DeleteGroups; each group has its own error.
@@ -191,7 +205,10 @@ impl GroupHandle {
         &self,
         group_ids: Vec<String>,
     ) -> Result<Vec<(String, ErrorCode)>, ErrorCode> {
-        self.ask(|port| Command::Delete(group_ids, port)).await?
+        self.decide(true, move |groups, now, effects| {
+            Ok(groups.delete(now, &group_ids, effects))
+        })
+        .await
     }
 
     /// A page of the groups whose ids follow `after`, with their offsets; empty at the end.
@@ -206,6 +223,25 @@ impl GroupHandle {
     /// reads its log, or does not run, does not hear it; its offsets expire in their time.
     pub fn topics_deleted(&self, topics: Vec<String>) {
         let _ = self.slot.cast(GroupMessage(Command::TopicsDeleted(topics)));
+    }
+
+    /// Runs `decide` in the coordinator, and returns its result once all records that it wrote or saw are committed.
+    /// With `must_write`, the request is rejected while the log accepts no writes.
+    pub(super) async fn decide<T: Send + 'static>(
+        &self,
+        must_write: bool,
+        decide: impl FnOnce(&mut Groups, Now, &mut Effects) -> Result<T, ErrorCode> + Send + 'static,
+    ) -> Result<T, ErrorCode> {
+        self.ask(|port| Command::Decide(Decision::new(must_write, port, decide)))
+            .await?
+    }
+
+    /// Like [`Self::decide`], for a request that changes nothing.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Groups) -> Result<T, ErrorCode> + Send + 'static,
+    ) -> Result<T, ErrorCode> {
+        self.decide(false, move |groups, _, _| read(groups)).await
     }
 
     async fn ask<R: Send + 'static>(

@@ -5,6 +5,7 @@
 //! | 0, 1 | group, topic, partition | an offset; versions 0 to 4 |
 //! | 2 | group | a classic group: generation, protocol, leader, members; versions 0 to 4 |
 //! | 3 to 8, 16 | a consumer group and what it is made of | see [`ConsumerRecord`] |
+//! | 10 to 15, 10000 | a share group and its delivery state | see [`ShareRecord`] |
 //! | others | other kinds of groups | skipped here |
 //!
 //! A record without a value forgets what its key names. Offsets are written in version 4 (1 with
@@ -20,6 +21,7 @@ use odeon_schema::{DecodeError, Decoder, EncodeError, Message, Record};
 
 use super::consumer::ConsumerRecord;
 use super::offsets::CommittedOffset;
+use super::share::ShareRecord;
 use crate::coordinators::CoordinatorRecord;
 use crate::coordinators::record::{read_value, record_bytes, split_prefix};
 
@@ -38,6 +40,8 @@ pub(crate) enum GroupRecord {
         group: String,
         value: Option<GroupMetadataValue>,
     },
+    /// A part of a share group.
+    Share { group: String, record: ShareRecord },
     /// Something of a consumer group.
     Consumer {
         group: String,
@@ -119,6 +123,9 @@ pub(crate) fn decode(
             }
         }
         kind => {
+            if let Some((group, record)) = ShareRecord::decode(kind, key.clone(), value)? {
+                return Ok(Some(GroupRecord::Share { group, record }));
+            }
             let consumer = ConsumerRecord::decode(kind, key, value)?;
             return Ok(consumer.map(|(group, record)| GroupRecord::Consumer { group, record }));
         }

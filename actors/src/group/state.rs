@@ -6,8 +6,10 @@
 
 mod admin;
 mod consumer;
+mod kinds;
 mod offsets;
 mod progress;
+mod share;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -28,6 +30,7 @@ use super::message::{
 use super::offsets::Offsets;
 use super::producers::{Producers, Undecided};
 use super::record::{self, GroupRecord};
+use super::share::ShareGroup;
 use super::timers::Timers;
 use super::turn::{Effects, Now, Token, Turn};
 
@@ -39,9 +42,10 @@ const GROUP_ID_MAX_BYTES: usize = i16::MAX as usize;
 /// A group with its offsets.
 #[derive(Debug)]
 struct Group {
-    /// Nobody is in it while the group is under the consumer protocol.
+    /// Has no members while the group is of another kind.
     classic: ClassicGroup,
     consumer: Option<Box<ConsumerGroup>>,
+    share: Option<Box<ShareGroup>>,
     offsets: Offsets,
     undecided: Undecided,
     /// Since when nobody is in it, as far as that is known; for groups of the consumer protocol.
@@ -133,6 +137,7 @@ impl Groups {
                 }
                 self.forget_if_gone(&group);
             }
+            GroupRecord::Share { group, record } => self.apply_share(&group, record),
             GroupRecord::Consumer {
                 group: id,
                 record: ConsumerRecord::Epoch(None),
@@ -238,6 +243,8 @@ impl Groups {
 
     fn admit_join(&self, request: &mut JoinRequest) -> Result<(), ErrorCode> {
         check_group_id(&request.group_id)?;
+        self.reject_share_group(&request.group_id)
+            .map_err(|_| ErrorCode::InconsistentGroupProtocol)?;
         let bounds = self.config.min_session_timeout_ms..=self.config.max_session_timeout_ms;
         if !bounds.contains(&request.session_timeout_ms) {
             return Err(ErrorCode::InvalidSessionTimeout);
@@ -323,6 +330,7 @@ impl Groups {
                 Group {
                     classic,
                     consumer: None,
+                    share: None,
                     offsets: Offsets::default(),
                     undecided: Undecided::default(),
                     empty_since_ms: None,
@@ -375,18 +383,6 @@ impl Groups {
         if self.groups.get(id).is_some_and(Group::is_gone) {
             self.groups.remove(id);
         }
-    }
-}
-
-impl Group {
-    /// A group without members, offsets and record is no group: nothing stays in memory of names
-    /// that somebody tried.
-    fn is_gone(&self) -> bool {
-        let consumer = self.consumer.as_ref();
-        self.classic.is_forgettable()
-            && consumer.is_none_or(|group| group.is_forgettable())
-            && self.offsets.is_empty()
-            && self.undecided.is_empty()
     }
 }
 

@@ -43,7 +43,7 @@ pub use describe::{
     describe_client_metrics, describe_group, describe_topic,
 };
 pub use error::ConfigError;
-pub use group::{GroupConfig, validate_group};
+pub use group::{GroupConfig, ShareOffsetReset, validate_group};
 pub use layers::{BrokerLayers, ConfigSource};
 pub use listeners::{HostPort, Listener, SecurityProtocol, Voter};
 pub use nearest::nearest_broker_key;

@@ -7,6 +7,7 @@ use super::ConsumerGroup;
 use super::member::Member;
 use super::partitions::listed;
 use crate::group::config::GroupConfig;
+use crate::group::managed::ManagedGroup;
 use crate::group::message::{
     CommitRequest, DescribedConsumer, DescribedConsumerGroup, NamedPartitions,
 };
@@ -118,7 +119,10 @@ fn describe_member(image: &MetadataImage, id: &str, member: &Member) -> Describe
 }
 
 /// With names; topics that are gone are left out.
-fn named(image: &MetadataImage, topics: Vec<(TopicId, Vec<PartitionId>)>) -> NamedPartitions {
+pub(crate) fn named(
+    image: &MetadataImage,
+    topics: Vec<(TopicId, Vec<PartitionId>)>,
+) -> NamedPartitions {
     let topics = topics.into_iter().filter_map(|(id, partitions)| {
         let topic = image.topic_by_id(id)?;
         Some((topic.name.to_string(), id, partitions))

@@ -6,20 +6,12 @@ use super::member::{CurrentAssignment, Member, MemberState, Subscription};
 use super::partitions::{Partitions, listed};
 use super::{Assignor, ConsumerGroup, ConsumerGroupConfig, ConsumerRecord, pattern};
 use crate::group::classic::MemberId;
+use crate::group::managed::heartbeat_interval_ms;
 use crate::group::member::NAME_MAX_BYTES;
 use crate::group::message::{
     ConsumerHeartbeatReply, ConsumerHeartbeatRequest, JOINING, LEAVING, LEAVING_FOR_NOW,
 };
 use crate::group::turn::Turn;
-
-/// After how long a member shall ask again that waits for something, in ms. Kafka has it wait a
-/// whole heartbeat interval for each step of others.
-const WAITING_INTERVAL_MS: i32 = 500;
-/// After how long others shall where few ask, in ms: a change of the topics reaches them by then.
-const SHORT_INTERVAL_MS: i32 = 1_000;
-/// By how much longer that is for each member of the coordinator's groups, in ms: it hears at most
-/// twenty heartbeats a second, unless the configured interval asks for more.
-const INTERVAL_PER_MEMBER_MS: usize = 50;
 
 /// Refuses a request that means nothing, whatever the group is.
 pub(crate) fn check(
@@ -94,31 +86,29 @@ impl ConsumerGroup {
             && (request.topics.is_some() || request.pattern.is_some())
             && request.owned.is_some();
         let shows_assignment = moved || says_all || request.member_epoch == JOINING;
-        // Each member has a timer, its session's.
-        self.reply(&id, shows_assignment, turn.timers.len())
+        self.reply(turn, &id, shows_assignment)
     }
 
     fn reply(
         &self,
+        turn: &Turn<'_>,
         id: &MemberId,
         shows_assignment: bool,
-        members: usize,
     ) -> Result<ConsumerHeartbeatReply, ErrorCode> {
         let member = self.members.get(id).ok_or(ErrorCode::UnknownMemberId)?;
         let current = &member.current;
         let waits =
             self.epoch > self.target_epoch || current.state == MemberState::UnreleasedPartitions;
-        let wanted_ms = match waits {
-            true => WAITING_INTERVAL_MS,
-            false => i32::try_from(members.saturating_mul(INTERVAL_PER_MEMBER_MS))
-                .map_or(i32::MAX, |ms| ms.max(SHORT_INTERVAL_MS)),
-        };
         let topics = current.assigned.iter();
         let assigned = || listed(topics.map(|(topic, indexes)| (topic, indexes.keys())));
         Ok(ConsumerHeartbeatReply {
             member_id: id.to_string(),
             member_epoch: current.epoch,
-            heartbeat_interval_ms: wanted_ms.min(self.pace.heartbeat_interval_ms),
+            heartbeat_interval_ms: heartbeat_interval_ms(
+                turn,
+                waits,
+                self.pace.heartbeat_interval_ms,
+            ),
             assignment: shows_assignment.then(assigned),
         })
     }

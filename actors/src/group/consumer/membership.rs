@@ -81,7 +81,7 @@ impl ConsumerGroup {
     }
 
     /// Forgets everything, the group included, which the caller drops.
-    pub(crate) fn dissolve(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn delete_records(&mut self, turn: &mut Turn<'_>) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in &ids {
             self.forget(turn, id);
@@ -151,7 +151,7 @@ impl ConsumerGroup {
     }
 
     /// A timer's entry is due.
-    pub(crate) fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
+    pub(super) fn expire_member(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
         let (id, reason) = match &key.kind {
             TimerKind::Session(id) => (id, "session expired"),
             TimerKind::Step(id) => (id, "rebalance timeout expired"),
@@ -170,7 +170,7 @@ impl ConsumerGroup {
     }
 
     /// The group was just read from the log: its members have a session to show that they live.
-    pub(crate) fn loaded(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn start_timers(&mut self, turn: &mut Turn<'_>) {
         self.pace = turn.config.consumer.pace(turn.image, &self.id);
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in &ids {

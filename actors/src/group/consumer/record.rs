@@ -207,14 +207,14 @@ impl ConsumerRecord {
     }
 }
 
-fn pair<K: Record, V: Message>(
+pub(crate) fn pair<K: Record, V: Message>(
     key: &K,
     value: &Option<V>,
 ) -> Result<CoordinatorRecord, EncodeError> {
     record_bytes(key, value.as_ref(), 0)
 }
 
-fn value_of<V: Message>(value: Option<&Bytes>) -> Result<Option<V>, DecodeError> {
+pub(crate) fn value_of<V: Message>(value: Option<&Bytes>) -> Result<Option<V>, DecodeError> {
     value.map(|bytes| read_value(bytes, 0)).transpose()
 }
 

@@ -10,7 +10,7 @@ impl Groups {
     /// DescribeGroups, for one group.
     pub fn describe(&self, group_id: &str) -> DescribedGroup {
         match self.groups.get(group_id) {
-            Some(group) if group.consumer.is_none() => group.classic.describe(),
+            Some(group) if group.managed().is_none() => group.classic.describe(),
             _ => DescribedGroup {
                 group_id: group_id.to_owned(),
                 error: ErrorCode::GroupIdNotFound,

@@ -1,15 +1,12 @@
 //! Groups under the consumer protocol, and how live groups change between the two.
 
-use std::sync::Arc;
-
 use odeon_model::{ErrorCode, Uuid};
 
 use super::{ClassicGroup, Group, Groups, check_group_id};
 use crate::group::consumer::{ConsumerGroup, check};
+use crate::group::managed::ManagedGroup;
 use crate::group::message::*;
-use crate::group::offsets::ExpiryBase;
 use crate::group::record;
-use crate::group::timers::TimerKey;
 use crate::group::turn::{Effects, Now, Token, Turn};
 
 impl Groups {
@@ -33,6 +30,7 @@ impl Groups {
         }
         check(&request, &self.config.consumer)?;
         check_group_id(&request.group_id)?;
+        self.reject_share_group(&request.group_id)?;
         if request.member_id.is_empty() {
             request.member_id = unique.to_string();
         }
@@ -109,7 +107,7 @@ impl Group {
     }
 
     /// Makes a classic group of one that only classic members are left in. They share anew.
-    fn downgrade_if_classic(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn downgrade_if_classic(&mut self, turn: &mut Turn<'_>) {
         let may_be = |group: &&mut Box<ConsumerGroup>| {
             group.is_all_classic()
                 && turn.config.consumer.migration.downgrade
@@ -141,15 +139,9 @@ impl Group {
     /// members.
     fn consumer_for_classic(&mut self, turn: &mut Turn<'_>) -> Option<&mut ConsumerGroup> {
         if self.consumer.as_ref().is_some_and(|group| group.is_empty()) {
-            self.dissolve_consumer(turn);
+            self.dissolve_managed(turn);
         }
         self.consumer.as_deref_mut()
-    }
-
-    fn dissolve_consumer(&mut self, turn: &mut Turn<'_>) {
-        if let Some(mut group) = self.consumer.take() {
-            group.dissolve(turn);
-        }
     }
 
     pub(super) fn join(
@@ -201,26 +193,6 @@ impl Group {
         }
     }
 
-    pub(super) fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
-        match &mut self.consumer {
-            Some(group) => {
-                group.timer_is_due(turn, key);
-                self.downgrade_if_classic(turn);
-            }
-            None => self.classic.timer_is_due(turn, key),
-        }
-    }
-
-    pub(super) fn loaded(&mut self, turn: &mut Turn<'_>) {
-        if !self.is_empty() {
-            self.empty_since_ms = None;
-        }
-        match &mut self.consumer {
-            Some(group) => group.loaded(turn),
-            None => self.classic.loaded(turn),
-        }
-    }
-
     /// Whether the request may commit offsets.
     pub(super) fn admit_commit(
         &mut self,
@@ -231,60 +203,5 @@ impl Group {
             Some(group) => group.admit_commit(request),
             None => self.classic.admit_commit(turn, request),
         }
-    }
-
-    /// Kafka's name of where the group stands.
-    pub(super) fn state(&self) -> &'static str {
-        match &self.consumer {
-            Some(group) => group.state(),
-            None => self.classic.state().name(),
-        }
-    }
-
-    /// Kafka's names of the group's type and its protocol's.
-    pub(super) fn kind(&self) -> (&'static str, &str) {
-        match &self.consumer {
-            Some(_) => ("consumer", "consumer"),
-            None => ("classic", self.classic.protocol_type()),
-        }
-    }
-
-    /// Nobody is in it.
-    pub(super) fn is_empty(&self) -> bool {
-        match &self.consumer {
-            Some(group) => group.is_empty(),
-            None => self.classic.state() == GroupState::Empty,
-        }
-    }
-
-    pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
-        match &self.consumer {
-            Some(group) => group.is_subscribed_to(topic),
-            None => self.classic.is_subscribed_to(topic),
-        }
-    }
-
-    /// From when offsets age; none while they must not.
-    pub(super) fn expiry_base(&self) -> Option<ExpiryBase> {
-        match &self.consumer {
-            Some(_) => Some(match self.empty_since_ms {
-                Some(since_ms) => ExpiryBase::EmptySince(since_ms),
-                None => ExpiryBase::Commit,
-            }),
-            None => self.classic.expiry_base(),
-        }
-    }
-
-    /// Forgets the group but not its offsets.
-    pub(super) fn disband(&mut self, turn: &mut Turn<'_>, id: &str) {
-        if self.consumer.is_some() {
-            return self.dissolve_consumer(turn);
-        }
-        if let Ok(tombstone) = record::group_record(id, None) {
-            turn.effects.records.push(tombstone);
-        }
-        self.classic.dissolve(turn);
-        let id: Arc<str> = self.classic.id().clone();
-        self.classic = ClassicGroup::new(id);
     }
 }

@@ -33,6 +33,7 @@ impl Groups {
         effects: &mut Effects,
     ) -> Result<Vec<TopicErrors>, ErrorCode> {
         check_group_id_length(&request.group_id)?;
+        self.reject_share_group(&request.group_id)?;
         if request.generation < 0 {
             // A client outside of group management makes a group that only keeps offsets.
             self.get_or_create(&request.group_id);
@@ -60,6 +61,7 @@ impl Groups {
     /// for a member of a consumer group that is not where it says.
     pub fn fetch(&self, request: &FetchRequest) -> Result<Vec<FetchedTopic>, ErrorCode> {
         check_group_id_length(&request.group_id)?;
+        self.reject_share_group(&request.group_id)?;
         let group = self.groups.get(request.group_id.as_str());
         if let Some((member_id, epoch)) = &request.member
             && let Some(consumer) = group.and_then(|group| group.consumer.as_ref())
@@ -122,8 +124,9 @@ impl Groups {
         request: &OffsetDeleteRequest,
         effects: &mut Effects,
     ) -> Result<Vec<TopicErrors>, ErrorCode> {
+        self.reject_share_group(&request.group_id)?;
         self.with_group(&request.group_id, now, effects, |group, turn| {
-            let of_consumers = group.consumer.is_some() || group.classic.is_consumer_group();
+            let of_consumers = group.managed().is_some() || group.classic.is_consumer_group();
             if !group.is_empty() && !of_consumers {
                 return Err(ErrorCode::NonEmptyGroup);
             }
@@ -141,6 +144,7 @@ impl Groups {
         let ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
         for id in ids {
             self.with_group(&id, now, effects, |group, turn| {
+                group.delete_orphaned_share_state(turn);
                 for topic in topics {
                     let now = turn.image.topic(topic).map(|topic| topic.id);
                     for partition in group.offsets.partitions(topic) {
@@ -299,6 +303,7 @@ impl Group {
     }
 
     fn expire(&mut self, turn: &mut Turn<'_>, id: &str) {
+        self.delete_orphaned_share_state(turn);
         if self.is_empty() {
             self.empty_since_ms.get_or_insert(turn.now.wall_ms);
         }

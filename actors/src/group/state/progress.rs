@@ -41,8 +41,8 @@ impl Groups {
             page.push(GroupProgress {
                 id: Arc::clone(id),
                 state: group.state(),
-                members: match &group.consumer {
-                    Some(consumer) => consumer.member_count(),
+                members: match group.managed() {
+                    Some(managed) => managed.member_count(),
                     None => group.classic.members().count(),
                 },
                 offsets: offsets.collect(),

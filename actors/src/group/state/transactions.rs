@@ -37,6 +37,7 @@ impl Groups {
         effects: &mut Effects,
     ) -> Result<Vec<TopicErrors>, ErrorCode> {
         check_group_id_length(&request.group_id)?;
+        self.reject_share_group(&request.group_id)?;
         self.producers.admit(producer, guard)?;
         if request.generation < 0 {
             self.get_or_create(&request.group_id);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use odeon_actors::controller::ControllerHandle;
 use odeon_actors::coordinators::{Coordinators, GroupRouter, TransactionRouter};
+use odeon_actors::group::share::ShareStateStore;
 use odeon_actors::group::{Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy};
 use odeon_actors::producer_ids::ProducerIds;
 use odeon_actors::transaction::markers::MarkerWriter;
@@ -28,6 +29,12 @@ pub(super) fn coordinators(
         parts.clock.clone(),
         parts.rng.clone(),
     ));
+    let share_state = ShareStateStore {
+        mesh: parts.mesh.clone(),
+        image: parts.image.clone(),
+        groups: groups.clone(),
+    };
+    share_state.serve();
     let surroundings = ClusterSurroundings {
         producer_ids: producer_ids.clone(),
         controller: controller.clone(),
@@ -66,6 +73,7 @@ fn group_config(config: &BrokerConfig) -> GroupConfig {
         offsets_retention_ms: offsets.retention_minutes.saturating_mul(60_000),
         offsets_retention_check_interval_ms: offsets.retention_check_interval_ms,
         commit_timeout: millis(offsets.commit_timeout_ms),
+        share_max_size: size(groups.share_max_size),
         consumer: consumer_group_config(config),
         ..GroupConfig::default()
     }

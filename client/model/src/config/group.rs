@@ -1,11 +1,33 @@
-//! A group's configs, as its coordinator wants them.
+//! The typed settings of a group, and their validation.
 //!
 //! Source: `org.apache.kafka.coordinator.group.GroupConfig`.
 
 use super::error::{ConfigError, shorten};
 use super::layers::{BrokerLayers, effective};
 use super::registry::{ConfigMap, find_group};
-use super::value::{Value, validate};
+use super::value::{Value, iso_duration_ms, validate};
+
+/// Where a share group starts in a partition for which it has no start offset (`share.auto.offset.reset`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ShareOffsetReset {
+    /// At the log start offset.
+    Earliest,
+    /// At the end of the log.
+    Latest,
+    /// At the first record that is at most this many milliseconds old.
+    ByDuration(i64),
+}
+
+impl ShareOffsetReset {
+    /// Converts a value that has passed validation.
+    fn from_valid(text: &str) -> Self {
+        match text.strip_prefix("by_duration:").and_then(iso_duration_ms) {
+            Some(age_ms) => Self::ByDuration(age_ms),
+            None if text == "earliest" => Self::Earliest,
+            None => Self::Latest,
+        }
+    }
+}
 
 /// A group's configs, its own settings laid over the broker's, within the broker's bounds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,8 +48,16 @@ pub struct GroupConfig {
     pub share_delivery_count_limit: i64,
     /// Most records of a partition that are locked at a time.
     pub share_partition_max_record_locks: i64,
-    /// Where a share group starts: `latest`, `earliest` or `by_duration:...`.
-    pub share_auto_offset_reset: String,
+    /// Where a share group starts.
+    pub share_auto_offset_reset: ShareOffsetReset,
+    /// Shortest time between two assignments of a share group.
+    pub share_assignment_interval_ms: i64,
+    /// Whether a member may renew its lock on a record.
+    pub share_renew_acknowledge_enable: bool,
+    /// The dead letter topic of a share group, if it has one.
+    pub dead_letter_topic: Option<String>,
+    /// Whether a dead letter includes the contents of the original record.
+    pub dead_letter_copy_record: bool,
     /// Whether a share group sees only committed records.
     pub share_read_committed: bool,
     /// A silent member of a streams group is removed after this time.
@@ -52,7 +82,14 @@ impl GroupConfig {
             share_record_lock_duration_ms: view.bounded("share.record.lock.duration.ms"),
             share_delivery_count_limit: view.bounded("share.delivery.count.limit"),
             share_partition_max_record_locks: view.bounded("share.partition.max.record.locks"),
-            share_auto_offset_reset: view.text("share.auto.offset.reset"),
+            share_auto_offset_reset: ShareOffsetReset::from_valid(
+                &view.text("share.auto.offset.reset"),
+            ),
+            share_assignment_interval_ms: view.bounded("share.assignment.interval.ms"),
+            share_renew_acknowledge_enable: view.is_true("share.renew.acknowledge.enable"),
+            dead_letter_topic: Some(view.text("errors.deadletterqueue.topic.name"))
+                .filter(|name| !name.is_empty()),
+            dead_letter_copy_record: view.is_true("errors.deadletterqueue.copy.record.enable"),
             share_read_committed: view.text("share.isolation.level") == "read_committed",
             streams_session_timeout_ms: view.bounded("streams.session.timeout.ms"),
             streams_heartbeat_interval_ms: view.bounded("streams.heartbeat.interval.ms"),
@@ -154,6 +191,10 @@ impl View<'_> {
         self.value(name)
             .and_then(|value| value.as_str().map(str::to_owned))
             .unwrap_or_default()
+    }
+
+    fn is_true(&self, name: &str) -> bool {
+        self.value(name).and_then(|value| value.as_bool()) == Some(true)
     }
 
     fn bounded(&self, name: &str) -> i64 {

@@ -208,8 +208,8 @@ fn unsupported_value(key: &str, text: &str) -> Option<&'static str> {
             (!all_among(&["uniform", "range", "UniformAssignor", "RangeAssignor"]))
                 .then_some("assignors other than uniform and range are not offered")
         }
-        "group.coordinator.rebalance.protocols" => (!all_among(&["classic", "consumer"]))
-            .then_some("protocols other than classic and consumer are not offered"),
+        "group.share.assignors" => (!all_among(&["simple", "SimpleAssignor"]))
+            .then_some("assignors other than simple are not offered"),
         "max.connections.per.ip.overrides" => entries
             .filter_map(|entry| entry.rsplit_once(':'))
             .any(|(host, _)| host.trim_matches(['[', ']']).parse::<IpAddr>().is_err())

@@ -70,8 +70,6 @@ pub(super) const TICKET_REQUESTS: &str =
     "sasl.kerberos.kinit.cmd sasl.kerberos.min.* sasl.kerberos.service.name sasl.kerberos.ticket.*";
 
 const JAVA: Support = Unsupported("Odeon cannot load Java classes");
-const SHARE: Support = Unsupported("share groups are not supported");
-const STREAMS: Support = Unsupported("streams groups (KIP-1071) are not supported");
 const THREADS: Support = NotApplicable("Odeon has no such thread pool or queue");
 const PREALLOCATION: Support = NotApplicable("Odeon decides itself when to preallocate a segment");
 
@@ -117,8 +115,6 @@ const MARKS: &[Mark] = &[
          security.providers"),
     broker(Unsupported("Odeon serves its metrics over HTTP and has no reporters or JMX"),
         "kafka.metrics.* metric.reporters metrics.*"),
-    broker(SHARE, "errors.deadletterqueue.* group.share.* share.*"),
-    broker(STREAMS, "group.streams.*"),
     broker(Unsupported("log directories cannot be cordoned"), "cordoned.log.dirs"),
     broker(Unsupported("external two-phase commit is not supported"), "transaction.two.phase.commit.enable"),
     broker(Unsupported("Odeon offers no unstable APIs or features"), "unstable.*"),
@@ -171,24 +167,29 @@ const MARKS: &[Mark] = &[
          num.recovery.threads.per.data.dir replica.alter.log.dirs.io.max.bytes.per.second replica.lag.time.max.ms
          replica.selector.class unclean.leader.election.enable"),
     // Groups and transactions.
+    broker(JAVA,
+        "group.share.dlq.manager.class.name group.share.persister.class.name
+         group.streams.topology.description.plugin.class"),
+    broker(THREADS, "group.share.assignor.offload.enable group.streams.assignor.offload.enable share.fetch.*"),
+    broker(NotApplicable("the group coordinator stores the state of share groups"),
+        "group.share.initialize.retry.interval.ms share.coordinator.*"),
+    broker(Honoured, "errors.deadletterqueue.* group.share.* group.streams.*"),
     broker(Honoured,
         "add.partitions.to.txn.* group.consumer.* group.coordinator.rebalance.protocols
          group.initial.rebalance.delay.ms group.max.* group.min.* offset.metadata.max.bytes offsets.*
          producer.id.expiration.ms transaction.* transactional.id.expiration.ms"),
 
-    row(Scope::Topic, SHARE, "errors.deadletterqueue.*"),
     row(Scope::Topic, Honoured, "local.retention.* remote.*"),
     row(Scope::Topic, PREALLOCATION, "preallocate"),
     row(Scope::Topic, Honoured,
-        "cleanup.policy compression.* confluent.* delete.retention.ms file.delete.delay.ms flush.*
+        "cleanup.policy compression.* confluent.* delete.retention.ms errors.* file.delete.delay.ms flush.*
          follower.replication.throttled.replicas index.interval.bytes internal.segment.bytes
          leader.replication.throttled.replicas max.* message.timestamp.* min.* odeon.* retention.* segment.*
          unclean.leader.election.enable"),
 
-    row(Scope::Group, SHARE, "errors.deadletterqueue.* share.*"),
-    row(Scope::Group, STREAMS, "streams.*"),
-    row(Scope::Group, THREADS, "consumer.assignor.offload.enable"),
-    row(Scope::Group, Honoured, "consumer.*"),
+    row(Scope::Group, THREADS,
+        "consumer.assignor.offload.enable share.assignor.offload.enable streams.assignor.offload.enable"),
+    row(Scope::Group, Honoured, "consumer.* errors.deadletterqueue.* share.* streams.*"),
 
     row(Scope::ClientMetrics, Honoured, "interval.ms match metrics"),
 ];

@@ -101,6 +101,8 @@ pub struct TopicConfig {
     pub flush_ms: i64,
     /// Whether a replica outside the in-sync set may lead as a last resort.
     pub unclean_leader_election_enable: bool,
+    /// Whether share groups may write dead letters to the topic (`errors.deadletterqueue.group.enable`).
+    pub accepts_dead_letters: bool,
     /// Whether a new segment's file gets its full size at once.
     pub preallocate: bool,
     /// A record is compacted no sooner than this.
@@ -225,6 +227,7 @@ impl TopicConfig {
             flush_messages: view.long("flush.messages"),
             flush_ms: view.long("flush.ms"),
             unclean_leader_election_enable: view.boolean("unclean.leader.election.enable"),
+            accepts_dead_letters: view.boolean("errors.deadletterqueue.group.enable"),
             preallocate: view.boolean("preallocate"),
             min_compaction_lag_ms: view.long("min.compaction.lag.ms"),
             max_compaction_lag_ms: view.long("max.compaction.lag.ms"),

@@ -42,7 +42,8 @@ fn honoured_settings_and_features_that_are_off_are_not_reported() {
 fn harmless_settings_without_effect_are_only_reported() {
     for line in [
         "num.io.threads=8",
-        "group.share.max.size=10",
+        "share.coordinator.threads=2",
+        "group.share.assignors=com.example.Assignor",
         "num.partition=3",
         "zookeeper.ssl.protocol=TLSv1.2",
         "security.protocol=SSL",
