@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
-use odeon_model::{LeaderEpoch, PartitionId, TopicId};
+use odeon_model::{LeaderEpoch, PartitionId, TopicId, Uuid};
 
 use super::manifest::MANIFEST_BYTES_MAX;
 use super::{Manifest, RemoteSegment, SegmentMeta, SharedStore, StoreError, TieringError};
@@ -165,17 +165,17 @@ impl RemotePartition {
     /// `OtherOwner`, `Fenced`, and those of [`RemotePartition::update`].
     pub async fn fence(
         &self,
-        owner: &str,
+        owner: Uuid,
         leader_epoch: LeaderEpoch,
     ) -> Result<Manifest, TieringError> {
         self.update(|manifest| {
             if manifest.number > 0 && manifest.owner != owner {
-                return Err(TieringError::OtherOwner(manifest.owner.clone()));
+                return Err(TieringError::OtherOwner(manifest.owner));
             }
             if manifest.leader_epoch > leader_epoch {
                 return Err(TieringError::Fenced(manifest.leader_epoch));
             }
-            owner.clone_into(&mut manifest.owner);
+            manifest.owner = owner;
             manifest.leader_epoch = leader_epoch;
             Ok(())
         })

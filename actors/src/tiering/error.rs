@@ -1,7 +1,7 @@
 //! The errors of tiered storage.
 
 use odeon_log::LogError;
-use odeon_model::{LeaderEpoch, Offset};
+use odeon_model::{LeaderEpoch, Offset, Uuid};
 
 use super::StoreError;
 
@@ -26,10 +26,8 @@ pub enum TieringError {
     #[error("a newer leader, with epoch {0}, has written to remote storage")]
     Fenced(LeaderEpoch),
     /// The manifest has this other owner.
-    #[error(
-        "the remote data has another owner, {0:?}; another cluster may have restored the topic"
-    )]
-    OtherOwner(String),
+    #[error("the remote data has another owner, {0}; another cluster may have restored the topic")]
+    OtherOwner(Uuid),
     /// The log contains this offset, but neither the local disk nor the manifest has it.
     #[error(
         "offset {0} is neither on the local disk nor in the remote manifest; check the bucket and the key prefix"

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use odeon_log::EpochEntry;
-use odeon_model::{LeaderEpoch, Offset};
+use odeon_model::{LeaderEpoch, Offset, Uuid};
 use serde::{Deserialize, Serialize};
 
 use super::envelope;
@@ -21,7 +21,7 @@ pub struct Manifest {
     /// The number in its key. It is 0 for a manifest that was never committed.
     pub number: u64,
     /// The token of the topic that may change the partition.
-    pub owner: String,
+    pub owner: Uuid,
     /// The writer's leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The first offset of the whole log.
