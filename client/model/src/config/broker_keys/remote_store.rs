@@ -10,6 +10,9 @@ const NULL: DefaultValue = DefaultValue::Null;
 pub(in crate::config) static KEYS: &[ConfigDef] = &[
     long("odeon.remote.offsets.interval.ms", text("300000"),
         "How often the committed offsets of tiered topics are written to the store, if they have changed.").min(10),
+    long("odeon.remote.roll.ms", text("3600000"),
+        "The age at which a nonempty segment of a tiered topic is closed for upload, even if the topic is idle.")
+        .min(1).cluster_wide(),
     boolean("rsm.config.encryption.enabled", text("false"), "Whether the broker encrypts segments before uploading."),
     long("rsm.config.fetch.chunk.cache.size", text("67108864"),
         "The memory for downloaded parts of remote segments and their indexes, in bytes.").min(1),
