@@ -117,6 +117,7 @@ pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i64) -> LogCon
         delete_retention_ms: topic.delete_retention_ms,
         file_delete_delay_ms: topic.file_delete_delay_ms,
         producer_id_expiration_ms,
+        tiering: topic.tiering,
         sync: match topic.durability {
             Durability::Fsync => SyncMode::Durable,
             Durability::PageCache => SyncMode::PageCache,

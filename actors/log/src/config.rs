@@ -1,4 +1,6 @@
-//! The settings that a log obeys. They change while it runs.
+//! The settings that a log honours. They can change while it is open.
+
+use odeon_model::config::Tiering;
 
 /// When an append counts as durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -49,6 +51,8 @@ pub struct LogConfig {
     pub producer_id_expiration_ms: i64,
     /// Whether readers wait for syncs.
     pub sync: SyncMode,
+    /// With tiered storage, retention applies the local limits, only below the tiered end, and keeps the log start.
+    pub tiering: Option<Tiering>,
 }
 
 impl Default for LogConfig {
@@ -72,6 +76,7 @@ impl Default for LogConfig {
             file_delete_delay_ms: 60_000,
             producer_id_expiration_ms: DAY_MS,
             sync: SyncMode::Durable,
+            tiering: None,
         }
     }
 }

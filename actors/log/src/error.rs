@@ -39,6 +39,14 @@ pub enum LogError {
         /// Whose log.
         partition: TopicPartition,
     },
+    /// The offset is in the log, but only the remote store has it.
+    #[error("offset {offset} of {partition} is only in remote storage")]
+    Tiered {
+        /// The log's partition.
+        partition: TopicPartition,
+        /// The requested offset.
+        offset: Offset,
+    },
     /// A newer lease was taken: the caller is not the writer any more.
     #[error("writer {held} of {partition} is fenced by {current}")]
     Fenced {

@@ -3,6 +3,7 @@
 
 pub(crate) mod checkpoint;
 pub(crate) mod epoch_cache;
+pub(crate) mod head;
 pub(crate) mod index_entry;
 pub(crate) mod journal;
 pub(crate) mod meta;

@@ -19,6 +19,7 @@ pub(crate) mod retention;
 pub(crate) mod segment;
 pub(crate) mod shared;
 pub(crate) mod sync;
+pub(crate) mod tiering;
 pub(crate) mod timestamps;
 pub(crate) mod truncate;
 pub(crate) mod verify;

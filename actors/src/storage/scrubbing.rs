@@ -27,7 +27,7 @@ impl Scrubbing {
     pub(super) fn is_due(&mut self, manager: &LogManager, step_bytes: usize) -> bool {
         self.round_bytes = self.round_bytes.saturating_sub(step_bytes);
         if step_bytes > 0 && self.round_bytes == 0 && self.logs.is_empty() {
-            let has_records = |log: &Log| log.view().log_start() < log.view().log_end();
+            let has_records = |log: &Log| log.view().local_start() < log.view().log_end();
             self.logs = manager.logs().into_iter().filter(has_records).collect();
             self.round_bytes = ROUND_BYTES;
         }
@@ -41,7 +41,7 @@ impl Scrubbing {
             let Some(log) = self.logs.front().filter(|_| left_bytes > 0) else {
                 break;
             };
-            let from = self.scrubbed_to.max(log.view().log_start());
+            let from = self.scrubbed_to.max(log.view().local_start());
             match log.reader().verify(from, left_bytes) {
                 Ok(verified) if verified.damage.is_some() => damaged.push(log.clone()),
                 Ok(verified) if verified.bytes > 0 => {

@@ -1,7 +1,8 @@
-//! Whose a log directory is.
+//! The files that identify a log directory and its state.
 //!
 //! ```text
-//! meta.properties      version=1                             `1-with-journal` while the directory has a journal
+//! meta.properties      version=1                             `1-with-journal` while the directory has a journal;
+//!                                                            `-tiered` follows once it has had a tiered log
 //!                      cluster.id=4L6g3nShT-eMCtK--X86sw     missing until the node has joined one
 //!                      node.id=1
 //!                      directory.id=ggqSzwxVCEP5CZ1Ldbr7wg
@@ -26,6 +27,8 @@ const VERSION: &str = "1";
 /// Releases without a journal, and Apache Kafka, reject this version. They would start without the records that only
 /// the journal has.
 const VERSION_WITH_JOURNAL: &str = "1-with-journal";
+/// The suffix of either version. Releases without tiering reject it; they would take tiered records for lost.
+const TIERED: &str = "-tiered";
 
 /// Returns whether a log directory has journal files.
 pub(crate) fn has_journal(disk: &SharedDisk, dir: &Path) -> bool {
@@ -63,13 +66,25 @@ impl MetaProperties {
     /// Returns whether the file's version says that the directory has a journal.
     pub(crate) fn names_journal(disk: &SharedDisk, dir: &Path) -> Result<bool> {
         Ok(Self::read_with_version(disk, dir)?
-            .is_some_and(|(_, version)| version == VERSION_WITH_JOURNAL))
+            .is_some_and(|(_, version)| version.starts_with(VERSION_WITH_JOURNAL)))
     }
 
     /// Durably makes the file's version say whether the directory has a journal, unless it does already.
     pub(crate) fn update_version(disk: &SharedDisk, dir: &Path) -> Result<()> {
         match Self::read_with_version(disk, dir)? {
-            Some((meta, version)) if version != version_of(disk, dir) => meta.write(disk, dir),
+            Some((meta, version)) if version.trim_end_matches(TIERED) != version_of(disk, dir) => {
+                meta.write(disk, dir)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Durably and permanently makes the file's version say that logs of the directory may lack their first segments.
+    pub(crate) fn mark_tiered(disk: &SharedDisk, dir: &Path) -> Result<()> {
+        match Self::read_with_version(disk, dir)? {
+            Some((meta, version)) if !version.ends_with(TIERED) => {
+                meta.write_as(disk, dir, &(version + TIERED))
+            }
             _ => Ok(()),
         }
     }
@@ -90,7 +105,7 @@ impl MetaProperties {
                 .map(|(_, value)| value.trim().replace('\\', ""))
         };
         let version = value("version").unwrap_or_default();
-        if version != VERSION && version != VERSION_WITH_JOURNAL {
+        if ![VERSION, VERSION_WITH_JOURNAL].contains(&version.trim_end_matches(TIERED)) {
             let (key, wanted) = ("version", VERSION.to_owned());
             return Err(LogError::WrongOwner {
                 path,
@@ -124,14 +139,21 @@ impl MetaProperties {
     /// # Errors
     /// `Io`.
     pub fn write(&self, disk: &SharedDisk, dir: &Path) -> Result<()> {
+        let suffix = match Self::read_with_version(disk, dir) {
+            Ok(Some((_, version))) if version.ends_with(TIERED) => TIERED,
+            Err(error @ LogError::Io { .. }) => return Err(error),
+            _ => "",
+        };
+        self.write_as(disk, dir, &[version_of(disk, dir), suffix].concat())
+    }
+
+    fn write_as(&self, disk: &SharedDisk, dir: &Path, version: &str) -> Result<()> {
         let path = dir.join(META);
         let cluster_id = self.cluster_id.iter();
         let cluster_id: String = cluster_id.map(|id| format!("cluster.id={id}\n")).collect();
         let text = format!(
-            "version={}\n{cluster_id}node.id={}\ndirectory.id={}\n",
-            version_of(disk, dir),
-            self.node_id,
-            self.directory_id
+            "version={version}\n{cluster_id}node.id={}\ndirectory.id={}\n",
+            self.node_id, self.directory_id
         );
         disk.write_atomic(&path, text.as_bytes())
             .at("writing", &path)

@@ -60,7 +60,7 @@ impl LogWriter {
 
     fn remove_damage(&self, core: &mut Core, damage: Offset) -> Result<()> {
         let shared = &*self.shared;
-        let (start, log_end) = (shared.view.log_start(), shared.view.log_end());
+        let (start, log_end) = (shared.view.local_start(), shared.view.log_end());
         shared.unstage(core);
         shared.leave_journal(core)?;
         if shared

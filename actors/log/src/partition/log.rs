@@ -23,6 +23,7 @@ use crate::partition::preallocation::Reserve;
 use crate::partition::reader::LogReader;
 use crate::partition::recovery::Recovered;
 use crate::partition::shared::{Core, Home, Shared, Unsynced};
+use crate::partition::tiering::HeadFile;
 use crate::partition::writer::LogWriter;
 
 /// The offsets of a log, as anyone may read them at any time.
@@ -30,6 +31,10 @@ use crate::partition::writer::LogWriter;
 pub struct LogView {
     pub(crate) log_start: AtomicI64,
     pub(crate) durable_log_start: AtomicI64,
+    /// The local start in the log's head file, or 0 without one.
+    pub(crate) head_end: AtomicI64,
+    /// -1 while it is unknown.
+    pub(crate) tiered_end: AtomicI64,
     pub(crate) log_end: AtomicI64,
     pub(crate) flushed: AtomicI64,
     pub(crate) high_watermark: AtomicI64,
@@ -108,13 +113,17 @@ impl Log {
         view.log_start.store(recovered.log_start, Ordering::Relaxed);
         view.durable_log_start
             .store(recovered.log_start, Ordering::Relaxed);
+        let head = recovered.head.as_ref();
+        view.head_end
+            .store(head.map_or(0, |head| head.local_start), Ordering::Relaxed);
+        view.tiered_end.store(-1, Ordering::Relaxed);
         view.log_end.store(recovered.log_end, Ordering::Relaxed);
         view.flushed.store(recovered.flushed, Ordering::Relaxed);
         view.recovery_point
             .store(recovered.flushed, Ordering::Relaxed);
         let high_watermark = recovered
             .high_watermark
-            .clamp(recovered.log_start, recovered.log_end);
+            .clamp(view.local_start(), recovered.log_end);
         view.high_watermark.store(high_watermark, Ordering::Relaxed);
         view.unstable.reset(recovered.undecided, recovered.log_end);
         view.unstable.replicated(high_watermark);
@@ -160,6 +169,10 @@ impl Log {
             jitter_seed: seed,
             damaged_from: AtomicI64::new(recovered.damage.unwrap_or(i64::MAX)),
             losses: recovered.losses,
+            head: HeadFile {
+                owner: Mutex::new(head.map(|head| head.owner)),
+                ..HeadFile::default()
+            },
         };
         shared.project(&mut lock(&shared.core));
         if recovered.report.scanned_segments > 0 {
@@ -208,12 +221,17 @@ impl Log {
         self.shared.config()
     }
 
-    /// Changes the settings; the next append, roll or retention obeys them.
+    /// Changes the settings; the next append, roll or retention honours them. Disabling tiering moves the log start to
+    /// the local start.
     pub fn set_config(&self, config: LogConfig) {
         if config.compact {
             self.directory().note_grown(self.partition());
         }
+        if config.tiering.map(|tiering| tiering.owner) != self.shared.owner() {
+            self.view().tiered_end.store(-1, Ordering::Release);
+        }
         *write(&self.shared.config) = Arc::new(config);
+        self.shared.drop_disowned_records();
     }
 
     /// Makes the caller the writer. Blocks until a write in progress has finished; what the older

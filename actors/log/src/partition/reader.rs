@@ -71,7 +71,8 @@ impl LogReader {
     /// is too large.
     ///
     /// # Errors
-    /// `OffsetOutOfRange` unless log start ≤ `offset` ≤ log end; `Corrupt`; `Io` and `Offline`.
+    /// `OffsetOutOfRange` unless log start ≤ `offset` ≤ log end; `Tiered` below the local start; `Corrupt`;
+    /// `Io` and `Offline`.
     pub fn read(
         &self,
         offset: Offset,
@@ -294,6 +295,8 @@ impl LogReader {
                 self.check_range(offset)?;
             }
             let outcome = attempt(generation);
+            // The attempt would skip a segment that local retention has just removed.
+            offset.map_or(Ok(()), |offset| self.check_local(offset))?;
             tries += 1;
             let steady = generation.is_multiple_of(2)
                 && shared.generation.load(Ordering::Acquire) == generation
@@ -316,7 +319,7 @@ impl LogReader {
     fn check_range(&self, offset: Offset) -> Result<()> {
         let (log_start, log_end) = (self.view().log_start(), self.view().log_end());
         if (log_start..=log_end).contains(&offset) {
-            return Ok(());
+            return self.check_local(offset);
         }
         let partition = self.shared.partition.clone();
         Err(LogError::OffsetOutOfRange {

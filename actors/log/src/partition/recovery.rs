@@ -18,6 +18,7 @@ use crate::file_io::files::remove_if_there;
 use crate::file_io::quarantine::DAMAGED;
 use crate::format::checkpoint::{self, LOST_RANGES};
 use crate::format::epoch_cache::EpochCache;
+use crate::format::head::{LOG_HEAD, LogHead};
 use crate::format::names::{LOG, SNAPSHOT, SWAP, file_name, parse_offset};
 use crate::format::producer_state::ProducerStates;
 use crate::format::summary::{Gaps, Summary, parse_range};
@@ -27,6 +28,7 @@ use crate::partition::segment::{Place, Segment};
 use crate::partition::shared::Unsynced;
 
 mod epochs;
+mod head;
 mod producers;
 mod remake;
 mod replay;
@@ -36,7 +38,8 @@ mod syncing;
 mod tidy;
 
 use epochs::{EpochRuns, load_epochs};
-pub(crate) use producers::{Rebuilt, rebuild_producers};
+pub(crate) use head::restore_snapshot;
+pub(crate) use producers::{Rebuilt, producers_at, rebuild_producers};
 pub(crate) use remake::remake;
 pub(crate) use replay::replay;
 use tidy::{offset_of, tidy};
@@ -93,18 +96,22 @@ pub(crate) struct Recovered {
     pub(crate) unsynced: Unsynced,
     pub(crate) damage: Option<Offset>,
     pub(crate) losses: Losses,
+    pub(crate) head: Option<LogHead>,
 }
 
 /// Loads the log in `place`.
 pub(crate) fn load(place: &Place, config: &LogConfig, known: Known<'_>) -> Result<Recovered> {
-    let names = tidy(place)?;
+    let mut names = tidy(place)?;
+    let head = head::load_head(place, &mut names)?;
     let stored_epochs = load_epochs(place)?;
-    let recovery_point = known.recovery_point.unwrap_or(0);
+    let local_start = head.as_ref().map(|head| head.local_start);
+    let recovery_point = known.recovery_point.max(local_start).unwrap_or(0);
     let mut loaded = Loading {
         place,
         interval: config.index_interval_bytes,
         names: &names,
         known,
+        head,
         recovery_point,
         segments: open_segments(place, &names)?,
         new_epochs: EpochRuns::default(),
@@ -179,6 +186,7 @@ pub(crate) fn load(place: &Place, config: &LogConfig, known: Known<'_>) -> Resul
         undecided: rebuilt.undecided,
         report: loaded.report,
         segments: loaded.segments,
+        head: loaded.head,
     })
 }
 
@@ -187,6 +195,7 @@ struct Loading<'a> {
     interval: u32,
     names: &'a BTreeSet<String>,
     known: Known<'a>,
+    head: Option<LogHead>,
     /// The segments are synced up to here.
     recovery_point: Offset,
     segments: Vec<Arc<Segment>>,
@@ -217,6 +226,18 @@ impl Loading<'_> {
         // Retention saves the epochs before it removes a segment. The checkpoint of the start may lag after a crash.
         let first_epoch = stored.entries().first().map(|epoch| epoch.start_offset);
         let saved = self.known.log_start;
+        let is_verified = self
+            .known
+            .summary
+            .is_some_and(|summary| summary.epochs == stored.checksum());
+        if let Some(head) = &self.head {
+            let has_epochs = head
+                .epochs
+                .first()
+                .is_some_and(|first| first.start_offset <= head.log_start);
+            let start = saved.max(first_epoch.filter(|_| is_verified && has_epochs));
+            return Ok((start.unwrap_or(0).max(head.log_start), Offset::MAX));
+        }
         let head = first_epoch.max(saved).unwrap_or(0);
         let first = self
             .segments
@@ -228,10 +249,6 @@ impl Loading<'_> {
             return Ok((head, Offset::MAX));
         }
         // If the checkpoint is lost or outdated, the epochs keep deleted records from returning.
-        let is_verified = self
-            .known
-            .summary
-            .is_some_and(|summary| summary.epochs == stored.checksum());
         let mut start = saved.unwrap_or(0).max(first);
         if is_verified
             && start < head
@@ -287,6 +304,9 @@ impl Loading<'_> {
             offset,
             "the log ends before its start offset; restarting it empty at that offset"
         );
+        if self.head.take().is_some() {
+            remove_if_there(&self.place.disk, &folder.join(LOG_HEAD))?;
+        }
         self.remove_from(0)?;
         self.damage = None;
         self.segments.push(Segment::create(self.place, offset)?);

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use odeon_kernel::locks::write;
-use odeon_model::Offset;
+use odeon_kernel::locks::{lock, write};
+use odeon_kernel::sim::{Bug, is_planted};
+use odeon_model::{Offset, Uuid};
 
 use crate::error::{At, LogError, Result, later_if_full};
 use crate::file_io::files::{remove_if_there, rewrite};
@@ -38,7 +39,8 @@ impl LogWriter {
     /// Removes the oldest segments that are wholly below `high_watermark` and past their time
     /// (`retention.ms`, by their largest record timestamp), beyond `retention.bytes`, or below the log
     /// start. The active segment is closed first if it is due too. `now` is the monotonic time from
-    /// which the delay of the files' removal counts.
+    /// which the delay of the files' removal counts. A tiered log applies its local limits instead, only below its
+    /// tiered end, and keeps its log start.
     ///
     /// # Errors
     /// `Fenced`, `Io`, `Corrupt`, `Closed`, `Offline`.
@@ -62,21 +64,65 @@ impl LogWriter {
         self.shared.judge(retained)
     }
 
-    /// Holds the log's lock only for the quick steps, so that appends continue on a busy disk.
     fn retain(&self, now_ms: i64, now: Duration, high_watermark: Offset) -> Result<Retained> {
+        let shared = &*self.shared;
+        let mut core = self.core()?;
+        let owner = shared.owner();
+        if shared.is_roll_due(now_ms)? {
+            self.roll_locked(&mut core)?;
+        }
+        let mut due = count_due(shared, now_ms, high_watermark)?;
+        // The log continues in an empty segment, so that offsets are never reused.
+        if due > 0 && due == shared.segments().len() && !self.roll_locked(&mut core)? {
+            due -= 1;
+        }
+        let segments = shared.segments();
+        if due > 0 && owner.is_none() {
+            shared.raise_log_start(segments[due].base_offset);
+        }
+        drop(core);
+        self.remove_oldest(&segments[..if due > 0 { due + 1 } else { 0 }], owner, now)
+    }
+
+    /// Removes all but the last of `oldest`. Their records are deleted, or in the store under `owner`. Holds the log's
+    /// lock only for the quick steps, so that appends continue on a busy disk.
+    pub(super) fn remove_oldest(
+        &self,
+        oldest: &[Arc<Segment>],
+        owner: Option<Uuid>,
+        now: Duration,
+    ) -> Result<Retained> {
         let shared = &*self.shared;
         let mut done = Retained {
             log_start: shared.view.log_start(),
             ..Retained::default()
         };
-        let Some((removed, next)) = self.let_go(now_ms, high_watermark)? else {
+        let Some((kept, removed)) = oldest.split_last() else {
             return Ok(done);
         };
-        done.log_start = shared.view.log_start();
-        // These must be durable first. The epochs show recovery that the segments were removed on purpose, the snapshot
-        // has their producers, and the last segment's name gives the log end.
+        let next = kept.base_offset;
+        // These must be durable first. The epochs or the head show recovery that the segments were removed on purpose,
+        // the snapshot or the head has their producers, and the last segment's name gives the log end.
         shared.save_epochs()?;
-        self.keep_producers(next)?;
+        let head = match owner.filter(|_| next > done.log_start) {
+            Some(owner) => Some(shared.head_at(owner, next)?),
+            None => self.keep_producers(next).map(|()| None)?,
+        };
+        let core = self.core()?;
+        let writing = lock(&shared.head.writing);
+        if !shared
+            .segments()
+            .iter()
+            .any(|segment| Arc::ptr_eq(segment, kept))
+            || next < shared.view.head_end.load(Ordering::Acquire)
+        {
+            // The log was truncated, compacted or moved meanwhile. The next call starts again.
+            return Ok(done);
+        }
+        drop(core);
+        shared.save_head(&writing, head.as_ref())?;
+        shared.drop_disowned_records();
+        drop(writing);
         shared.place().sync_folder()?;
         drop_snapshots(shared, |offset| offset < next)?;
         let delay_ms = match shared.dir().is_low_on_space() {
@@ -86,7 +132,7 @@ impl LogWriter {
         let due = now + Duration::from_millis(delay_ms);
         for segment in removed {
             let bytes = segment.size();
-            if !self.retire(segment, due)? {
+            if !self.retire(segment.clone(), due)? {
                 // The log was truncated or compacted meanwhile. The next call continues.
                 break;
             }
@@ -96,29 +142,6 @@ impl LogWriter {
             shared.place().sync_folder()?;
         }
         Ok(done)
-    }
-
-    /// Moves the log start past the segments that are due. Returns them and the next segment's base offset.
-    fn let_go(
-        &self,
-        now_ms: i64,
-        high_watermark: Offset,
-    ) -> Result<Option<(Vec<Arc<Segment>>, Offset)>> {
-        let mut core = self.core()?;
-        let mut due = count_due(&self.shared, now_ms, high_watermark)?;
-        let segments = self.shared.segments();
-        // The log continues in an empty segment, so that offsets are never reused.
-        if due > 0 && due == segments.len() && !self.roll_locked(&mut core)? {
-            due -= 1;
-        }
-        if due == 0 {
-            return Ok(None);
-        }
-        let behind = self.shared.segments().get(due).cloned();
-        let next = behind.map_or(self.shared.view.log_end(), |next| next.base_offset);
-        self.raise_log_start(next);
-        let removed = segments.iter().take(due).cloned().collect();
-        Ok(Some((removed, next)))
     }
 
     /// Takes `segment` out of the log if it is still the oldest. Its files are removed later.
@@ -195,25 +218,8 @@ impl LogWriter {
                 log_end: high_watermark,
             });
         }
-        self.raise_log_start(offset);
+        self.shared.raise_log_start(offset);
         Ok(view.log_start())
-    }
-
-    fn raise_log_start(&self, offset: Offset) {
-        let before = self
-            .shared
-            .view
-            .log_start
-            .fetch_max(offset, Ordering::AcqRel);
-        self.shared
-            .view
-            .high_watermark
-            .fetch_max(offset, Ordering::AcqRel);
-        if before < offset {
-            write(&self.shared.epochs).truncate_start(offset);
-            let dir = self.shared.dir();
-            dir.checkpoints.note_start(&self.shared.partition, offset);
-        }
     }
 
     /// Removes the files of segments whose delay has passed; how many segments.
@@ -249,6 +255,7 @@ impl LogWriter {
         let is_due = core.deletions.iter().any(|deletion| deletion.due <= now);
         Ok(is_due
             || core.reserves_in_vain()
+            || self.shared.is_roll_due(now_ms)?
             || count_due(&self.shared, now_ms, high_watermark)? > 0)
     }
 
@@ -286,6 +293,17 @@ impl LogWriter {
     }
 }
 
+impl Shared {
+    pub(super) fn raise_log_start(&self, offset: Offset) {
+        let before = self.view.log_start.fetch_max(offset, Ordering::AcqRel);
+        self.view.high_watermark.fetch_max(offset, Ordering::AcqRel);
+        if before < offset {
+            write(&self.epochs).truncate_start(offset);
+            self.dir().checkpoints.note_start(&self.partition, offset);
+        }
+    }
+}
+
 impl LogReader {
     /// Whether its writer would find nothing to sync, expire, give back or delete now; false in doubt. It may
     /// read an index or a segment's batch headers, and does not wait for a writer.
@@ -301,6 +319,7 @@ impl LogReader {
         // Also for a busy log: what this reads is cached, so the writer's own check need not wait for the disk.
         shared.check_usable().is_ok()
             && matches!(count_due(shared, now_ms, Offset::MAX), Ok(0))
+            && matches!(shared.is_roll_due(now_ms), Ok(false))
             && is_settled
     }
 }
@@ -308,26 +327,33 @@ impl LogReader {
 /// How many of the oldest segments are due.
 fn count_due(shared: &Shared, now_ms: i64, high_watermark: Offset) -> Result<usize> {
     let config = shared.config();
-    let (log_start, log_end) = (shared.view.log_start(), shared.view.log_end());
+    let (start, log_end) = (shared.view.local_start(), shared.view.log_end());
     let segments = shared.segments();
     let size: u64 = segments.iter().map(|segment| segment.size()).sum();
-    let limit = u64::try_from(config.retention_bytes)
-        .ok()
-        .filter(|_| config.delete);
+    let (limit_ms, limit_bytes) = match config.tiering {
+        Some(tiering) => (tiering.local_retention_ms, tiering.local_retention_bytes),
+        None if config.delete => (config.retention_ms, config.retention_bytes),
+        None => (-1, -1),
+    };
+    let bound = match config.tiering.is_some() && !is_planted(Bug::EarlyLocalDeletion) {
+        true => high_watermark.min(shared.view.tiered_end().unwrap_or(0).max(start)),
+        false => high_watermark,
+    };
+    let limit = u64::try_from(limit_bytes).ok();
     let mut excess = limit.map_or(0, |limit| size.saturating_sub(limit));
     for (count, segment) in segments.iter().enumerate() {
         let end = segments
             .get(count + 1)
             .map_or(log_end, |next| next.base_offset);
         let is_active = count + 1 == segments.len();
-        if end > high_watermark || (is_active && segment.size() == 0) {
+        if end > bound || (is_active && segment.size() == 0) {
             return Ok(count);
         }
-        let below_start = end <= log_start;
+        let below_start = end <= start;
         let too_many = excess > 0 && excess >= segment.size() && limit.is_some();
-        let too_old = config.delete && config.retention_ms >= 0 && {
-            let newest_ms = segment.newest_ms(now_ms, config.retention_ms, &config)?;
-            now_ms.saturating_sub(newest_ms) > config.retention_ms
+        let too_old = limit_ms >= 0 && {
+            let newest_ms = segment.newest_ms(now_ms, limit_ms, &config)?;
+            now_ms.saturating_sub(newest_ms) > limit_ms
         };
         if !(below_start || too_many || too_old) {
             return Ok(count);

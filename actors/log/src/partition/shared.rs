@@ -25,6 +25,7 @@ use crate::partition::positions::Positions;
 use crate::partition::preallocation::{Growth, Reserve};
 use crate::partition::retention::Deletion;
 use crate::partition::segment::{Place, Segment};
+use crate::partition::tiering::HeadFile;
 
 /// A staged batch and how to take it back.
 #[derive(Debug)]
@@ -184,6 +185,7 @@ pub(crate) struct Shared {
     /// The first offset of what was found damaged, `i64::MAX` for none.
     pub(crate) damaged_from: AtomicI64,
     pub(crate) losses: Losses,
+    pub(crate) head: HeadFile,
 }
 
 impl Shared {

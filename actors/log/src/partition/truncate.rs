@@ -6,11 +6,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use odeon_kernel::locks::write;
+use odeon_kernel::locks::{lock, write};
 use odeon_model::Offset;
 
-use crate::error::{Result, UnlessCorrupt, later_if_full};
+use crate::error::{LogError, Result, UnlessCorrupt, later_if_full};
 use crate::file_io::quarantine;
+use crate::format::head::LogHead;
 use crate::partition::recovery::rebuild_producers;
 use crate::partition::retention::drop_snapshots;
 use crate::partition::segment::Segment;
@@ -34,15 +35,24 @@ impl LogWriter {
             return Ok(self.shared.view.log_end());
         }
         self.shared.judge(self.shared.leave_journal(&mut core))?;
-        if offset
-            < self
-                .shared
-                .segments()
-                .first()
-                .map_or(0, |first| first.base_offset)
-        {
+        // Local retention may be advancing the local start.
+        drop(lock(&self.shared.head.writing));
+        let view = &self.shared.view;
+        let head_end = view.head_end.load(Ordering::Acquire);
+        let first = self
+            .shared
+            .segments()
+            .first()
+            .map_or(0, |first| first.base_offset);
+        if offset < first.max(head_end) {
             self.shared.judge(self.begin_repair())?;
-            let result = self.start_anew(&mut core, offset.max(0));
+            // A higher log start would delete the records in the store, if this replica became the leader.
+            let start = if head_end > 0 {
+                offset.min(view.log_start())
+            } else {
+                offset
+            };
+            let result = self.start_anew(&mut core, start.max(0), None);
             return self.judge_cut(result);
         }
         self.shared.turn();
@@ -152,6 +162,7 @@ impl LogWriter {
         // Before the end is published, so that readers see consistent offsets.
         view.log_start.fetch_min(end, Ordering::AcqRel);
         view.durable_log_start.fetch_min(end, Ordering::AcqRel);
+        view.tiered_end.fetch_min(end, Ordering::AcqRel);
         view.journaled.store(0, Ordering::Release);
         view.log_end.store(end, Ordering::Release);
         view.flushed.fetch_min(end, Ordering::AcqRel);
@@ -226,25 +237,77 @@ impl LogWriter {
         let mut core = self.core()?;
         self.shared.unstage(&mut core);
         self.shared.judge(self.shared.leave_journal(&mut core))?;
-        let result = self.start_anew(&mut core, offset);
+        let result = self.start_anew(&mut core, offset, None);
         self.judge_cut(result).map(|_| ())
     }
 
-    fn start_anew(&self, core: &mut Core, offset: Offset) -> Result<Offset> {
+    /// Durably replaces the log with one whose records before `head.local_start` are in the remote store. After a
+    /// crash, the log is either that or a prefix of the old one.
+    ///
+    /// # Errors
+    /// `Corrupt` if the head is invalid; `Fenced`, `Io`, `Closed`, `Offline`.
+    pub fn install_head(&mut self, head: &LogHead) -> Result<()> {
+        if !head.is_valid() {
+            let (path, detail) = (
+                self.log().folder(),
+                "the head to install is invalid".to_owned(),
+            );
+            return Err(LogError::Corrupt { path, detail });
+        }
+        let mut core = self.core()?;
+        self.shared.unstage(&mut core);
+        self.shared.judge(self.shared.leave_journal(&mut core))?;
+        let result = self.start_anew(&mut core, head.local_start, Some(head));
+        if let Err(error) = &result {
+            let partition = &self.shared.partition;
+            tracing::error!(%partition, %error, "failed to replace a log; it is closed until the node restarts");
+            self.shared.closed.store(true, Ordering::Release);
+        }
+        self.shared.judge(result).map(|_| ())
+    }
+
+    fn start_anew(
+        &self,
+        core: &mut Core,
+        offset: Offset,
+        head: Option<&LogHead>,
+    ) -> Result<Offset> {
         self.shared.turn();
-        let result = self.replace_all(core, offset);
+        let result = self.replace_all(core, offset, head);
         self.shared.turn();
         result
     }
 
-    fn replace_all(&self, core: &mut Core, offset: Offset) -> Result<Offset> {
+    fn replace_all(
+        &self,
+        core: &mut Core,
+        offset: Offset,
+        head: Option<&LogHead>,
+    ) -> Result<Offset> {
         let shared = &*self.shared;
+        let writing = lock(&shared.head.writing);
+        let is_tiered =
+            head.is_some() || shared.owner().is_some() || lock(&shared.head.owner).is_some();
         shared.dir().checkpoints.lower(&shared.partition, 0)?;
         let removed = shared.segments();
         shared.change_segments(Vec::clear);
-        self.discard(&removed)?;
+        // A tiered log loses its first segment last, or recovery would take a later one for the log start.
+        let (first, others) = removed.split_at(removed.len().min(usize::from(is_tiered)));
+        self.discard(others)?;
+        if is_tiered {
+            shared.place().sync_folder()?;
+        }
+        self.discard(first)?;
         shared.reset_damage();
         drop_snapshots(shared, |_| true)?;
+        write(&shared.epochs).truncate_end(0);
+        if is_tiered {
+            shared.place().sync_folder()?;
+            shared.save_epochs()?;
+            shared
+                .dir()
+                .with_reserve(|| shared.save_head(&writing, head))?;
+        }
         core.unsynced = Unsynced {
             made: core.unsynced.made,
             ..Unsynced::default()
@@ -256,12 +319,16 @@ impl LogWriter {
         shared.change_segments(|segments| segments.push(segment));
         let view = &shared.view;
         view.log_end.store(offset, Ordering::Release);
-        view.log_start.store(offset, Ordering::Release);
+        let log_start = head.map_or(offset, |head| head.log_start);
+        view.log_start.store(log_start, Ordering::Release);
+        if let Some(head) = head {
+            view.durable_log_start.store(log_start, Ordering::Release);
+            *write(&shared.epochs) = head.epochs_with(&[]);
+        }
         view.high_watermark.store(offset, Ordering::Release);
         view.flushed.store(offset, Ordering::Release);
         view.recovery_point.store(offset, Ordering::Release);
         core.producers.clear();
-        write(&shared.epochs).truncate_end(0);
         self.settle(core, offset, None)
     }
 }

@@ -19,7 +19,7 @@ use crate::partition::segment::Segment;
 /// The result of [`LogReader::verify`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Verified {
-    /// The offset after the last intact batch, or the log start once the end is reached.
+    /// The offset after the last intact batch, or the local start once the end is reached.
     pub next: Offset,
     /// Bytes read.
     pub bytes: usize,
@@ -65,7 +65,7 @@ impl LogReader {
             }
         }
         if found.bytes == 0 {
-            found.next = self.view().log_start();
+            found.next = self.view().local_start();
         }
         Ok(found)
     }

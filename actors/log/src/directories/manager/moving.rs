@@ -33,7 +33,7 @@ use crate::partition::writer::LogWriter;
 
 mod copying;
 
-use copying::{begin_anew, copy, is_beginning_of, sync};
+use copying::{begin_anew, copy, is_beginning_of, restart, sync};
 
 /// Bytes that are copied while the writer is held up.
 const HELD_UP_BYTES: usize = 1 << 20;
@@ -204,7 +204,7 @@ impl LogManager {
         max_bytes: usize,
     ) -> Result<MoveStep> {
         if !is_beginning_of(&future.log, current) {
-            writer.truncate_fully_and_start_at(current.view().log_start())?;
+            restart(current, writer)?;
         }
         match copy(current, &future.log, writer, max_bytes)? {
             0 => {}

@@ -153,6 +153,12 @@ impl Journal {
         }
     }
 
+    /// Runs [`MetaProperties::mark_tiered`] under the lock with which the journal changes the same file.
+    pub(crate) fn mark_tiered(&self) -> Result<()> {
+        let _fences = lock(&self.fences);
+        MetaProperties::mark_tiered(&self.disk, &self.dir)
+    }
+
     pub(crate) fn has_files(&self) -> bool {
         has_journal(&self.disk, &self.dir)
     }

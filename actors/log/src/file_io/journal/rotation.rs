@@ -129,8 +129,8 @@ impl Journal {
         }
         self.disk.sync_dir(&self.dir).at("syncing", &self.dir)?;
         remove_if_there(&self.disk, &self.dir.join(REMOVED))?;
-        MetaProperties::update_version(&self.disk, &self.dir)?;
         let mut fences = lock(&self.fences);
+        MetaProperties::update_version(&self.disk, &self.dir)?;
         fences.insert(secret_key(), i64::from(secret));
         checkpoint::write_offsets(&self.disk, &self.dir.join(FENCES), &fences)?;
         Ok(slots)

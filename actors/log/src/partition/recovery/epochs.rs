@@ -61,7 +61,9 @@ impl Loading<'_> {
     /// Returns the epochs of the offsets in `log`, given those in the file.
     pub(super) fn epochs(&mut self, stored: &EpochCache, log: Range<Offset>) -> Result<EpochCache> {
         let synced = log.start..self.recovery_point.min(log.end);
-        let mut epochs = stored.clone();
+        let head = self.head.as_ref();
+        let mut epochs =
+            head.map_or_else(|| stored.clone(), |head| head.epochs_with(stored.entries()));
         epochs.truncate_end(synced.end);
         let mut runs = EpochRuns::default();
         let is_unchanged = self
@@ -73,7 +75,7 @@ impl Loading<'_> {
                 path = %self.place.folder.join(LEADER_EPOCHS).display(),
                 "leader epoch checkpoint is missing or does not match the log; rebuilding it"
             );
-            epochs = EpochCache::default();
+            epochs = head.map(|head| head.epochs_with(&[])).unwrap_or_default();
             for segment in &self.segments {
                 segment.visit_headers(0, |_, header| {
                     runs.note(header);

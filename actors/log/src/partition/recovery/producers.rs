@@ -6,8 +6,10 @@ use std::sync::Arc;
 use odeon_model::Offset;
 use odeon_records::check_crc;
 
+use super::head::read_if_there;
 use crate::error::{At, Result, later_if_full};
 use crate::file_io::files::remove_if_there;
+use crate::format::head::{LOG_HEAD, LogHead};
 use crate::format::names::{SNAPSHOT, file_name, parse_offset};
 use crate::format::producer_snapshot;
 use crate::format::producer_state::ProducerStates;
@@ -42,6 +44,37 @@ pub(crate) fn rebuild_producers(
         rebuild(place, segments, log, trusted, remake_from)?;
     }
     Ok(rebuilt)
+}
+
+/// Returns the producer state at the batch boundary `offset`. Changes no file.
+pub(crate) fn producers_at(
+    place: &Place,
+    segments: &[Arc<Segment>],
+    offset: Offset,
+) -> Result<ProducerStates> {
+    let segments = &segments[..segments.partition_point(|s| s.base_offset <= offset)];
+    let (mut from, mut found) = (offset, None);
+    for segment in segments.iter().rev() {
+        from = segment.base_offset;
+        let bytes = read_if_there(place, &file_name(from, SNAPSHOT))?;
+        found = bytes.and_then(|bytes| producer_snapshot::decode(&bytes).ok());
+        if found.is_some() {
+            break;
+        }
+    }
+    if found.is_none()
+        && let Some(head) =
+            read_if_there(place, LOG_HEAD)?.and_then(|bytes| LogHead::decode(&bytes))
+    {
+        (from, found) = (head.local_start, head.producer_states());
+    }
+    let mut state = Rebuilt {
+        producers: found.unwrap_or_default(),
+        ..Rebuilt::default()
+    };
+    // No segment starts after `offset`, so this rebuilds no index and writes no snapshot.
+    replay(place, segments, from..offset, &mut state, offset + 1)?;
+    Ok(state.producers)
 }
 
 fn rebuild(

@@ -64,7 +64,8 @@ impl Loading<'_> {
                 self.remake_txns(segment);
             }
             let found = self.scan(segment, next)?;
-            self.join(segment, &found, next, self.known.summary.is_none())?;
+            let may_have_gap = self.known.summary.is_none() && self.head.is_none();
+            self.join(segment, &found, next, may_have_gap)?;
             segment.seal(true)?;
         }
         Ok(())

@@ -15,18 +15,28 @@ use crate::partition::writer::{LogWriter, Origin};
 /// Whether the copy is a prefix of the log.
 pub(super) fn is_beginning_of(copy: &Log, log: &Log) -> bool {
     let (copied, view) = (copy.view().log_end(), log.view());
-    if copied < view.log_start() || copied > view.log_end() {
+    if copied < view.local_start() || copied > view.log_end() {
         return false;
     }
-    if copy.view().log_start() > view.log_start() {
+    if copy.view().local_start() > view.local_start() || copy.view().log_start() > view.log_start()
+    {
         // A power loss removed the copy's unsynced first segment.
         return false;
     }
     let Some(latest) = copy.reader().latest_epoch() else {
-        return copy.view().log_start() == copied;
+        return copy.view().local_start() == copied;
     };
     let same = log.reader().end_offset_for_epoch(latest.epoch);
     same.is_some_and(|(epoch, end)| epoch == latest.epoch && copied <= end)
+}
+
+/// Empties the copy, so that it continues at the log's local start.
+pub(super) fn restart(log: &Log, writer: &mut LogWriter) -> Result<()> {
+    let (start, owner) = (log.view().local_start(), *lock(&log.shared.head.owner));
+    match owner.filter(|_| start > log.view().log_start()) {
+        Some(owner) => writer.install_head(&log.reader().head_at(owner, start)?),
+        None => writer.truncate_fully_and_start_at(log.view().log_start()),
+    }
 }
 
 /// Copies the next batches. Returns the number of bytes read.
@@ -43,7 +53,7 @@ pub(super) fn copy(
             partition = %from.partition(),
             "compaction removed tombstones or markers that a moving copy lacks; restarting the move"
         );
-        writer.truncate_fully_and_start_at(from.view().log_start())?;
+        restart(from, writer)?;
         writer.continue_from(source)?;
     }
     let at = to.view().log_end();
@@ -97,11 +107,15 @@ impl Shared {
     /// Switches to the files of a complete and synced copy. The caller holds the writer's lock.
     pub(super) fn adopt_home(&self, core: &mut Core, other: &Log) {
         let mut theirs = lock(&other.shared.core);
+        let _writing = lock(&self.head.writing);
         let (adopted, mut copies) = (other.shared.copies(), lock(&self.copies));
         (copies.provenance, copies.is_saved) = (adopted.provenance, false);
         self.turn();
         *write(&self.segments) = other.shared.segments();
         *write(&self.home) = read(&other.shared.home).clone();
+        *lock(&self.head.owner) = *lock(&other.shared.head.owner);
+        let head_end = other.view().head_end.load(Ordering::Acquire);
+        self.view.head_end.store(head_end, Ordering::Release);
         self.turn();
         drop(copies);
         core.reserve = std::mem::take(&mut theirs.reserve);
