@@ -137,13 +137,11 @@ pub struct BrokerState {
     acted_on: View<MetadataImage>,
     /// The logs that existed at the start, until they are checked for strays. A later one may belong to an import
     /// whose topic is not created yet.
-    unchecked_logs: Vec<odeon_log::Log>,
+    unchecked_logs: Option<Vec<odeon_log::Log>>,
     /// Replicas that could not be started.
     unled: Vec<Action>,
     /// The next attempt to start them.
     retrying: Option<TaskGuard<()>>,
-    /// Whether the logs that were found at the start have been compared with the image.
-    sorted_out: bool,
     _watching: TaskGuard<()>,
     _suspension: TaskGuard<()>,
     _session: TaskGuard<()>,
@@ -162,7 +160,7 @@ impl Actor for BrokerActor {
         myself: ActorRef<BrokerMsg>,
         arguments: BrokerArguments,
     ) -> Result<BrokerState, ActorProcessingErr> {
-        let unchecked_logs = arguments.logs.logs();
+        let unchecked_logs = Some(arguments.logs.logs());
         let server = ReplicaServer::new(
             arguments.routing.clone(),
             arguments.image.clone(),
@@ -195,7 +193,6 @@ impl Actor for BrokerActor {
             unchecked_logs,
             unled: Vec::new(),
             retrying: None,
-            sorted_out: false,
             _watching: watching,
             _suspension: suspension,
             _session: session,
@@ -234,9 +231,9 @@ impl BrokerState {
         if !registered {
             return;
         }
-        if !std::mem::replace(&mut self.sorted_out, true) {
+        if let Some(unchecked) = self.unchecked_logs.take() {
             self.forget_the_dead().await;
-            self.set_strays_aside(&image).await;
+            self.set_strays_aside(&image, unchecked).await;
         }
         let again = std::mem::take(&mut self.unled).into_iter();
         let again = again.filter_map(|action| renewed(action, &image)).collect();
@@ -317,7 +314,11 @@ impl BrokerState {
     }
 
     /// Renames the directories of logs that belong to no partition of this broker. Like Kafka, it does not delete them.
-    async fn set_strays_aside(&mut self, image: &Arc<MetadataImage>) {
+    async fn set_strays_aside(
+        &mut self,
+        image: &Arc<MetadataImage>,
+        unchecked: Vec<odeon_log::Log>,
+    ) {
         let (node, logs, known) = (self.arguments.node_id, &self.arguments.logs, image.clone());
         let logs = logs.clone();
         let is_wanted = move |name: &_, topic_id| !is_stray(node, &known, name, topic_id);
@@ -325,7 +326,7 @@ impl BrokerState {
         if let Err(error) = self.arguments.blocking.run(sort_out).await {
             tracing::error!(%error, "failed to set aside logs that could not be loaded; they stay in place");
         }
-        for log in std::mem::take(&mut self.unchecked_logs) {
+        for log in unchecked {
             let (name, topic_id) = (log.partition(), log.topic_id());
             if is_stray(self.arguments.node_id, image, name, topic_id) {
                 let which = Which {
