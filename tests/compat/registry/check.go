@@ -36,4 +36,5 @@ func main() {
 		expect(!slices.Contains(must(client.Subjects(sr.WithParams(ctx, sr.ShowDeleted))), subject), "the delete")
 		fmt.Println("ok franz-go", topic)
 	}
+	checkConfluent()
 }

@@ -83,7 +83,7 @@ def main() -> None:
     Path("part.proto").write_text(head + "message Part { string name = 1; }")
     fields = "Part part = 1; map<string, int32> counts = 2; optional string note = 3;"
     Path("order.proto").write_text(head + 'import "part.proto"; message Order {' + fields + "}")
-    assert protoc.main(["protoc", "-I.", "--python_out=.", "part.proto", "order.proto"]) == 0
+    assert protoc.main(["protoc", "-I.", "--python_out=.", "--descriptor_set_out=shop.pb", "part.proto", "order.proto"]) == 0
     sys.path.append(os.getcwd())
     order = importlib.import_module("order_pb2").Order
     reader = ProtobufDeserializer(order, schema_registry_client=registry())

@@ -72,7 +72,7 @@ enum Command {
     ConnectData(connect_data::Arguments),
     /// Compare Avro schemas, compatibility and records with Apache Avro for Java
     Avro(avro::Arguments),
-    /// Test the schema registry with Python, Node and Go clients
+    /// Test the schema registry with Python, Node, Go and Java clients
     Registry,
     /// Compare ACL verdicts and filters with Kafka's StandardAuthorizer on generated cases
     Acls(acls::Arguments),
