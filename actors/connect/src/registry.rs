@@ -30,7 +30,7 @@ use fields::{Budget, in_field, or_default, scrubbed};
 
 /// The memory that one schema may take once it is translated.
 const MAX_SCHEMA_BYTES: usize = 32 << 20;
-/// The memory of translated schemas at which a converter's caches start again empty.
+/// The memory of translated schemas above which a converter evicts topics from its cache.
 const MAX_CACHE_BYTES: usize = 64 << 20;
 /// The schemas of one topic are searched one by one.
 const MAX_TOPIC_SCHEMAS: usize = 1000;
@@ -129,6 +129,7 @@ struct Target {
 
 #[derive(Default)]
 struct Topic {
+    bytes: usize,
     targets: Vec<Target>,
     readers: HashMap<SchemaId, Result<Reader, RegistryError>>,
 }
@@ -189,6 +190,11 @@ impl RegistryConverter {
         })
     }
 
+    /// The header in which other serializers put the schema id of this converter's part.
+    pub(crate) fn id_header(&self) -> &'static str {
+        self.part.header()
+    }
+
     /// Forgets the errors of the last batch.
     pub(crate) fn start_batch(&mut self) {
         if std::mem::take(&mut self.has_errors) {
@@ -245,10 +251,7 @@ impl RegistryConverter {
         let Some(bytes) = bytes else {
             return Ok(Data::NULL);
         };
-        let header = headers
-            .iter()
-            .rfind(|header| header.key == self.part.header());
-        let (id, payload) = unframe(bytes, header.and_then(|header| header.value.as_deref()))?;
+        let (id, payload) = unframe(bytes, self.part, headers)?;
         loop {
             if let Some(reader) = self
                 .topics
@@ -268,12 +271,17 @@ impl RegistryConverter {
     /// Makes room for a new entry, and returns its topic's cache.
     fn cache(&mut self, topic: &str, memory: &Memory, is_error: bool) -> &mut Topic {
         const ENTRY_BYTES: usize = 1024;
-        if self.cached_bytes >= MAX_CACHE_BYTES {
-            (self.topics, self.cached_bytes) = Default::default();
-        }
-        self.cached_bytes += ENTRY_BYTES + memory.0;
+        // Arbitrary topics are evicted, so that a task that cycles through too many still finds most of them.
+        self.topics.retain(|_, topic| {
+            let is_kept = self.cached_bytes < MAX_CACHE_BYTES;
+            self.cached_bytes -= if is_kept { 0 } else { topic.bytes };
+            is_kept
+        });
         self.has_errors |= is_error;
-        self.topics.entry(topic.to_owned()).or_default()
+        let topic = self.topics.entry(topic.to_owned()).or_default();
+        topic.bytes += ENTRY_BYTES + memory.0;
+        self.cached_bytes += ENTRY_BYTES + memory.0;
+        topic
     }
 
     fn writer(
@@ -292,7 +300,7 @@ impl RegistryConverter {
             Definition::new(mapping.format(), mapping.describe(schema)?),
             "",
         )?;
-        memory.add(own.text_bytes)?;
+        memory.add(own.definition.text.len())?;
         let subject = self
             .strategy
             .subject(topic, self.part, own.schema.name().as_deref())?;
@@ -316,15 +324,14 @@ impl RegistryConverter {
                             .id
                     }
                 };
+                // A subject can add its rules to the schemas that it accepts.
+                client.schema_for_writing(id, &subject).map_err(missing)?;
                 return Ok((id, writer));
             }
         };
-        let target = self.fetch(SchemaId::Id(id), &subject).map_err(missing)?;
-        if target.definition.rules.is_some() {
-            return Err(RegistryError::Unavailable(format!(
-                "schema {id} has rules, which are not implemented"
-            )));
-        }
+        let target = client.schema_for_writing(id, &subject).map_err(missing)?;
+        self.check_format(SchemaId::Id(id), &target)
+            .map_err(missing)?;
         if is_strict && let Some(problem) = target.schema.incompatibilities(&own.schema)?.first() {
             return Err(RegistryError::Rejected(format!(
                 "schema {id} is not backward compatible with the data's schema, as latest.compatibility.strict or \
@@ -341,8 +348,9 @@ impl RegistryConverter {
         memory: &mut Memory,
     ) -> Result<Reader, RegistryError> {
         let subject = |name| self.strategy.subject(topic, self.part, name).ok();
-        let source = self.fetch(id, &subject(None).unwrap_or_default())?;
-        memory.add(source.text_bytes)?;
+        let source = self.client.schema(id, &subject(None).unwrap_or_default())?;
+        self.check_format(id, &source)?;
+        memory.add(source.definition.text.len())?;
         let name = source.schema.name();
         let version = match subject(name.as_deref()) {
             Some(subject) => self.client.version_of(&subject, &source.definition)?,
@@ -351,15 +359,14 @@ impl RegistryConverter {
         Ok(self.mapping.reader(&source, version, memory)?)
     }
 
-    fn fetch(&self, id: SchemaId, subject: &str) -> Result<Arc<Resolved>, RegistryError> {
-        let schema = self.client.schema(id, subject)?;
+    fn check_format(&self, id: SchemaId, schema: &Resolved) -> Result<(), RegistryError> {
         let (found, expected) = (schema.definition.format, self.mapping.format());
         if found != expected {
             return Err(RegistryError::Rejected(format!(
                 "schema {id} has the format {found:?}, not {expected:?}"
             )));
         }
-        Ok(schema)
+        Ok(())
     }
 }
 

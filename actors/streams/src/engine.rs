@@ -9,6 +9,7 @@ pub(crate) mod open;
 pub(crate) mod output;
 mod pacing;
 pub(crate) mod program;
+mod schema_ids;
 pub(crate) mod source;
 mod stores;
 pub(crate) mod task;

@@ -27,9 +27,10 @@ pub trait Format<T>: Send + Sync + 'static {
     /// [`Error::Unavailable`](crate::Error::Unavailable).
     fn decode(&self, bytes: &Bytes) -> Result<T, BoxError>;
 
-    /// A header that outputs in this format must not inherit, because it describes an input's encoding.
-    fn stale_header(&self) -> Option<&str> {
-        None
+    /// Whether values are bytes that are written as they are. Such a value keeps its schema id header after a
+    /// repartition. Default: no.
+    fn is_raw(&self) -> bool {
+        false
     }
 
     /// Reads the value of an input record that has these headers. Default: [`Format::decode`].
@@ -125,6 +126,10 @@ big_endian!(i16, i32, i64, u16, u32, u64, f32, f64);
 pub struct Raw;
 
 impl Format<Bytes> for Raw {
+    fn is_raw(&self) -> bool {
+        true
+    }
+
     fn encode(&self, value: &Bytes, buffer: &mut Vec<u8>) -> Result<(), BoxError> {
         buffer.extend_from_slice(value);
         Ok(())
@@ -136,6 +141,10 @@ impl Format<Bytes> for Raw {
 }
 
 impl Format<Vec<u8>> for Raw {
+    fn is_raw(&self) -> bool {
+        true
+    }
+
     fn encode(&self, value: &Vec<u8>, buffer: &mut Vec<u8>) -> Result<(), BoxError> {
         buffer.extend_from_slice(value);
         Ok(())
@@ -151,8 +160,8 @@ impl Format<Vec<u8>> for Raw {
 pub struct Nullable<F>(pub F);
 
 impl<T, F: Format<T>> Format<Option<T>> for Nullable<F> {
-    fn stale_header(&self) -> Option<&str> {
-        self.0.stale_header()
+    fn is_raw(&self) -> bool {
+        self.0.is_raw()
     }
 
     fn encode(&self, value: &Option<T>, buffer: &mut Vec<u8>) -> Result<(), BoxError> {

@@ -160,22 +160,14 @@ impl<K: Key, V: 'static> Topic<K, V> {
         value: Option<&V>,
         task: &mut TaskState,
     ) -> Flow {
-        let mut original = None;
-        if let Some(headers) = &mut task.origin.headers
-            && let Some(name) = self.format.stale_header()
-            && headers.iter().any(|header| header.key == name.as_bytes())
-        {
-            original = Some(Arc::clone(headers));
-            Arc::make_mut(headers).retain(|header| header.key != name.as_bytes());
-        }
-        let written = task.write(
+        task.write(
             to,
             |data| self.place(key, value, data),
             |data| self.encode(value, data),
-        );
-        if original.is_some() {
-            task.origin.headers = original;
+        )?;
+        if task.origin.schema_ids.is_some() {
+            task.remove_stale_schema_ids(self.format.is_raw());
         }
-        written
+        Ok(())
     }
 }

@@ -11,7 +11,7 @@ mod tests;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
@@ -26,10 +26,8 @@ pub use http::{Http, Login};
 const MAX_REFERENCES: usize = 1000;
 /// The most text that a schema and its references may have.
 const MAX_SCHEMA_BYTES: usize = 16 << 20;
-/// The text that a cache holds before it starts again empty. Parsed schemas take about 20 times as much memory.
-const MAX_CACHE_BYTES: usize = 2 << 20;
-/// What an entry counts besides its text, because even a short Protobuf schema holds the files that it imports.
-const ENTRY_BYTES: usize = 4 << 10;
+/// The memory of parsed schemas at which a cache starts again empty.
+const MAX_CACHE_BYTES: usize = 64 << 20;
 
 /// Carries requests to a registry: over [`Http`], or within the process.
 pub trait Transport: Debug + Send + Sync {
@@ -74,9 +72,9 @@ pub struct Definition {
         skip_serializing_if = "Vec::is_empty"
     )]
     pub references: Vec<Reference>,
-    /// Set if the schema has rules, such as field encryption. Nothing applies them, so a writer must not use it.
+    /// Lists of rules, such as field encryption, by their kind.
     #[serde(rename = "ruleSet", skip_serializing)]
-    pub rules: Option<serde::de::IgnoredAny>,
+    rules: Option<HashMap<String, serde_json::Value>>,
 }
 
 impl Definition {
@@ -117,15 +115,15 @@ pub struct Version {
 pub struct Resolved {
     /// The schema as the registry has it.
     pub definition: Definition,
-    /// The parsed schema.
+    /// The parsed schema. It is for records, and may not print all options of a Protobuf file.
     pub schema: Schema,
-    /// The size of its text and that of its references, for bounding a cache.
-    pub text_bytes: usize,
+    /// An estimate of its memory, for bounding a cache.
+    pub memory_bytes: usize,
 }
 
 /// A registry client. It caches the schemas of ids, so share it only among callers that have the same rights.
 ///
-/// Every method may block on the transport, and fails with a [`RegistryError`].
+/// Every method that can fail with a [`RegistryError`] may block on the transport.
 #[derive(Debug)]
 pub struct RegistryClient {
     transport: Arc<dyn Transport>,
@@ -156,11 +154,35 @@ impl RegistryClient {
         }
     }
 
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the result of [`RegistryClient::schema`] if that needs no request. It does not block.
+    pub fn cached(&self, id: SchemaId, subject: &str) -> Option<Arc<Resolved>> {
+        self.cache().subjects.get(subject)?.get(&id).cloned()
+    }
+
+    /// Like [`RegistryClient::schema`], but rejects a schema that has rules, because no writer applies them.
+    pub fn schema_for_writing(
+        &self,
+        id: i32,
+        subject: &str,
+    ) -> Result<Arc<Resolved>, RegistryError> {
+        let resolved = self.schema(SchemaId::Id(id), subject)?;
+        let mut lists = resolved.definition.rules.iter().flat_map(HashMap::values);
+        if lists.any(|list| list.get(0).is_some()) {
+            return Err(RegistryError::Rejected(format!(
+                "schema {id} has rules, such as field encryption, which Odeon cannot apply"
+            )));
+        }
+        Ok(resolved)
+    }
+
     /// Returns the schema of an id. `subject` selects the context; it may be empty, and need not contain the schema.
     pub fn schema(&self, id: SchemaId, subject: &str) -> Result<Arc<Resolved>, RegistryError> {
-        let cache = || self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = cache().subjects.get(subject).and_then(|ids| ids.get(&id)) {
-            return Ok(Arc::clone(known));
+        if let Some(known) = self.cached(id, subject) {
+            return Ok(known);
         }
         let get = |path: String| self.request("GET", &path, &[]);
         let definition = match id {
@@ -179,11 +201,11 @@ impl RegistryClient {
         let unusable =
             |error| RegistryError::Unavailable(format!("schema {id} cannot be loaded: {error}"));
         let resolved = Arc::new(self.resolve(definition, subject).map_err(unusable)?);
-        let mut cache = cache();
+        let mut cache = self.cache();
         if cache.bytes >= MAX_CACHE_BYTES {
             *cache = Cache::default();
         }
-        cache.bytes += ENTRY_BYTES + subject.len() + resolved.text_bytes;
+        cache.bytes += subject.len() + resolved.memory_bytes;
         cache
             .subjects
             .entry(subject.to_owned())
@@ -205,11 +227,15 @@ impl RegistryClient {
             .iter()
             .map(|(name, text)| Import { name, text })
             .collect();
-        let schema = Schema::parse(definition.format, &definition.text, &texts, false)?;
+        let mut schema = Schema::parse(definition.format, &definition.text, &texts, false)?;
+        let parsed_bytes = match &mut schema {
+            Schema::Protobuf(schema) => schema.shrink(),
+            _ => 1024 + 16 * imports.bytes,
+        };
         Ok(Resolved {
             definition,
             schema,
-            text_bytes: imports.bytes,
+            memory_bytes: parsed_bytes + imports.bytes,
         })
     }
 

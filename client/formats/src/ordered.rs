@@ -44,6 +44,12 @@ impl Json {
         take_value(&mut text, 0)
     }
 
+    /// An object with these members.
+    pub fn object<'a>(members: impl IntoIterator<Item = (&'a str, Self)>) -> Self {
+        let owned = |(key, value): (&str, Self)| (key.to_owned(), value);
+        Self::Object(members.into_iter().map(owned).collect())
+    }
+
     /// The member of an object.
     pub fn get(&self, key: &str) -> Option<&Self> {
         self.as_object()?.get(key)

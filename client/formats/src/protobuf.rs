@@ -5,6 +5,7 @@
 
 mod built_in;
 mod compatibility;
+mod limits;
 mod printer;
 mod records;
 #[cfg(test)]
@@ -15,12 +16,12 @@ use std::collections::{HashMap, HashSet};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 pub use prost_reflect as reflect;
-use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
+use prost_reflect::prost_types::DescriptorProto;
 use prost_reflect::{DescriptorPool, FileDescriptor, Kind, MessageDescriptor, prost};
 use protox::file::File;
 pub use records::{indexes, write};
 
-use crate::{Error, Import, MAX_DEPTH};
+use crate::{Error, Import};
 
 /// The file name of a registered schema, as in Confluent's clients.
 const ROOT: &str = "default";
@@ -69,6 +70,19 @@ impl Schema {
     /// The file's descriptor.
     pub fn file(&self) -> &FileDescriptor {
         &self.file
+    }
+
+    /// Drops the definitions of the standard options, and returns an estimate of the remaining memory. A file with a
+    /// custom option imports them, and they are many times larger than most schemas.
+    pub(crate) fn shrink(&mut self) -> usize {
+        // This fails if the records themselves use the definitions.
+        if let Some(file) = built_in::without_standard_options(&self.file) {
+            self.file = file;
+        }
+        let files = self.file.parent_pool().files();
+        files
+            .map(|file| 4096 + 24 * file.encode_to_vec().len())
+            .sum()
     }
 
     pub(crate) fn text(&self) -> String {
@@ -135,11 +149,11 @@ fn compile(pool: &mut DescriptorPool, name: &str, text: &str) -> Result<Schema, 
             ))
         })?
     } else {
-        check_nesting(text)?;
+        limits::check_nesting(text)?;
         File::from_source(name, text).map_err(located)?
     };
     let mut file = source.file_descriptor_proto().clone();
-    check_names(&file)?;
+    limits::check_names(&file)?;
     if !matches!(file.syntax.as_deref(), None | Some("proto2" | "proto3")) {
         return Err(Error::new("the syntax must be proto2 or proto3"));
     }
@@ -154,10 +168,10 @@ fn compile(pool: &mut DescriptorPool, name: &str, text: &str) -> Result<Schema, 
     spelling.record(
         source.file_descriptor_proto().package(),
         &mut file.message_type,
+        encoded.is_none(),
     )?;
     file.source_code_info = None;
     if let Some(bytes) = encoded {
-        spelling.implied.clear();
         pool.decode_file_descriptor_proto(&bytes[..])
             .map_err(Error::new)?;
     } else if let Err(error) = pool.add_file_descriptor_proto(file) {
@@ -189,6 +203,7 @@ fn compile(pool: &mut DescriptorPool, name: &str, text: &str) -> Result<Schema, 
             "the groups of proto2 are not supported: use a nested message",
         ));
     }
+    limits::check_options(&file)?;
     Ok(Schema { file, spelling })
 }
 
@@ -207,8 +222,16 @@ fn is_valid_entry(entry: &MessageDescriptor) -> bool {
 }
 
 impl Spelling {
-    /// Records how the messages were written, and moves implied map entries to the end.
-    fn record(&mut self, scope: &str, messages: &mut [DescriptorProto]) -> Result<(), Error> {
+    /// Records how the messages were written, and moves the map entries of a text to the end.
+    ///
+    /// In a descriptor, only the entries at the end count as implied: the others keep later messages in position. No
+    /// more are printed, because `protoc` and Go's parser reject an explicit entry.
+    fn record(
+        &mut self,
+        scope: &str,
+        messages: &mut [DescriptorProto],
+        is_text: bool,
+    ) -> Result<(), Error> {
         if scope.len() > MAX_NAME_BYTES {
             return Err(Error(format!(
                 "a full name is longer than {MAX_NAME_BYTES} bytes"
@@ -221,12 +244,15 @@ impl Spelling {
                 .as_ref()
                 .is_some_and(|options| options.map_entry())
         };
-        messages.sort_by_key(implied);
-        for message in messages {
+        if is_text {
+            messages.sort_by_key(implied);
+        }
+        let last_explicit = messages.iter().rposition(|message| !implied(message));
+        for (index, message) in messages.iter_mut().enumerate() {
             let name = format!("{scope}.{}", message.name())
                 .trim_start_matches('.')
                 .to_owned();
-            self.record(&name, &mut message.nested_type)?;
+            self.record(&name, &mut message.nested_type, is_text)?;
             for field in message
                 .field
                 .iter()
@@ -237,88 +263,9 @@ impl Spelling {
                     field.type_name().to_owned(),
                 );
             }
-            self.implied.extend(implied(message).then_some(name));
+            self.implied
+                .extend((Some(index) > last_explicit).then_some(name));
         }
         Ok(())
     }
-}
-
-/// Limits the names that a descriptor has once, but that are repeated when it is compiled or printed.
-fn check_names(file: &FileDescriptorProto) -> Result<(), Error> {
-    let mut names: Vec<_> = file.service.iter().map(|service| service.name()).collect();
-    let mut scopes = vec![(&file.message_type, &file.enum_type, &file.extension)];
-    while let Some((messages, enums, extensions)) = scopes.pop() {
-        let fields = messages
-            .iter()
-            .flat_map(|message| &message.field)
-            .chain(extensions);
-        names.extend(fields.map(|field| field.name()));
-        names.extend(
-            messages
-                .iter()
-                .flat_map(|message| &message.oneof_decl)
-                .map(|oneof| oneof.name()),
-        );
-        names.extend(
-            enums
-                .iter()
-                .flat_map(|one| &one.value)
-                .map(|value| value.name()),
-        );
-        scopes.extend(
-            messages
-                .iter()
-                .map(|one| (&one.nested_type, &one.enum_type, &one.extension)),
-        );
-    }
-    match names.iter().all(|name| name.len() <= MAX_NAME_BYTES) {
-        true => Ok(()),
-        false => Err(Error(format!(
-            "a name is longer than {MAX_NAME_BYTES} bytes"
-        ))),
-    }
-}
-
-/// Limits brackets and dotted names outside strings and comments, because options are evaluated recursively.
-fn check_nesting(text: &str) -> Result<(), Error> {
-    let (mut depth, mut dots, mut word, mut rest) = (0_usize, 0, 0, text.chars());
-    while let Some(next) = rest.next() {
-        let after = |end| rest.as_str().split_once(end).unwrap_or_default().1.chars();
-        word = if next.is_ascii_alphanumeric() || next == '_' {
-            word + 1
-        } else {
-            0
-        };
-        match next {
-            '/' if rest.as_str().starts_with('*') => {
-                rest = rest.as_str()[1..]
-                    .split_once("*/")
-                    .unwrap_or_default()
-                    .1
-                    .chars();
-            }
-            '/' if rest.as_str().starts_with('/') => rest = after('\n'),
-            '#' => rest = after('\n'),
-            '"' | '\'' => {
-                while let Some(quoted) = rest.next().filter(|quoted| *quoted != next) {
-                    if quoted == '\\' {
-                        rest.next();
-                    }
-                }
-            }
-            '{' | '<' | '[' => depth += 1,
-            '}' | '>' | ']' => depth = depth.saturating_sub(1),
-            '.' => dots += 1,
-            ';' | ',' | ':' | '=' => dots = 0,
-            _ => {}
-        }
-        // The library cannot read back an option that nests 100 levels in its name and value together.
-        if depth.max(dots) > MAX_DEPTH / 3 || word > MAX_NAME_BYTES {
-            let levels = MAX_DEPTH / 3;
-            return Err(Error(format!(
-                "the schema nests over {levels} levels, or has a name over {MAX_NAME_BYTES} bytes"
-            )));
-        }
-    }
-    Ok(())
 }

@@ -3,21 +3,16 @@
 //! A writer gets its id when it is created, so writing does no I/O. Reading fetches each new id's schema: on the
 //! blocking pool for async callers, and on the task's own thread in Streams.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use odeon_client::{ConsumedRecord, HandlerError, RecordHeader, Reject};
+use odeon_client::{ConsumedRecord, HandlerError, Reject};
 use odeon_formats::Error;
-use odeon_formats::client::{Part, RegistryClient, Resolved, SchemaId, prefix, unframe};
-use odeon_kernel::{Blocking, locks};
+use odeon_formats::client::{Part, RegistryClient, prefix, unframe};
+use odeon_kernel::Blocking;
 
 use crate::{Http, Login, RegistryError, Schema, Transport};
-
-/// A serde forgets its writers' schemas when it has this many, or this much of their text.
-const MAX_SCHEMAS: usize = 512;
-const MAX_TEXT_BYTES: usize = 2 << 20;
 
 /// A schema registry: a node's, or any other with Confluent's REST API. Clones share a cache.
 #[derive(Debug, Clone)]
@@ -92,28 +87,16 @@ impl Registry {
                 true => client.register(&subject, &schema.definition, false)?,
                 false => client.lookup(&subject, &schema.definition, false)?.id,
             };
-            if client
-                .schema(SchemaId::Id(id), &subject)?
-                .definition
-                .rules
-                .is_some()
-            {
-                return Err(Error::new(format!(
-                    "schema {id} has rules, which this library cannot apply"
-                ))
-                .into());
-            }
+            client.schema_for_writing(id, &subject)?;
             framing = Some([&prefix(id)[..], &indexes].concat());
         }
-        let (writers, fetching) = Default::default();
         Ok(Serde(Arc::new(Shared {
             client,
             schema,
             own,
             subject,
             framing,
-            writers,
-            fetching,
+            fetching: Arc::default(),
         })))
     }
 }
@@ -136,8 +119,6 @@ struct Shared<T> {
     subject: String,
     /// The bytes before each value. A reader has none.
     framing: Option<Vec<u8>>,
-    /// The schemas that can be used without blocking.
-    writers: Mutex<HashMap<SchemaId, Arc<Resolved>>>,
     /// Keeps concurrent reads from filling the blocking pool during an outage.
     fetching: Arc<tokio::sync::Mutex<()>>,
 }
@@ -149,36 +130,6 @@ impl<T> Shared<T> {
             Error::new("this serde only reads; create it with `Registry::writer`")
         })?);
         (self.schema.encode)(&self.own, value, out)
-    }
-
-    fn unframe(&self, bytes: &Bytes, headers: &[RecordHeader]) -> Result<(SchemaId, Bytes), Error> {
-        let header = headers
-            .iter()
-            .rfind(|header| header.key == self.schema.part.header().as_bytes());
-        unframe(
-            bytes.clone(),
-            header.and_then(|header| header.value.as_deref()),
-        )
-    }
-
-    fn cached(&self, id: SchemaId) -> Option<Arc<Resolved>> {
-        locks::lock(&self.writers).get(&id).cloned()
-    }
-
-    /// Blocks unless the schema is cached.
-    fn fetch(&self, id: SchemaId) -> Result<Arc<Resolved>, RegistryError> {
-        if let Some(writer) = self.cached(id) {
-            return Ok(writer);
-        }
-        let writer = self.client.schema(id, &self.subject)?;
-        let mut writers = locks::lock(&self.writers);
-        if writers.len() >= MAX_SCHEMAS
-            || writers.values().map(|one| one.text_bytes).sum::<usize>() >= MAX_TEXT_BYTES
-        {
-            writers.clear();
-        }
-        writers.insert(id, Arc::clone(&writer));
-        Ok(writer)
     }
 }
 
@@ -208,10 +159,9 @@ impl<T: 'static> Serde<T> {
         let bytes = bytes
             .as_ref()
             .ok_or_else(|| Reject::because(format!("the record's {part} is null")))?;
-        let (id, payload) = shared
-            .unframe(bytes, &record.headers)
-            .map_err(Reject::because)?;
-        let writer = match shared.cached(id) {
+        let (id, payload) =
+            unframe(bytes.clone(), part, &record.headers).map_err(Reject::because)?;
+        let writer = match shared.client.cached(id, &shared.subject) {
             Some(writer) => writer,
             None => {
                 let (permit, shared) = (
@@ -220,7 +170,7 @@ impl<T: 'static> Serde<T> {
                 );
                 let fetch = move || {
                     let _permit = permit;
-                    shared.fetch(id)
+                    shared.client.schema(id, &shared.subject)
                 };
                 match Blocking::Pool.run(fetch).await {
                     Err(RegistryError::Rejected(reason)) => return Err(Reject::because(reason)),
@@ -248,10 +198,6 @@ impl<T: 'static> Serde<T> {
 
 #[cfg(feature = "streams")]
 impl<T: 'static> odeon_streams::Format<T> for Serde<T> {
-    fn stale_header(&self) -> Option<&str> {
-        Some(self.0.schema.part.header())
-    }
-
     fn encode(&self, value: &T, buffer: &mut Vec<u8>) -> Result<(), HandlerError> {
         Ok(self.0.write(value, buffer)?)
     }
@@ -263,10 +209,10 @@ impl<T: 'static> odeon_streams::Format<T> for Serde<T> {
     fn decode_with_headers(
         &self,
         bytes: &Bytes,
-        headers: &[RecordHeader],
+        headers: &[odeon_client::RecordHeader],
     ) -> Result<T, HandlerError> {
-        let (id, payload) = self.0.unframe(bytes, headers)?;
-        match self.0.fetch(id) {
+        let (id, payload) = unframe(bytes.clone(), self.0.schema.part, headers)?;
+        match self.0.client.schema(id, &self.0.subject) {
             Err(RegistryError::Unavailable(reason)) => {
                 Err(odeon_streams::Error::Unavailable(reason).into())
             }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use odeon_client::{ConsumedRecord, RecordHeader, Reject, TopicPartition};
 use odeon_formats::avro::Schema as Avro;
 use odeon_registry::MemoryRegistry;
-use odeon_streams::{Driver, Error, Json, Nullable, Plan, RawRecord, Topic};
+use odeon_streams::{Driver, Error, Json, Nullable, Plan, Raw, RawRecord, Topic};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -369,4 +369,42 @@ async fn an_output_does_not_inherit_the_schema_id_header_of_its_input() {
         .await
         .unwrap();
     assert!(floats.write(&1.0).is_ok() && floats.write(&f64::NAN).is_err());
+}
+
+#[test]
+fn a_schema_id_header_stays_only_with_the_bytes_that_it_describes() {
+    let (key, value) = ("__key_schema_id", "__value_schema_id");
+    let (plan, topic) = (Plan::new("app"), |name: &str| {
+        Topic::<String, Vec<u8>>::new(name, Raw)
+    });
+    let input = plan.stream(&topic("in"));
+    let moved = input.repartition("moved");
+    input.to(&topic("same"));
+    input
+        .select_key(|_, _| "other".to_owned())
+        .to(&topic("new-key"));
+    input.map_values(|_| vec![2_u8]).to(&topic("new-value"));
+    moved.to(&topic("raw"));
+    moved.to(&Topic::new("json", Json));
+    let mut driver = Driver::new(plan.build().unwrap());
+    let mut record = RawRecord::new(Some(b"k"), Some(b"v"), 0);
+    record
+        .headers
+        .extend([key, value].map(|name| RecordHeader::new(name, "id")));
+    driver.send_raw("in", record).unwrap();
+    for (output, expected) in [
+        ("same", vec![key, value]),
+        ("new-key", vec![value]),
+        ("new-value", vec![key]),
+        ("raw", vec![key, value]),
+        ("json", vec![key]),
+    ] {
+        let records = driver.read_raw(output).unwrap();
+        let names: Vec<_> = records[0]
+            .headers
+            .iter()
+            .map(|header| header.key.clone())
+            .collect();
+        assert_eq!(names, expected, "{output}");
+    }
 }

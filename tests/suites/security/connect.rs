@@ -14,6 +14,7 @@ use super::http::{Http, builder};
 use super::pki::{Pki, until};
 use crate::cli::odeon;
 
+mod converters;
 mod site;
 
 use site::{Site, login, secured, with_worker};

@@ -55,7 +55,7 @@ impl Mapping for JsonMapping {
 
     fn describe(&self, schema: Option<&Arc<Schema>>) -> Result<String, Error> {
         Ok(schema
-            .map_or(Ok(object([])), |schema| self.schema(schema, None))?
+            .map_or(Ok(Json::object([])), |schema| self.schema(schema, None))?
             .to_string())
     }
 
@@ -147,7 +147,7 @@ impl JsonMapping {
                 .parameters
                 .iter()
                 .map(|(key, value)| (&**key, Json::from(&**value)));
-            keywords.push(("connect.parameters", object(parameters)));
+            keywords.push(("connect.parameters", Json::object(parameters)));
         }
         if let Some(default) = &schema.default {
             keywords.push(("default", self.value(schema, default)?));
@@ -155,11 +155,14 @@ impl JsonMapping {
         if schema.optional {
             keywords = vec![(
                 "oneOf",
-                Json::Array(vec![object([("type", "null".into())]), object(keywords)]),
+                Json::Array(vec![
+                    Json::object([("type", "null".into())]),
+                    Json::object(keywords),
+                ]),
             )];
         }
         keywords.extend(index.map(|index| ("connect.index", number(index))));
-        Ok(object(keywords))
+        Ok(Json::object(keywords))
     }
 
     fn value(self, schema: &Schema, value: &Value) -> Result<Json, Error> {
@@ -197,7 +200,7 @@ impl JsonMapping {
                 }
                 (Value::Map(entries), Type::Map(keys, values)) => {
                     let entries = entries.iter().map(|(key, value)| {
-                        Ok(object([
+                        Ok(Json::object([
                             ("key", self.value(keys, key)?),
                             ("value", self.value(values, value)?),
                         ]))
@@ -231,13 +234,4 @@ fn is_property_name(keys: &Schema) -> bool {
 
 fn number(value: impl ToString) -> Json {
     Json::Number(value.to_string())
-}
-
-fn object<'a>(members: impl IntoIterator<Item = (&'a str, Json)>) -> Json {
-    Json::Object(
-        members
-            .into_iter()
-            .map(|(key, value)| (key.to_owned(), value))
-            .collect(),
-    )
 }

@@ -79,7 +79,7 @@ impl Mapping for ProtobufMapping {
         target: &Resolved,
         memory: &mut Memory,
     ) -> Result<Writer, Error> {
-        memory.add(compiled_bytes(target))?;
+        memory.add(target.memory_bytes)?;
         let file = as_protobuf(target)?.file();
         let name = schema.and_then(|schema| schema.name.as_deref());
         let message = file
@@ -102,14 +102,9 @@ impl Mapping for ProtobufMapping {
         version: Option<i32>,
         memory: &mut Memory,
     ) -> Result<Reader, Error> {
-        memory.add(compiled_bytes(source))?;
+        memory.add(source.memory_bytes)?;
         read::reader(*self, Arc::clone(source), version, memory)
     }
-}
-
-/// An estimate of a compiled file's memory, with the built-in files that it may import.
-fn compiled_bytes(schema: &Resolved) -> usize {
-    (256 << 10) + 16 * schema.text_bytes
 }
 
 fn as_protobuf(resolved: &Resolved) -> Result<&protobuf::Schema, Error> {

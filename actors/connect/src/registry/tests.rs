@@ -179,7 +179,7 @@ pub(super) fn every_type() -> Data {
 }
 
 #[test]
-fn equal_schemas_need_one_request_for_each_topic() {
+fn equal_schemas_are_registered_and_fetched_once_for_each_topic() {
     let row = json!({"schema": {"type": "struct", "name": "n.R", "fields": []}, "payload": {}});
     for (key, value, path) in [
         (
@@ -199,7 +199,7 @@ fn equal_schemas_need_one_request_for_each_topic() {
             "t-n.R/versions?normalize=false",
         ),
     ] {
-        let registry = OneSchema::with(Format::Avro, "");
+        let registry = OneSchema::with(Format::Avro, "\"int\"");
         let mut converter = converter("Avro", &json!({key: value}), &registry).unwrap();
         for topic in ["t", "u", "t", "u"] {
             assert_eq!(
@@ -213,9 +213,18 @@ fn equal_schemas_need_one_request_for_each_topic() {
         let requests = registry.requests.lock().unwrap();
         assert_eq!(
             (requests.len(), &requests[0]),
-            (2, &format!("/subjects/{path}"))
+            (4, &format!("/subjects/{path}"))
         );
     }
+}
+
+#[test]
+fn a_full_cache_evicts_only_as_much_as_it_must() {
+    let mut converter = converter("Avro", &json!({}), &Arc::default()).unwrap();
+    for topic in 0..70 {
+        converter.cache(&topic.to_string(), &Memory(MAX_CACHE_BYTES / 64), false);
+    }
+    assert_eq!(converter.topics.len(), 64);
 }
 
 #[test]

@@ -252,6 +252,16 @@ impl Pipeline {
         }
     }
 
+    /// Whether a header has the schema id of a part that a registry converter converts. It would contradict the result.
+    fn is_id_header(&self, name: &[u8]) -> bool {
+        [&self.key, &self.value]
+            .into_iter()
+            .any(|converter| match converter {
+                ConverterStage::Registry(stage) => stage.plugin.id_header().as_bytes() == name,
+                ConverterStage::Plain(_) => false,
+            })
+    }
+
     fn transform(&mut self, mut record: Record) -> Result<Option<Record>, RecordError> {
         for step in &mut self.steps {
             let is_skipped =
@@ -277,6 +287,9 @@ impl Pipeline {
         let topic = &*record.topic;
         let mut headers = Vec::with_capacity(record.headers.len());
         for header in &record.headers {
+            if self.is_id_header(header.key.as_bytes()) {
+                continue;
+            }
             headers.push(RecordHeader {
                 key: header.key.as_bytes().clone(),
                 value: self.header.encode(topic, &header.data)?,
@@ -305,6 +318,9 @@ impl Pipeline {
         record.key = self.key.decode(consumed, consumed.key.clone())?;
         record.value = self.value.decode(consumed, consumed.value.clone())?;
         for header in &consumed.headers {
+            if self.is_id_header(&header.key) {
+                continue;
+            }
             let lossy = |_| Text::from(String::from_utf8_lossy(&header.key).into_owned());
             record.headers.push(Header {
                 key: Text::try_from(header.key.clone()).unwrap_or_else(lossy),

@@ -192,6 +192,7 @@ impl Source {
         }
         task.origin = Origin {
             at: Some((self.topic, input.offset)),
+            schema_ids: super::schema_ids::SchemaIds::of(&input),
             headers: (!input.headers.is_empty()).then(|| Arc::new(input.headers)),
         };
         let timestamp = time.unwrap_or(input.timestamp);

@@ -30,6 +30,7 @@ pub(crate) struct Origin {
     /// Its topic and offset. `None` for a timer.
     pub(crate) at: Option<(TopicId, i64)>,
     pub(crate) headers: Headers,
+    pub(crate) schema_ids: Option<Arc<super::schema_ids::SchemaIds>>,
 }
 
 /// The bytes and the time of an input record, for its dead letter.

@@ -8,9 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use clap::Args;
 use odeon_client::{ConsumedRecord, Record};
-use odeon_formats::client::{
-    Part, RegistryClient, RegistryError, Resolved, SchemaId, prefix, unframe,
-};
+use odeon_formats::client::{Part, RegistryClient, RegistryError, Resolved, prefix, unframe};
 use odeon_formats::{Error, Format};
 use odeon_kernel::Blocking;
 
@@ -101,14 +99,9 @@ impl Encoder {
             let client = Arc::clone(&client);
             let load = move || -> Result<(i32, Arc<Resolved>), RegistryError> {
                 let id = client.latest(&subject)?.id;
-                Ok((id, client.schema(SchemaId::Id(id), &subject)?))
+                Ok((id, client.schema_for_writing(id, &subject)?))
             };
             let (id, resolved) = Blocking::Pool.run(load).await?;
-            if resolved.definition.rules.is_some() {
-                let message =
-                    format!("schema {id} has a rule set, which this command cannot apply");
-                return Err(Failure::new(message));
-            }
             if resolved.definition.format == Format::Json {
                 output::note(&format!(
                     "warning: {part}s are not validated against JSON Schema {id}"
@@ -126,6 +119,12 @@ impl Encoder {
                 Part::Value => &mut record.value,
             };
             let Some(bytes) = field else { continue };
+            if part.find_header(&record.headers).is_some() {
+                let name = part.header();
+                return Err(Failure::usage(format!(
+                    "the header {name} would override the encoded schema id"
+                )));
+            }
             let payload = str::from_utf8(&bytes[..])
                 .map_err(Error::new)
                 .and_then(|json| resolved.schema.encode(json))
@@ -162,8 +161,6 @@ pub(in crate::cli) struct Decoder {
 struct PartDecoder {
     part: Part,
     client: Arc<RegistryClient>,
-    /// The previous record's subject and schema, so that most records need no call on the blocking pool.
-    last: Option<(String, SchemaId, Arc<Resolved>)>,
 }
 
 impl Decoder {
@@ -178,7 +175,6 @@ impl Decoder {
             let decoder = |part: Part| PartDecoder {
                 part,
                 client: Arc::clone(&client),
-                last: None,
             };
             parts.extend(args.decode_key.then(|| decoder(Part::Key)));
             parts.extend(args.decode.then(|| decoder(Part::Value)));
@@ -191,10 +187,10 @@ impl Decoder {
 
     /// Replaces the selected parts with JSON. Returns false if the record was reported and must be skipped.
     pub(in crate::cli) async fn decode(
-        &mut self,
+        &self,
         record: &mut ConsumedRecord,
     ) -> Result<bool, Failure> {
-        for decoder in &mut self.parts {
+        for decoder in &self.parts {
             let Err(error) = decoder.decode(record).await else {
                 continue;
             };
@@ -218,32 +214,24 @@ impl Decoder {
 }
 
 impl PartDecoder {
-    async fn decode(&mut self, record: &mut ConsumedRecord) -> Result<(), RegistryError> {
+    async fn decode(&self, record: &mut ConsumedRecord) -> Result<(), RegistryError> {
         let field = match self.part {
             Part::Key => &mut record.key,
             Part::Value => &mut record.value,
         };
         let Some(bytes) = field else { return Ok(()) };
-        let name = self.part.header();
-        let header = record.headers.iter().rfind(|header| header.key == name);
-        let (id, payload) = unframe(
-            bytes.clone(),
-            header.and_then(|header| header.value.as_deref()),
-        )?;
+        let (id, payload) = unframe(bytes.clone(), self.part, &record.headers)?;
         let subject = format!("{}-{}", record.partition.topic, self.part);
-        let resolved = match self.last.take() {
-            Some((last_subject, last_id, resolved)) if last_subject == subject && last_id == id => {
-                resolved
-            }
-            _ => {
-                let (client, subject) = (Arc::clone(&self.client), subject.clone());
+        let resolved = match self.client.cached(id, &subject) {
+            Some(resolved) => resolved,
+            None => {
+                let client = Arc::clone(&self.client);
                 Blocking::Pool
                     .run(move || client.schema(id, &subject))
                     .await?
             }
         };
         *bytes = Bytes::from(resolved.schema.decode(&payload)?);
-        self.last = Some((subject, id, resolved));
         Ok(())
     }
 }

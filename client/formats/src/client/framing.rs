@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use bytes::{Buf, Bytes};
+use odeon_client::RecordHeader;
 
 use crate::Error;
 
@@ -23,6 +24,12 @@ impl Part {
             Self::Key => "__key_schema_id",
             Self::Value => "__value_schema_id",
         }
+    }
+
+    /// The value of [`Part::header`] among a record's headers.
+    pub fn find_header(self, headers: &[RecordHeader]) -> Option<&[u8]> {
+        let header = headers.iter().rfind(|header| header.key == self.header())?;
+        header.value.as_deref()
     }
 }
 
@@ -75,12 +82,15 @@ pub fn prefix(id: i32) -> [u8; 5] {
 }
 
 /// Splits a key or value into its schema id and the payload that [`Schema::decode`](crate::Schema::decode) takes.
-/// `header` is the value of [`Part::header`], if the record has one.
 ///
 /// # Errors
 /// If the record names no schema.
-pub fn unframe(mut bytes: Bytes, header: Option<&[u8]>) -> Result<(SchemaId, Bytes), Error> {
-    let Some(mut header) = header else {
+pub fn unframe(
+    mut bytes: Bytes,
+    part: Part,
+    headers: &[RecordHeader],
+) -> Result<(SchemaId, Bytes), Error> {
+    let Some(mut header) = part.find_header(headers) else {
         let problem = "unknown magic byte: the data does not start with a schema id, so it is in another format";
         return Ok((
             SchemaId::take(&mut bytes).ok_or_else(|| Error::new(problem))?,

@@ -57,7 +57,8 @@ fn a_schema_is_fetched_once_with_the_references_of_its_context() {
         ("/schemas/ids/7?subject=%3A.c%3At", 200, whole),
         ("/subjects/%3A.c%3Aa%2Fb/versions/2?deleted=true", 200, part),
     ]);
-    let (id, payload) = unframe(Bytes::from_static(&[0, 0, 0, 0, 7, 0, 0]), None).unwrap();
+    let (id, payload) =
+        unframe(Bytes::from_static(&[0, 0, 0, 0, 7, 0, 0]), Part::Key, &[]).unwrap();
     for _ in 0..2 {
         assert_eq!(
             client
@@ -72,14 +73,24 @@ fn a_schema_is_fetched_once_with_the_references_of_its_context() {
 }
 
 #[test]
+fn a_schema_with_rules_is_only_for_reading() {
+    let schema = json!({"schema": "\"int\"", "ruleSet": {"domainRules": [{}]}});
+    let client = client(vec![("/schemas/ids/1", 200, schema)]);
+    assert!(client.schema(SchemaId::Id(1), "").is_ok());
+    let error = client.schema_for_writing(1, "").unwrap_err();
+    assert!(error.to_string().contains("has rules"), "{error}");
+}
+
+#[test]
 fn a_header_replaces_the_prefix() {
-    let header: Vec<u8> = (1..=18).collect();
-    let (id, payload) = unframe(Bytes::from_static(&[9]), Some(&header)).unwrap();
+    let headers = [0..=4_u8, 1..=18]
+        .map(|id| odeon_client::RecordHeader::new("__key_schema_id", Bytes::from_iter(id)));
+    let (id, payload) = unframe(Bytes::from_static(&[9]), Part::Key, &headers).unwrap();
     assert_eq!(
         (&*id.to_string(), &*payload),
         ("02030405-0607-0809-0a0b-0c0d0e0f1011", &[18, 9][..])
     );
-    assert!(unframe(Bytes::from_static(b"{\"a\":1}"), None).is_err());
+    assert!(unframe(Bytes::from_static(b"{\"a\":1}"), Part::Value, &headers).is_err());
 }
 
 #[test]

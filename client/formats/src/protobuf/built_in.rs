@@ -1,6 +1,7 @@
 //! The files that a schema can import without a reference, because clients do not register them.
 
-use prost_reflect::DescriptorPool;
+use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
+use prost_reflect::{DescriptorPool, FileDescriptor};
 use protox::file::{FileResolver, GoogleFileResolver};
 
 use crate::Error;
@@ -89,8 +90,44 @@ pub(super) fn add(pool: &mut DescriptorPool, name: &str) -> Result<bool, Error> 
         for import in &file.file_descriptor_proto().dependency {
             add(pool, import)?;
         }
-        pool.add_file_descriptor_proto(file.into())
-            .map_err(Error::new)?;
+        let mut file = FileDescriptorProto::from(file);
+        file.source_code_info = None;
+        pool.add_file_descriptor_proto(file).map_err(Error::new)?;
     }
     Ok(pool.get_file_by_name(name).is_some())
+}
+
+/// Compiles a file again, with only the extension ranges of `descriptor.proto`. `None` if it needs more, or none of it.
+pub(super) fn without_standard_options(root: &FileDescriptor) -> Option<FileDescriptor> {
+    let whole = root.parent_pool();
+    let standard = whole.get_file_by_name("google/protobuf/descriptor.proto")?;
+    let others = || whole.files().filter(|file| *file != standard);
+    // An `Any` can hold any message of the pool.
+    let needs_standard = |field: prost_reflect::FieldDescriptor| {
+        field.kind().as_message().is_some_and(|one| {
+            one.parent_file() == standard || one.full_name() == super::records::ANY
+        })
+    };
+    if others().any(|file| super::messages(&file).any(|one| one.fields().any(needs_standard))) {
+        return None;
+    }
+    let extended = standard.messages().filter(|one| one.extensions().len() > 0);
+    let extended = extended.map(|one| DescriptorProto {
+        name: Some(one.name().to_owned()),
+        extension_range: one.descriptor_proto().extension_range.clone(),
+        ..Default::default()
+    });
+    let mut pool = DescriptorPool::new();
+    let reduced = FileDescriptorProto {
+        name: Some(standard.name().to_owned()),
+        package: Some(standard.package_name().to_owned()),
+        message_type: extended.collect(),
+        ..Default::default()
+    };
+    pool.add_file_descriptor_proto(reduced).ok()?;
+    for file in others() {
+        pool.decode_file_descriptor_proto(&file.encode_to_vec()[..])
+            .ok()?;
+    }
+    pool.get_file_by_name(root.name())
 }

@@ -4,10 +4,16 @@ use std::io;
 
 use prost_reflect::prost::Message;
 use prost_reflect::prost::encoding::{decode_varint, encode_varint};
-use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions};
+use prost_reflect::prost_types::Any;
+use prost_reflect::{
+    Cardinality, DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions,
+};
 
 use super::Schema;
-use crate::{Error, MAX_DEPTH};
+use super::limits::{Budget, values};
+use crate::{Error, max_values};
+
+pub(super) const ANY: &str = "google.protobuf.Any";
 
 /// Default values take no input, so the output needs its own limit.
 const MAX_JSON_BYTES: usize = 64 << 20;
@@ -66,17 +72,21 @@ impl Schema {
     /// Reads the bytes that follow a schema id.
     ///
     /// # Errors
-    /// If they are not a message of this file.
+    /// If they are not a message of this file, or exceed a limit.
     pub fn read(&self, mut payload: &[u8]) -> Result<DynamicMessage, Error> {
-        DynamicMessage::decode(self.take_indexes(&mut payload)?, payload).map_err(Error::new)
+        let descriptor = self.take_indexes(&mut payload)?;
+        Budget(max_values(payload)).count(&descriptor, payload, 0)?;
+        DynamicMessage::decode(descriptor, payload).map_err(Error::new)
     }
 
     pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, Error> {
         let options = SerializeOptions::new()
             .use_proto_field_name(true)
             .skip_default_fields(false);
-        let mut out = serde_json::Serializer::with_formatter(SizeLimit(Vec::new()), DepthLimit(0));
-        self.read(payload)?
+        let mut out = serde_json::Serializer::new(SizeLimit(Vec::new()));
+        let message = self.read(payload)?;
+        check_any(&message, &mut Budget(max_values(payload)), 0)?;
+        message
             .serialize_with_options(&mut out, &options)
             .map_err(Error::new)?;
         String::from_utf8(out.into_inner().0).map_err(Error::new)
@@ -92,8 +102,46 @@ impl Schema {
         let mut input = serde_json::Deserializer::from_str(json);
         let message = DynamicMessage::deserialize(descriptor, &mut input).map_err(Error::new)?;
         input.end().map_err(Error::new)?;
+        check_required(&message)?;
         Ok(write(&message))
     }
+}
+
+fn children(message: &DynamicMessage) -> impl Iterator<Item = &DynamicMessage> {
+    values(message).filter_map(|(.., value)| value.as_message())
+}
+
+/// Applies the limits to the contents of each `Any`, which the library copies and decodes while it prints them.
+fn check_any(message: &DynamicMessage, budget: &mut Budget, depth: usize) -> Result<(), Error> {
+    let descriptor = message.descriptor();
+    if descriptor.full_name() != ANY {
+        return children(message).try_for_each(|child| check_any(child, budget, depth + 1));
+    }
+    let Any { type_url, value } = message.transcode_to().map_err(Error::new)?;
+    let name = type_url.rsplit('/').next().unwrap_or_default();
+    let inner = descriptor.parent_pool().get_message_by_name(name);
+    let inner = inner.ok_or_else(|| {
+        Error(format!(
+            "the schema lacks the message {name:.200} of an Any"
+        ))
+    })?;
+    budget.spend(value.len() / 32)?;
+    budget.count(&inner, &value, depth + 1)?;
+    let contents = DynamicMessage::decode(inner, &value[..]).map_err(Error::new)?;
+    check_any(&contents, budget, depth + 1)
+}
+
+/// The library writes a proto2 message that lacks a required field, but other readers reject it.
+fn check_required(message: &DynamicMessage) -> Result<(), Error> {
+    for field in message.descriptor().fields() {
+        if field.cardinality() == Cardinality::Required && !message.has_field(&field) {
+            return Err(Error(format!(
+                "the required field {} is missing",
+                field.full_name()
+            )));
+        }
+    }
+    children(message).try_for_each(check_required)
 }
 
 struct SizeLimit(Vec<u8>);
@@ -110,25 +158,5 @@ impl io::Write for SizeLimit {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-/// The contents of an `Any` are decoded while they are printed, outside the decoder's own depth limit.
-struct DepthLimit(usize);
-
-impl serde_json::ser::Formatter for DepthLimit {
-    fn begin_object<W: io::Write + ?Sized>(&mut self, out: &mut W) -> io::Result<()> {
-        self.0 += 1;
-        if self.0 > MAX_DEPTH {
-            return Err(io::Error::other(format!(
-                "the record nests more than {MAX_DEPTH} levels"
-            )));
-        }
-        out.write_all(b"{")
-    }
-
-    fn end_object<W: io::Write + ?Sized>(&mut self, out: &mut W) -> io::Result<()> {
-        self.0 -= 1;
-        out.write_all(b"}")
     }
 }

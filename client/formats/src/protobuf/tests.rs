@@ -1,3 +1,5 @@
+use prost_reflect::prost_types::FileDescriptorProto;
+
 use super::*;
 
 fn parse(text: &str) -> Schema {
@@ -58,6 +60,7 @@ fn indexes_count_only_the_map_entries_that_the_text_has() {
         let message = copy.take_indexes(&mut &bytes[..]).unwrap();
         assert_eq!((message.name(), indexes(&message)), ("N", bytes.to_vec()));
         assert_eq!(copy.identity(), schema.identity());
+        assert_eq!(copy.text().contains("map<"), schema.text().contains("map<"));
     }
     assert_eq!(implied.normalized(), explicit.normalized());
     assert_ne!(implied.identity(), explicit.identity());
@@ -161,4 +164,61 @@ fn a_descriptor_with_a_long_service_name_is_rejected() {
             .0
             .contains("longer than")
     );
+}
+
+#[test]
+fn a_record_of_too_many_messages_is_rejected_before_it_is_built() {
+    let schema = proto3("message M { repeated M m = 1; }").unwrap();
+    let chain = (0..50).fold(Vec::new(), |inner, _| {
+        [vec![10, inner.len() as u8], inner].concat()
+    });
+    let read = |chains| {
+        schema
+            .read(&[vec![0], chain.repeat(chains)].concat())
+            .map(drop)
+    };
+    assert_eq!(read(10), Ok(()));
+    assert!(read(2_500).unwrap_err().0.contains("too many values"));
+}
+
+#[test]
+fn a_record_without_a_required_field_is_not_written() {
+    let schema = parse("message M { required int32 a = 1; repeated M m = 2; }");
+    assert_eq!(schema.encode(r#"{"a": 0}"#).unwrap(), [0, 8, 0]);
+    let error = schema.encode(r#"{"a": 0, "m": [{}]}"#).unwrap_err();
+    assert_eq!(error.0, "the required field M.a is missing");
+}
+
+#[test]
+fn options_that_print_a_long_name_many_times_are_rejected() {
+    let name = "n".repeat(1_000);
+    let text = format!(
+        "import 'google/protobuf/descriptor.proto'; enum E {{ {name} = 0; }}
+         extend google.protobuf.FileOptions {{ repeated E e = 1000; }}"
+    );
+    let (mut descriptor, mut options) = (parse(&text).file.encode_to_vec(), Vec::new());
+    prost::encoding::bytes::encode(1000, &vec![0; 5_000], &mut options);
+    prost::encoding::bytes::encode(8, &options, &mut descriptor);
+    let error = Schema::parse(&BASE64_STANDARD.encode(descriptor), &[], false).unwrap_err();
+    assert!(error.0.contains("the options have more than"), "{error}");
+}
+
+#[test]
+fn a_shrunk_schema_is_small_and_has_the_same_records() {
+    let mut schema = proto3(
+        "import 'confluent/meta.proto'; message M { map<int32, int32> m = 1;
+         repeated int32 r = 2 [packed = false, (confluent.field_meta).doc = 'kept']; }",
+    )
+    .unwrap();
+    assert!(schema.shrink() < 64 << 10);
+    let (json, bytes) = (r#"{"m":{"1":2},"r":[3]}"#, [0, 10, 4, 8, 1, 16, 2, 16, 3]);
+    assert_eq!(schema.encode(json).unwrap(), bytes);
+    assert_eq!(schema.decode(&bytes).unwrap(), json);
+    assert!(schema.text().contains("kept"));
+
+    let text = "import 'google/protobuf/descriptor.proto'; message M { google.protobuf.FileOptions o = 1; }
+                extend google.protobuf.FileOptions { int32 e = 1000; }";
+    let mut schema = proto3(text).unwrap();
+    schema.shrink();
+    assert!(schema.encode(r#"{"o": {"deprecated": true}}"#).is_ok());
 }

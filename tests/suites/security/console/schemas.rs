@@ -22,7 +22,9 @@ async fn records_are_decoded_and_versions_compared_with_the_users_rights() {
     api.create_topic("orders", 1).await;
     // A schema id and the Avro number 21. The last record ends after its id.
     let values = ["AAAAAAEq", "AAAAAAIq", "AAAAAAMq", "AAAAAAkq", "AAAAAAE="];
-    let records = values.map(|value| json!({"value": {"base64": value}}));
+    // The keys are the 64-bit number 2^24, which starts like schema 1.
+    let key = json!({"base64": "AAAAAAEAAAA="});
+    let records = values.map(|value| json!({"key": key, "value": {"base64": value}}));
     api.post("/topics/orders/records", json!({"records": records}))
         .await;
     let path = "/topics/orders/records?from=beginning&decode=true";
@@ -49,6 +51,8 @@ async fn records_are_decoded_and_versions_compared_with_the_users_rights() {
     assert_eq!(column(&records, "/value/base64"), json!(values));
     let texts = json!([r#"{"a":21}"#, r#"{"b":21}"#, null, null, null]);
     assert_eq!(column(&records, "/value/decoded/text"), texts);
+    let error = records[0]["key"]["decode_error"].as_str().unwrap();
+    assert!(error.contains("64-bit number"), "{error}");
     for (index, reason) in [
         (2_usize, "needs Describe"),
         (3, "not found"),

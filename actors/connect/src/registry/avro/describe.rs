@@ -58,7 +58,7 @@ impl<'a> Describer<'a> {
             (Type::Bytes, _) if parameter(schema, FIXED_SIZE).is_some() => {
                 self.named("fixed", name, schema)?
             }
-            (kind, _) => object([("type", keyword(kind).into())]),
+            (kind, _) => Json::object([("type", keyword(kind).into())]),
         };
         let Json::Object(out) = &mut json else {
             return Ok(json);
@@ -158,7 +158,7 @@ impl<'a> Describer<'a> {
         }
         types.push(schema);
         let (space, name) = split_name(&name);
-        Ok(object([
+        Ok(Json::object([
             ("type", keyword.into()),
             ("name", name.into()),
             ("namespace", space.into()),
@@ -260,7 +260,7 @@ impl<'a> Describer<'a> {
             }
             (Value::Map(entries), Type::Map(keys, values)) => {
                 let entries = entries.iter().map(|(key, value)| {
-                    Ok(object([
+                    Ok(Json::object([
                         ("key", self.value(keys, key)?),
                         ("value", self.value(values, value)?),
                     ]))
@@ -307,15 +307,6 @@ fn number(value: impl std::fmt::Debug) -> Json {
         "NaN" | "inf" | "-inf" => Json::String(text.replace("inf", "Infinity")),
         _ => Json::Number(text),
     }
-}
-
-fn object<const N: usize>(members: [(&str, Json); N]) -> Json {
-    Json::Object(
-        members
-            .into_iter()
-            .map(|(key, value)| (key.to_owned(), value))
-            .collect(),
-    )
 }
 
 fn set(object: &mut Object, key: &str, value: Option<impl Into<Json>>) {

@@ -41,13 +41,9 @@ pub(super) async fn add_decoded(
                 &record.value
             };
             let Some(data) = data else { continue };
-            let header = record
-                .headers
-                .iter()
-                .rfind(|one| &one.key[..] == part.header().as_bytes());
-            let header = header.and_then(|one| one.value.as_deref());
-            let framed = unframe(data.clone(), header).map_err(|error| error.to_string());
-            if framed.is_ok() || header.is_some() {
+            let framed =
+                unframe(data.clone(), part, &record.headers).map_err(|error| error.to_string());
+            if framed.is_ok() || part.find_header(&record.headers).is_some() {
                 positions.push((index, part.to_string()));
                 inputs.push((part, framed));
             }
@@ -60,6 +56,7 @@ pub(super) async fn add_decoded(
         client: RegistryClient::new(call.gateway().registry.transport(schemas::rights(call))),
         topic: topic.to_owned(),
         lookups: HashMap::new(),
+        in_subject: HashMap::new(),
         max_bytes,
         remaining_bytes: MAX_DECODED_BYTES,
     };
@@ -97,6 +94,8 @@ struct Decoder {
     topic: String,
     /// The ids that were looked up, each with its error if the lookup failed.
     lookups: HashMap<Part, HashMap<SchemaId, Option<String>>>,
+    /// Whether the topic's subject has an id.
+    in_subject: HashMap<(Part, SchemaId), bool>,
     /// The most text to return of one key or value.
     max_bytes: usize,
     remaining_bytes: usize,
@@ -105,6 +104,15 @@ struct Decoder {
 impl Decoder {
     fn decode(&mut self, part: Part, id: SchemaId, payload: &[u8]) -> Result<Value, String> {
         let resolved = self.schema(part, id)?;
+        // A 64-bit number above 16 million looks like a small id and three bytes of data.
+        if matches!(id, SchemaId::Id(_))
+            && payload.len() == 3
+            && !self.is_in_subject(part, id, &resolved)?
+        {
+            return Err(format!(
+                "the data may be a 64-bit number, because the topic's subject lacks schema {id}"
+            ));
+        }
         let text = resolved.schema.decode(payload);
         let text =
             text.map_err(|error| brief(format!("schema {id} cannot read the data: {error}")))?;
@@ -118,6 +126,22 @@ impl Decoder {
         decoded["schema_id"] = id.to_string().into();
         decoded["format"] = json!(resolved.definition.format);
         Ok(decoded)
+    }
+
+    fn is_in_subject(
+        &mut self,
+        part: Part,
+        id: SchemaId,
+        resolved: &Resolved,
+    ) -> Result<bool, String> {
+        if let Some(known) = self.in_subject.get(&(part, id)) {
+            return Ok(*known);
+        }
+        let subject = format!("{}-{part}", self.topic);
+        let version = self.client.version_of(&subject, &resolved.definition);
+        let version = version.map_err(|error| brief(error.to_string()))?;
+        self.in_subject.insert((part, id), version.is_some());
+        Ok(version.is_some())
     }
 
     fn schema(&mut self, part: Part, id: SchemaId) -> Result<Arc<Resolved>, String> {
