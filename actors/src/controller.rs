@@ -46,7 +46,7 @@ pub use message::{
 pub use recovery::recovered_image;
 pub use state::{
     AlterConfigPolicy, ControllerSettings, CreateTopicPolicy, MAX_PARTITIONS_PER_REQUEST,
-    PRODUCER_ID_BLOCK, check_topic_name, topic_name_problem,
+    PRODUCER_ID_BLOCK, check_topic_name, remote_deletions, topic_name_problem,
 };
 pub use vocabulary::ControllerMsg;
 

@@ -25,7 +25,7 @@ mod writing;
 
 pub use guards::Guard;
 pub use isr::IsrChanger;
-pub use leader::{Acks, AppendError, Appended, LeaderHandle, LeaderStatus, Origin};
+pub use leader::{Acks, AppendError, Appended, Archived, LeaderHandle, LeaderStatus, Origin};
 pub use routing::{Followed, Route, RoutingTable};
 pub use view::PartitionView;
 

@@ -95,7 +95,8 @@ pub fn broker_setting(
 /// What the log needs of a topic's settings.
 pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i64) -> LogConfig {
     let size = |bytes: i32| u32::try_from(bytes).unwrap_or(0);
-    let compact = topic.cleanup_policy.compact;
+    // A broker's default can change to `compact` after a topic was tiered.
+    let compact = topic.cleanup_policy.compact && topic.tiering.is_none();
     LogConfig {
         segment_bytes: size(topic.segment_bytes),
         // Only closed segments are cleaned.

@@ -24,6 +24,8 @@ pub const STREAMS_VERSION_FEATURE: &str = "streams.version";
 /// The feature whose level 1 keeps replicas eligible to lead that left an ISR which was too small to
 /// commit anything more (KIP-966).
 pub const ELIGIBLE_LEADER_REPLICAS_FEATURE: &str = "eligible.leader.replicas.version";
+/// The feature whose level 1 permits tiered topics. Every broker must then have a remote store.
+pub const TIERING_VERSION_FEATURE: &str = "odeon.tiering.version";
 
 /// A feature and its levels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +41,7 @@ pub struct Feature {
 }
 
 /// All features.
-pub const FEATURES: [Feature; 6] = [
+pub const FEATURES: [Feature; 7] = [
     Feature {
         name: METADATA_VERSION_FEATURE,
         min: MIN_METADATA_VERSION,
@@ -57,6 +59,12 @@ pub const FEATURES: [Feature; 6] = [
         min: 0,
         max: 1,
         initial: 1,
+    },
+    Feature {
+        name: TIERING_VERSION_FEATURE,
+        min: 0,
+        max: 1,
+        initial: 0,
     },
     Feature {
         name: SHARE_VERSION_FEATURE,
@@ -78,7 +86,7 @@ pub const FEATURES: [Feature; 6] = [
     },
 ];
 
-/// The features that this software serves, as a broker or controller registers them.
+/// The features that this software serves, as a controller registers them.
 pub fn supported_features() -> Vec<FeatureRange> {
     let served = FEATURES.iter().filter(|feature| feature.max > 0);
     served
@@ -88,6 +96,13 @@ pub fn supported_features() -> Vec<FeatureRange> {
             max: feature.max,
         })
         .collect()
+}
+
+/// The features that a broker serves. They include tiering only if it has a remote store.
+pub fn broker_features(has_store: bool) -> Vec<FeatureRange> {
+    let mut features = supported_features();
+    features.retain(|feature| has_store || feature.name != TIERING_VERSION_FEATURE);
+    features
 }
 
 /// The levels of a feature that a node supports, going by what it registered.

@@ -35,6 +35,7 @@ const AT_ONCE: usize = 32;
 const RETRY: Duration = Duration::from_secs(1);
 
 mod hosting;
+mod manifests;
 mod wanted;
 
 use hosting::set_replicas;
@@ -49,6 +50,10 @@ enum LeadError {
     Start(#[from] AddChildError),
     #[error("no replica fetcher is running for node {0}")]
     NoFetcher(NodeId),
+    #[error("the topic is tiered, but this broker has no remote store")]
+    NoStore,
+    #[error("the partition's manifest is not loaded yet")]
+    AwaitsManifest,
 }
 
 /// The state of a broker's session with the controller.
@@ -93,6 +98,8 @@ pub struct BrokerArguments {
     pub controller: ControllerHandle,
     /// The log directories.
     pub logs: Arc<LogManager>,
+    /// The remote store, if tiered storage is enabled.
+    pub tiering: Option<crate::tiering::RemoteStorage>,
     /// The routes it keeps.
     pub routing: Arc<RoutingTable>,
     /// The supervisor of leaders, followers and fetchers.
@@ -140,6 +147,7 @@ pub struct BrokerState {
     unchecked_logs: Option<Vec<odeon_log::Log>>,
     /// Replicas that could not be started.
     unled: Vec<Action>,
+    manifests: manifests::Manifests,
     /// The next attempt to start them.
     retrying: Option<TaskGuard<()>>,
     _watching: TaskGuard<()>,
@@ -175,7 +183,7 @@ impl Actor for BrokerActor {
                 .is_some(),
         );
         server.serve(&*arguments.mesh);
-        let actor = myself.clone();
+        let (actor, manifests) = (myself.clone(), manifests::Manifests::new(myself.clone()));
         let reconcile = move || drop(actor.cast(BrokerMsg::Reconcile));
         let suspension = TaskGuard::spawn(suspension::monitor(arguments.clone(), reconcile));
         let mut image = arguments.image.clone();
@@ -192,6 +200,7 @@ impl Actor for BrokerActor {
             acted_on,
             unchecked_logs,
             unled: Vec::new(),
+            manifests,
             retrying: None,
             _watching: watching,
             _suspension: suspension,
@@ -252,6 +261,7 @@ impl BrokerState {
         let suspended =
             suspension::actions(self.arguments.node_id, &self.arguments.routing, &image);
         unled.extend(self.act_on_all(&wanted, suspended).await);
+        self.manifests.retain(&unled);
         self.unled = unled;
         self.forget_offsets(&image);
         let joins = |broker: &BrokerImage| {
@@ -385,12 +395,14 @@ impl BrokerState {
             {
                 return Some(action);
             }
-            Action::Lead(which, partition) => {
-                if let Err(error) = self.lead(wanted, which, partition).await {
+            Action::Lead(which, partition) => match self.lead(wanted, which, partition).await {
+                Ok(()) => {}
+                Err(LeadError::AwaitsManifest) => return Some(action),
+                Err(error) => {
                     tracing::error!(partition = %which.name(), %error, "failed to become the leader of a partition");
                     return Some(action);
                 }
-            }
+            },
             Action::Follow(which, partition) => {
                 if let Err(error) = self.follow(wanted, which, partition).await {
                     tracing::error!(partition = %which.name(), %error, "failed to become a follower of a partition");

@@ -82,7 +82,7 @@ impl Session {
 
     async fn register(&mut self) -> bool {
         let arguments = &self.arguments;
-        let mut features = odeon_metadata::supported_features();
+        let mut features = odeon_metadata::broker_features(arguments.tiering.is_some());
         features.push(odeon_metadata::FeatureRange {
             name: crate::controller::LOG_REPORTS_FEATURE.to_owned(),
             min: 0,

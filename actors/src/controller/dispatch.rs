@@ -114,6 +114,10 @@ pub(super) fn decide(
         } => {
             Outcome::ProducerIds(decisions.allocate_producer_ids(draft, broker_id, broker_epoch)?)
         }
+        Command::FinishRemoteDeletion { topic_id, owner } => {
+            Decisions::finish_remote_deletion(draft, topic_id, owner);
+            Outcome::Done
+        }
         Command::RegisterController { id, features } => {
             Decisions::register_controller(draft, id, features)?;
             Outcome::Done

@@ -340,6 +340,15 @@ impl ControllerHandle {
         self.courier.deliver(command).await.map(drop)
     }
 
+    /// Removes an entry of [`remote_deletions`](super::remote_deletions) after its objects were deleted.
+    ///
+    /// # Errors
+    /// No active controller responded.
+    pub async fn finish_remote_deletion(&self, topic_id: Uuid, owner: Uuid) -> Result<(), Refusal> {
+        let command = Command::FinishRemoteDeletion { topic_id, owner };
+        self.courier.deliver(command).await.map(drop)
+    }
+
     /// Sets feature levels, all or none.
     ///
     /// # Errors

@@ -62,10 +62,12 @@ mod placement;
 mod quotas;
 mod reassignments;
 mod sessions;
+mod tiering;
 mod topics;
 
 pub use cluster::PRODUCER_ID_BLOCK;
 pub use names::{check_topic_name, topic_name_problem};
+pub use tiering::remote_deletions;
 pub use topics::MAX_PARTITIONS_PER_REQUEST;
 
 use sessions::Sessions;

@@ -123,6 +123,8 @@ pub(super) enum Command {
     AlterScram(Vec<ScramChange>),
     /// Create, renew or remove a delegation token.
     ChangeToken(TokenCommand),
+    /// Record that the objects of a topic are gone from the remote store.
+    FinishRemoteDeletion { topic_id: Uuid, owner: Uuid },
 }
 
 /// What a decision answers, by kind; which command gets which, its method of the handle says.
@@ -176,6 +178,7 @@ impl Command {
         match self {
             Self::RegisterBroker(_)
             | Self::RegisterController { .. }
+            | Self::FinishRemoteDeletion { .. }
             | Self::BrokerHeartbeat(_)
             | Self::BrokerDied { .. }
             | Self::AlterPartition(_)

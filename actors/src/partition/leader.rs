@@ -28,7 +28,7 @@ use std::time::Duration;
 use odeon_kernel::Slot;
 use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
 
-pub use actor::LeaderArguments;
+pub use actor::{Archived, LeaderArguments};
 pub use handle::LeaderHandle;
 pub use message::{Acks, AppendError, Appended, LeaderStatus, Origin};
 pub use replicas::Report;

@@ -48,11 +48,13 @@ impl BrokerState {
             return Ok(());
         }
         let Opened { log, config } = self.open(wanted, which).await?;
+        let archived = self.manifests.get(arguments, which, partition, &log)?;
         arguments.coordinators.configure(&which.topic, &config);
         let view = self.view(which, leader_epoch, &log, &config);
         let lag_max_ms = arguments.config.replication.lag_time_max_ms;
         let (spec, leader) = leader::child(LeaderArguments {
             log,
+            archived,
             leader_epoch,
             leases: arguments.leases.clone(),
             node_id: arguments.node_id,

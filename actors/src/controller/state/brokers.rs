@@ -142,8 +142,12 @@ impl Decisions {
             let levels = levels_of(&request.features, name);
             if !levels.contains(&level) {
                 let (min, max) = levels.into_inner();
+                let hint = match name[..] == *odeon_metadata::TIERING_VERSION_FEATURE {
+                    true => " Configure the cluster's remote store on this broker.",
+                    false => "",
+                };
                 let message = format!(
-                    "The cluster uses level {level} of {name}, but the broker supports {min} to {max}."
+                    "The cluster uses level {level} of {name}, but the broker supports {min} to {max}.{hint}"
                 );
                 return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
             }

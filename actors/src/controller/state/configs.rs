@@ -5,8 +5,9 @@ use std::collections::HashSet;
 use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 use odeon_model::ErrorCode;
 use odeon_model::config::{
-    ConfigDef, ConfigMap, apply_incremental, find_broker_or_listener, find_client_metrics,
-    find_group, find_topic, validate_dynamic_broker, validate_group, validate_topic,
+    ConfigDef, ConfigMap, REMOTE_OWNER, apply_incremental, find_broker_or_listener,
+    find_client_metrics, find_group, find_topic, validate_dynamic_broker, validate_group,
+    validate_topic,
 };
 use odeon_schema::metadata::ConfigRecord;
 
@@ -116,6 +117,13 @@ impl Decisions {
         self.review_configs(image, resource, &existing, &proposed)?;
         if resource.kind == ConfigResourceType::Topic {
             crate::internal_topics::check_configs(&resource.name, Some(&existing), &proposed)?;
+            let topic_id = image.topic(&resource.name).map(|topic| topic.id);
+            self.assign_owner(
+                image,
+                topic_id,
+                existing.get(REMOTE_OWNER).cloned(),
+                &mut proposed,
+            )?;
         }
         min_insync::check(image, resource, &proposed)?;
         if let Some(policy) = &self.settings.alter_config_policy {
@@ -208,6 +216,9 @@ pub(super) fn check_size(configs: &ConfigMap) -> Result<(), Refusal> {
 
 /// The records from what is set to what shall be.
 fn write(draft: &mut Draft, resource: &ConfigResource, proposed: &ConfigMap) {
+    if resource.kind == ConfigResourceType::Topic && !proposed.contains_key(REMOTE_OWNER) {
+        super::tiering::delete_objects(draft, &resource.name);
+    }
     let existing = draft.image.config_map(resource);
     let record = |name: &String, value: Option<&String>| ConfigRecord {
         resource_type: resource.kind.code(),

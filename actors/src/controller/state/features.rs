@@ -8,8 +8,10 @@ use std::ops::RangeInclusive;
 
 use odeon_metadata::{
     ControllerImage, ELIGIBLE_LEADER_REPLICAS_FEATURE, FeatureRange, GROUP_VERSION_FEATURE,
-    METADATA_VERSION_FEATURE, MetadataImage, TRANSACTION_VERSION_FEATURE, levels_of,
+    METADATA_VERSION_FEATURE, MetadataImage, TIERING_VERSION_FEATURE, TRANSACTION_VERSION_FEATURE,
+    levels_of,
 };
+use odeon_model::config::BrokerLayers;
 use odeon_model::{ErrorCode, NodeId, Uuid};
 use odeon_schema::metadata::FeatureLevelRecord;
 
@@ -53,7 +55,8 @@ fn voter_levels(
 
 /// Returns what may depend on the current level of a feature.
 fn dependents(image: &MetadataImage, name: &str) -> Option<&'static str> {
-    if !first_release_levels(name).contains(&image.feature(name)) {
+    if name != TIERING_VERSION_FEATURE && !first_release_levels(name).contains(&image.feature(name))
+    {
         return Some("stored data");
     }
     match name {
@@ -155,6 +158,12 @@ impl Decisions {
         if *update != UpdateType::Upgrade && *level > current {
             return refuse("A downgrade cannot raise the level.");
         }
+        if name == TIERING_VERSION_FEATURE
+            && *level < current
+            && super::tiering::is_in_use(&draft.image)
+        {
+            return refuse("A topic is tiered, or its objects are still being deleted.");
+        }
         if *update == UpdateType::SafeDowngrade
             && *level < current
             && let Some(dependents) = dependents(&draft.image, name)
@@ -175,6 +184,11 @@ impl ControllerSettings {
     pub(super) fn found(&self, draft: &mut Draft) {
         for feature in self.features.iter().filter(|feature| feature.initial > 0) {
             self.set_feature(draft, feature.name, feature.initial);
+        }
+        let tiering =
+            BrokerLayers::of_statics(&self.properties).value("remote.log.storage.system.enable");
+        if tiering.and_then(|value| value.as_bool()) == Some(true) {
+            self.set_feature(draft, TIERING_VERSION_FEATURE, 1);
         }
     }
 

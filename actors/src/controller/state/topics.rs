@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use odeon_metadata::{ConfigResource, MetadataImage};
-use odeon_model::config::{ConfigMap, validate_topic};
+use odeon_model::config::{ConfigMap, REMOTE_OWNER, validate_topic};
 use odeon_model::{ErrorCode, NodeId, TopicId, Uuid};
 use odeon_schema::metadata::{ConfigRecord, RemoveTopicRecord, TopicRecord};
 
@@ -160,7 +160,7 @@ impl Decisions {
             let message = format!("A topic config cannot be null: {}", nulls.join(","));
             return Err(Refusal::new(ErrorCode::InvalidConfig, message));
         }
-        let overrides: ConfigMap = topic
+        let mut overrides: ConfigMap = topic
             .configs
             .iter()
             .filter_map(|(k, v)| Some((k.clone(), v.clone()?)))
@@ -173,6 +173,9 @@ impl Decisions {
         let resource = odeon_metadata::ConfigResource::topic(topic.name.as_str());
         self.review_configs(image, &resource, &ConfigMap::new(), &overrides)?;
         internal_topics::check_configs(&topic.name, None, &overrides)?;
+        let topic_id = topic.origin.as_ref().map(|origin| origin.topic_id);
+        let owner = topic_id.and(overrides.remove(REMOTE_OWNER));
+        self.assign_owner(image, topic_id, owner, &mut overrides)?;
         Ok(overrides)
     }
 
@@ -242,9 +245,10 @@ impl Decisions {
                     Ok(()) => (ErrorCode::None, None),
                     Err(refusal) => (refusal.code, refusal.message),
                 };
-                if let Some((_, topic_id)) = &found
+                if let Some((name, topic_id)) = &found
                     && error.is_none()
                 {
+                    super::tiering::delete_objects(draft, name);
                     draft.push(RemoveTopicRecord {
                         topic_id: *topic_id,
                         ..Default::default()

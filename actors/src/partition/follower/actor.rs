@@ -11,7 +11,7 @@ use odeon_kernel::{Blocking, SharedClock, Watch, spawn};
 use odeon_log::{Lease, Log, LogError, LogWriter, Origin};
 use odeon_metadata::MetadataImage;
 use odeon_model::config::{Durability, TopicConfig};
-use odeon_model::{LeaderEpoch, NodeId, Offset};
+use odeon_model::{LeaderEpoch, NodeId, Offset, Uuid};
 use odeon_records::PreparedBatch;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
@@ -86,6 +86,8 @@ pub(super) struct Following {
     is_report_deferred: bool,
     /// The leader has asked for a sync up to this offset.
     sync_to: Offset,
+    /// The owner and the tiered end that the leader last reported.
+    tiered: Option<(Uuid, Offset)>,
     /// Whether the log start offset is being saved.
     is_saving_start: bool,
     maintenance_running: bool,
@@ -129,6 +131,7 @@ impl Actor for PartitionFollower {
             is_syncing: false,
             is_report_deferred: false,
             sync_to: 0,
+            tiered: None,
             is_saving_start: false,
             maintenance_running: false,
             behind: WriteBehind::new(now),
@@ -187,6 +190,7 @@ impl Actor for PartitionFollower {
                 following.arguments.log.set_config(settings);
                 following.arguments.producer_id_expiration_ms = producer_id_expiration_ms;
                 following.arguments.config = config;
+                following.apply_tiered_end(&myself)?;
                 following.sync(&myself)?;
             }
             FollowerMsg::Maintain => following.maintain(&myself)?,
@@ -307,6 +311,7 @@ impl Following {
                 self.save_start(myself);
                 self.say();
             }
+            Step::Install(head) => self.install(myself, head).await?,
             Step::Refuse(error) => {
                 let partition = self.arguments.log.partition();
                 tracing::warn!(%partition, %error, "follower failed to append records from the leader");
@@ -374,6 +379,17 @@ impl Following {
         if log_start > view.durable_log_start() {
             self.save_start(myself);
         }
-        Ok(())
+        self.tiered = part.tiered;
+        self.apply_tiered_end(myself)
+    }
+
+    /// Applies local retention if the tiered end has moved. The topic's settings may arrive after the leader's report.
+    fn apply_tiered_end(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
+        match self.tiered {
+            Some((owner, end)) if self.arguments.log.set_tiered_end(owner, end) => {
+                self.maintain(myself)
+            }
+            _ => Ok(()),
+        }
     }
 }

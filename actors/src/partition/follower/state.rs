@@ -5,6 +5,7 @@
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
+use odeon_log::LogHead;
 use odeon_model::{LeaderEpoch, Offset};
 use odeon_records::{BatchHeader, PreparedBatch, RecordsError, check_crc, split_batches};
 
@@ -25,6 +26,8 @@ pub(super) enum Step {
     Truncate(Offset),
     /// Discard the log and restart it at this offset.
     StartAt(Offset),
+    /// Discard the log and continue after this head.
+    Install(LogHead),
     /// The response is invalid: fetch again after a backoff.
     Refuse(RecordsError),
 }
@@ -53,7 +56,7 @@ impl FollowerState {
 
     pub(super) fn step(&mut self, part: &Part, own: Own) -> Step {
         match part.outcome {
-            Outcome::Records => self.records(part, own),
+            Outcome::Records | Outcome::Tiered => self.records(part, own),
             Outcome::Diverging(epoch, end) => {
                 self.pieces.clear();
                 Step::Truncate(truncation(epoch, end, own))
@@ -92,6 +95,13 @@ impl FollowerState {
             true => part.records.clone(),
             false => std::mem::take(&mut self.pieces).freeze(),
         };
+        if part.outcome == Outcome::Tiered {
+            return match LogHead::decode(&records) {
+                Some(head) if head.local_start > own.log_end => Step::Install(head),
+                Some(_) => Step::AskOn,
+                None => Step::Refuse(RecordsError::Corrupt("an invalid log head")),
+            };
+        }
         match batches(records, own) {
             Ok(batches) => Step::Append(batches),
             Err(error) => Step::Refuse(error),

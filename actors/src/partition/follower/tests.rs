@@ -16,6 +16,7 @@ fn part(outcome: Outcome, records: impl Into<Bytes>, is_piece: bool) -> Part {
         sync_to: 0,
         copied_to: 0,
         provenance: Default::default(),
+        tiered: None,
         number: 1,
         after: (5, 0),
         records: records.into(),

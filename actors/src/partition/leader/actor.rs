@@ -36,6 +36,8 @@ pub(super) struct PartitionLeader;
 pub struct LeaderArguments {
     /// The partition's log.
     pub log: Log,
+    /// The state in remote storage, if the log may lack tiered records.
+    pub archived: Option<Arc<Archived>>,
     /// The epoch to lead in.
     pub leader_epoch: LeaderEpoch,
     /// Counts the leases of this node, so that each is newer than those before it.
@@ -125,11 +127,13 @@ mod deleting;
 mod insync;
 mod losses;
 mod syncing;
+mod tiering;
 mod transactions;
 mod upkeep;
 mod writing;
 
 use insync::{Alone, give_way};
+pub use tiering::Archived;
 use writing::refusal;
 
 #[ractor::async_trait]
@@ -173,10 +177,12 @@ impl Actor for PartitionLeader {
         // The view is new if the replicas' supervisor has restarted, so the log is checked too.
         let has_led = writer.latest_epoch() == Some(arguments.leader_epoch);
         if !has_led {
+            tiering::recover(&arguments, &writer).await?;
             losses::record_election(&arguments, &writer).await?;
         }
         writer.begin_epoch()?;
         writer.continue_from(odeon_log::Provenance::default())?;
+        tiering::end_transactions(&arguments, &mut writer)?;
         let offsets = log.view();
         let is_restart = arguments.view.begin_at(offsets.log_end()) > 0 || has_led;
         if offsets.log_end() < arguments.view.high_watermark() {
@@ -300,6 +306,7 @@ impl Actor for PartitionLeader {
                 state.skip_corruption(&myself).await?;
                 state.look_at_isr(&myself);
             }
+            LeaderMsg::TieredEnd(owner, end) => state.set_tiered_end(&myself, owner, end).await?,
             LeaderMsg::Maintain => state.maintain(&myself)?,
             LeaderMsg::Status(reply) => {
                 let _ = reply.send(state.status());
@@ -354,6 +361,11 @@ impl Leading {
         ));
         self.decide.configure(Rules::from(&*config));
         self.arguments.view.configure(&config);
+        if config.tiering != self.arguments.config.tiering {
+            // Disabling it moves the log start.
+            self.arguments.view.signal.notify();
+            self.arguments.view.publish_log_end();
+        }
         self.arguments.config = config;
         self.publish();
         self.sync(myself);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use odeon_kernel::Slot;
 use odeon_model::config::TopicConfig;
-use odeon_model::{ErrorCode, NodeId, Offset};
+use odeon_model::{ErrorCode, NodeId, Offset, Uuid};
 use odeon_records::PreparedBatch;
 use ractor::ActorRef;
 use tokio::sync::oneshot;
@@ -102,6 +102,11 @@ impl LeaderHandle {
     /// The leader's status, or `None` if no leader runs.
     pub async fn status(&self) -> Option<LeaderStatus> {
         self.ask(LeaderMsg::Status).await
+    }
+
+    /// Reports that a committed manifest of `owner` has the log up to `end`. A restart of the leader loses the message.
+    pub fn set_tiered_end(&self, owner: Uuid, end: Offset) {
+        let _ = self.slot.cast(LeaderMsg::TieredEnd(owner, end));
     }
 
     /// Rolls, deletes and trims what is due.

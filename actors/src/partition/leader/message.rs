@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use odeon_log::ProducerStates;
 use odeon_model::config::TopicConfig;
-use odeon_model::{ErrorCode, NodeId, Offset};
+use odeon_model::{ErrorCode, NodeId, Offset, Uuid};
 use odeon_records::PreparedBatch;
 use tokio::sync::oneshot;
 
@@ -149,6 +149,8 @@ pub(super) enum LeaderMsg {
     Altered(i32, Altered),
     /// Followers that are behind may have been so for too long, or an alteration failed a while ago.
     LookAtIsr,
+    /// A committed manifest of this owner has the log up to this offset.
+    TieredEnd(Uuid, Offset),
     /// Roll, delete and trim what is due.
     Maintain,
     /// Tell about yourself.

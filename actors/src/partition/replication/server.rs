@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_kernel::locks;
 use odeon_kernel::{Blocking, SharedClock, Waiter, Watch, spawn};
-use odeon_log::LogError;
+use odeon_log::{LogError, LogHead};
 use odeon_mesh::{Mesh, decode, handler};
 use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
@@ -307,6 +307,14 @@ impl ReplicaServer {
             }
             Next::Send if is_throttled && self.is_held_back(session, key) => return None,
             Next::Tell(outcome) => part.outcome = outcome,
+            Next::SendHead(owner, start) => {
+                let reader = view?.reader.clone();
+                let head = self
+                    .inner
+                    .blocking
+                    .run(move || reader.head_at(owner, start));
+                put_head(&mut part, head.await, left);
+            }
             Next::Send => match self.read(view?, &follower, left, first).await {
                 Ok(Some(read)) if view?.reader.provenance() == part.provenance => {
                     (part.records, part.is_piece) = read;
@@ -379,6 +387,24 @@ impl ReplicaServer {
         let reader = reader.clone();
         let piece = blocking.run(move || reader.read_piece(from, has, REPLY_BYTES, bound));
         Ok(piece.await?.map(|piece| (piece.bytes, piece.has_more)))
+    }
+}
+
+/// Puts up to `max_bytes` of a head into a part, after the bytes that the follower has. If the head changes between
+/// two pieces, its checksum fails and the follower starts again.
+fn put_head(part: &mut Part, head: Result<LogHead, LogError>, max_bytes: usize) {
+    match head {
+        Ok(head) => {
+            let bytes = Bytes::from(head.encode());
+            let from = bytes.len().min(part.after.1 as usize);
+            let to = bytes.len().min(from + max_bytes);
+            part.outcome = Outcome::Tiered;
+            (part.records, part.is_piece) = (bytes.slice(from..to), to < bytes.len());
+        }
+        Err(error) => {
+            tracing::warn!(partition = ?part.key, %error, "failed to read the producer state for a new replica");
+            part.outcome = Outcome::Failed;
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_log::Provenance;
-use odeon_model::{LeaderEpoch, Offset};
+use odeon_model::{LeaderEpoch, Offset, Uuid};
 
 use super::Key;
 use super::wire::{Outcome, Part, Position};
@@ -59,6 +59,8 @@ pub(super) struct Follower {
     pub(super) told: (Offset, Offset),
     /// The offset up to which it was last asked to sync.
     pub(super) told_sync_to: Offset,
+    /// The owner and the tiered end that it last received.
+    pub(super) told_tiered: Option<(Uuid, Offset)>,
 }
 
 /// A leader's log, as a follower may see it.
@@ -75,6 +77,23 @@ pub(super) struct Leader {
     pub(super) provenance: Provenance,
     /// The largest epoch not above the follower's last one, and where it ends here.
     pub(super) end_of_last_epoch: Option<(LeaderEpoch, Offset)>,
+    pub(super) tiers: Option<Tiers>,
+}
+
+/// The offsets of a leader's tiered log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Tiers {
+    pub(super) owner: Uuid,
+    pub(super) local_start: Offset,
+    pub(super) tiered_end: Option<Offset>,
+    /// The offset at which a new replica starts, unless it copies the whole log.
+    pub(super) tail_start: Option<Offset>,
+}
+
+impl Leader {
+    fn tiered(&self) -> Option<(Uuid, Offset)> {
+        Some((self.tiers?.owner, self.tiers?.tiered_end?))
+    }
 }
 
 /// What a follower is to be told.
@@ -88,6 +107,8 @@ pub(super) enum Next {
     Mention,
     /// The records from its log end on.
     Send,
+    /// The head of a log with this owner and local start.
+    SendHead(Uuid, Offset),
 }
 
 impl Follower {
@@ -98,6 +119,7 @@ impl Follower {
             is_busy: false,
             told: (-1, -1),
             told_sync_to: 0,
+            told_tiered: None,
         }
     }
 
@@ -108,7 +130,7 @@ impl Follower {
         // Numbers of another life are far away.
         let behind = self.sent.wrapping_sub(at.heard);
         if behind > MANY {
-            self.told_sync_to = 0;
+            (self.told_sync_to, self.told_tiered) = (0, None);
         }
         if behind == 0 || behind > MANY {
             (self.sent, self.is_busy) = (at.heard, false);
@@ -137,6 +159,7 @@ impl Follower {
             },
             copied_to: leader.copied_to,
             provenance: leader.provenance,
+            tiered: leader.tiered(),
             number: self.sent.wrapping_add(1),
             after: (self.at.log_end, self.at.has_bytes),
             records: Bytes::new(),
@@ -169,13 +192,21 @@ impl Follower {
         if let Some(diverging) = self.divergence(leader) {
             return Next::Tell(diverging);
         }
+        if let Some(tiers) = leader.tiers
+            && let Some(start) = tiers.tail_start.filter(|start| self.at.log_end < *start)
+            && (self.at.last_epoch < 0 || self.at.log_end < tiers.local_start)
+        {
+            return Next::SendHead(tiers.owner, start);
+        }
         if self.at.log_end < leader.log_start || self.at.log_end > leader.log_end {
             return Next::Tell(Outcome::OutOfRange(leader.log_end));
         }
         if self.at.log_end < leader.log_end {
             return Next::Send;
         }
-        if leader.sync_to > self.told_sync_to.max(self.at.flushed) {
+        if leader.sync_to > self.told_sync_to.max(self.at.flushed)
+            || leader.tiered() != self.told_tiered
+        {
             return Next::Tell(Outcome::Records);
         }
         match self.told {

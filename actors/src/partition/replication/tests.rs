@@ -27,6 +27,7 @@ fn leader(end_of_last_epoch: Option<(i32, i64)>) -> Leader {
         log_end: 20,
         high_watermark: 15,
         end_of_last_epoch,
+        tiers: None,
     }
 }
 
@@ -136,6 +137,7 @@ fn an_answer_survives_its_bytes_and_short_ones_are_refused() {
         sync_to: 4,
         copied_to: 0,
         provenance: Default::default(),
+        tiered: None,
         number: 3,
         after: (4, 5),
         records: records.into(),
@@ -168,6 +170,7 @@ fn the_largest_response_head_fits_its_limit() {
             removal_id: i64::MIN,
             imported_to: max - 3,
         },
+        tiered: None,
         number: u32::MAX,
         after: (max, u32::MAX),
         records: bytes::Bytes::new(),

@@ -7,7 +7,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use odeon_log::Provenance;
 use odeon_mesh::{CodecError, decode, encode};
-use odeon_model::{BrokerEpoch, LeaderEpoch, Offset, PartitionId, TopicId};
+use odeon_model::{BrokerEpoch, LeaderEpoch, Offset, PartitionId, TopicId, Uuid};
 use serde::{Deserialize, Serialize};
 
 use super::Key;
@@ -99,6 +99,9 @@ pub(crate) enum Outcome {
     OutOfRange(Offset),
     /// The leader cannot read its log.
     Failed,
+    /// The follower skips the records that remote storage has. The part's bytes are an [`odeon_log::LogHead`], or a
+    /// piece of one. Only brokers that support `odeon.tiering.version` receive it.
+    Tiered,
 }
 
 /// A [`Part`] as it is encoded in the response's head.
@@ -120,6 +123,8 @@ pub(super) struct Head {
     pub(super) removal_id: i64,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(super) imported_to: Offset,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) tiered: Option<(Uuid, Offset)>,
     pub(super) number: u32,
     pub(super) after: (Offset, u32),
     /// The size of its records, which follow the head.
@@ -151,6 +156,8 @@ pub(crate) struct Part {
     pub copied_to: Offset,
     /// The provenance of the leader's log when `records` were read.
     pub provenance: Provenance,
+    /// The manifest's owner and the tiered end, if the leader knows them.
+    pub tiered: Option<(Uuid, Offset)>,
     /// The part's sequence number, which the follower returns in [`Position::heard`].
     pub number: u32,
     /// The position that the records continue: the follower's log end, and its bytes of the batch there.
@@ -189,6 +196,7 @@ impl Answer {
             removed_to: part.provenance.removed_to,
             removal_id: part.provenance.removal_id,
             imported_to: part.provenance.imported_to,
+            tiered: part.tiered,
             number: part.number,
             after: part.after,
             bytes: u32::try_from(part.records.len()).unwrap_or(u32::MAX),
@@ -238,6 +246,7 @@ impl Answer {
                     removal_id: head.removal_id,
                     imported_to: head.imported_to,
                 },
+                tiered: head.tiered,
                 number: head.number,
                 after: head.after,
                 records: rest.split_to(len),

@@ -102,7 +102,7 @@ fn all(context: &RequestContext) -> ApiVersionsResponse {
     let zero_allowed = context.api_version >= 4;
     ApiVersionsResponse {
         api_keys: api_keys.collect(),
-        supported_features: odeon_metadata::supported_features()
+        supported_features: odeon_metadata::broker_features(context.node().tiering.is_some())
             .into_iter()
             .filter(|feature| zero_allowed || feature.min > 0)
             .map(|feature| SupportedFeatureKey {

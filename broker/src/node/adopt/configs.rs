@@ -194,9 +194,8 @@ impl TopicSettings {
             _ if key.ends_with(".replication.throttled.replicas") => {
                 "it names Kafka's brokers".to_owned()
             }
-            Err(_) if key == "remote.storage.enable" => {
-                "tiered storage is not supported, and records in remote storage are not imported"
-                    .to_owned()
+            _ if key == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") => {
+                "records in Kafka's remote storage are not imported".to_owned()
             }
             Err(error) => error.to_string(),
             Ok(()) => return true,

@@ -76,5 +76,8 @@ pub(super) fn is_damaged_version(version: &str) -> bool {
         known.starts_with(version) || (known.len() == version.len() && flipped == 1)
     };
     // A corrupt line break joins the next line to the version.
-    version.contains('=') || resembles("1") || resembles("1-with-journal")
+    version.contains('=')
+        || ["1", "1-tiered", "1-with-journal", "1-with-journal-tiered"]
+            .into_iter()
+            .any(resembles)
 }

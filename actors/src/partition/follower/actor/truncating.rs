@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_log::LogError;
+use odeon_log::{LogError, LogHead};
 use odeon_metadata::PartitionImage;
 use ractor::ActorRef;
 
@@ -148,6 +148,31 @@ impl Following {
     fn truncated(&mut self) {
         self.is_syncing = false;
         self.arguments.view.signal.notify();
+    }
+
+    /// Replaces the log with the head of a tiered one, once this node has the topic's current settings.
+    pub(super) async fn install(
+        &mut self,
+        myself: &ActorRef<FollowerMsg>,
+        head: LogHead,
+    ) -> Result<(), LogError> {
+        if self.arguments.config.tiering.map(|tiering| tiering.owner) != Some(head.owner) {
+            self.say_later(myself);
+            return Ok(());
+        }
+        tracing::info!(
+            partition = %self.arguments.log.partition(),
+            offset = head.local_start,
+            "follower is restarting its log at the given offset; remote storage has the earlier records"
+        );
+        let mut writer = self.writer.clone();
+        self.arguments
+            .blocking
+            .run(move || writer.install_head(&head))
+            .await?;
+        self.truncated();
+        self.say();
+        Ok(())
     }
 
     pub(super) async fn start_at(&mut self, offset: i64) -> Result<(), LogError> {

@@ -45,15 +45,22 @@ pub(super) async fn record_election(
 }
 
 impl Leading {
-    /// Replaces corrupt records with a gap, if no other replica can supply them.
+    /// Replaces corrupt records with a gap, if neither remote storage nor another replica can supply them.
     pub(super) async fn skip_corruption(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
     ) -> Result<(), LogError> {
+        let (log, is_tiered) = (&self.arguments.log, self.arguments.config.tiering.is_some());
+        if is_tiered && log.damage().is_some() {
+            let (mut writer, now) = (self.writer.clone(), self.arguments.clock.monotonic());
+            let evict = move || odeon_log::later_if_full(writer.evict_damage(now));
+            self.arguments.blocking.run(evict).await?;
+        }
+        let awaits_manifest = is_tiered && log.view().tiered_end().is_none();
         let is_accepted =
             self.arguments.view.loss.take_acceptance() && self.decide.isr().len() == 1;
         if self.arguments.log.damage().is_some()
-            && (is_accepted || self.decide.replicas().len() == 1)
+            && (is_accepted || (self.decide.replicas().len() == 1 && !awaits_manifest))
         {
             self.flush(myself).await?;
             let mut writer = self.writer.clone();

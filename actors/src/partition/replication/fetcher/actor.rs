@@ -312,7 +312,7 @@ impl Fetching {
         let is_answered = match part.outcome {
             Outcome::NotLeader | Outcome::Failed => return false,
             Outcome::Records => !part.records.is_empty(),
-            Outcome::Diverging(..) | Outcome::OutOfRange(_) => true,
+            Outcome::Diverging(..) | Outcome::OutOfRange(_) | Outcome::Tiered => true,
         };
         let (bytes, high_watermark) = (part.records.len(), part.high_watermark);
         let ticket = self.arguments.routing.batcher().ticket_for(bytes);

@@ -10,7 +10,7 @@ use odeon_model::LeaderEpoch;
 use super::{Entry, Session};
 use crate::partition::leader::Report;
 use crate::partition::replication::Key;
-use crate::partition::replication::session::{DeferredWatermarks, Follower, Leader, Next};
+use crate::partition::replication::session::{DeferredWatermarks, Follower, Leader, Next, Tiers};
 use crate::partition::replication::subscription::Subscription;
 use crate::partition::replication::wire::{Change, Outcome, Part};
 use crate::partition::view::PartitionView;
@@ -118,6 +118,7 @@ impl Session {
                 copied_to: 0,
                 provenance: Default::default(),
                 end_of_last_epoch: None,
+                tiers: None,
             },
             |view| leader(view, follower.at.last_epoch),
         );
@@ -172,9 +173,12 @@ impl Session {
             Outcome::Records => {
                 entry.follower.told = (part.high_watermark, part.log_start);
                 entry.follower.told_sync_to = part.sync_to;
+                entry.follower.told_tiered = part.tiered;
                 entry.follower.is_busy = !part.records.is_empty();
             }
-            Outcome::Diverging(..) | Outcome::OutOfRange(_) => entry.follower.is_busy = true,
+            Outcome::Diverging(..) | Outcome::OutOfRange(_) | Outcome::Tiered => {
+                entry.follower.is_busy = true
+            }
             // It asks again when it knows better.
             Outcome::NotLeader | Outcome::Failed => {
                 entries.remove(&part.key);
@@ -194,5 +198,11 @@ fn leader(view: &PartitionView, last_epoch: LeaderEpoch) -> Leader {
         copied_to: view.reader.copied_to(),
         provenance: view.reader.provenance(),
         end_of_last_epoch: view.reader.end_offset_for_epoch(last_epoch),
+        tiers: view.reader.tiering().map(|tiering| Tiers {
+            owner: tiering.owner,
+            local_start: view.reader.view().local_start(),
+            tiered_end: view.reader.view().tiered_end(),
+            tail_start: view.reader.tail_start(),
+        }),
     }
 }

@@ -38,6 +38,7 @@ fn what_a_follower_is_told_in_an_older_epoch_does_not_touch_where_it_is_now() {
         sync_to: 0,
         copied_to: 0,
         provenance: Default::default(),
+        tiered: None,
         number: 8,
         after: (3, 0),
         records: Bytes::from_static(b"records"),

@@ -1,0 +1,125 @@
+//! The leader of a tiered partition: its recovery from the manifest, and the tiered end.
+//!
+//! Every step of the recovery depends only on the log and the manifest, so it can be repeated after a crash.
+
+use odeon_log::{AbortedTxn, LogError, LogHead, LogWriter, Origin, Provenance};
+use odeon_model::{Offset, Uuid};
+use odeon_records::{ControlRecord, control_batch};
+use ractor::{ActorProcessingErr, ActorRef};
+
+use super::{LeaderArguments, LeaderMsg, Leading};
+
+/// A partition's state at its tiered end, from a manifest that no earlier leader can change any more.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Archived {
+    /// The head of a log that starts locally at the tiered end.
+    pub head: LogHead,
+    /// The aborted transactions that overlap the last tiered segment.
+    pub aborted: Vec<AbortedTxn>,
+}
+
+/// Makes the log continue the manifest, if the leader has one. To be called before its epoch begins.
+pub(super) async fn recover(
+    arguments: &LeaderArguments,
+    writer: &LogWriter,
+) -> Result<(), LogError> {
+    let owner = arguments.config.tiering.map(|tiering| tiering.owner);
+    let Some(archived) = arguments
+        .archived
+        .clone()
+        .filter(|one| Some(one.head.owner) == owner)
+    else {
+        return Ok(());
+    };
+    let (mut writer, now) = (writer.clone(), arguments.clock.monotonic());
+    let recover = move || {
+        continue_manifest(&mut writer, &archived.head)?;
+        writer.evict_damage(now)
+    };
+    arguments.blocking.run(recover).await
+}
+
+fn continue_manifest(writer: &mut LogWriter, head: &LogHead) -> Result<(), LogError> {
+    let log = writer.log();
+    let (log_end, tiered_end) = (log.view().log_end(), head.local_start);
+    if !log.reader().continues(&head.epochs, tiered_end)
+        || (log.damage().is_some() && log_end <= tiered_end)
+    {
+        tracing::warn!(
+            partition = %log.partition(),
+            log_end,
+            tiered_end,
+            "the leader's log lacks records that remote storage has; continuing at the tiered end"
+        );
+        if log_end == 0 {
+            // The topic may be restored, with the producer ids of another cluster.
+            writer.continue_from(Provenance {
+                imported_to: tiered_end,
+                ..Provenance::default()
+            })?;
+        }
+        writer.install_head(&LogHead {
+            log_start: head.log_start.max(log.view().log_start()),
+            ..head.clone()
+        })?;
+    }
+    writer.delete_records(head.log_start, tiered_end)?;
+    log.view().set_high_watermark(tiered_end);
+    log.set_tiered_end(head.owner, tiered_end);
+    Ok(())
+}
+
+/// Writes the missing markers of the transactions that span the tiered end. Only records below the last stable offset
+/// are uploaded, so those that the store does not list as aborted were committed.
+pub(super) fn end_transactions(
+    arguments: &LeaderArguments,
+    writer: &mut LogWriter,
+) -> Result<(), ActorProcessingErr> {
+    let Some(archived) = &arguments.archived else {
+        return Ok(());
+    };
+    let tiered = archived
+        .head
+        .producer_states()
+        .ok_or("the producer snapshot in remote storage is corrupt")?;
+    let current = writer.producers()?;
+    let spans = |(id, entry): &(i64, &odeon_log::ProducerEntry)| {
+        let first = tiered
+            .get(*id)
+            .and_then(|then| then.current_txn_first_offset);
+        first.is_some() && first == entry.current_txn_first_offset
+    };
+    let mut open: Vec<_> = current.iter().filter(spans).collect();
+    open.sort_unstable_by_key(|(id, _)| *id);
+    for (id, entry) in open {
+        let coordinator_epoch = entry.coordinator_epoch;
+        let is_this = |txn: &AbortedTxn| {
+            txn.producer_id == id && txn.last_offset >= archived.head.local_start
+        };
+        let marker = match archived.aborted.iter().any(is_this) {
+            true => ControlRecord::Abort { coordinator_epoch },
+            false => ControlRecord::Commit { coordinator_epoch },
+        };
+        let batch = control_batch(marker, id, entry.epoch, arguments.clock.now_ms())?;
+        writer.stage(batch, Origin::Coordinator)?;
+    }
+    writer.write()?;
+    Ok(())
+}
+
+impl Leading {
+    /// Passes a new tiered end to the followers, and applies local retention.
+    pub(super) async fn set_tiered_end(
+        &mut self,
+        myself: &ActorRef<LeaderMsg>,
+        owner: Uuid,
+        end: Offset,
+    ) -> Result<(), LogError> {
+        if !self.arguments.log.set_tiered_end(owner, end) {
+            return Ok(());
+        }
+        self.arguments.view.publish_log_end();
+        self.skip_corruption(myself).await?;
+        self.maintain(myself)
+    }
+}
