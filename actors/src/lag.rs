@@ -125,7 +125,8 @@ pub async fn measure(node: &NodeHandle) -> Lags {
     node.blocking.run(compare).await
 }
 
-async fn read_groups(coordinator: &GroupHandle) -> Option<Vec<GroupProgress>> {
+/// Returns `None` if the coordinator is loading or does not respond.
+pub(crate) async fn read_groups(coordinator: &GroupHandle) -> Option<Vec<GroupProgress>> {
     let mut groups: Vec<GroupProgress> = Vec::new();
     loop {
         let after = groups.last().map(|group| Arc::clone(&group.id));

@@ -65,6 +65,8 @@ pub struct NodeParts {
     pub mesh: Arc<dyn Mesh>,
     /// The producer ids that this node may hand out.
     pub producer_ids: Arc<ProducerIds>,
+    /// Tiered storage, if the node has a store.
+    pub tiering: Option<crate::tiering::RemoteStorage>,
     /// Counts what happens to this node's actors.
     pub actors: Arc<Counters>,
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use odeon_actors::broker::BrokerStatus;
 use odeon_actors::node::NodeHandle;
 use odeon_actors::partition::RoutingTable;
+use odeon_actors::tiering::SharedStore;
 use odeon_gateway::login::PasswordCheck;
 use odeon_gateway::{AllowAll, Authorizer, GatewayState, Listening};
 use odeon_kernel::supervisor::{RootExit, RootSupervisor, SupervisorHandle};
@@ -46,6 +47,7 @@ mod sasl;
 mod start;
 mod stop;
 mod supported;
+pub(crate) mod tiering;
 mod tls;
 mod tree;
 
@@ -202,6 +204,7 @@ impl Node {
         if let Some(capacity_bytes) = options.memory_bytes {
             seams.disk = Arc::new(MemoryDisk::new(seams.clock.clone(), capacity_bytes));
         }
+        let seams = (seams, None);
         let node = Self::start_bound(options, seams, bound, console, connect, sasl, actors).await?;
         Box::pin(node.serve_registry(registry)).await
     }
@@ -213,14 +216,12 @@ impl Node {
     /// # Errors
     /// See [`NodeError`]. Nothing is left running after an error.
     pub async fn start_on(seams: Seams, options: NodeOptions) -> Result<Self, NodeError> {
-        supported::check_supported(&options.config, &options.mesh)?;
-        let sasl = sasl::prepare(&options.config, None, seams.blocking).await?;
-        Self::start_bound(options, seams, Vec::new(), None, None, sasl, Vec::new()).await
+        Self::start_on_with_store(seams, options, None).await
     }
 
     async fn start_bound(
         options: NodeOptions,
-        seams: Seams,
+        (seams, store): (Seams, Option<SharedStore>),
         mut bound: Vec<open::Bound>,
         console: Option<Listening>,
         connect: Option<connect::Prepared>,
@@ -242,6 +243,7 @@ impl Node {
         let starting_console = console.as_ref().map(|console| startup.serve(console));
         let stored = start::inspect(&config, &disk, blocking).await?;
         let tls = tls::load(&config, &clock, &authorization.audit, blocking).await?;
+        let tiering = tiering::open(&config, store, &stored, &clock, &rng).await?;
         let system = SystemRuntime::start(system)?;
         // The process's life in the cluster and in the mesh are one.
         let incarnation_id = Uuid::from_random(rng.bytes16());
@@ -315,6 +317,7 @@ impl Node {
             actors,
             health: health.clone(),
             routing,
+            tiering,
             bound,
             console,
             tls,

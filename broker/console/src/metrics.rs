@@ -22,6 +22,7 @@ mod node;
 mod partitions;
 mod process;
 mod registry;
+mod tiering;
 
 use exposition::Exposition;
 
@@ -102,6 +103,7 @@ impl Sources {
                 connectors::write(out, &tasks.unwrap_or_default(), limit("connectors")),
             ),
         ];
+        tiering::write(out, node, limit("topics"));
         node::requests(out, gateway);
         node::actors(out, node);
         hosted::write(out, edge);

@@ -146,6 +146,7 @@ mod read;
 mod reading;
 mod repeats;
 mod replica_selector;
+mod restore;
 mod schema_validation;
 pub mod transactions;
 pub mod unverified;

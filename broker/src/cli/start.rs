@@ -8,7 +8,7 @@ use clap::Args;
 use odeon_client::{parse_address, parse_addresses};
 use odeon_connect::Plugin;
 use odeon_kernel::system::parent_process;
-use odeon_kernel::{Clock, SystemClock};
+use odeon_kernel::{Clock, Disk, RealDisk, SystemClock};
 use odeon_log::LogError;
 use odeon_model::config::{BrokerConfig, ConfigMap, Durability, HostPort, TopicConfig};
 use odeon_model::parse_properties;
@@ -19,7 +19,7 @@ use super::topic::parse_pair;
 use super::{Failure, output};
 use crate::connect::Rest;
 use crate::defaults::{MEMORY_BYTES, is_every_interface, set_over};
-use crate::node::{ConnectOptions, registry};
+use crate::node::{ConnectOptions, registry, tiering};
 use crate::{
     MeshSource, Node, NodeError, NodeOptions, cluster_properties, default_properties,
     ephemeral_properties,
@@ -94,6 +94,10 @@ pub(super) struct StartArgs {
     /// with --config or --ephemeral, or if another registry owns the topic _schemas].
     #[arg(long, value_name = "HOST:PORT|off")]
     registry: Option<String>,
+    /// Enable tiered storage with this directory as the store, and create it if it is missing. All nodes must share
+    /// it. A topic uses it with remote.storage.enable=true.
+    #[arg(long, value_name = "DIR")]
+    tiered_storage: Option<String>,
     /// Set a configuration property, overriding `--config` and KAFKA_* environment variables. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
@@ -133,6 +137,7 @@ pub(super) fn node_config(
         console: None,
         connect: None,
         registry: None,
+        tiered_storage: None,
         set,
         add_scram: Vec::new(),
         ephemeral: false,
@@ -149,6 +154,10 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
     // Before the signals are caught, so that Ctrl-C ends a wait for a pipe.
     let settings = settings(&args, &Environment::of_process()?)?;
     let mut interrupts = Interrupts::new()?;
+    if let Some(dir) = &args.tiered_storage {
+        let created = RealDisk.create_dir_all(Path::new(dir));
+        created.map_err(|error| Failure::new(format!("cannot create {dir}: {error}")))?;
+    }
     let durability = durability(&settings.config);
     let default_rest = match &args.listen {
         _ if args.ephemeral => Rest::IfConfigured,

@@ -11,6 +11,7 @@ use super::{ClusterArgs, Failure, interruptible, output};
 mod adopt;
 mod delete_records;
 mod describe;
+mod restore;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TopicCommand {
@@ -28,6 +29,8 @@ pub(super) enum TopicCommand {
     DeleteRecords(delete_records::DeleteRecordsArgs),
     /// Import topics from Apache Kafka's log directories.
     Adopt(adopt::AdoptArgs),
+    /// Restore topics from tiered storage. Without --take-over, only shows what the store has.
+    Restore(restore::RestoreArgs),
 }
 
 #[derive(Debug, Args)]
@@ -122,7 +125,8 @@ pub(super) async fn run(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::Alter(args) => interruptible(alter(args)).await,
         TopicCommand::Delete(args) => interruptible(delete(args)).await,
         TopicCommand::DeleteRecords(args) => interruptible(delete_records::run(args)).await,
-        // It sees to signals itself: a topic is taken over whole.
+        TopicCommand::Restore(args) => interruptible(Box::pin(restore::run(args))).await,
+        // It handles signals itself, so that a topic is imported completely.
         TopicCommand::Adopt(args) => Box::pin(adopt::run(args)).await,
     }
 }

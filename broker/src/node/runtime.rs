@@ -1,8 +1,8 @@
-//! The thread of the parts that nothing may stall.
+//! A runtime for work that must be isolated from the node's client traffic.
 
 use super::NodeError;
 
-/// The runtime of the parts that nothing may stall.
+/// A runtime that can be dropped inside another one.
 #[derive(Debug)]
 pub(super) struct SystemRuntime {
     pub(super) handle: tokio::runtime::Handle,
@@ -10,7 +10,7 @@ pub(super) struct SystemRuntime {
 }
 
 impl SystemRuntime {
-    /// The runtime given, or one of its own.
+    /// Uses the given runtime, or starts the thread of the quorum, the controller and the heartbeats.
     pub(super) fn start(given: Option<tokio::runtime::Handle>) -> Result<Self, NodeError> {
         if let Some(handle) = given {
             let runtime = None;
@@ -23,10 +23,16 @@ impl SystemRuntime {
             .enable_all()
             .build()
             .map_err(NodeError::Runtime)?;
-        Ok(Self {
+        Ok(runtime.into())
+    }
+}
+
+impl From<tokio::runtime::Runtime> for SystemRuntime {
+    fn from(runtime: tokio::runtime::Runtime) -> Self {
+        Self {
             handle: runtime.handle().clone(),
             runtime: Some(runtime),
-        })
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use odeon_actors::partition::{IsrChanger, RoutingTable};
 use odeon_actors::peer_links::PeerLinks;
 use odeon_actors::producer_ids::ProducerIds;
 use odeon_actors::quota::ReplicationQuotas;
+use odeon_actors::tiering::RemoteStorage;
 use odeon_console::{Console, ConsoleArguments, Metrics, NodeAgent, Sources};
 use odeon_gateway::connection::ConnectionLimits;
 use odeon_gateway::http::HttpAccess;
@@ -70,6 +71,7 @@ pub(super) struct TreeArguments {
     pub(super) actors: Vec<Definition>,
     pub(super) health: Arc<Health>,
     pub(super) routing: Arc<RoutingTable>,
+    pub(super) tiering: Option<RemoteStorage>,
     pub(super) bound: Vec<Bound>,
     pub(super) console: Option<Listening>,
     pub(super) tls: Arc<TlsListeners>,
@@ -142,6 +144,7 @@ pub(super) async fn start_tree(
         quorum: parts.quorum.clone(),
         mesh: parts.mesh.clone(),
         producer_ids,
+        tiering: parts.tiering.clone(),
         actors: counters.clone(),
     });
     let gateway = Arc::new(gateway_state(&parts, handle.clone()));
@@ -163,6 +166,7 @@ pub(super) async fn start_tree(
         let parts = Roles {
             broker,
             is_broker,
+            node: handle.clone(),
             controller: controller_arguments(&parts, &controller),
             controller_handle: controller,
             replicas: replicas.clone(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::join;
 use odeon_client::{ConfigChange, ConfigResource, NewTopic, Partition, Topic, TopicPartition};
 use odeon_gateway::{Operation, Resource};
-use odeon_model::CONTROL_TOPIC_PREFIX;
+use odeon_model::{CONTROL_TOPIC_PREFIX, TieredStats};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -15,7 +15,12 @@ use super::offsets::{Leaders, Offsets};
 use super::{ApiError, Call, Outcome};
 use crate::agent::CHANGE_TIMEOUT;
 
-type Sizes = BTreeMap<TopicPartition, u64>;
+#[derive(Default)]
+struct Sizes {
+    /// The size of each partition's largest replica.
+    local: BTreeMap<TopicPartition, u64>,
+    tiered: BTreeMap<TopicPartition, TieredStats>,
+}
 
 /// The offsets and sizes of the partitions that a response shows.
 struct Stats {
@@ -49,7 +54,7 @@ impl Stats {
                 .filter(|one| state(one) == wanted)
                 .count()
         };
-        let size = |one| self.sizes.get(&one).copied();
+        let size = |one| self.sizes.local.get(&one).copied();
         let offsets: Option<i64> = partitions_of(topic).map(|one| self.offsets(&one)).sum();
         let is_compacted = is_compacted(call, topic);
         json!({
@@ -62,7 +67,19 @@ impl Stats {
             "compacted": is_compacted,
             "records": offsets,
             "size_bytes": partitions_of(topic).map(size).sum::<Option<u64>>(),
+            "tiered": self.tiered_json(topic),
         })
+    }
+
+    /// A sum is `null` unless every partition's leader has reported its part.
+    fn tiered_json(&self, topic: &Topic) -> Option<Value> {
+        let all = || partitions_of(topic).map(|one| self.sizes.tiered.get(&one));
+        all().flatten().next()?;
+        Some(json!({
+            "remote_bytes": all().map(|one| one?.remote_bytes).sum::<Option<u64>>(),
+            "upload_lag_bytes": all().map(|one| Some(one?.upload_lag_bytes)).sum::<Option<u64>>(),
+            "error": all().find_map(|one| one?.error.as_ref()),
+        }))
     }
 }
 
@@ -74,9 +91,9 @@ fn is_compacted(call: &Call, topic: &Topic) -> bool {
         .compact
 }
 
-/// The size of each partition's largest replica. Empty if the caller may not see sizes.
+/// Returns no sizes if the caller may not see them.
 async fn sizes(call: &Call, partitions: Option<&[TopicPartition]>) -> Result<Sizes, ApiError> {
-    let mut sizes = Sizes::new();
+    let mut sizes = Sizes::default();
     if partitions.is_some_and(<[_]>::is_empty) || !call.may(Operation::Describe, Resource::CLUSTER)
     {
         return Ok(sizes);
@@ -85,9 +102,12 @@ async fn sizes(call: &Call, partitions: Option<&[TopicPartition]>) -> Result<Siz
     let by_node = call.check(Box::pin(admin.log_dirs(partitions, CHANGE_TIMEOUT)).await)?;
     for dirs in by_node.into_values() {
         let dirs = call.optional(call.check(dirs)).into_iter().flatten();
-        for (partition, size) in dirs.flat_map(|dir| dir.replica_sizes) {
-            let largest = sizes.entry(partition).or_default();
-            *largest = size.max(*largest);
+        for dir in dirs {
+            sizes.tiered.extend(dir.tiered);
+            for (partition, size) in dir.replica_sizes {
+                let largest = sizes.local.entry(partition).or_default();
+                *largest = size.max(*largest);
+            }
         }
     }
     Ok(sizes)
@@ -127,11 +147,13 @@ pub(super) async fn list(call: &Call) -> Outcome {
     });
     let sizes = match sort {
         "size" => sizes(call, None).await?,
-        _ => Sizes::new(),
+        _ => Sizes::default(),
     };
     topics.sort_by_cached_key(|topic| {
         let weight = match sort {
-            "size" => partitions_of(topic).filter_map(|one| sizes.get(&one)).sum(),
+            "size" => partitions_of(topic)
+                .filter_map(|one| sizes.local.get(&one))
+                .sum(),
             "partitions" => topic.partitions.len() as u64,
             _ => 0,
         };
@@ -177,7 +199,8 @@ pub(super) async fn partitions(call: &Call, name: &str) -> Outcome {
             "start_offset": stats.starts.get(&id),
             "end_offset": stats.ends.get(&id),
             "records": stats.offsets(&id),
-            "size_bytes": stats.sizes.get(&id),
+            "size_bytes": stats.sizes.local.get(&id),
+            "tiered": stats.sizes.tiered.get(&id),
         })
     });
     Ok(paging.json(items.collect(), call.warnings()))

@@ -7,7 +7,8 @@
 //! | 5 | flexible; partitions, replicas and configs in the answer (KIP-525) |
 //! | 7 | topic id (KIP-516) |
 //!
-//! Deviations: the topics of the coordinators can be created only with configs that suit them.
+//! Deviations: the topics of the coordinators can be created only with configs that suit them. With a tagged field
+//! of Odeon's own, the request restores a topic from tiered storage instead.
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
@@ -33,6 +34,9 @@ pub async fn handle(
     context: &RequestContext,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
+    if let Some(json) = super::restore::requested(&request) {
+        return Box::pin(super::restore::handle(context, &json)).await;
+    }
     let may_create_all = context.holds(Operation::Create, Resource::CLUSTER);
     // A topic that is named twice is answered once.
     let names = request.topics.iter().map(|topic| &*topic.name);

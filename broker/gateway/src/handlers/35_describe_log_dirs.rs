@@ -8,15 +8,17 @@
 //! | 4 | total and usable bytes (KIP-827) |
 //! | 5 | cordoned (KIP-1066) |
 //!
-//! Deviations: from version 2, a directory with lost records lists them in a tagged field of Odeon's own.
+//! Deviations: from version 2, a directory with lost records lists them in a tagged field of Odeon's own. The
+//! leader of a tiered partition reports its remote size and upload lag in another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use odeon_actors::node::NodeHandle;
 use odeon_actors::partition::losses;
 use odeon_log::Log;
-use odeon_model::{ErrorCode, RecordLoss};
+use odeon_model::{ErrorCode, RecordLoss, TieredStats};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -81,7 +83,11 @@ pub async fn handle(
                     topics: if offline {
                         Vec::new()
                     } else {
-                        topics(mine.chain(coming), wanted.as_ref())
+                        topics(
+                            mine.chain(coming),
+                            wanted.as_ref(),
+                            has_tags.then_some(&node),
+                        )
                     },
                     total_bytes: i64::try_from(total).unwrap_or(-1),
                     usable_bytes: i64::try_from(free).unwrap_or(-1),
@@ -104,10 +110,28 @@ fn absolute(path: &std::path::Path) -> String {
         .to_string()
 }
 
+/// Describes a tiered partition that this broker leads.
+fn tiered_field(node: &NodeHandle, log: &Log) -> Option<RawTaggedField> {
+    let (tiering, name) = (node.tiering.as_ref()?, log.partition());
+    let topic_id = node.image.get().topic(&name.topic)?.id;
+    let status = tiering.status(&node.routing.get(topic_id, name.partition)?.view)?;
+    let mut stats = TieredStats::default();
+    stats.local_start_offset = log.view().local_start();
+    stats.remote_end_offset = status.tiered_end;
+    stats.remote_bytes = status.is_loaded.then_some(status.remote_bytes);
+    stats.upload_lag_bytes = status.lag_bytes;
+    stats.error = status.error.or_else(|| tiering.problem());
+    Some(RawTaggedField {
+        tag: TieredStats::TAG,
+        value: serde_json::json!(stats).to_string().into(),
+    })
+}
+
 /// The logs of a directory by topic. A future replica is paired with the log that it will replace.
 fn topics<'a>(
     logs: impl Iterator<Item = (&'a Log, Option<&'a Log>)>,
     wanted: Option<&BTreeMap<String, BTreeSet<i32>>>,
+    tags_from: Option<&NodeHandle>,
 ) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (log, current) in logs {
@@ -118,6 +142,7 @@ fn topics<'a>(
                 .is_some_and(|partitions| partitions.contains(&name.partition))
         });
         if asked {
+            let tiered = tags_from.and_then(|node| tiered_field(node, log));
             topics
                 .entry(name.topic.clone())
                 .or_default()
@@ -129,7 +154,7 @@ fn topics<'a>(
                         lag.max(0)
                     }),
                     is_future_key: current.is_some(),
-                    ..Default::default()
+                    unknown_tagged_fields: tiered.into_iter().collect(),
                 });
         }
     }

@@ -77,6 +77,10 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
     {
         derive_listeners(&mut wanted, args.container);
     }
+    if let Some(dir) = &args.tiered_storage {
+        wanted.insert(tiering::ENABLE.to_owned(), "true".to_owned());
+        wanted.insert(tiering::ROOT.to_owned(), dir.clone());
+    }
     let set: ConfigMap = args.set.iter().cloned().collect();
     if set.contains_key("log.dir") {
         wanted.remove("log.dirs");

@@ -90,6 +90,7 @@ fn to_json(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Value {
             "end_offset": stats.end_offset,
             "size_bytes": stats.size_bytes,
             "replica_size_bytes": stats.replica_sizes,
+            "tiered": stats.tiered,
         })
     });
     let configs = configs
@@ -159,5 +160,51 @@ fn print(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Result<(), Fa
         "END",
         "SIZE",
     ];
-    output::table(&heads, &rows.collect::<Vec<_>>())
+    output::table(&heads, &rows.collect::<Vec<_>>())?;
+    print_tiered(topic, &stats)
+}
+
+/// Prints nothing for a topic without tiered storage.
+fn print_tiered(topic: &Topic, stats: &[PartitionStats]) -> Result<(), Failure> {
+    let size =
+        |bytes: Option<u64>| bytes.map_or("-".to_owned(), |bytes| HumanBytes(bytes).to_string());
+    let (mut rows, mut errors) = (Vec::new(), Vec::new());
+    for (partition, stats) in topic.partitions.iter().zip(stats) {
+        let (index, Some(tiered)) = (partition.index, &stats.tiered) else {
+            continue;
+        };
+        rows.push(vec![
+            format!("  {index}"),
+            tiered.local_start_offset.to_string(),
+            size(stats.size_bytes),
+            tiered
+                .remote_end_offset
+                .map_or("-".to_owned(), |end| end.to_string()),
+            size(tiered.remote_bytes),
+            size(Some(tiered.upload_lag_bytes)),
+        ]);
+        errors.extend(
+            tiered
+                .error
+                .iter()
+                .map(|error| format!("  warning: partition {index}: {error}")),
+        );
+    }
+    if !rows.is_empty() {
+        output::line("  Tiered storage:")?;
+        output::table(
+            &[
+                "  PARTITION",
+                "LOCAL START",
+                "LOCAL SIZE",
+                "REMOTE END",
+                "REMOTE SIZE",
+                "UPLOAD LAG",
+            ],
+            &rows,
+        )?;
+    }
+    errors
+        .iter()
+        .try_for_each(|error| output::line(&printable(error)))
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use odeon_actors::broker::{BrokerActor, BrokerArguments};
 use odeon_actors::controller::{ClusterController, ControllerArguments, ControllerHandle};
+use odeon_actors::node::NodeHandle;
+use odeon_actors::tiering::OffsetArchiver;
 use odeon_kernel::Slot;
 use odeon_kernel::supervisor::{
     Child, ChildSpec, Counters, Restart, StopOrder, Strategy, Supervisor, SupervisorHandle,
@@ -19,6 +21,7 @@ pub(super) struct Roles {
     pub(super) broker: BrokerArguments,
     /// Whether there is a broker at all.
     pub(super) is_broker: bool,
+    pub(super) node: NodeHandle,
     pub(super) controller: ControllerArguments,
     pub(super) controller_handle: ControllerHandle,
     pub(super) replicas: SupervisorHandle,
@@ -72,21 +75,43 @@ impl Roles {
             .intensity(5, Duration::from_secs(60));
         let handles = (self.replicas.clone(), self.coordinators.clone());
         let (replicas, coordinators) = (many("Replicas"), many("Coordinators"));
+        let node = self.node.clone();
         let hosted = move || {
             let child = |handle, options: &SupervisorOptions| {
                 Supervisor::child(handle, options.clone(), Restart::Permanent, Vec::new)
             };
-            vec![
+            let mut children = vec![
                 child(&handles.0, &replicas),
                 child(&handles.1, &coordinators),
                 broker(),
-            ]
+            ];
+            children.extend(tiering(&node));
+            children
         };
         let handle = SupervisorHandle::new(clock.clone());
         let broker = Supervisor::child(&handle, hosts, Restart::Permanent, hosted);
         let broker = self.is_broker.then_some(broker);
         [controller].into_iter().chain(broker).collect()
     }
+}
+
+/// Returns the supervisor of tiered storage, if the node has a store.
+fn tiering(node: &NodeHandle) -> Option<ChildSpec> {
+    let (storage, node) = (node.tiering.clone()?, node.clone());
+    let handle = SupervisorHandle::new(node.clock.clone());
+    let options =
+        SupervisorOptions::new("Tiering", node.clock.clone()).counters(node.actors.clone());
+    let children = move || {
+        let mut children = storage.children(&node);
+        children.push(OffsetArchiver::child_spec(&node, storage.store()));
+        children
+    };
+    Some(Supervisor::child(
+        &handle,
+        options,
+        Restart::Permanent,
+        children,
+    ))
 }
 
 /// Starts an actor on another runtime than its supervisor's.

@@ -104,7 +104,7 @@ const MARKS: &[Mark] = &[
     broker(Honoured,
         "log.local.retention.* log.remote.* remote.log.manager.copier.* remote.log.manager.copy.max.*
          remote.log.manager.fetch.max.* remote.log.manager.task.interval.ms remote.log.reader.threads
-         remote.log.storage.system.enable rsm.config.*"),
+         remote.list.offsets.* remote.log.manager.task.retry.backoff.* remote.log.storage.system.enable rsm.config.*"),
     broker(NotApplicable("a new replica of a tiered topic always copies only the local tail"),
         "follower.fetch.last.tiered.offset.enable"),
     broker(NotApplicable("Odeon's tiered storage is built in, and has no such plugin, pool or timer"), "remote.*"),

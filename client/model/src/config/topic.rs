@@ -388,7 +388,10 @@ fn validate_tiered(view: &View<'_>) -> Result<(), ConfigError> {
     at_odds(
         offered.and_then(|value| value.as_bool()) != Some(true),
         key,
-        || "Tiered storage is disabled on the brokers, so no topic can use it".to_owned(),
+        || {
+            "Tiered storage is disabled: every node needs remote.log.storage.system.enable=true"
+                .to_owned()
+        },
     )?;
     let policies = view.list("cleanup.policy");
     at_odds(

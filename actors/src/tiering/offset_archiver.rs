@@ -1,0 +1,155 @@
+//! OffsetArchiver: writes the committed offsets of tiered topics to the store, for a later restore.
+//!
+//! - **Supervised by** `Tiering`; permanent.
+//! - **Owns** the checksums of the objects that it has written, so that unchanged offsets cause no request.
+//! - **Receives** no messages. It reads this node's group coordinators every `odeon.remote.offsets.interval.ms`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
+use odeon_kernel::task::catch_panic;
+use odeon_kernel::{Slot, TaskGuard};
+use odeon_metadata::MetadataImage;
+use odeon_model::PartitionId;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+
+use super::group_offsets::GroupOffsets;
+use super::restore::owner_of;
+use super::{SharedStore, TieringError, envelope};
+use crate::group::GroupProgress;
+use crate::lag::read_groups;
+use crate::node::NodeHandle;
+
+/// The checksum of each object of one coordinator, by key. It is `None` if the last write has an unknown outcome.
+type Written = BTreeMap<String, Option<u64>>;
+
+/// The actor.
+#[derive(Debug, Clone)]
+pub struct OffsetArchiver {
+    node: NodeHandle,
+    store: SharedStore,
+}
+
+/// The actor's task has panicked.
+#[derive(Debug)]
+pub struct Panicked(String);
+
+impl ractor::Message for Panicked {}
+
+impl OffsetArchiver {
+    /// Describes the actor to its supervisor.
+    pub fn child_spec(node: &NodeHandle, store: &SharedStore) -> ChildSpec {
+        let slot = Slot::new(node.clock.clone());
+        let actor = Self {
+            node: node.clone(),
+            store: store.clone(),
+        };
+        let backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+        ChildSpec::actor("OffsetArchiver", Restart::Permanent, &slot, move || {
+            (actor.clone(), ())
+        })
+        .backoff(backoff)
+    }
+
+    async fn run(self) {
+        let interval_ms = self.node.broker_number("odeon.remote.offsets.interval.ms");
+        let interval =
+            Duration::from_millis(interval_ms.expect("the key has a default").unsigned_abs());
+        let mut written = BTreeMap::<PartitionId, Written>::new();
+        loop {
+            self.node.clock.sleep(interval).await;
+            let coordinators = self.node.groups.all();
+            written.retain(|known, _| coordinators.iter().any(|(partition, _)| partition == known));
+            for (partition, coordinator) in coordinators {
+                // Taken first, so that a deleted topic's offsets are not stored for a new topic of the same name.
+                let image = self.node.image.get();
+                let Some(groups) = read_groups(&coordinator).await else {
+                    continue;
+                };
+                let objects = objects(&image, partition, groups);
+                if let Err(error) = self
+                    .write(objects, written.entry(partition).or_default())
+                    .await
+                {
+                    tracing::warn!(%error, "failed to write committed offsets to tiered storage; will retry");
+                }
+            }
+        }
+    }
+
+    async fn write(
+        &self,
+        objects: BTreeMap<String, GroupOffsets>,
+        written: &mut Written,
+    ) -> Result<(), TieringError> {
+        let mut obsolete: Vec<String> = written.keys().cloned().collect();
+        obsolete.retain(|key| !objects.contains_key(key));
+        for (key, offsets) in objects {
+            let bytes = offsets.encode()?;
+            let checksum = Some(envelope::checksum(&bytes));
+            if written.insert(key.clone(), None) != Some(checksum) {
+                self.store.put(&key, bytes).await?;
+            }
+            written.insert(key, checksum);
+        }
+        for key in obsolete {
+            written.insert(key.clone(), None);
+            self.store.delete(&key).await?;
+            written.remove(&key);
+        }
+        Ok(())
+    }
+}
+
+/// Returns a coordinator's objects by key: one for each tiered topic in which it has offsets.
+fn objects(
+    image: &MetadataImage,
+    coordinator: PartitionId,
+    groups: Vec<GroupProgress>,
+) -> BTreeMap<String, GroupOffsets> {
+    let mut objects = BTreeMap::<String, GroupOffsets>::new();
+    for group in groups {
+        for (name, offsets) in group.offsets {
+            if let Some((topic, owner)) = image.topic(&name).zip(owner_of(image, &name)) {
+                let object = objects
+                    .entry(GroupOffsets::key(topic.id, &owner, coordinator))
+                    .or_default();
+                object.owner = owner;
+                object
+                    .groups
+                    .insert(group.id.to_string(), offsets.into_iter().collect());
+            }
+        }
+    }
+    objects
+}
+
+#[ractor::async_trait]
+impl Actor for OffsetArchiver {
+    type Msg = Panicked;
+    type State = TaskGuard<()>;
+    type Arguments = ();
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Panicked>,
+        (): (),
+    ) -> Result<TaskGuard<()>, ActorProcessingErr> {
+        let running = self.clone().run();
+        Ok(TaskGuard::spawn(async move {
+            if let Err(panic) = catch_panic(running).await {
+                let _ = myself.cast(Panicked(panic));
+            }
+        }))
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<Panicked>,
+        Panicked(panic): Panicked,
+        _: &mut TaskGuard<()>,
+    ) -> Result<(), ActorProcessingErr> {
+        Err(panic.into())
+    }
+}

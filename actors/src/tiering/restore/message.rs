@@ -1,0 +1,75 @@
+//! What `odeon topic restore` and a broker exchange, as JSON. Each response is a `Result` with a text as its error.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use odeon_model::config::ConfigMap;
+use odeon_model::{Offset, PartitionId};
+use serde::{Deserialize, Serialize};
+
+/// A request to a broker.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum RestoreRequest {
+    /// Returns a [`Listing`].
+    List,
+    /// Returns a [`StoredTopic`].
+    Restore(RestoreOptions),
+}
+
+/// The store's topics by id. Each has its name, or the reason why that cannot be read.
+pub type Listing = BTreeMap<String, Result<String, String>>;
+
+/// How to restore one topic.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct RestoreOptions {
+    /// The topic's id.
+    pub id: String,
+    /// Whether to restore it. Otherwise nothing is changed.
+    pub take_over: bool,
+    /// Another name than the stored one.
+    pub name: Option<String>,
+    /// By default, the stored replication factor, or the number of brokers if that is lower.
+    pub replication_factor: Option<i16>,
+    /// Settings that override the stored ones.
+    pub configs: ConfigMap,
+}
+
+/// What the store has of a topic, and how the cluster gets it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct StoredTopic {
+    /// The topic's name in this cluster.
+    pub topic: String,
+    /// The topic's id.
+    pub id: String,
+    /// Whether the cluster had the topic before the request.
+    pub existed: bool,
+    /// Its replication factor in this cluster.
+    pub replication_factor: i16,
+    /// Its settings in this cluster.
+    pub configs: ConfigMap,
+    /// Its partitions, in order.
+    pub partitions: Vec<StoredPartition>,
+    /// The offsets to commit, by group and partition. None is after the restored records.
+    pub groups: BTreeMap<String, BTreeMap<PartitionId, Offset>>,
+    /// How the topic differs from the original.
+    pub notes: Vec<String>,
+}
+
+/// What the store has of a partition.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct StoredPartition {
+    /// The partition's index.
+    pub partition: PartitionId,
+    /// The log start offset.
+    pub start_offset: Offset,
+    /// The offset after the last uploaded record.
+    pub end_offset: Offset,
+    /// The number of segments.
+    pub segments: usize,
+    /// Their size.
+    pub size_bytes: u64,
+    /// The largest timestamp of a record.
+    pub max_timestamp: Option<i64>,
+    /// The offsets of segments whose objects are missing. Reading them fails.
+    pub missing: Vec<Range<Offset>>,
+}
