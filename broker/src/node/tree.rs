@@ -310,6 +310,7 @@ fn broker_arguments(
         routing: parts.routing.clone(),
         replicas: replicas.clone(),
         fetchers: Arc::default(),
+        tiering: parts.tiering.clone(),
         quotas: quotas.clone(),
         changer: IsrChanger::new(
             parts.config.node_id,
