@@ -18,6 +18,7 @@ mod parts;
 mod power;
 mod shorten;
 mod spare;
+mod tiering;
 mod timestamps;
 mod transactions;
 

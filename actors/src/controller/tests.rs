@@ -22,6 +22,7 @@ mod invariants;
 mod link;
 mod quotas;
 mod reassignments;
+mod tiering;
 mod topics;
 
 /// A controller whose every decision is committed at once.

@@ -13,13 +13,13 @@ mod compacted;
 const RECORDS: i64 = 120;
 
 /// Two directories on a simulated disk.
-struct Two {
-    disk: SimDisk,
-    manager: LogManager,
+pub(super) struct Two {
+    pub(super) disk: SimDisk,
+    pub(super) manager: LogManager,
 }
 
 impl Two {
-    fn on(disk: SimDisk) -> Result<Self> {
+    pub(super) fn on(disk: SimDisk) -> Result<Self> {
         let config = ManagerConfig {
             dirs: vec!["/a".into(), "/b".into()],
             node_id: 1,
@@ -58,18 +58,18 @@ impl Two {
         (two, log, writer)
     }
 
-    fn begin(&self) -> bool {
+    pub(super) fn begin(&self) -> bool {
         self.manager
             .begin_move(&partition(), Path::new("/b"))
             .unwrap()
     }
 
     /// One step of a few hundred bytes.
-    fn step(&self) -> MoveStep {
+    pub(super) fn step(&self) -> MoveStep {
         self.manager.advance_move(&partition(), 500).unwrap()
     }
 
-    fn finish(&self) {
+    pub(super) fn finish(&self) {
         let mut steps = 0;
         while self.step() != MoveStep::Done {
             steps += 1;

@@ -206,3 +206,26 @@ proptest! {
         prop_assert!(follower.end() >= base.len() as i64);
     }
 }
+
+#[test]
+fn a_head_is_installed_from_its_pieces_unless_it_is_invalid_or_behind_the_log() {
+    let head = odeon_log::LogHead {
+        local_start: 9,
+        ..Default::default()
+    };
+    let (bytes, mut state) = (Bytes::from(head.encode()), FollowerState::default());
+    let first = part(Outcome::Tiered, bytes.slice(..10), true);
+    let rest = |from: usize| Part {
+        after: (5, 10),
+        ..part(Outcome::Tiered, bytes.slice(from..), false)
+    };
+    assert!(matches!(state.step(&first, own(5, None)), Step::AskOn));
+    assert!(matches!(
+        state.step(&rest(11), own(5, None)),
+        Step::Refuse(_)
+    ));
+    state.step(&first, own(5, None));
+    assert!(matches!(state.step(&rest(10), own(5, None)), Step::Install(found) if found == head));
+    let whole = part(Outcome::Tiered, bytes.clone(), false);
+    assert!(matches!(state.step(&whole, own(9, None)), Step::AskOn));
+}

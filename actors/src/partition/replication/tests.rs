@@ -170,7 +170,7 @@ fn the_largest_response_head_fits_its_limit() {
             removal_id: i64::MIN,
             imported_to: max - 3,
         },
-        tiered: None,
+        tiered: Some((Uuid([255; 16]), max)),
         number: u32::MAX,
         after: (max, u32::MAX),
         records: bytes::Bytes::new(),

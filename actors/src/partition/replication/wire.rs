@@ -23,7 +23,7 @@ pub(super) const MAX_CHANGES: usize = 3_000;
 /// The maximum size of the records in one response. A larger batch is sent in pieces.
 pub(super) const REPLY_BYTES: usize = 256 * 1024;
 /// The maximum number of parts in one response.
-pub(super) const MAX_PARTS: usize = 2_000;
+pub(super) const MAX_PARTS: usize = 1_800;
 
 /// A follower's position. A request contains only those that changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
