@@ -3,24 +3,38 @@
 //! A partition's newest [`Manifest`] is the only list of its remote segments. Objects are untrusted input: every format
 //! has a version and a checksum. `docs/internals/tiered-storage.md` describes the protocol.
 
+mod archiver;
+mod cache;
+mod chunks;
 mod commit;
+mod deletion;
 mod envelope;
 mod error;
 mod group_offsets;
+mod handle;
 mod manifest;
 mod memory_store;
 mod offset_archiver;
+mod plan;
+mod read;
 pub mod restore;
+mod search;
 mod segment_meta;
+mod span;
 mod store;
 mod store_check;
+mod throttle;
 mod topic_file;
+mod upload;
+mod worker;
 
 pub use commit::RemotePartition;
 pub use error::TieringError;
+pub use handle::{RemoteStorage, TieringCounters};
 pub use manifest::{Manifest, RemoteSegment};
 pub use memory_store::{MemoryStore, StoreFaults};
 pub use offset_archiver::OffsetArchiver;
+pub use read::RemoteRead;
 pub use segment_meta::{Block, SegmentMeta};
 pub use store::{SharedStore, Store, StoreError, Upload};
 pub use store_check::check_store;

@@ -121,12 +121,12 @@ impl RemotePartition {
             created => created?,
         }
         let numbers = self.manifest_numbers().await?;
-        if previous > 0 && !numbers.contains(&previous) {
-            // Newer manifests have replaced it, or the topic was deleted.
-            self.store.delete(&key).await?;
+        if numbers.last() != Some(&manifest.number) {
             return Err(TieringError::Conflict(key));
         }
-        if numbers.last() != Some(&manifest.number) {
+        if previous > 0 && !numbers.contains(&previous) {
+            // The topic was deleted.
+            self.store.delete(&key).await?;
             return Err(TieringError::Conflict(key));
         }
         for old in &numbers[..numbers.len().saturating_sub(KEPT)] {
@@ -151,6 +151,13 @@ impl RemotePartition {
         loop {
             attempt += 1;
             let mut manifest = self.load().await?.unwrap_or_default();
+            if manifest.number == 0 && !self.unlisted(&[], LeaderEpoch::MAX).await?.is_empty() {
+                // An empty manifest would have those segments deleted.
+                return Err(TieringError::Other(format!(
+                    "{} in remote storage has segments, but no manifest",
+                    self.directory
+                )));
+            }
             change(&mut manifest)?;
             match self.commit(manifest).await {
                 Err(TieringError::Conflict(_)) if attempt < ATTEMPTS => {}
@@ -169,12 +176,7 @@ impl RemotePartition {
         leader_epoch: LeaderEpoch,
     ) -> Result<Manifest, TieringError> {
         self.update(|manifest| {
-            if manifest.number > 0 && manifest.owner != owner {
-                return Err(TieringError::OtherOwner(manifest.owner));
-            }
-            if manifest.leader_epoch > leader_epoch {
-                return Err(TieringError::Fenced(manifest.leader_epoch));
-            }
+            manifest.check_writer(owner, leader_epoch)?;
             manifest.owner = owner;
             manifest.leader_epoch = leader_epoch;
             Ok(())

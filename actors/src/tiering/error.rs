@@ -1,7 +1,7 @@
 //! The errors of tiered storage.
 
 use odeon_log::LogError;
-use odeon_model::{LeaderEpoch, Offset, Uuid};
+use odeon_model::{ErrorCode, LeaderEpoch, Offset, Uuid};
 
 use super::StoreError;
 
@@ -33,12 +33,23 @@ pub enum TieringError {
         "offset {0} is neither on the local disk nor in the remote manifest; check the bucket and the key prefix"
     )]
     Missing(Offset),
+    /// The partition's leader on this node has stopped.
+    #[error("this broker no longer leads the partition")]
+    NotLeader,
     /// Any other failure, such as one of the local log.
     #[error("{0}")]
     Other(String),
 }
 
 impl TieringError {
+    /// Returns the error code for a client. It is always retriable, so a consumer never resets its position.
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotLeader | Self::Fenced(_) => ErrorCode::NotLeaderOrFollower,
+            _ => ErrorCode::KafkaStorageError,
+        }
+    }
+
     pub(super) fn corrupt(key: &str, reason: impl ToString) -> Self {
         Self::Corrupt {
             key: key.to_owned(),

@@ -7,7 +7,7 @@ use odeon_log::EpochEntry;
 use odeon_model::{LeaderEpoch, Offset, Uuid};
 use serde::{Deserialize, Serialize};
 
-use super::envelope;
+use super::{TieringError, envelope};
 
 const MAGIC: &[u8; 4] = b"ODMF";
 /// The largest manifest: about 500,000 segments.
@@ -22,7 +22,7 @@ pub struct Manifest {
     pub number: u64,
     /// The token of the topic that may change the partition.
     pub owner: Uuid,
-    /// The writer's leader epoch.
+    /// The writer's leader epoch, or the largest epoch while the topic is being deleted.
     pub leader_epoch: LeaderEpoch,
     /// The first offset of the whole log.
     pub log_start: Offset,
@@ -75,6 +75,26 @@ impl Manifest {
     /// Returns the offset after the last segment, or `None` if there is no segment.
     pub fn tiered_end(&self) -> Option<Offset> {
         self.segments.last().map(|last| last.end_offset)
+    }
+
+    /// Returns the offset at which the next segment must begin.
+    pub fn next_offset(&self) -> Offset {
+        self.tiered_end().unwrap_or(0).max(self.log_start)
+    }
+
+    /// Checks that a leader may commit the next manifest.
+    pub(super) fn check_writer(
+        &self,
+        owner: Uuid,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), TieringError> {
+        if self.number > 0 && self.owner != owner {
+            return Err(TieringError::OtherOwner(self.owner));
+        }
+        if self.leader_epoch > leader_epoch {
+            return Err(TieringError::Fenced(self.leader_epoch));
+        }
+        Ok(())
     }
 
     /// Returns the size of all segments.

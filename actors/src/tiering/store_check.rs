@@ -2,10 +2,56 @@
 //!
 //! Each broker creates the marker `clusters/CLUSTER_ID/NODE_ID`, and looks for those of the others.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use odeon_kernel::Waiter;
+use odeon_kernel::locks::lock;
 use odeon_model::NodeId;
 
-use super::{Store, StoreError, TieringError};
+use super::{RemoteStorage, Store, StoreError, TieringError};
+use crate::node::NodeHandle;
+
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Checks the store until it passes, and again whenever the set of unfenced brokers changes.
+pub(super) async fn run(node: NodeHandle, storage: RemoteStorage) {
+    let mut changed = Waiter::new();
+    changed.register(node.image.signal());
+    loop {
+        let (store, checked) = (&**storage.store(), brokers(&node));
+        let result = match check_store(store, &node.cluster_id, node.node_id).await {
+            Ok(()) => check_shared(store, &node.cluster_id, &checked).await,
+            failed => failed,
+        };
+        let had_failed = matches!(lock(&storage.0.check).replace(result.clone()), Some(Err(_)));
+        if let Err(error) = result {
+            if !had_failed {
+                tracing::error!(%error, "the check of remote storage failed; nothing is uploaded until it passes");
+            }
+            node.clock.sleep(RETRY).await;
+            continue;
+        }
+        if had_failed {
+            tracing::info!("the check of remote storage has passed");
+        }
+        while brokers(&node) == checked {
+            changed.wait().await;
+        }
+    }
+}
+
+/// Returns this broker and the other unfenced ones.
+fn brokers(node: &NodeHandle) -> Vec<NodeId> {
+    let image = node.image.get();
+    let others = image
+        .brokers()
+        .filter(|broker| !broker.fenced && broker.id != node.node_id);
+    others
+        .map(|broker| broker.id)
+        .chain([node.node_id])
+        .collect()
+}
 
 /// Creates this broker's marker, and verifies that the store rejects creating it again.
 ///

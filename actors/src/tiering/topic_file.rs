@@ -5,10 +5,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use odeon_metadata::ConfigResource;
 use odeon_model::TopicId;
+use odeon_model::config::{ConfigSource, REMOTE_OWNER};
 use serde::{Deserialize, Serialize};
 
 use super::{Store, StoreError, TieringError, envelope};
+use crate::node::NodeHandle;
 
 const BYTES_MAX: u64 = 1 << 20;
 
@@ -38,6 +41,27 @@ impl TopicFile {
     /// Returns the file's key.
     pub fn key(topic_id: TopicId) -> String {
         format!("{topic_id}/topic.json")
+    }
+
+    /// Describes a topic as the metadata has it now.
+    pub(super) fn describe(node: &NodeHandle, topic_id: TopicId) -> Option<Self> {
+        let image = node.image.get();
+        let topic = image.topic_by_id(topic_id)?;
+        let first = topic.partition(0)?;
+        let mut settings =
+            node.describe_topic(&image.config_map(&ConfigResource::topic(topic.name.clone())));
+        settings
+            .retain(|one| one.source != ConfigSource::DefaultConfig && one.name != REMOTE_OWNER);
+        Some(Self {
+            name: topic.name.to_string(),
+            cluster_id: node.cluster_id.to_string(),
+            partitions: topic.partition_count(),
+            replication_factor: (first.replicas.len() - first.adding_replicas.len()) as i16,
+            settings: settings
+                .into_iter()
+                .filter_map(|one| Some((one.name, one.value?)))
+                .collect(),
+        })
     }
 
     /// Reads a topic's file, or returns `None` if there is none.

@@ -13,17 +13,19 @@
 //! | 10 | time-out for remote look-ups (KIP-1075) |
 //! | 11 | earliest pending upload, -6 (KIP-1023) |
 //!
-//! Deviations: nothing is tiered, so -5 and -6 find nothing, as in Kafka without remote storage. A
-//! transaction that was open when the leader changed does not keep readers of committed records from an
-//! answer: Kafka says OFFSET_NOT_AVAILABLE until it ends.
+//! Deviations: a transaction that was open when the leader changed does not delay the response to a `read_committed`
+//! consumer, where Kafka returns OFFSET_NOT_AVAILABLE until it ends. -3 also searches remote segments, which Kafka
+//! ignores. -5 and -6 wait until a new leader has loaded its manifest, where Kafka returns no offset.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use odeon_actors::partition::PartitionView;
 use odeon_kernel::clock::timeout;
+use odeon_log::FoundTimestamp;
 use odeon_model::{ErrorCode, Uuid};
 use odeon_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use odeon_protocol::messages::list_offsets_response::{
@@ -58,7 +60,8 @@ pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> Li
     let patience = if consumer { DISK_LIMIT } else { Duration::ZERO };
     let waits_until = context.node().clock.monotonic() + patience;
     let mut asked = count(&request);
-    let mut topics = Vec::with_capacity(request.topics.len());
+    let mut topics: Vec<ListOffsetsTopicResponse> = Vec::with_capacity(request.topics.len());
+    let mut tiered = Vec::new();
     for topic in request.topics {
         let allowed = context.allows_topic(Operation::Describe, &topic.name);
         let asked = asked.entry(topic.name.clone()).or_default();
@@ -72,17 +75,19 @@ pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> Li
                 Err(ErrorCode::InvalidRequest)
             } else if allowed {
                 match view(context, &topic.name, &partition, waits_until).await {
-                    Ok(view) => find(context, &view, &partition, committed, consumer).await,
+                    Ok(view) if view.reader.tiering().is_some() => {
+                        tiered.push(((topics.len(), partitions.len()), view, partition.timestamp));
+                        Err(ErrorCode::RequestTimedOut)
+                    }
+                    Ok(view) => {
+                        find(context, &view, partition.timestamp, committed, consumer).await
+                    }
                     Err(code) => Err(code),
                 }
             } else {
                 Err(ErrorCode::TopicAuthorizationFailed)
             };
-            let mut answer = response(partition.partition_index, found);
-            if context.api_version < 4 {
-                answer.leader_epoch = -1;
-            }
-            partitions.push(answer);
+            partitions.push(response(context, partition.partition_index, found));
         }
         topics.push(ListOffsetsTopicResponse {
             name: topic.name,
@@ -90,10 +95,41 @@ pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> Li
             ..Default::default()
         });
     }
+    // Lookups that may need remote storage run concurrently. Their results replace the timeouts noted above.
+    if !tiered.is_empty() {
+        let (clock, limit) = (
+            &*context.node().clock,
+            remote_timeout(context, request.timeout_ms),
+        );
+        let mut lookups = Vec::with_capacity(tiered.len());
+        for (_, view, timestamp) in &tiered {
+            lookups.push(timeout(
+                clock,
+                limit,
+                find(context, view, *timestamp, committed, consumer),
+            ));
+        }
+        let results = join_all(lookups).await;
+        for (((topic, index), view, _), result) in tiered.iter().zip(results) {
+            if let Ok(found) = result {
+                topics[*topic].partitions[*index] = response(context, view.partition, found);
+            }
+        }
+    }
     ListOffsetsResponse {
         topics,
         ..Default::default()
     }
+}
+
+fn remote_timeout(context: &RequestContext, requested_ms: i32) -> Duration {
+    let configured = || {
+        context
+            .node()
+            .broker_number("remote.list.offsets.request.timeout.ms")
+    };
+    let requested = (requested_ms > 0).then_some(i64::from(requested_ms));
+    Duration::from_millis(requested.or_else(configured).unwrap_or(0).unsigned_abs())
 }
 
 /// How often each partition is asked for. A name is kept once, however many partitions it has.
@@ -108,7 +144,11 @@ fn count(request: &ListOffsetsRequest) -> HashMap<String, HashMap<i32, usize>> {
     asked
 }
 
-fn response(partition_index: i32, found: Result<Found, ErrorCode>) -> ListOffsetsPartitionResponse {
+fn response(
+    context: &RequestContext,
+    partition_index: i32,
+    found: Result<Found, ErrorCode>,
+) -> ListOffsetsPartitionResponse {
     let (error, (timestamp, offset, leader_epoch)) = match found {
         Ok(found) => (ErrorCode::None, found),
         Err(code) => (code, (-1, -1, -1)),
@@ -118,7 +158,11 @@ fn response(partition_index: i32, found: Result<Found, ErrorCode>) -> ListOffset
         error_code: error.code(),
         timestamp,
         offset,
-        leader_epoch,
+        leader_epoch: if context.api_version < 4 {
+            -1
+        } else {
+            leader_epoch
+        },
         ..Default::default()
     }
 }
@@ -130,8 +174,8 @@ fn not_available(context: &RequestContext) -> ErrorCode {
     }
 }
 
-/// The partition as its leader here shows it, once what was written before the request is readable or
-/// the time is over; the beginning of a log is not waited for.
+/// Returns the leader's view once the records written before the request are readable, or at `waits_until`. A request
+/// for the log start does not wait.
 async fn view(
     context: &RequestContext,
     topic: &str,
@@ -145,7 +189,7 @@ async fn view(
     if wanted.timestamp != EARLIEST {
         let clock = &*context.node().clock;
         let left = waits_until.saturating_sub(clock.monotonic());
-        // Who waits longer than this is better off with what is readable now.
+        // After the timeout, the client gets what is readable now.
         let _ = timeout(clock, left, view.until_readable()).await;
     }
     Ok(view)
@@ -154,7 +198,7 @@ async fn view(
 async fn find(
     context: &RequestContext,
     view: &Arc<PartitionView>,
-    wanted: &ListOffsetsPartition,
+    timestamp: i64,
     committed: bool,
     consumer: bool,
 ) -> Result<Found, ErrorCode> {
@@ -168,32 +212,69 @@ async fn find(
     let nothing = (-1, -1, -1);
     let reader = &view.reader;
     let epoch_of = |offset| reader.epoch_at(offset).unwrap_or(-1);
+    let at = |offset| (-1, offset, epoch_of(offset));
     let unsupported = |since| context.api_version < since;
-    match wanted.timestamp {
+    match timestamp {
         LATEST if is_behind => Err(not_available(context)),
         LATEST => Ok((-1, bound, view.leader_epoch)),
-        EARLIEST | EARLIEST_LOCAL => {
-            if wanted.timestamp == EARLIEST_LOCAL && unsupported(8) {
-                return Err(ErrorCode::UnsupportedVersion);
-            }
-            let start = view.log_start_offset();
-            Ok((-1, start, epoch_of(start)))
-        }
+        EARLIEST => Ok(at(view.log_start_offset())),
+        EARLIEST_LOCAL if unsupported(8) => Err(ErrorCode::UnsupportedVersion),
+        EARLIEST_LOCAL => Ok(at(reader.view().local_start())),
         MAX_TIMESTAMP if unsupported(7) => Err(ErrorCode::UnsupportedVersion),
         LATEST_TIERED if unsupported(9) => Err(ErrorCode::UnsupportedVersion),
         EARLIEST_PENDING_UPLOAD if unsupported(11) => Err(ErrorCode::UnsupportedVersion),
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(nothing),
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => {
+            let Some(remote) = context
+                .node()
+                .tiering
+                .as_ref()
+                .filter(|_| reader.tiering().is_some())
+            else {
+                return Ok(nothing);
+            };
+            let end = remote
+                .uploaded_end(view)
+                .await
+                .map_err(|error| error.code())?;
+            Ok(match timestamp {
+                LATEST_TIERED => end.map_or(nothing, |end| at(end - 1)),
+                _ => at(end.unwrap_or(0).max(view.log_start_offset())),
+            })
+        }
         time if time < 0 && time != MAX_TIMESTAMP => Err(ErrorCode::UnsupportedVersion),
         time if time >= 0 && is_behind => Err(not_available(context)),
         time => {
-            let view = view.clone();
-            let look_up = move || match time {
-                MAX_TIMESTAMP => view.reader.max_timestamp(bound),
-                time => view.reader.offset_for_timestamp(time, bound),
-            };
-            let found = context.gateway.look_up(look_up).await;
-            let found = found.map_err(|error| lookup::log_error(&error))?;
+            let found = search(context, view, time, bound).await?;
             Ok(found.map_or(nothing, |at| (at.timestamp, at.offset, epoch_of(at.offset))))
         }
     }
+}
+
+/// Searches the local log first, so that a segment that leaves the disk meanwhile is found in remote storage.
+async fn search(
+    context: &RequestContext,
+    view: &Arc<PartitionView>,
+    time: i64,
+    bound: i64,
+) -> Result<Option<FoundTimestamp>, ErrorCode> {
+    let reader = view.reader.clone();
+    let look_up = move || match time {
+        MAX_TIMESTAMP => reader.max_timestamp(bound),
+        time => reader.offset_for_timestamp(time, bound),
+    };
+    let local = context
+        .gateway
+        .look_up(look_up)
+        .await
+        .map_err(|error| lookup::log_error(&error))?;
+    let Some(remote) = &context.node().tiering else {
+        return Ok(local);
+    };
+    let earlier = match time {
+        MAX_TIMESTAMP => {
+            Box::pin(remote.max_timestamp(view, local.map_or(0, |at| at.timestamp), bound)).await
+        }
+        time => Box::pin(remote.offset_for_timestamp(view, time, bound)).await,
+    };
+    Ok(earlier.map_err(|error| error.code())?.or(local))
 }

@@ -1,7 +1,10 @@
 //! Reads one partition for a fetch. Records are read only into memory that the response budget has granted.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use odeon_actors::partition::PartitionView;
+use odeon_actors::tiering::RemoteRead;
 use odeon_log::{AbortedTxn, LogError, LogPart, LogPlace, LogRead};
 use odeon_model::ErrorCode;
 use odeon_protocol::messages::FetchRequest;
@@ -56,6 +59,8 @@ pub(super) struct Read {
     pub(super) aborted: Vec<AbortedTransaction>,
     /// Whether more records are readable after these.
     pub(super) has_more: bool,
+    /// Whether the offset is in remote storage. Reading again may then find more, although the log has not changed.
+    pub(super) is_remote: bool,
     pub(super) diverging: Option<(i32, i64)>,
     pub(super) offsets: Told,
 }
@@ -96,7 +101,7 @@ pub(super) struct Range {
 /// Whether every in-sync replica has the offset, or will have it next. For other offsets, a follower redirects the
 /// client to the leader.
 pub(super) fn holds(view: &PartitionView, offset: i64) -> bool {
-    (view.log_start_offset()..=view.high_watermark()).contains(&offset)
+    (view.reader.view().local_start()..=view.high_watermark()).contains(&offset)
 }
 
 /// A partition's offsets as they are now.
@@ -171,8 +176,59 @@ pub(super) fn admit(
     Admitted::Reads(range, offsets)
 }
 
-/// Reads what was admitted.
+/// Reads what was admitted. Remote records that are not cached are left out, and the view's signal announces them.
 pub(super) async fn read_records(
+    context: &RequestContext,
+    view: &Arc<PartitionView>,
+    mut range: Range,
+    offsets: Told,
+) -> Read {
+    let node = context.node();
+    while let Some(remote) = &node.tiering
+        && range.offset < view.reader.view().local_start()
+    {
+        let mut result = Read {
+            offsets,
+            ..Read::default()
+        };
+        if node
+            .routing
+            .led_view(view.topic_id, view.partition)
+            .is_none()
+        {
+            result.error = Some(ErrorCode::NotLeaderOrFollower);
+            return result;
+        }
+        match remote.try_read(view, range.offset, range.max_bytes, range.bound) {
+            Ok(RemoteRead::Local(offset)) => {
+                range.offset = offset;
+                continue;
+            }
+            Ok(RemoteRead::Records(read, aborted)) => {
+                if let Some(bytes) = read.too_large_bytes.filter(|_| range.at_least_one) {
+                    context
+                        .gateway
+                        .responses
+                        .wait_for(&context.memory, bytes)
+                        .await;
+                    range.max_bytes = bytes;
+                    continue;
+                }
+                if range.committed && !read.records.is_empty() {
+                    result.aborted = aborted.into_iter().map(told_aborted).collect();
+                }
+                (result.has_more, result.records) = (read.next_offset < range.bound, read.records);
+            }
+            Ok(RemoteRead::Pending) => {}
+            Err(error) => result.error = Some(error.code()),
+        }
+        result.is_remote = true;
+        return result;
+    }
+    read_local(context, view, range, offsets).await
+}
+
+async fn read_local(
     context: &RequestContext,
     view: &PartitionView,
     range: Range,

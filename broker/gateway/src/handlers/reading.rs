@@ -205,7 +205,9 @@ impl Reading {
     /// Whether any partition has changed since it was read.
     fn has_moved(&self) -> bool {
         self.parts.iter().any(|part| match &part.source {
-            Ok(Source { view, .. }) => view.is_closed() || told(view) != part.read.offsets,
+            Ok(Source { view, .. }) => {
+                part.read.is_remote || view.is_closed() || told(view) != part.read.offsets
+            }
             Err(_) => false,
         })
     }
@@ -251,7 +253,7 @@ impl Reading {
                 .read_end
                 .zip(now)
                 .and_then(|(then, now)| then.bytes_to(now));
-            let is_there = view.log_start_offset() <= part.wanted.fetch_offset;
+            let is_there = view.reader.view().local_start() <= part.wanted.fetch_offset;
             match bytes.filter(|_| is_there && !view.is_closed()) {
                 Some(bytes) => grown += bytes,
                 None => return true,
@@ -304,7 +306,9 @@ impl Reading {
                 _ => read,
             };
             total += part.read.records.len();
-            urgent |= part.read.error.is_some() || part.read.diverging.is_some();
+            // Clients retry without a backoff, so an error of remote storage waits like an empty result.
+            urgent |= (part.read.error.is_some() && !part.read.is_remote)
+                || part.read.diverging.is_some();
             urgent |= part.nearer >= 0;
             // The partition that does not fit comes first in the next fetch. Searching the others for batches that fit
             // into the remaining bytes would cost more than it gains.
