@@ -10,6 +10,8 @@
 //! | [`message`] | requests and replies, without API versions |
 //! | `state`, `classic` | the decisions: [`Groups`] over all groups, one classic group's rebalance |
 //! | `consumer` | a group under the consumer protocol (KIP-848) |
+//! | [`streams`] | a group of a Kafka Streams application (KIP-1071) |
+//! | `reconciled` | the members, epochs and reconciliation of consumer and streams groups |
 //! | `producers` | who commits offsets in transactions, and what of it is not decided |
 //! | `record` | Kafka's formats in `__consumer_offsets` |
 //! | `timers` | one queue of deadlines |
@@ -35,9 +37,11 @@ mod member;
 pub mod message;
 mod offsets;
 mod producers;
+mod reconciled;
 mod record;
 pub mod share;
 mod state;
+pub mod streams;
 mod timers;
 mod turn;
 

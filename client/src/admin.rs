@@ -30,6 +30,7 @@ mod quotas;
 mod reassignments;
 mod records;
 mod storage;
+mod streams_groups;
 mod transactions;
 mod users;
 mod voters;

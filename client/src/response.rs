@@ -68,6 +68,7 @@ pub(crate) fn error_message(response: &dyn Any) -> Option<String> {
         DeleteTopicsResponse.responses,
         DescribeGroupsResponse.groups,
         IncrementalAlterConfigsResponse.responses,
+        StreamsGroupDescribeResponse.groups,
         UnregisterBrokerResponse,
     }
     None

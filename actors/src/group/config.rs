@@ -33,6 +33,10 @@ pub struct GroupConfig {
     pub max_pending_members: usize,
     /// `group.share.max.size`: members per share group.
     pub share_max_size: usize,
+    /// Whether `group.coordinator.rebalance.protocols` includes `streams`.
+    pub streams_enabled: bool,
+    /// `group.streams.max.size`: members per streams group.
+    pub streams_max_size: usize,
     /// What holds for groups under the consumer protocol.
     pub consumer: ConsumerGroupConfig,
 }
@@ -63,6 +67,8 @@ impl Default for GroupConfig {
             max_batch_bytes: 1_048_588,
             max_pending_members: 10_000,
             share_max_size: 200,
+            streams_enabled: true,
+            streams_max_size: i32::MAX as usize,
             consumer: ConsumerGroupConfig::default(),
         }
     }

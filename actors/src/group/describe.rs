@@ -49,6 +49,9 @@ pub fn describe_record(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Stri
             )
         }
         Some(GroupRecord::Share { group, record }) => format!("group={group}: {record}"),
+        Some(GroupRecord::Streams { group, record }) => {
+            format!("group={group}: streams {record:?}")
+        }
         Some(GroupRecord::Consumer { group, record }) => {
             format!("group={group}: {}", describe_consumer(&record))
         }

@@ -6,6 +6,7 @@
 //! | 2 | group | a classic group: generation, protocol, leader, members; versions 0 to 4 |
 //! | 3 to 8, 16 | a consumer group and what it is made of | see [`ConsumerRecord`] |
 //! | 10 to 15, 10000 | a share group and its delivery state | see [`ShareRecord`] |
+//! | 17, 19 to 23 | a streams group and its topology | see [`StreamsRecord`] |
 //! | others | other kinds of groups | skipped here |
 //!
 //! A record without a value forgets what its key names. Offsets are written in version 4 (1 with
@@ -22,6 +23,7 @@ use odeon_schema::{DecodeError, Decoder, EncodeError, Message, Record};
 use super::consumer::ConsumerRecord;
 use super::offsets::CommittedOffset;
 use super::share::ShareRecord;
+use super::streams::StreamsRecord;
 use crate::coordinators::CoordinatorRecord;
 use crate::coordinators::record::{read_value, record_bytes, split_prefix};
 
@@ -42,6 +44,11 @@ pub(crate) enum GroupRecord {
     },
     /// A part of a share group.
     Share { group: String, record: ShareRecord },
+    /// A part of a streams group.
+    Streams {
+        group: String,
+        record: StreamsRecord,
+    },
     /// Something of a consumer group.
     Consumer {
         group: String,
@@ -125,6 +132,9 @@ pub(crate) fn decode(
         kind => {
             if let Some((group, record)) = ShareRecord::decode(kind, key.clone(), value)? {
                 return Ok(Some(GroupRecord::Share { group, record }));
+            }
+            if let Some((group, record)) = StreamsRecord::decode(kind, key.clone(), value)? {
+                return Ok(Some(GroupRecord::Streams { group, record }));
             }
             let consumer = ConsumerRecord::decode(kind, key, value)?;
             return Ok(consumer.map(|(group, record)| GroupRecord::Consumer { group, record }));

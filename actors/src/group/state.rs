@@ -10,6 +10,7 @@ mod kinds;
 mod offsets;
 mod progress;
 mod share;
+mod streams;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -31,6 +32,7 @@ use super::offsets::Offsets;
 use super::producers::{Producers, Undecided};
 use super::record::{self, GroupRecord};
 use super::share::ShareGroup;
+use super::streams::StreamsGroup;
 use super::timers::Timers;
 use super::turn::{Effects, Now, Token, Turn};
 
@@ -46,6 +48,7 @@ struct Group {
     classic: ClassicGroup,
     consumer: Option<Box<ConsumerGroup>>,
     share: Option<Box<ShareGroup>>,
+    streams: Option<Box<StreamsGroup>>,
     offsets: Offsets,
     undecided: Undecided,
     /// Since when nobody is in it, as far as that is known; for groups of the consumer protocol.
@@ -129,6 +132,7 @@ impl Groups {
                 let id = group.classic.id().clone();
                 group.classic = ClassicGroup::load(id, value);
                 group.consumer = None;
+                group.streams = None;
             }
             GroupRecord::Group { group, value: None } => {
                 // Offsets that were committed later make a group of their own.
@@ -136,6 +140,9 @@ impl Groups {
                     known.classic = ClassicGroup::new(known.classic.id().clone());
                 }
                 self.forget_if_gone(&group);
+            }
+            GroupRecord::Streams { group, record } => {
+                self.apply_streams(&group, record, written_ms)
             }
             GroupRecord::Share { group, record } => self.apply_share(&group, record),
             GroupRecord::Consumer {
@@ -150,6 +157,7 @@ impl Groups {
             GroupRecord::Consumer { group: id, record } => {
                 if record.says_something() {
                     let group = self.get_or_create(&id);
+                    group.streams = None;
                     let id = group.classic.id();
                     let new = || Box::new(ConsumerGroup::new(id.clone()));
                     group.consumer.get_or_insert_with(new).apply(record);
@@ -331,6 +339,7 @@ impl Groups {
                     classic,
                     consumer: None,
                     share: None,
+                    streams: None,
                     offsets: Offsets::default(),
                     undecided: Undecided::default(),
                     empty_since_ms: None,

@@ -151,7 +151,7 @@ impl Link {
             node => [
                 ApiVersionsRequest, ProduceRequest, ListOffsetsRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
                 DescribeGroupsRequest, ConsumerGroupDescribeRequest, DeleteGroupsRequest, OffsetFetchRequest,
-                OffsetCommitRequest
+                StreamsGroupDescribeRequest, OffsetCommitRequest
             ]
         }
         Err(ApiError::internal(format!("{api:?} is not relayed")))

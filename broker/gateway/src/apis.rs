@@ -109,6 +109,8 @@ apis! {
     UnregisterBroker unregister_broker UnregisterBrokerRequest;
     ConsumerGroupHeartbeat consumer_group_heartbeat ConsumerGroupHeartbeatRequest;
     ConsumerGroupDescribe consumer_group_describe ConsumerGroupDescribeRequest;
+    StreamsGroupHeartbeat streams_group_heartbeat StreamsGroupHeartbeatRequest;
+    StreamsGroupDescribe streams_group_describe StreamsGroupDescribeRequest;
     DescribeTransactions describe_transactions DescribeTransactionsRequest;
     ListTransactions list_transactions ListTransactionsRequest;
     GetTelemetrySubscriptions get_telemetry_subscriptions GetTelemetrySubscriptionsRequest;

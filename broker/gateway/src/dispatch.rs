@@ -188,7 +188,12 @@ fn is_query(api: ApiKey) -> bool {
     use ApiKey::*;
     matches!(
         api,
-        Metadata | OffsetFetch | OffsetForLeaderEpoch | FindCoordinator | ConsumerGroupDescribe
+        Metadata
+            | OffsetFetch
+            | OffsetForLeaderEpoch
+            | FindCoordinator
+            | ConsumerGroupDescribe
+            | StreamsGroupDescribe
     ) || api.name().starts_with("Describe")
         || api.name().starts_with("List")
 }

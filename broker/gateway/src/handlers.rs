@@ -118,6 +118,10 @@ pub mod renew_delegation_token;
 pub mod sasl_authenticate;
 #[path = "handlers/17_sasl_handshake.rs"]
 pub mod sasl_handshake;
+#[path = "handlers/89_streams_group_describe.rs"]
+pub mod streams_group_describe;
+#[path = "handlers/88_streams_group_heartbeat.rs"]
+pub mod streams_group_heartbeat;
 #[path = "handlers/14_sync_group.rs"]
 pub mod sync_group;
 #[path = "handlers/28_txn_offset_commit.rs"]

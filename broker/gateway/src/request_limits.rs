@@ -65,6 +65,7 @@ impl LargeRequests {
                 | ApiKey::SyncGroup
                 | ApiKey::OffsetCommit
                 | ApiKey::ConsumerGroupHeartbeat
+                | ApiKey::StreamsGroupHeartbeat
         );
         let mut permit = None;
         if !never_queues && let Body::Encoded(encoded) = &body {

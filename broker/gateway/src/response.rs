@@ -114,6 +114,8 @@ responses! {
     SyncGroupResponse: throttle;
     HeartbeatResponse: throttle;
     LeaveGroupResponse: throttle;
+    StreamsGroupHeartbeatResponse: throttle;
+    StreamsGroupDescribeResponse: throttle;
     ConsumerGroupHeartbeatResponse: throttle;
     ConsumerGroupDescribeResponse: throttle;
     OffsetCommitResponse: throttle;

@@ -94,7 +94,7 @@ impl Admin {
         Ok(groups.into_values().collect())
     }
 
-    /// Describes a group and its members.
+    /// Describes a group and its members. In a streams group, a member has the input partitions of its active tasks.
     ///
     /// # Errors
     /// The group does not exist, or the coordinator rejects the request or does not respond.
@@ -111,7 +111,14 @@ impl Admin {
                 return Ok(group);
             }
         }
-        describe_classic_group(&mut coordinator).await
+        match describe_classic_group(&mut coordinator).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+                Box::pin(super::streams_groups::describe(&mut coordinator))
+                    .await?
+                    .ok_or(error)
+            }
+            described => described,
+        }
     }
 
     /// Deletes an empty group and its committed offsets.

@@ -29,7 +29,8 @@ const BYTES_PER_ELEMENT: usize = 256;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The APIs whose responses have a resource's state. They must respond only once to a repeated resource.
-const DESCRIBING: [ApiKey; 11] = [
+const DESCRIBING: [ApiKey; 12] = [
+    ApiKey::StreamsGroupDescribe,
     ApiKey::Fetch,
     ApiKey::Metadata,
     ApiKey::OffsetFetch,

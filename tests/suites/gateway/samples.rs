@@ -15,6 +15,7 @@ mod consumers;
 mod data;
 mod groups;
 mod logins;
+pub mod streams;
 mod transactions;
 
 /// What exists on the node that samples are sent to.
@@ -133,6 +134,7 @@ pub fn all(world: &World) -> Vec<Sample> {
     groups::add(&mut samples, world);
     consumers::add(&mut samples);
     logins::add(&mut samples);
+    streams::add(&mut samples);
     transactions::add(&mut samples, world);
     admin::add(&mut samples, world);
     acls::add(&mut samples);

@@ -11,12 +11,11 @@ use odeon_schema::consumer_protocol::ConsumerProtocolSubscription;
 use odeon_schema::{Decoder, Message};
 
 use super::ConsumerGroup;
-use super::member::{ClassicClient, Member, MemberState, Subscription};
-use super::partitions::Partitions;
+use super::member::{ClassicClient, Member, Subscription};
+use super::partitions::{Partitions, without_epochs};
 use crate::group::classic::{CONSUMER, MemberId};
-use crate::group::message::{
-    HeartbeatRequest, JoinReply, JoinRequest, LeavingMember, LeftMember, SyncReply, SyncRequest,
-};
+use crate::group::message::{HeartbeatRequest, JoinReply, JoinRequest, SyncReply, SyncRequest};
+use crate::group::reconciled::MemberState;
 use crate::group::turn::{Token, Turn};
 
 /// The newest version of consumers' metadata that we know; later ones only add to it.
@@ -90,7 +89,7 @@ impl ConsumerGroup {
         self.renew_session(turn, &id);
         self.follow_metadata(turn, reads_else)?;
         self.update_target(turn)?;
-        self.advance(turn, &id, reads_else, Some(&owned))?;
+        self.advance_consumer(turn, &id, reads_else, Some(&owned))?;
         // It has to ask for its assignment now.
         self.await_step(turn, &id);
         let member = self.members.get(&id).ok_or(ErrorCode::UnknownMemberId)?;
@@ -129,7 +128,7 @@ impl ConsumerGroup {
             return Ok(self.member_id(member_id));
         };
         if !is_new {
-            return self.speaker(member_id, Some(instance_id));
+            return self.identify(member_id, Some(instance_id));
         }
         if let Some(holder) = self.statics.get(instance_id).cloned() {
             self.replace(turn, &holder, member_id)?;
@@ -167,9 +166,8 @@ impl ConsumerGroup {
             self.await_rejoin(turn, &id);
             return Err(ErrorCode::RebalanceInProgress);
         }
-        let assigned = current.assigned.iter();
-        let assigned = assigned.map(|(topic, indexes)| (*topic, indexes.keys().copied().collect()));
-        let assignment = convert::assignment(turn.image, &assigned.collect(), member);
+        let assignment =
+            convert::assignment(turn.image, &without_epochs(&current.assigned), member);
         self.step_is_taken(&id);
         self.renew_session(turn, &id);
         Ok(SyncReply {
@@ -235,50 +233,12 @@ impl ConsumerGroup {
         instance_id: Option<&str>,
         generation: i32,
     ) -> Result<MemberId, ErrorCode> {
-        let id = self.speaker(member_id, instance_id)?;
+        let id = self.identify(member_id, instance_id)?;
         match self.members.get(&id) {
             Some(member) if member.is_classic() && member.current.epoch == generation => Ok(id),
             Some(member) if member.is_classic() => Err(ErrorCode::IllegalGeneration),
             _ => Err(ErrorCode::UnknownMemberId),
         }
-    }
-
-    /// LeaveGroup, which administrators use for members of both protocols.
-    pub(crate) fn leave_classic(
-        &mut self,
-        turn: &mut Turn<'_>,
-        members: Vec<LeavingMember>,
-    ) -> Vec<LeftMember> {
-        let mut leaving = Vec::new();
-        let left = members.into_iter().map(|member| {
-            let holder = member
-                .instance_id
-                .as_ref()
-                .map(|instance| self.statics.get(instance));
-            let found = match holder {
-                Some(holder) if member.member_id.is_empty() => {
-                    holder.cloned().ok_or(ErrorCode::UnknownMemberId)
-                }
-                _ => self.speaker(&member.member_id, member.instance_id.as_deref()),
-            };
-            let error = match found {
-                Ok(id) => {
-                    leaving.push(id);
-                    ErrorCode::None
-                }
-                Err(error) => error,
-            };
-            LeftMember {
-                member_id: member.member_id,
-                instance_id: member.instance_id,
-                error,
-            }
-        });
-        let left = left.collect();
-        leaving.sort();
-        leaving.dedup();
-        self.remove(turn, &leaving, "leaves");
-        left
     }
 }
 

@@ -7,6 +7,7 @@ use odeon_model::NodeId;
 use odeon_model::config::ConfigMap;
 
 use super::assignor::Assignor;
+use crate::group::reconciled::Timing;
 use crate::settings;
 
 /// Whether live groups may change their protocol (`group.consumer.migration.policy`).
@@ -62,23 +63,12 @@ impl Default for ConsumerGroupConfig {
     }
 }
 
-/// What a group's own settings say, or else its broker's.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Pace {
-    /// `consumer.session.timeout.ms`.
-    pub(crate) session_timeout_ms: i32,
-    /// `consumer.heartbeat.interval.ms`.
-    pub(crate) heartbeat_interval_ms: i32,
-    /// `consumer.assignment.interval.ms`: the shortest time between two target assignments.
-    pub(crate) assignment_interval_ms: i64,
-}
-
 impl ConsumerGroupConfig {
-    /// The pace of a group as it holds now.
-    pub(crate) fn pace(&self, image: &MetadataImage, group: &str) -> Pace {
+    /// The current timing of a group.
+    pub(crate) fn timing(&self, image: &MetadataImage, group: &str) -> Timing {
         let set = settings::group_config(image, self.node_id, &self.properties, group);
         let int = |setting: i64| i32::try_from(setting).unwrap_or(i32::MAX);
-        Pace {
+        Timing {
             session_timeout_ms: int(set.consumer_session_timeout_ms),
             heartbeat_interval_ms: int(set.consumer_heartbeat_interval_ms),
             assignment_interval_ms: set.consumer_assignment_interval_ms,

@@ -1,4 +1,4 @@
-//! From a change to a new group epoch, to a new target, to a member's next step.
+//! Starts a consumer group's epochs when subscriptions or topics change, and computes its target assignments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,20 +9,16 @@ use odeon_schema::group::ConsumerGroupRegularExpressionValue;
 
 use super::assignor::Claimant;
 use super::hash::group_hash;
-use super::member::{MemberState, Subscription};
+use super::member::Subscription;
 use super::partitions::Partitions;
-use super::reconcile::Step;
 use super::{Assignor, ConsumerGroup, ConsumerRecord, pattern};
 use crate::group::classic::MemberId;
 use crate::group::config::GroupConfig;
 use crate::group::message::TopicFilter;
 use crate::group::turn::Turn;
 
-/// How long patterns stand at least before they are matched with new topics, in ms. Kafka's figure.
+/// The minimum time before a pattern is matched against new topics, as in Kafka.
 const PATTERN_REFRESH_MIN_MS: i64 = 10_000;
-/// A member's assignment is kept with what it was before, both with epochs: its target may take no
-/// more than this part of a record.
-const TARGET_PART: usize = 5;
 
 impl ConsumerGroup {
     /// Matches patterns that are new, that new topics may match, or that were not matched for long;
@@ -42,16 +38,16 @@ impl ConsumerGroup {
             .members
             .get(id)
             .and_then(|member| member.subscription.pattern.clone());
-        let stale = self.patterns.iter().filter(|(_, known)| {
+        let stale = self.protocol.patterns.iter().filter(|(_, known)| {
             let age_ms = now_ms.saturating_sub(known.timestamp_ms);
             age_ms > max_age_ms || (age_ms > PATTERN_REFRESH_MIN_MS && known.version < version)
         });
         let mut due: BTreeSet<String> = stale.map(|(pattern, _)| pattern.clone()).collect();
-        due.extend(own.filter(|own| !self.patterns.contains_key(own)));
+        due.extend(own.filter(|own| !self.protocol.patterns.contains_key(own)));
         let mut changed = false;
         for pattern in due {
             let topics = matching(turn.image, &pattern, may_describe);
-            match self.patterns.get_mut(&pattern) {
+            match self.protocol.patterns.get_mut(&pattern) {
                 Some(known) if known.topics == topics => {
                     (known.version, known.timestamp_ms) = (version, now_ms);
                 }
@@ -72,7 +68,7 @@ impl ConsumerGroup {
 
     /// Forgets what patterns stand for that no member has any more.
     pub(super) fn forget_unused_patterns(&mut self, turn: &mut Turn<'_>) {
-        if self.patterns.is_empty() {
+        if self.protocol.patterns.is_empty() {
             return;
         }
         let members = self.members.values();
@@ -80,6 +76,7 @@ impl ConsumerGroup {
             .filter_map(|member| member.subscription.pattern.as_ref())
             .collect();
         let unused = self
+            .protocol
             .patterns
             .keys()
             .filter(|pattern| !used.contains(pattern));
@@ -97,7 +94,7 @@ impl ConsumerGroup {
         let position = turn.image.position();
         let is_seen = self.seen.replace(position) == Some(position);
         if !is_seen {
-            self.pace = turn.config.consumer.pace(turn.image, &self.id);
+            self.timing = turn.config.consumer.timing(turn.image, &self.id);
         }
         if reads_else || (!is_seen && self.hash(turn.image) != self.metadata_hash) {
             self.begin_epoch(turn)?;
@@ -109,7 +106,7 @@ impl ConsumerGroup {
         group_hash(image, self.subscribed())
     }
 
-    /// Begins a new epoch: the partitions are to be shared anew.
+    /// Starts a new epoch, which needs a new target.
     pub(super) fn begin_epoch(&mut self, turn: &mut Turn<'_>) -> Result<(), ErrorCode> {
         let epoch = self.epoch.saturating_add(1);
         let hash = self.hash(turn.image);
@@ -117,11 +114,9 @@ impl ConsumerGroup {
         self.write(turn, ConsumerRecord::epoch(epoch, hash))
     }
 
-    /// Makes the target of the group's epoch, unless the last one is too young.
+    /// Computes the target if it is due.
     pub(super) fn update_target(&mut self, turn: &mut Turn<'_>) -> Result<(), ErrorCode> {
-        let (now_ms, interval_ms) = (turn.now.wall_ms, self.pace.assignment_interval_ms);
-        let age_ms = now_ms.saturating_sub(self.target_timestamp_ms);
-        if self.target_epoch >= self.epoch || (0..interval_ms).contains(&age_ms) {
+        if !self.is_target_due(turn) {
             return Ok(());
         }
         let members = self.claimants(turn.image);
@@ -131,41 +126,8 @@ impl ConsumerGroup {
                 .map_or(0, |topic| topic.partition_count())
         };
         let assignor = self.assignor(turn.config);
-        let shares = assignor.assign(&members, count);
-        let mut records = Vec::new();
-        for (member, share) in members.iter().zip(&shares) {
-            if member.had == *share {
-                continue;
-            }
-            let record = ConsumerRecord::target(&member.id, share);
-            let size_bytes = record
-                .encode(&self.id)
-                .map_or(usize::MAX, |bytes| bytes.size_bytes());
-            if size_bytes > turn.config.max_record_bytes() / TARGET_PART {
-                let member = &*member.id;
-                tracing::error!(
-                    group = &*self.id,
-                    member,
-                    "cannot store a member's assignment: it exceeds the maximum batch size of \
-                         __consumer_offsets"
-                );
-                self.target_timestamp_ms = now_ms;
-                return Ok(());
-            }
-            records.push(record);
-        }
-        tracing::info!(
-            group = &*self.id,
-            epoch = self.epoch,
-            members = members.len(),
-            changed = records.len(),
-            assignor = assignor.name(),
-            "computed a new target assignment for the group"
-        );
-        records.push(ConsumerRecord::target_epoch(self.epoch, now_ms));
-        records
-            .into_iter()
-            .try_for_each(|record| self.write(turn, record))
+        let targets = assignor.assign(&members, count);
+        self.store_target(turn, assignor.name(), &targets)
     }
 
     /// The members as assignors see them.
@@ -192,7 +154,7 @@ impl ConsumerGroup {
     /// The topics that a member reads, those that are there.
     fn topics_of(&self, image: &MetadataImage, subscription: &Subscription) -> BTreeSet<TopicId> {
         let pattern = subscription.pattern.as_ref();
-        let resolved = pattern.and_then(|pattern| self.patterns.get(pattern));
+        let resolved = pattern.and_then(|pattern| self.protocol.patterns.get(pattern));
         let matched = resolved.into_iter().flat_map(|resolved| &resolved.topics);
         let names = subscription.topics.iter().chain(matched);
         names
@@ -220,8 +182,8 @@ impl ConsumerGroup {
         most.map_or(default, |(assignor, _)| assignor)
     }
 
-    /// Takes a member a step towards its target; whether it has other partitions now.
-    pub(super) fn advance(
+    /// Moves a member one step towards its target, and returns whether its assignment changed.
+    pub(super) fn advance_consumer(
         &mut self,
         turn: &mut Turn<'_>,
         id: &MemberId,
@@ -229,33 +191,11 @@ impl ConsumerGroup {
         reported: Option<&Partitions>,
     ) -> Result<bool, ErrorCode> {
         let member = self.members.get(id).ok_or(ErrorCode::UnknownMemberId)?;
-        let current = &member.current;
-        let is_there = current.state == MemberState::Stable && current.epoch == self.target_epoch;
-        if is_there && !topics_changed {
+        if member.current.is_stable_in(self.target_epoch) && !topics_changed {
             return Ok(false);
         }
-        let step = Step {
-            member_id: id,
-            target_epoch: self.target_epoch,
-            target: &member.target,
-            topics: &self.topics_of(turn.image, &member.subscription),
-            topics_changed,
-            reported,
-            owners: &self.owners,
-        };
-        let Some(next) = step.next(current)? else {
-            return Ok(false);
-        };
-        let moved = next.assigned != current.assigned;
-        let revokes = next.state == MemberState::UnrevokedPartitions;
-        let is_classic = member.is_classic();
-        self.write(turn, ConsumerRecord::current(id, &next))?;
-        if !is_classic && revokes {
-            self.await_step(turn, id);
-        } else if !is_classic {
-            self.step_is_taken(id);
-        }
-        Ok(moved)
+        let topics = self.topics_of(turn.image, &member.subscription);
+        self.advance(turn, id, Some(&topics), topics_changed, reported)
     }
 }
 

@@ -1,4 +1,4 @@
-//! A member of a consumer group: what it says of itself, what it has, what it shall have.
+//! The metadata of a consumer group's member, and reading members from records.
 
 use std::collections::BTreeSet;
 
@@ -7,11 +7,11 @@ use odeon_schema::group::{
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue,
 };
 
-use super::partitions::{Held, Partitions};
+use super::partitions::{Held, with_epochs};
 use crate::group::message::ConsumerHeartbeatRequest;
-use crate::group::timers::Deadline;
+use crate::group::reconciled::{self, CurrentAssignment, MemberMetadata, MemberState};
 
-/// What a member says of itself.
+/// What a member reports about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Subscription {
     pub(crate) instance_id: Option<String>,
@@ -27,7 +27,7 @@ pub(crate) struct Subscription {
     pub(crate) classic: Option<ClassicClient>,
 }
 
-/// What a classic member brings along.
+/// The metadata of a member that uses the classic protocol.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ClassicClient {
     pub(crate) session_timeout_ms: i32,
@@ -35,59 +35,26 @@ pub(crate) struct ClassicClient {
     pub(crate) protocols: Vec<(String, Bytes)>,
 }
 
-/// Where a member stands on the way to its target.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum MemberState {
-    /// It has what it shall have in its epoch.
-    #[default]
-    Stable,
-    /// It has to give up partitions, and stays in its epoch until it says that it did.
-    UnrevokedPartitions,
-    /// It waits for partitions that others have not given up yet.
-    UnreleasedPartitions,
-    /// A later version's state: the member has to begin anew.
-    Unknown,
-}
+pub(crate) type Member = reconciled::Member<super::Consumers>;
 
-/// What a member has, and in which epoch.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct CurrentAssignment {
-    pub(crate) epoch: i32,
-    pub(crate) previous_epoch: i32,
-    pub(crate) state: MemberState,
-    pub(crate) assigned: Held,
-    /// Partitions that it was told to give up and may still work on.
-    pub(crate) revoking: Held,
-}
-
-impl CurrentAssignment {
-    /// Whether both are the same but for where they came from.
-    pub(crate) fn stands_as(&self, other: &Self) -> bool {
-        (self.epoch, self.state) == (other.epoch, other.state)
-            && self.assigned == other.assigned
-            && self.revoking == other.revoking
+impl MemberMetadata for Subscription {
+    fn instance_id(&self) -> Option<&str> {
+        self.instance_id.as_deref()
     }
-}
 
-/// A member of a consumer group.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Member {
-    pub(crate) subscription: Subscription,
-    pub(crate) current: CurrentAssignment,
-    pub(crate) target: Partitions,
-    pub(crate) session: Deadline,
-    /// Until when it has to give up partitions; a classic one, to join or to ask for its share.
-    pub(crate) rebalance: Deadline,
-}
+    fn rebalance_timeout_ms(&self) -> i32 {
+        self.rebalance_timeout_ms
+    }
 
-impl Member {
-    pub(crate) fn is_classic(&self) -> bool {
-        self.subscription.classic.is_some()
+    fn classic_session_timeout_ms(&self) -> Option<i32> {
+        self.classic
+            .as_ref()
+            .map(|client| client.session_timeout_ms)
     }
 }
 
 impl Subscription {
-    /// What a heartbeat makes of it; none if it says nothing new.
+    /// The metadata after a heartbeat, or `None` if it is unchanged.
     pub(crate) fn updated(&self, said: &ConsumerHeartbeatRequest) -> Option<Self> {
         fn news<T: PartialEq>(known: &Option<T>, said: &Option<T>) -> bool {
             said.is_some() && said != known
@@ -136,7 +103,7 @@ impl Subscription {
 
 impl From<ConsumerGroupMemberMetadataValue> for Subscription {
     fn from(value: ConsumerGroupMemberMetadataValue) -> Self {
-        // Loose from the batch that the record came in.
+        // A copy does not keep the record's whole batch in memory.
         let cut = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
         Self {
             instance_id: value.instance_id,
@@ -162,16 +129,13 @@ impl From<ConsumerGroupMemberMetadataValue> for Subscription {
 impl From<ConsumerGroupCurrentMemberAssignmentValue> for CurrentAssignment {
     fn from(value: ConsumerGroupCurrentMemberAssignmentValue) -> Self {
         use odeon_schema::group::consumer_group_current_member_assignment_value::TopicPartitions;
-        // A coordinator of before wrote no epochs: what a member had, it had since its own.
-        let default_epoch = value.member_epoch.max(0);
         let held = |topics: Vec<TopicPartitions>| -> Held {
             let topics = topics.into_iter().map(|topic| {
-                let count = topic.partitions.len();
-                let epochs = topic
-                    .assignment_epochs
-                    .filter(|epochs| epochs.len() == count);
-                let epochs = epochs.unwrap_or_else(|| vec![default_epoch; count]);
-                let partitions = topic.partitions.into_iter().zip(epochs).collect();
+                let partitions = with_epochs(
+                    topic.partitions,
+                    topic.assignment_epochs,
+                    value.member_epoch,
+                );
                 (topic.topic_id, partitions)
             });
             topics.collect()

@@ -16,10 +16,11 @@ use odeon_schema::group::consumer_group_target_assignment_member_value::TopicPar
 use odeon_schema::group::*;
 use odeon_schema::{DecodeError, Decoder, EncodeError, Message, Record};
 
-use super::member::{ClassicClient, CurrentAssignment, MemberState, Subscription};
+use super::member::{ClassicClient, Subscription};
 use super::partitions::{Held, Partitions, listed};
 use crate::coordinators::CoordinatorRecord;
 use crate::coordinators::record::{read_value, record_bytes};
+use crate::group::reconciled::{CurrentAssignment, MemberState};
 
 /// What a record of a consumer group says; none to forget it.
 #[derive(Debug, Clone, PartialEq)]

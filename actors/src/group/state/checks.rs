@@ -3,8 +3,8 @@
 use odeon_schema::group::GroupMetadataValue;
 
 use super::Groups;
-use crate::group::consumer::checks::KeptConsumers;
 use crate::group::offsets::Offsets;
+use crate::group::streams::Role;
 use crate::group::turn::Token;
 
 impl Groups {
@@ -23,11 +23,14 @@ impl Groups {
             .collect()
     }
 
-    /// Per consumer group what the log must know of it.
-    pub(crate) fn kept_consumers(&self) -> Vec<KeptConsumers> {
+    /// The state of each consumer and streams group that the log must reproduce.
+    pub(crate) fn kept_consumers(&self) -> Vec<String> {
         let groups = self.groups.values();
         groups
-            .filter_map(|group| Some(group.consumer.as_ref()?.kept()))
+            .filter_map(|group| match &group.streams {
+                Some(streams) => Some(streams.stored()),
+                None => Some(group.consumer.as_ref()?.kept()),
+            })
             .collect()
     }
 
@@ -36,7 +39,10 @@ impl Groups {
             group.classic.check();
             if let Some(consumer) = &group.consumer {
                 assert!(group.classic.is_forgettable());
-                consumer.check();
+                consumer.check(|_| true);
+            }
+            if let Some(streams) = &group.streams {
+                streams.check(|(role, _)| *role == Role::Active);
             }
             assert!(!group.is_gone());
         }

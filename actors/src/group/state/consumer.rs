@@ -64,7 +64,7 @@ impl Group {
         request: &ConsumerHeartbeatRequest,
     ) -> Result<ConsumerHeartbeatReply, ErrorCode> {
         if self.consumer.is_none() {
-            if request.member_epoch != JOINING {
+            if request.member_epoch != JOINING || self.streams.is_some() {
                 return Err(ErrorCode::GroupIdNotFound);
             }
             self.upgrade(turn)?;
@@ -138,7 +138,7 @@ impl Group {
     /// The group if it is under the consumer protocol. One that nobody is in gives way to classic
     /// members.
     fn consumer_for_classic(&mut self, turn: &mut Turn<'_>) -> Option<&mut ConsumerGroup> {
-        if self.consumer.as_ref().is_some_and(|group| group.is_empty()) {
+        if self.committing().is_some() && self.is_empty() {
             self.dissolve_managed(turn);
         }
         self.consumer.as_deref_mut()
@@ -151,6 +151,10 @@ impl Group {
         unique: Uuid,
         token: Token,
     ) {
+        if self.streams.is_some() && !self.is_empty() {
+            let reply = JoinReply::refused(ErrorCode::InconsistentGroupProtocol, request.member_id);
+            return turn.effects.joins.push((token, reply));
+        }
         match self.consumer_for_classic(turn) {
             Some(group) => {
                 group.join(turn, request, unique, token);
@@ -183,6 +187,9 @@ impl Group {
         turn: &mut Turn<'_>,
         members: Vec<LeavingMember>,
     ) -> Vec<LeftMember> {
+        if let Some(group) = &mut self.streams {
+            return group.leave_classic(turn, members);
+        }
         match &mut self.consumer {
             Some(group) => {
                 let left = group.leave_classic(turn, members);
@@ -199,7 +206,7 @@ impl Group {
         turn: &mut Turn<'_>,
         request: &CommitRequest,
     ) -> Result<(), ErrorCode> {
-        match &self.consumer {
+        match self.committing() {
             Some(group) => group.admit_commit(request),
             None => self.classic.admit_commit(turn, request),
         }

@@ -5,6 +5,7 @@ use super::{ClassicGroup, Group};
 use crate::group::managed::ManagedGroup;
 use crate::group::message::GroupState;
 use crate::group::offsets::ExpiryBase;
+use crate::group::reconciled::CommittingGroup;
 use crate::group::record;
 use crate::group::timers::TimerKey;
 use crate::group::turn::Turn;
@@ -12,6 +13,9 @@ use crate::group::turn::Turn;
 impl Group {
     pub(super) fn managed(&self) -> Option<&dyn ManagedGroup> {
         if let Some(group) = self.share.as_deref() {
+            return Some(group);
+        }
+        if let Some(group) = self.streams.as_deref() {
             return Some(group);
         }
         let group = self.consumer.as_deref()?;
@@ -22,7 +26,19 @@ impl Group {
         if let Some(group) = self.share.as_deref_mut() {
             return Some(group);
         }
+        if let Some(group) = self.streams.as_deref_mut() {
+            return Some(group);
+        }
         let group = self.consumer.as_deref_mut()?;
+        Some(group)
+    }
+
+    /// The group, if its commits carry member epochs.
+    pub(super) fn committing(&self) -> Option<&dyn CommittingGroup> {
+        if let Some(group) = self.streams.as_deref() {
+            return Some(group);
+        }
+        let group = self.consumer.as_deref()?;
         Some(group)
     }
 
@@ -33,6 +49,7 @@ impl Group {
         }
         self.consumer = None;
         self.share = None;
+        self.streams = None;
     }
 
     pub(super) fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {

@@ -64,7 +64,7 @@ impl Groups {
         self.reject_share_group(&request.group_id)?;
         let group = self.groups.get(request.group_id.as_str());
         if let Some((member_id, epoch)) = &request.member
-            && let Some(consumer) = group.and_then(|group| group.consumer.as_ref())
+            && let Some(consumer) = group.and_then(Group::committing)
         {
             consumer.admit_fetch(member_id, *epoch)?;
         }
@@ -216,8 +216,8 @@ impl Group {
         partition: &CommitPartition,
         expire_timestamp_ms: Option<i64>,
     ) -> Result<CommittedOffset, ErrorCode> {
-        if let Some(group) = &self.consumer {
-            group.admit_partition(request, topic.topic_id, partition.partition)?;
+        if let Some(group) = self.committing() {
+            group.admit_partition(request, topic, partition.partition)?;
         }
         let id = &request.group_id;
         let metadata = partition.metadata.clone().unwrap_or_default();

@@ -134,7 +134,7 @@ impl Groups {
 impl Group {
     /// Whether the request may commit offsets in a transaction. Its client need not say who it is.
     fn admit_transactional_commit(&self, request: &CommitRequest) -> Result<(), ErrorCode> {
-        let Some(group) = &self.consumer else {
+        let Some(group) = self.committing() else {
             return self.classic.admit_transactional_commit(request);
         };
         let is_nobody = request.generation < 0 && request.member_id.is_empty();

@@ -15,12 +15,13 @@ const TOPICS_PER_GROUP: usize = 20;
 const OTHER_TOPICS: &str = "(other)";
 /// A group id may have 32 KiB, and would be repeated in every series of the group.
 const LABEL_BYTES: usize = 255;
-const STATES: [&str; 6] = [
+const STATES: [&str; 7] = [
     "Assigning",
     "CompletingRebalance",
     "Empty",
     "PreparingRebalance",
     "Reconciling",
+    "NotReady",
     "Stable",
 ];
 

@@ -68,7 +68,7 @@ fn partition_count(image: &MetadataImage, topic: &str) -> usize {
     image.topic(topic).map_or(0, |topic| topic.partitions.len())
 }
 
-/// Creates topics for a request of `api`, which is CreateTopics or Metadata.
+/// Creates topics for a request of `api`, which is CreateTopics, Metadata or StreamsGroupHeartbeat.
 pub(super) async fn create_topics(
     context: &RequestContext,
     api: ApiKey,

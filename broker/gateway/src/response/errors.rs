@@ -70,7 +70,7 @@ error_codes! {
     HeartbeatResponse InitProducerIdResponse JoinGroupResponse ListConfigResourcesResponse ListGroupsResponse
     ListPartitionReassignmentsResponse ListTransactionsResponse PushTelemetryResponse RemoveRaftVoterResponse
     RenewDelegationTokenResponse SaslAuthenticateResponse SaslHandshakeResponse SyncGroupResponse
-    UnregisterBrokerResponse: [error_code];
+    StreamsGroupHeartbeatResponse UnregisterBrokerResponse: [error_code];
     DeleteRecordsResponse DescribeProducersResponse ListOffsetsResponse OffsetCommitResponse
     OffsetForLeaderEpochResponse TxnOffsetCommitResponse: [topics.partitions.error_code];
     AlterUserScramCredentialsResponse CreateAclsResponse CreatePartitionsResponse DeleteGroupsResponse
@@ -80,7 +80,7 @@ error_codes! {
     AlterConfigsResponse DeleteTopicsResponse IncrementalAlterConfigsResponse: [responses.error_code];
     AlterPartitionReassignmentsResponse FetchResponse: [error_code, responses.partitions.error_code];
     DescribeQuorumResponse OffsetDeleteResponse: [error_code, topics.partitions.error_code];
-    ConsumerGroupDescribeResponse DescribeGroupsResponse: [groups.error_code];
+    ConsumerGroupDescribeResponse DescribeGroupsResponse StreamsGroupDescribeResponse: [groups.error_code];
     AddPartitionsToTxnResponse: [
         error_code,
         results_by_transaction.topic_results.results_by_partition.partition_error_code,

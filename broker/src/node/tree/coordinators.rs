@@ -74,6 +74,11 @@ fn group_config(config: &BrokerConfig) -> GroupConfig {
         offsets_retention_check_interval_ms: offsets.retention_check_interval_ms,
         commit_timeout: millis(offsets.commit_timeout_ms),
         share_max_size: size(groups.share_max_size),
+        streams_enabled: groups
+            .rebalance_protocols
+            .iter()
+            .any(|name| name == "streams"),
+        streams_max_size: size(groups.streams_max_size),
         consumer: consumer_group_config(config),
         ..GroupConfig::default()
     }

@@ -66,6 +66,12 @@ pub struct GroupConfig {
     pub streams_heartbeat_interval_ms: i64,
     /// Standby copies of each task.
     pub streams_num_standby_replicas: i64,
+    /// The client tags over which the copies of a task are spread.
+    pub streams_rack_aware_assignment_tags: Vec<String>,
+    /// The minimum time between two assignments of a streams group.
+    pub streams_assignment_interval_ms: i64,
+    /// How long an empty streams group waits for more members before it assigns tasks.
+    pub streams_initial_rebalance_delay_ms: i64,
 }
 
 impl GroupConfig {
@@ -94,6 +100,12 @@ impl GroupConfig {
             streams_session_timeout_ms: view.bounded("streams.session.timeout.ms"),
             streams_heartbeat_interval_ms: view.bounded("streams.heartbeat.interval.ms"),
             streams_num_standby_replicas: view.bounded("streams.num.standby.replicas"),
+            streams_rack_aware_assignment_tags: view
+                .value("streams.rack.aware.assignment.tags")
+                .and_then(|tags| tags.as_list().map(<[String]>::to_vec))
+                .unwrap_or_default(),
+            streams_assignment_interval_ms: view.bounded("streams.assignment.interval.ms"),
+            streams_initial_rebalance_delay_ms: view.bounded("streams.initial.rebalance.delay.ms"),
         }
     }
 }

@@ -70,6 +70,7 @@ pub(super) const TICKET_REQUESTS: &str =
     "sasl.kerberos.kinit.cmd sasl.kerberos.min.* sasl.kerberos.service.name sasl.kerberos.ticket.*";
 
 const JAVA: Support = Unsupported("Odeon cannot load Java classes");
+const WARMUP: Support = Unsupported("streams groups have no warm-up tasks");
 const THREADS: Support = NotApplicable("Odeon has no such thread pool or queue");
 const PREALLOCATION: Support = NotApplicable("Odeon decides itself when to preallocate a segment");
 
@@ -173,6 +174,10 @@ const MARKS: &[Mark] = &[
     broker(THREADS, "group.share.assignor.offload.enable group.streams.assignor.offload.enable share.fetch.*"),
     broker(NotApplicable("the group coordinator stores the state of share groups"),
         "group.share.initialize.retry.interval.ms share.coordinator.*"),
+    broker(Unsupported("streams groups always use the sticky assignor"), "group.streams.assignors"),
+    broker(WARMUP,
+        "group.streams.acceptable.recovery.lag group.streams.max.warmup.replicas group.streams.num.warmup.replicas
+         group.streams.min.task.offset.interval.ms group.streams.task.offset.interval.ms"),
     broker(Honoured, "errors.deadletterqueue.* group.share.* group.streams.*"),
     broker(Honoured,
         "add.partitions.to.txn.* group.consumer.* group.coordinator.rebalance.protocols
@@ -189,6 +194,8 @@ const MARKS: &[Mark] = &[
 
     row(Scope::Group, THREADS,
         "consumer.assignor.offload.enable share.assignor.offload.enable streams.assignor.offload.enable"),
+    row(Scope::Group, WARMUP,
+        "streams.acceptable.recovery.lag streams.num.warmup.replicas streams.task.offset.interval.ms"),
     row(Scope::Group, Honoured, "consumer.* errors.deadletterqueue.* share.* streams.*"),
 
     row(Scope::ClientMetrics, Honoured, "interval.ms match metrics"),

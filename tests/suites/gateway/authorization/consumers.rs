@@ -1,11 +1,11 @@
-//! The rows of groups under the consumer protocol.
+//! The rows of groups under the consumer and streams protocols.
 
 use odeon_gateway::Operation::{Describe, Read};
 use odeon_model::ErrorCode::GroupAuthorizationFailed;
 use odeon_protocol::messages as m;
 
 use super::{Names, On, Table};
-use crate::gateway::samples::join_consumers;
+use crate::gateway::samples::{join_consumers, streams};
 
 pub(super) async fn rows(t: &mut Table) {
     let failed = GroupAuthorizationFailed;
@@ -13,6 +13,15 @@ pub(super) async fn rows(t: &mut Table) {
     let codes = |a: &m::ConsumerGroupHeartbeatResponse| vec![a.error_code];
     let asked = [(Read, On::Group), (Describe, On::Topic)];
     t.row((0, true), make, codes, failed, &asked).await;
+
+    let make = |n: Names| streams::join(n.group, "member", vec![streams::reading(n.topic)]);
+    let codes = |a: &m::StreamsGroupHeartbeatResponse| vec![a.error_code];
+    t.row((0, true), make, codes, failed, &asked).await;
+
+    let make = |n: Names| streams::describe(n.group);
+    let codes = |a: &m::StreamsGroupDescribeResponse| vec![a.groups[0].error_code];
+    t.row((0, false), make, codes, failed, &[(Describe, On::Group)])
+        .await;
 
     let make = |n: Names| m::ConsumerGroupDescribeRequest {
         group_ids: vec![n.group.to_owned()],

@@ -65,6 +65,8 @@ fn expected(key: ApiKey, version: i16) -> Option<Expected> {
         | SyncGroup
         | DescribeGroups
         | DeleteGroups
+        | StreamsGroupHeartbeat
+        | StreamsGroupDescribe
         | ConsumerGroupHeartbeat
         | ConsumerGroupDescribe => GroupAuthorizationFailed,
         AddPartitionsToTxn if version >= 4 => ClusterAuthorizationFailed,

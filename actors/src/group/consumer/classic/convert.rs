@@ -13,10 +13,11 @@ use odeon_schema::{Decoder, Message};
 use super::{ClassicClient, NEWEST_PROTOCOL_VERSION, subscription};
 use crate::coordinators::record::versioned;
 use crate::group::classic::{CONSUMER, ClassicGroup};
-use crate::group::consumer::member::{CurrentAssignment, Member, Subscription};
+use crate::group::consumer::member::{Member, Subscription};
 use crate::group::consumer::partitions::{Partitions, held_since};
 use crate::group::consumer::{ConsumerGroup, ConsumerRecord};
 use crate::group::member::Member as ClassicMember;
+use crate::group::reconciled::CurrentAssignment;
 use crate::group::turn::Turn;
 
 impl ConsumerGroup {
