@@ -71,6 +71,10 @@ tests:
         values: 100+0x130
       - series: 'odeon_tls_certificate_expiry_timestamp_seconds{job="odeon", instance="a", listener="SSL"}'
         values: 86400+0x130
+      - series: 'odeon_remote_failing_partitions{job="odeon", instance="a"}'
+        values: 2+0x130
+      - series: 'odeon_remote_upload_lag_seconds{job="odeon", instance="a"}'
+        values: 0+60x130
       - series: 'odeon_tls_reload_failed{job="odeon", instance="a", listener="SSL"}'
         values: 1+0x130
       - series: 'odeon_metrics_omitted{job="odeon", instance="a", kind="topics"}'
@@ -96,6 +100,8 @@ tests:
           - {labels: '{alertname="OdeonDataLoss"}', value: 1}
           - {labels: '{alertname="OdeonCorruptReplicas"}', value: 1}
           - {labels: '{alertname="OdeonSlowFsync"}', value: 1}
+          - {labels: '{alertname="OdeonTieredStorageFailing"}', value: 1}
+          - {labels: '{alertname="OdeonUploadLagging"}', value: 1}
           - {labels: '{alertname="OdeonSlowProduce"}', value: 1}
           - {labels: '{alertname="OdeonServerErrors"}', value: 1}
           - {labels: '{alertname="OdeonConsumerGroupStalled"}', value: 1}
@@ -176,6 +182,10 @@ tests:
         values: 100+0x130
       - series: 'odeon_tls_certificate_expiry_timestamp_seconds{job="odeon", instance="a", listener="SSL"}'
         values: 8640000+0x130
+      - series: 'odeon_remote_read_errors_total{job="odeon", instance="a"}'
+        values: 0+0x125 1+0x4
+      - series: 'odeon_remote_upload_lag_seconds{job="odeon", instance="a"}'
+        values: 30+0x130
       - series: 'odeon_tls_reload_failed{job="odeon", instance="a", listener="SSL"}'
         values: 0+0x130
       - series: 'odeon_metrics_omitted{job="odeon", instance="a", kind="topics"}'

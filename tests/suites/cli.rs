@@ -14,6 +14,7 @@ use serde_json::Value;
 mod administration;
 mod losses;
 mod profiles;
+mod restore;
 mod scale_out;
 mod schemas;
 mod transactions;

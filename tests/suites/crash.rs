@@ -7,6 +7,7 @@
 //! | `copy` | the same, or they stand still or lose their leaders | what our client copies in transactions |
 //! | `cut` | the only replica with some records | our consumer, which read them |
 //! | `damage` | one node's files | kcat, and a comparison of the replicas |
+//! | `restore` | nodes with tiered storage and MinIO, and then all disks | librdkafka (`crash/restore.py`) |
 //! | `rolling` | the processes of a cluster in turn, in order | the same |
 //! | `upgrade` | the same, from the released binary to this build | the same |
 //! | `steady` | nobody, under full load and with disks that block | the cluster's own metadata and logs |
@@ -26,6 +27,7 @@ mod kills;
 mod load;
 mod power;
 mod restart;
+mod restore;
 pub(crate) mod rolling;
 mod secured;
 mod steady;

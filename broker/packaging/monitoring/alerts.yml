@@ -123,6 +123,22 @@ groups:
         annotations:
           summary: "The p99 of fsync on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           runbook: docs/alerts.md#odeonslowfsync
+      - alert: OdeonTieredStorageFailing
+        expr: >-
+          odeon_remote_store_check_failed == 1 or odeon_remote_failing_partitions > 0
+          or increase(odeon_remote_read_errors_total[3m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests of {{ $labels.instance }} to tiered storage are failing."
+          runbook: docs/alerts.md#odeontieredstoragefailing
+      - alert: OdeonUploadLagging
+        expr: odeon_remote_upload_lag_seconds > 900
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A segment on {{ $labels.instance }} has waited {{ $value | humanizeDuration }} for its upload."
+          runbook: docs/alerts.md#odeonuploadlagging
   - name: odeon-clients
     rules:
       - alert: OdeonSlowProduce

@@ -22,6 +22,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("chaos", "--rounds 8"),
     ("chaos --secure", "--rounds 4"),
     ("damage", "--rounds 5"),
+    ("restore", "--kills 4"),
     ("bank", "--rounds 5"),
     ("singleton", "--kills 3"),
     ("copy", "--rounds 5"),

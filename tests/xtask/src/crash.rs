@@ -3,6 +3,7 @@
 
 use std::process::Command;
 
+use crate::connectors::install::{self, Server};
 use crate::sh::{self, Result};
 
 /// Runs every crash test that needs librdkafka, at its default size.
@@ -49,6 +50,19 @@ pub(crate) fn damage(rounds: u32, seed: u64) -> Result<()> {
         .env("ODEON_DAMAGE_ROUNDS", rounds.to_string())
         .env("ODEON_DAMAGE_SEED", seed.to_string());
     sh::run_tests(cargo.arg("--ignored"))
+}
+
+/// Kills nodes with tiered storage and MinIO `kills` times, and restores the topic into a new cluster.
+pub(crate) fn restore(kills: u32, seed: u64) -> Result<()> {
+    let servers = install::directory()?;
+    Server::Minio.install(&servers)?;
+    sh::need("curl")?;
+    let mut cargo = with_python("crash::restore");
+    cargo
+        .env("ODEON_SERVERS_DIR", servers)
+        .env("ODEON_RESTORE_KILLS", kills.to_string())
+        .env("ODEON_RESTORE_SEED", seed.to_string());
+    sh::run_tests(&mut cargo)
 }
 
 /// Moves money in transactions while nodes fail, `rounds` times.

@@ -126,6 +126,15 @@ enum Command {
         #[arg(long)]
         secure: bool,
     },
+    /// Kill nodes with tiered storage and MinIO under load, then erase all disks and restore the topic
+    Restore {
+        /// The number of kills
+        #[arg(long, default_value_t = 30)]
+        kills: u32,
+        /// The seed that determines their targets
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+    },
     /// Damage, delete or roll back the files of one node at a time, and check with kcat that no record is lost
     Damage {
         /// The number of faults
@@ -234,6 +243,7 @@ fn main() -> ExitCode {
             secure,
         } => crash::chaos(rounds, seed, secure),
         Command::Damage { rounds, seed } => crash::damage(rounds, seed),
+        Command::Restore { kills, seed } => crash::restore(kills, seed),
         Command::Bank { rounds } => crash::bank(rounds),
         Command::Singleton { kills } => crash::singleton(kills.get()),
         Command::Copy { rounds, seed } => crash::copy(rounds, seed),
