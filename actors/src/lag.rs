@@ -1,4 +1,4 @@
-//! The lag of the consumer groups that this node coordinates.
+//! The lag of the groups that this node coordinates.
 //!
 //! ```text
 //! coordinators on this node --- committed offsets, a page at a time ---+
@@ -123,6 +123,28 @@ pub async fn measure(node: &NodeHandle) -> Lags {
         lags
     };
     node.blocking.run(compare).await
+}
+
+/// Requests high watermarks from the partitions' leaders. Those that are not reported within a second are missing.
+pub async fn high_watermarks(
+    node: &NodeHandle,
+    partitions: BTreeSet<(TopicId, PartitionId)>,
+) -> BTreeMap<(TopicId, PartitionId), Offset> {
+    let image = node.image.get();
+    let (mut found, mut leaders) = (BTreeMap::new(), BTreeMap::<NodeId, Vec<Key>>::new());
+    for (topic, index) in partitions {
+        if let Some(route) = node.routing.get(topic, index) {
+            found.insert((topic, index), route.view.high_watermark());
+        } else if let Some(partition) = image.partition_by_id(topic, index) {
+            leaders.entry(partition.leader).or_default().push((topic.0, index));
+        }
+    }
+    leaders.remove(&NO_LEADER);
+    let requests = leaders.iter().map(|(id, keys)| ask_leader(node, *id, keys));
+    for ((topic, index), offset) in join_all(requests).await.into_iter().flatten() {
+        found.insert((Uuid(topic), index), offset);
+    }
+    found
 }
 
 /// Returns `None` if the coordinator is loading or does not respond.

@@ -52,7 +52,7 @@ mod tls;
 mod tree;
 
 pub use adopt::{AdoptError, AdoptedTopic, TopicAdoption};
-pub(crate) use adopt::{SourceCluster, TopicSettings};
+pub(crate) use adopt::{SHARE_STATE_TOPIC, SourceCluster, TopicSettings};
 pub use application::{ActorContext, ActorSpec, AskError, NamedRef};
 pub use builder::NodeBuilder;
 pub(crate) use connect::ConnectOptions;

@@ -58,10 +58,10 @@ pub use admin::ScramCredential;
 pub use admin::{
     AclSettings, Admin, ClientQuotas, ClusterHealth, ConfigChange, ConfigDetails, ConfigEntry,
     ConfigResource, ConfigSource, CreatedTopic, DescribedGroup, DescribedTransaction,
-    ElectionResults, ElectionType, FeatureLevel, GroupListing, GroupMember, HealthProblem,
-    HealthStatus, Identity, LogDir, LogDirs, NewTopic, OffsetChange, OffsetResetPlan, OffsetTarget,
-    OpenTransaction, PartitionStats, Placement, ProblemKind, QuorumReplica, QuorumState,
-    Reassignment, RegisteredBroker, Results, TransactionListing,
+    ElectionResults, ElectionType, FeatureLevel, GroupListing, GroupMember, GroupStatus,
+    HealthProblem, HealthStatus, Identity, LogDir, LogDirs, NewTopic, OffsetChange,
+    OffsetResetPlan, OffsetTarget, OpenTransaction, PartitionStats, Placement, ProblemKind,
+    QuorumReplica, QuorumState, Reassignment, RegisteredBroker, Results, TransactionListing,
 };
 pub use client::{Client, ClientConfig};
 pub use committed::{CommittedOffset, GroupMetadata};

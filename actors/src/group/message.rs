@@ -369,6 +369,6 @@ pub struct ListedGroup {
     pub protocol_type: String,
     /// Where the group stands, as Kafka writes it.
     pub state: &'static str,
-    /// The group's type as Kafka writes it: `classic` or `consumer`.
+    /// The group's type as Kafka writes it: `classic`, `consumer`, `share` or `streams`.
     pub group_type: &'static str,
 }

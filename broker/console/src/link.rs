@@ -149,6 +149,7 @@ impl Link {
                 DescribeUserScramCredentialsRequest, AlterUserScramCredentialsRequest
             ]
             node => [
+                ShareGroupDescribeRequest, DescribeShareGroupOffsetsRequest, AlterShareGroupOffsetsRequest,
                 ApiVersionsRequest, ProduceRequest, ListOffsetsRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
                 DescribeGroupsRequest, ConsumerGroupDescribeRequest, DeleteGroupsRequest, OffsetFetchRequest,
                 StreamsGroupDescribeRequest, OffsetCommitRequest

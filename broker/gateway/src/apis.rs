@@ -107,6 +107,11 @@ apis! {
     DescribeCluster describe_cluster DescribeClusterRequest;
     DescribeProducers describe_producers DescribeProducersRequest;
     UnregisterBroker unregister_broker UnregisterBrokerRequest;
+    ShareGroupHeartbeat share_group_heartbeat ShareGroupHeartbeatRequest;
+    ShareGroupDescribe share_group_describe ShareGroupDescribeRequest;
+    DescribeShareGroupOffsets describe_share_group_offsets DescribeShareGroupOffsetsRequest;
+    AlterShareGroupOffsets alter_share_group_offsets AlterShareGroupOffsetsRequest;
+    DeleteShareGroupOffsets delete_share_group_offsets DeleteShareGroupOffsetsRequest;
     ConsumerGroupHeartbeat consumer_group_heartbeat ConsumerGroupHeartbeatRequest;
     ConsumerGroupDescribe consumer_group_describe ConsumerGroupDescribeRequest;
     StreamsGroupHeartbeat streams_group_heartbeat StreamsGroupHeartbeatRequest;

@@ -188,13 +188,8 @@ fn is_query(api: ApiKey) -> bool {
     use ApiKey::*;
     matches!(
         api,
-        Metadata
-            | OffsetFetch
-            | OffsetForLeaderEpoch
-            | FindCoordinator
-            | ConsumerGroupDescribe
-            | StreamsGroupDescribe
-    ) || api.name().starts_with("Describe")
+        Metadata | OffsetFetch | OffsetForLeaderEpoch | FindCoordinator
+    ) || api.name().contains("Describe")
         || api.name().starts_with("List")
 }
 

@@ -16,6 +16,8 @@ pub mod alter_configs;
 pub mod alter_partition_reassignments;
 #[path = "handlers/34_alter_replica_log_dirs.rs"]
 pub mod alter_replica_log_dirs;
+#[path = "handlers/91_alter_share_group_offsets.rs"]
+pub mod alter_share_group_offsets;
 #[path = "handlers/51_alter_user_scram_credentials.rs"]
 pub mod alter_user_scram_credentials;
 #[path = "handlers/18_api_versions.rs"]
@@ -38,6 +40,8 @@ pub mod delete_acls;
 pub mod delete_groups;
 #[path = "handlers/21_delete_records.rs"]
 pub mod delete_records;
+#[path = "handlers/92_delete_share_group_offsets.rs"]
+pub mod delete_share_group_offsets;
 #[path = "handlers/20_delete_topics.rs"]
 pub mod delete_topics;
 #[path = "handlers/29_describe_acls.rs"]
@@ -58,6 +62,8 @@ pub mod describe_log_dirs;
 pub mod describe_producers;
 #[path = "handlers/55_describe_quorum.rs"]
 pub mod describe_quorum;
+#[path = "handlers/90_describe_share_group_offsets.rs"]
+pub mod describe_share_group_offsets;
 #[path = "handlers/75_describe_topic_partitions.rs"]
 pub mod describe_topic_partitions;
 #[path = "handlers/65_describe_transactions.rs"]
@@ -118,6 +124,10 @@ pub mod renew_delegation_token;
 pub mod sasl_authenticate;
 #[path = "handlers/17_sasl_handshake.rs"]
 pub mod sasl_handshake;
+#[path = "handlers/77_share_group_describe.rs"]
+pub mod share_group_describe;
+#[path = "handlers/76_share_group_heartbeat.rs"]
+pub mod share_group_heartbeat;
 #[path = "handlers/89_streams_group_describe.rs"]
 pub mod streams_group_describe;
 #[path = "handlers/88_streams_group_heartbeat.rs"]
@@ -152,6 +162,7 @@ mod repeats;
 mod replica_selector;
 mod restore;
 mod schema_validation;
+mod share_groups;
 pub mod transactions;
 pub mod unverified;
 mod voters;

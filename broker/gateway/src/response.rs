@@ -114,6 +114,11 @@ responses! {
     SyncGroupResponse: throttle;
     HeartbeatResponse: throttle;
     LeaveGroupResponse: throttle;
+    ShareGroupHeartbeatResponse: throttle;
+    ShareGroupDescribeResponse: throttle;
+    DescribeShareGroupOffsetsResponse: throttle;
+    AlterShareGroupOffsetsResponse: throttle;
+    DeleteShareGroupOffsetsResponse: throttle;
     StreamsGroupHeartbeatResponse: throttle;
     StreamsGroupDescribeResponse: throttle;
     ConsumerGroupHeartbeatResponse: throttle;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
-use odeon_client::{Admin, CommittedOffset, DescribedGroup, Isolation, OffsetSpec, OffsetTarget};
+use odeon_client::{Admin, GroupStatus, Isolation, OffsetSpec, OffsetTarget};
 use odeon_model::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
@@ -16,13 +16,13 @@ use super::{ClusterArgs, Failure, output};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum GroupCommand {
-    /// List consumer groups.
+    /// List consumer, share and streams groups.
     List(ListArgs),
     /// Show a group's members, offsets and lag.
     Describe(DescribeArgs),
     /// Delete empty groups and their committed offsets.
     Delete(DeleteArgs),
-    /// Reset a group's committed offsets. Without --execute, only shows the new offsets.
+    /// Reset a group's offsets. Without --execute, only shows the new offsets.
     ResetOffsets(ResetArgs),
 }
 
@@ -82,6 +82,9 @@ pub(super) struct ResetArgs {
         group = "target"
     )]
     shift_by: Option<i64>,
+    /// If the group does not exist yet, create it as a share group (a queue).
+    #[arg(long)]
+    share: bool,
     /// Commit the new offsets instead of only showing them.
     #[arg(long)]
     execute: bool,
@@ -123,32 +126,32 @@ async fn list(args: ListArgs) -> Result<(), Failure> {
     output::table(&["GROUP", "TYPE", "STATE", "PROTOCOL"], &rows)
 }
 
-/// A partition of a group: who reads it, how far it is, how far it could be.
-struct Share {
+/// A group's progress in one partition.
+struct Progress {
     partition: TopicPartition,
     committed: Option<i64>,
     end: Option<i64>,
-    reader: Option<String>,
+    lag: Option<i64>,
+    /// The members that read the partition. Only a share group has several.
+    readers: Vec<String>,
 }
 
-impl Share {
-    fn lag(&self) -> Option<i64> {
-        Some((self.end? - self.committed?).max(0))
-    }
-}
-
-async fn shares(
-    admin: &Admin,
-    group: &DescribedGroup,
-    committed: &BTreeMap<TopicPartition, CommittedOffset>,
-) -> Result<Vec<Share>, Failure> {
-    let mut readers = BTreeMap::new();
-    for member in &group.members {
+async fn progress(admin: &Admin, status: &GroupStatus) -> Result<Vec<Progress>, Failure> {
+    let mut readers = BTreeMap::<TopicPartition, Vec<String>>::new();
+    for member in &status.group.members {
         for partition in &member.assignment {
-            readers.insert(partition.clone(), member.member_id.clone());
+            readers
+                .entry(partition.clone())
+                .or_default()
+                .push(member.member_id.clone());
         }
     }
-    let partitions: BTreeSet<_> = committed.keys().chain(readers.keys()).cloned().collect();
+    let partitions: BTreeSet<_> = status
+        .offsets
+        .keys()
+        .chain(readers.keys())
+        .cloned()
+        .collect();
     let mut ends = BTreeMap::new();
     let topics: BTreeSet<_> = partitions.iter().map(|one| one.topic.clone()).collect();
     for topic in topics {
@@ -163,27 +166,41 @@ async fn shares(
             Err(error) => return Err(error.into()),
         }
     }
-    let shares = partitions.into_iter().map(|partition| Share {
-        committed: committed.get(&partition).map(|one| one.offset),
-        end: ends
+    let progress = partitions.into_iter().map(|partition| {
+        let committed = status.offsets.get(&partition).copied().flatten();
+        let end = ends
             .get(&partition)
             .copied()
             .flatten()
-            .map(|found| found.offset),
-        reader: readers.get(&partition).cloned(),
-        partition,
+            .map(|found| found.offset);
+        let lag = match &status.share_lags {
+            Some(lags) => lags.get(&partition).map(|lag| lag.cast_signed()),
+            None => end
+                .zip(committed)
+                .map(|(end, committed)| (end - committed).max(0)),
+        };
+        Progress {
+            readers: readers.remove(&partition).unwrap_or_default(),
+            partition,
+            committed,
+            end,
+            lag,
+        }
     });
-    Ok(shares.collect())
+    Ok(progress.collect())
 }
 
 async fn describe(args: DescribeArgs) -> Result<(), Failure> {
     let admin = args.cluster.connect().await?.admin();
-    let group = admin.describe_group(&args.group).await?;
-    let committed = admin.group_offsets(&args.group).await?;
-    let shares = shares(&admin, &group, &committed).await?;
+    let status = admin.group_status(&args.group).await?;
+    let (group, progress) = (&status.group, progress(&admin, &status).await?);
     if args.json {
-        return output::json(&to_json(&group, &shares));
+        return output::json(&to_json(&status, &progress));
     }
+    let (kind, offset) = match status.share_lags {
+        Some(_) => ("share group, ", "START"),
+        None => ("", "OFFSET"),
+    };
     let count = group.members.len();
     let members = output::count(count, "member");
     let assignor = if group.assignor.is_empty() {
@@ -192,7 +209,7 @@ async fn describe(args: DescribeArgs) -> Result<(), Failure> {
         &group.assignor
     };
     output::line(&printable(&format!(
-        "{}: {}, {members}, assignor {assignor}",
+        "{}: {kind}{}, {members}, assignor {assignor}",
         group.group_id, group.state
     )))?;
     if count > 0 {
@@ -211,7 +228,7 @@ async fn describe(args: DescribeArgs) -> Result<(), Failure> {
         output::table(&["  MEMBER", "CLIENT", "HOST", "PARTITIONS"], &rows)?;
     }
     let number = |number: Option<i64>| number.map_or("-".to_owned(), |number| number.to_string());
-    let rows: Vec<_> = shares
+    let rows: Vec<_> = progress
         .iter()
         .map(|one| {
             vec![
@@ -219,8 +236,12 @@ async fn describe(args: DescribeArgs) -> Result<(), Failure> {
                 one.partition.partition.to_string(),
                 number(one.committed),
                 number(one.end),
-                number(one.lag()),
-                one.reader.clone().unwrap_or("-".to_owned()),
+                number(one.lag),
+                match one.readers.as_slice() {
+                    [] => "-".to_owned(),
+                    [only] => only.clone(),
+                    several => output::count(several.len(), "member"),
+                },
             ]
         })
         .collect();
@@ -228,12 +249,13 @@ async fn describe(args: DescribeArgs) -> Result<(), Failure> {
         return Ok(());
     }
     output::table(
-        &["  TOPIC", "PARTITION", "OFFSET", "END", "LAG", "MEMBER"],
+        &["  TOPIC", "PARTITION", offset, "END", "LAG", "MEMBER"],
         &rows,
     )
 }
 
-fn to_json(group: &DescribedGroup, shares: &[Share]) -> Value {
+fn to_json(status: &GroupStatus, progress: &[Progress]) -> Value {
+    let group = &status.group;
     let members = group.members.iter().map(|one| {
         json!({
             "member": one.member_id,
@@ -242,18 +264,19 @@ fn to_json(group: &DescribedGroup, shares: &[Share]) -> Value {
             "host": one.host,
         })
     });
-    let offsets = shares.iter().map(|one| {
+    let offsets = progress.iter().map(|one| {
         json!({
             "topic": &*one.partition.topic,
             "partition": one.partition.partition,
             "offset": one.committed,
             "end": one.end,
-            "lag": one.lag(),
-            "member": one.reader,
+            "lag": one.lag,
+            "member": one.readers.first(),
         })
     });
     json!({
         "group": group.group_id,
+        "share": status.share_lags.is_some(),
         "state": group.state,
         "assignor": group.assignor,
         "members": members.collect::<Vec<_>>(),
@@ -288,9 +311,10 @@ async fn reset(args: ResetArgs) -> Result<(), Failure> {
         client.admin(),
         selection::named(&client, &args.topics).await?,
     );
-    let plan = admin
+    let mut plan = admin
         .plan_offset_reset(&args.group, &partitions, target)
         .await?;
+    plan.is_share |= args.share;
     if plan.changes.is_empty() {
         let message = format!(
             "group '{}' has no committed offsets; select topics with --topic",

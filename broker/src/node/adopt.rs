@@ -19,11 +19,13 @@ use super::Node;
 
 mod configs;
 mod kafka_log;
+mod share_state;
 #[cfg(test)]
 mod tests;
 
 use configs::{Candidate, oldest_timestamp_ms};
 pub(crate) use configs::{SourceCluster, TopicSettings};
+pub(crate) use share_state::SHARE_STATE_TOPIC;
 
 /// Hears how many bytes more are done.
 type Progress = Arc<dyn Fn(u64) + Send + Sync>;
@@ -123,6 +125,8 @@ impl Node {
     /// The topic keeps the configuration that Kafka's metadata log beside the sources has for it. Without such a
     /// log, it gets unlimited retention, and a warning is logged.
     ///
+    /// `__share_group_state` creates no topic. Import it last, to give share groups their start offsets.
+    ///
     /// # Errors
     /// See [`AdoptError`].
     pub async fn adopt(
@@ -163,6 +167,9 @@ impl Node {
             move || check(&disk, &own, sources, &progress)
         };
         let (checked, locks) = handle.blocking.run(checking).await?;
+        if topic.name == SHARE_STATE_TOPIC {
+            return Box::pin(self.adopt_share_state(cluster, checked, topic.validate_only)).await;
+        }
         let reports: Vec<SourceReport> = checked.iter().map(|(_, report)| report.clone()).collect();
         let settings = self.settings_of(cluster, &topic, &reports).await;
         topic.configs = settings.configs.clone().into_iter().collect();

@@ -95,6 +95,7 @@ impl Admin {
     }
 
     /// Describes a group and its members. In a streams group, a member has the input partitions of its active tasks.
+    /// For a share group, use [`Admin::group_status`].
     ///
     /// # Errors
     /// The group does not exist, or the coordinator rejects the request or does not respond.

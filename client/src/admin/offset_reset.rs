@@ -71,6 +71,8 @@ pub struct OffsetResetPlan {
     pub group_id: String,
     /// The number of members. The plan cannot be applied until they have stopped.
     pub active_members: usize,
+    /// Whether the plan sets the start offsets of a share group. Set it to create a new group as a share group.
+    pub is_share: bool,
     /// The changes, sorted by partition.
     pub changes: Vec<OffsetChange>,
 }
@@ -105,24 +107,34 @@ impl Admin {
         target: OffsetTarget,
     ) -> Result<OffsetResetPlan, ClientError> {
         let is_new = |error: &ClientError| error.code() == Some(ErrorCode::GroupIdNotFound);
-        let committed: BTreeMap<_, _> = match Box::pin(self.group_offsets(group_id)).await {
+        let mut committed: BTreeMap<_, _> = match Box::pin(self.group_offsets(group_id)).await {
             Err(error) if is_new(&error) => BTreeMap::new(),
             result => {
                 let offsets = result?.into_iter();
                 offsets.map(|(key, one)| (key, one.offset)).collect()
             }
         };
-        let active_members = match Box::pin(self.describe_group(group_id)).await {
-            Err(error) if is_new(&error) => 0,
-            result => result?.members.len(),
+        let (mut active_members, share) = match Box::pin(self.describe_group(group_id)).await {
+            Err(error) if is_new(&error) => (0, Box::pin(self.share_group_status(group_id)).await?),
+            result => (result?.members.len(), None),
         };
+        let mut known: BTreeSet<_> = committed.keys().cloned().collect();
+        if let Some(share) = &share {
+            active_members = share.group.members.len();
+            known = share.offsets.keys().cloned().collect();
+            let offsets = share.offsets.iter();
+            committed = offsets
+                .filter_map(|(key, offset)| Some((key.clone(), (*offset)?)))
+                .collect();
+        }
         let partitions = match partitions.is_empty() {
-            true => committed.keys().cloned().collect(),
+            true => known,
             false => partitions.clone(),
         };
         Ok(OffsetResetPlan {
             group_id: group_id.to_owned(),
             active_members,
+            is_share: share.is_some(),
             changes: self.offset_changes(&partitions, target, &committed).await?,
         })
     }
@@ -136,6 +148,9 @@ impl Admin {
         let offsets: BTreeMap<_, _> = offsets
             .map(|one| (one.partition.clone(), one.new_offset))
             .collect();
+        if plan.is_share {
+            return Box::pin(self.alter_share_group_offsets(&plan.group_id, &offsets)).await;
+        }
         Box::pin(self.alter_group_offsets(&plan.group_id, &offsets)).await
     }
 

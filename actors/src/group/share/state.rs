@@ -46,6 +46,15 @@ pub struct StateRange {
     pub delivery_count: i16,
 }
 
+impl StateRange {
+    pub(super) fn is_finished(&self) -> bool {
+        matches!(
+            self.state,
+            DeliveryState::Acknowledged | DeliveryState::Archived
+        )
+    }
+}
+
 /// A range without field names, which would triple the size of a mesh message.
 type RangeFields = (Offset, Offset, i8, i16);
 
@@ -90,18 +99,10 @@ pub struct ShareState {
 }
 
 impl ShareState {
-    /// Returns the number of unfinished offsets in `log_start..log_end` (KIP-1226), or `None` without a start offset.
-    pub fn lag(&self, log_start: Offset, log_end: Offset) -> Option<i64> {
-        let start = self.start_offset?.max(log_start);
-        let finished = self.ranges.iter().filter(|range| {
-            matches!(
-                range.state,
-                DeliveryState::Acknowledged | DeliveryState::Archived
-            )
-        });
-        let finished =
-            finished.map(|range| (log_end.min(range.last + 1) - range.first.max(start)).max(0));
-        Some((log_end.max(start) - start) - finished.sum::<i64>())
+    /// Returns the number of finished records after the start offset.
+    pub fn finished_count(&self) -> i64 {
+        let finished = self.ranges.iter().filter(|range| range.is_finished());
+        finished.map(|range| range.last - range.first + 1).sum()
     }
 
     /// Whether the invariants of the fields hold.

@@ -61,7 +61,6 @@ impl Groups {
     /// for a member of a consumer group that is not where it says.
     pub fn fetch(&self, request: &FetchRequest) -> Result<Vec<FetchedTopic>, ErrorCode> {
         check_group_id_length(&request.group_id)?;
-        self.reject_share_group(&request.group_id)?;
         let group = self.groups.get(request.group_id.as_str());
         if let Some((member_id, epoch)) = &request.member
             && let Some(consumer) = group.and_then(Group::committing)
@@ -144,7 +143,9 @@ impl Groups {
         let ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
         for id in ids {
             self.with_group(&id, now, effects, |group, turn| {
-                group.delete_orphaned_share_state(turn);
+                if let Some(share) = &mut group.share {
+                    share.delete_orphaned_state(turn);
+                }
                 for topic in topics {
                     let now = turn.image.topic(topic).map(|topic| topic.id);
                     for partition in group.offsets.partitions(topic) {
@@ -303,7 +304,6 @@ impl Group {
     }
 
     fn expire(&mut self, turn: &mut Turn<'_>, id: &str) {
-        self.delete_orphaned_share_state(turn);
         if self.is_empty() {
             self.empty_since_ms.get_or_insert(turn.now.wall_ms);
         }

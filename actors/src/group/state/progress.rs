@@ -19,7 +19,7 @@ pub(crate) struct GroupProgress {
     pub(crate) id: Arc<str>,
     pub(crate) state: &'static str,
     pub(crate) members: usize,
-    /// By topic name.
+    /// By topic name. For a share group, these are the positions of [`crate::group::share::ShareProgress`].
     pub(crate) offsets: Vec<(Arc<str>, PartitionOffsets)>,
 }
 
@@ -34,10 +34,17 @@ impl Groups {
             }
             entries += 1;
             let offsets = group.offsets.topics().map(|(topic, partitions)| {
-                entries += partitions.len();
                 let offsets = partitions.iter().map(|(index, one)| (*index, one.offset));
                 (Arc::clone(topic), offsets.collect())
             });
+            let offsets: Vec<(Arc<str>, PartitionOffsets)> = match &group.share {
+                Some(share) => share.positions(&self.image),
+                None => offsets.collect(),
+            };
+            entries += offsets
+                .iter()
+                .map(|(_, partitions)| partitions.len())
+                .sum::<usize>();
             page.push(GroupProgress {
                 id: Arc::clone(id),
                 state: group.state(),
@@ -45,7 +52,7 @@ impl Groups {
                     Some(managed) => managed.member_count(),
                     None => group.classic.members().count(),
                 },
-                offsets: offsets.collect(),
+                offsets,
             });
         }
         page

@@ -1,11 +1,11 @@
-//! Consumer groups, their lag, and resetting their offsets.
+//! Groups of every kind, their lag, and resetting their offsets.
 //!
 //! A lag is never too low: a sum is unknown if the lag of one of its partitions is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::StreamExt;
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use odeon_client::{DescribedGroup, GroupMember, OffsetTarget, TopicPartition};
 use odeon_gateway::{Operation, Resource};
 use odeon_model::{ErrorCode, PartitionId};
@@ -29,27 +29,25 @@ struct Group {
     described: DescribedGroup,
     /// The partitions that are committed or assigned, with their committed offsets.
     offsets: BTreeMap<TopicPartition, Option<i64>>,
+    /// A share group finishes records in any order, so only its coordinator knows the lag.
+    share_lags: Option<BTreeMap<TopicPartition, u64>>,
 }
 
 impl Group {
     async fn load(call: &Call, id: &str) -> Result<Self, ApiError> {
         let admin = call.admin().await?;
-        let (described, committed) = join(
-            Box::pin(admin.describe_group(id)),
-            Box::pin(admin.group_offsets(id)),
-        )
-        .await;
-        let (described, committed) = (call.check(described)?, call.check(committed)?);
+        let status = call.check(Box::pin(admin.group_status(id)).await)?;
+        let described = status.group;
         let assigned = described.members.iter().flat_map(|one| &one.assignment);
         let mut offsets: BTreeMap<_, _> = assigned.map(|one| (one.clone(), None)).collect();
         // A member's assignment can name topics that the caller may not see.
         offsets.retain(|one, _| call.may(Operation::Describe, Resource::topic(&one.topic)));
-        offsets.extend(
-            committed
-                .into_iter()
-                .map(|(key, one)| (key, Some(one.offset))),
-        );
-        Ok(Self { described, offsets })
+        offsets.extend(status.offsets);
+        Ok(Self {
+            described,
+            offsets,
+            share_lags: status.share_lags,
+        })
     }
 
     fn topics(&self) -> BTreeSet<&str> {
@@ -60,7 +58,10 @@ impl Group {
     fn lag(&self, partition: &TopicPartition, bounds: &Bounds) -> Option<u64> {
         let end = bounds.ends.get(partition)?;
         match self.offsets.get(partition)? {
-            Some(committed) => Some(end.saturating_sub(*committed).max(0).unsigned_abs()),
+            Some(committed) => match &self.share_lags {
+                Some(lags) => lags.get(partition).copied(),
+                None => Some(end.saturating_sub(*committed).max(0).unsigned_abs()),
+            },
             None => (bounds.starts.get(partition)? == end).then_some(0),
         }
     }
@@ -237,6 +238,7 @@ pub(super) async fn describe(call: &Call, id: &str) -> Outcome {
     history::watch(call, "groups", id);
     Ok(json!({
         "id": id,
+        "share": group.share_lags.is_some(),
         "state": group.described.state,
         "assignor": group.described.assignor,
         "lag": lag,
@@ -264,17 +266,22 @@ pub(super) async fn offsets(call: &Call, id: &str) -> Outcome {
         matching.sort_by_cached_key(|one| lag_order(group.lag(one, &bounds)));
     }
     let shown = paging.select(&matching);
-    let owners: BTreeMap<_, _> = (group.described.members.iter())
-        .flat_map(|member| member.assignment.iter().map(move |one| (one, member)))
-        .collect();
+    let mut owners = BTreeMap::<&TopicPartition, Vec<&GroupMember>>::new();
+    for member in &group.described.members {
+        for partition in &member.assignment {
+            owners.entry(partition).or_default().push(member);
+        }
+    }
     let items = shown.iter().map(|partition| {
-        let owner = owners.get(partition);
+        let readers = owners.get(partition);
+        let owner = readers.and_then(|readers| readers.last());
         json!({
             "topic": partition.topic,
             "partition": partition.partition,
             "offset": group.offsets[partition],
             "end_offset": bounds.ends.get(partition),
             "lag": group.lag(partition, &bounds),
+            "members": readers.map_or(0, Vec::len),
             "member_id": owner.map(|member| &member.member_id),
             "client_id": owner.map(|member| &member.client_id),
         })

@@ -13,8 +13,7 @@
 //! `__transaction_state`, as in Kafka; it is answered once the partitions are led, where Kafka lets the
 //! client ask again. If there is no coordinator, the error message has the cause.
 //!
-//! Deviations: share groups are not served yet; their keys get INVALID_REQUEST and a message that says
-//! so.
+//! Deviations: there is no share coordinator, which only Kafka's brokers look for. Its keys get INVALID_REQUEST.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -77,6 +77,11 @@ error_codes! {
     DescribeConfigsResponse: [results.error_code];
     DescribeLogDirsResponse DescribeUserScramCredentialsResponse
     UpdateFeaturesResponse: [error_code, results.error_code];
+    ShareGroupHeartbeatResponse: [error_code];
+    ShareGroupDescribeResponse: [groups.error_code];
+    DescribeShareGroupOffsetsResponse: [groups.error_code, groups.topics.partitions.error_code];
+    AlterShareGroupOffsetsResponse: [error_code, responses.partitions.error_code];
+    DeleteShareGroupOffsetsResponse: [error_code, responses.error_code];
     AlterConfigsResponse DeleteTopicsResponse IncrementalAlterConfigsResponse: [responses.error_code];
     AlterPartitionReassignmentsResponse FetchResponse: [error_code, responses.partitions.error_code];
     DescribeQuorumResponse OffsetDeleteResponse: [error_code, topics.partitions.error_code];

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::parse_pair;
 use crate::cli::signal::Interrupts;
 use crate::cli::{Failure, output, start};
-use crate::node::{SourceCluster, TopicSettings};
+use crate::node::{SHARE_STATE_TOPIC, SourceCluster, TopicSettings};
 use crate::{AdoptError, AdoptedTopic, Node, NodeOptions, TopicAdoption};
 
 const ADOPT_HELP: &str = "\
@@ -26,7 +26,7 @@ Examples:
   odeon topic adopt /var/kafka-logs --all --move --server-config server.properties
 
 Stop both the broker that wrote the directories and the node that imports them.
-Import __consumer_offsets too (or use --all) to keep the committed offsets of consumer groups.
+Import __consumer_offsets too (or use --all) to keep the offsets of consumer and share groups.
 Topics keep the settings in Kafka's metadata log. If Kafka had a separate metadata.log.dir or
 dedicated controllers, name that directory as a DIR too. A topic whose settings are not found
 gets unlimited retention.";
@@ -40,7 +40,7 @@ pub(in crate::cli) struct AdoptArgs {
     /// Import this topic from the log directories. Can be repeated.
     #[arg(long, short = 't', value_name = "TOPIC")]
     topic: Vec<String>,
-    /// Import every topic except the internal ones for transactions, share groups and cluster metadata.
+    /// Import every topic except the internal ones for transactions and cluster metadata.
     #[arg(long, conflicts_with = "topic")]
     all: bool,
     /// Import the topic under this name.
@@ -73,11 +73,7 @@ pub(in crate::cli) struct AdoptArgs {
 }
 
 /// Topics that are not taken by `--all`: they mean nothing without the cluster they come from.
-const NOT_ALL: [&str; 3] = [
-    "__cluster_metadata",
-    "__transaction_state",
-    "__share_group_state",
-];
+const NOT_ALL: [&str; 2] = ["__cluster_metadata", "__transaction_state"];
 
 type Found = BTreeMap<String, Vec<LogSource>>;
 
@@ -148,7 +144,10 @@ fn find(args: &AdoptArgs) -> Result<Found, Failure> {
         let is_one = matches!(&sources[..], [one] if one.folder.ends_with(path.file_name().unwrap_or_default()));
         for source in sources {
             let topic = &*source.partition.topic;
-            let named = args.topic.iter().any(|name| name == topic);
+            let is_named = |topic: &str| args.topic.iter().any(|name| name == topic);
+            // Without their state, imported share groups would skip their backlog.
+            let named = is_named(topic)
+                || (topic == SHARE_STATE_TOPIC && is_named(OFFSETS_TOPIC) && args.name.is_none());
             let wanted = if args.topic.is_empty() {
                 (is_one && topic != "__cluster_metadata") || (args.all && !NOT_ALL.contains(&topic))
             } else {
@@ -179,12 +178,14 @@ async fn adopt_all(
     node: &Node,
     args: &AdoptArgs,
     cluster: &SourceCluster,
-    found: Found,
+    mut found: Found,
     interrupts: &mut Interrupts,
 ) -> Result<(), Failure> {
     let (mut results, mut failure) = (Vec::new(), None);
     let (mut is_interrupted, mut with_default_retention) = (false, 0);
-    for (topic, sources) in found {
+    // The state of share groups refers to the other topics, so it comes last.
+    let share_state = found.remove_entry(SHARE_STATE_TOPIC);
+    for (topic, sources) in found.into_iter().chain(share_state) {
         if is_interrupted {
             Failure::interrupted()
                 .hint("The remaining topics were not imported.")

@@ -28,6 +28,7 @@ const MAX_BATCH_BYTES: usize = 64 << 20;
 /// Kafka's `ConfigResource.Type`.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const GROUP: i8 = 32;
 /// The records that matter. Others are skipped undecoded, so those of newer Kafka versions do no harm.
 const READ: [i16; 6] = [
     TopicRecord::API_KEY,
@@ -44,6 +45,7 @@ pub(super) struct KafkaMetadata {
     pub(super) end_offset: Offset,
     pub(super) topics: HashMap<TopicId, String>,
     pub(super) topic_configs: BTreeMap<String, ConfigMap>,
+    pub(super) group_configs: BTreeMap<String, ConfigMap>,
     /// By broker id. The empty name stands for the whole cluster.
     pub(super) broker_configs: BTreeMap<String, ConfigMap>,
     /// The records of a transaction that has not ended.
@@ -191,6 +193,7 @@ impl KafkaMetadata {
             (MetadataRecord::Config(config), None) => {
                 let resources = match config.resource_type {
                     TOPIC => &mut self.topic_configs,
+                    GROUP => &mut self.group_configs,
                     BROKER => &mut self.broker_configs,
                     _ => return,
                 };
@@ -211,13 +214,13 @@ enum File {
     Segment { base: Offset, is_last: bool },
 }
 
-enum BadBatch {
+pub(super) enum BadBatch {
     /// What a writer that was killed can leave at the end of a file.
     Incomplete,
     Corrupt(String),
 }
 
-fn read_batch(
+pub(super) fn read_batch(
     file: &dyn DiskFile,
     position: u64,
     len: u64,
