@@ -98,7 +98,7 @@ pub async fn measure(node: &NodeHandle) -> Lags {
     let (mut groups, mut lags) = (Vec::new(), Lags::default());
     for read in join_all(reading).await {
         match read {
-            Ok(Some(read)) => groups.extend(read),
+            Ok(Some(read)) => groups.extend(read.into_iter().map(with_share_positions)),
             _ => lags.unavailable_coordinators += 1,
         }
     }
@@ -125,6 +125,17 @@ pub async fn measure(node: &NodeHandle) -> Lags {
     node.blocking.run(compare).await
 }
 
+/// Uses a share group's positions in place of committed offsets, so that the same metrics and alerts cover it.
+fn with_share_positions(mut group: GroupProgress) -> GroupProgress {
+    for (topic, partitions) in std::mem::take(&mut group.share_offsets) {
+        let positions = partitions
+            .into_iter()
+            .filter_map(|(index, progress)| Some((index, progress?.position)));
+        group.offsets.push((topic, positions.collect()));
+    }
+    group
+}
+
 /// Requests high watermarks from the partitions' leaders. Those that are not reported within a second are missing.
 pub async fn high_watermarks(
     node: &NodeHandle,
@@ -136,7 +147,10 @@ pub async fn high_watermarks(
         if let Some(route) = node.routing.get(topic, index) {
             found.insert((topic, index), route.view.high_watermark());
         } else if let Some(partition) = image.partition_by_id(topic, index) {
-            leaders.entry(partition.leader).or_default().push((topic.0, index));
+            leaders
+                .entry(partition.leader)
+                .or_default()
+                .push((topic.0, index));
         }
     }
     leaders.remove(&NO_LEADER);

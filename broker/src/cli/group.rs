@@ -1,4 +1,6 @@
-//! `odeon group`: list, describe, delete, reset-offsets.
+//! `odeon group`: list, describe, delete, reset-offsets, config.
+
+mod config;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,6 +26,8 @@ pub(super) enum GroupCommand {
     Delete(DeleteArgs),
     /// Reset a group's offsets. Without --execute, only shows the new offsets.
     ResetOffsets(ResetArgs),
+    /// Show or change a group's settings, such as the lock duration and dead letter topic of a queue.
+    Config(config::ConfigArgs),
 }
 
 #[derive(Debug, Args)]
@@ -103,6 +107,7 @@ pub(super) async fn run(command: GroupCommand) -> Result<(), Failure> {
         GroupCommand::Describe(args) => describe(args).await,
         GroupCommand::Delete(args) => delete(args).await,
         GroupCommand::ResetOffsets(args) => reset(args).await,
+        GroupCommand::Config(args) => config::run(args).await,
     }
 }
 

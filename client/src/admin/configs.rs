@@ -1,4 +1,4 @@
-//! Configs of topics and brokers, and log levels.
+//! Configs of topics, groups and brokers, and log levels.
 
 use odeon_model::{ErrorCode, NodeId};
 use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -18,6 +18,7 @@ use crate::error::check;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
+const GROUP: i8 = 32;
 
 /// Keeps responses small when many topics are described.
 const TOPICS_PER_REQUEST: usize = 1000;
@@ -97,12 +98,15 @@ pub enum ConfigResource {
     BrokerDefaults,
     /// The log levels of a broker, by logger name. Changes last until the broker restarts.
     BrokerLogger(NodeId),
+    /// A group, which need not exist yet.
+    Group(String),
 }
 
 impl ConfigResource {
     fn type_and_name(&self) -> (i8, String) {
         match self {
             Self::Topic(name) => (TOPIC, name.clone()),
+            Self::Group(id) => (GROUP, id.clone()),
             Self::Broker(id) => (BROKER, id.to_string()),
             Self::BrokerDefaults => (BROKER, String::new()),
             Self::BrokerLogger(id) => (BROKER_LOGGER, id.to_string()),
@@ -113,13 +117,14 @@ impl ConfigResource {
     fn broker(&self) -> Option<NodeId> {
         match self {
             Self::Broker(id) | Self::BrokerLogger(id) => Some(*id),
-            Self::Topic(_) | Self::BrokerDefaults => None,
+            Self::Topic(_) | Self::Group(_) | Self::BrokerDefaults => None,
         }
     }
 
     fn subject(&self) -> String {
         match self {
             Self::Topic(name) => format!("the configs of topic '{name}'"),
+            Self::Group(id) => format!("the configs of group '{id}'"),
             Self::Broker(id) => format!("the configs of broker {id}"),
             Self::BrokerDefaults => "the default configs of all brokers".to_owned(),
             Self::BrokerLogger(id) => format!("the log levels of broker {id}"),
@@ -145,6 +150,8 @@ pub enum ConfigSource {
     Logger,
     /// The broker reported another source.
     Unknown,
+    /// It is set on the group.
+    Group,
 }
 
 impl ConfigSource {
@@ -156,6 +163,7 @@ impl ConfigSource {
             4 => Self::Static,
             5 => Self::Default,
             6 => Self::Logger,
+            8 => Self::Group,
             _ => Self::Unknown,
         }
     }
@@ -169,6 +177,7 @@ impl ConfigSource {
             Self::Static => "static",
             Self::Default => "default",
             Self::Logger => "logger",
+            Self::Group => "group",
             Self::Unknown => "unknown",
         }
     }

@@ -4,7 +4,6 @@
 //! every earlier writer, even if its state epoch restarted after a deletion.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use odeon_metadata::MetadataImage;
 use odeon_model::{ErrorCode, Offset, PartitionId, TopicId};
@@ -15,8 +14,6 @@ use super::{
     StartOffsets, StateReply, StateRequest, StateVersion,
 };
 use crate::group::turn::Turn;
-
-type TopicPositions = (Arc<str>, Vec<(PartitionId, Offset)>);
 
 impl ShareGroup {
     /// Serves a partition's leader.
@@ -237,17 +234,6 @@ impl ShareGroup {
             }
         }
         offsets
-    }
-
-    /// Returns what the lag metrics use in place of committed offsets.
-    pub(crate) fn positions(&self, image: &MetadataImage) -> Vec<TopicPositions> {
-        let topics = self.offsets(image).into_iter().map(|(topic, partitions)| {
-            let positions = partitions
-                .into_iter()
-                .filter_map(|(index, progress)| Some((index, progress?.position)));
-            (topic, positions.collect())
-        });
-        topics.collect()
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use odeon_model::{Offset, PartitionId};
 
 use super::Groups;
+use crate::group::share::ShareOffsets;
 
 /// A page ends with the group that reaches this number of groups and offsets. The coordinator serves its clients
 /// between pages.
@@ -19,7 +20,9 @@ pub(crate) struct GroupProgress {
     pub(crate) id: Arc<str>,
     pub(crate) state: &'static str,
     pub(crate) members: usize,
-    /// By topic name. For a share group, these are the positions of [`crate::group::share::ShareProgress`].
+    /// The progress of a share group, which has no committed offsets.
+    pub(crate) share_offsets: ShareOffsets,
+    /// By topic name.
     pub(crate) offsets: Vec<(Arc<str>, PartitionOffsets)>,
 }
 
@@ -32,19 +35,17 @@ impl Groups {
             if entries >= PAGE_ENTRIES {
                 break;
             }
-            entries += 1;
+            let share_offsets = group
+                .share
+                .as_ref()
+                .map(|share| share.offsets(&self.image))
+                .unwrap_or_default();
+            entries += 1 + share_offsets.values().flatten().count();
             let offsets = group.offsets.topics().map(|(topic, partitions)| {
+                entries += partitions.len();
                 let offsets = partitions.iter().map(|(index, one)| (*index, one.offset));
                 (Arc::clone(topic), offsets.collect())
             });
-            let offsets: Vec<(Arc<str>, PartitionOffsets)> = match &group.share {
-                Some(share) => share.positions(&self.image),
-                None => offsets.collect(),
-            };
-            entries += offsets
-                .iter()
-                .map(|(_, partitions)| partitions.len())
-                .sum::<usize>();
             page.push(GroupProgress {
                 id: Arc::clone(id),
                 state: group.state(),
@@ -52,7 +53,8 @@ impl Groups {
                     Some(managed) => managed.member_count(),
                     None => group.classic.members().count(),
                 },
-                offsets,
+                offsets: offsets.collect(),
+                share_offsets,
             });
         }
         page

@@ -16,6 +16,7 @@ use crate::group::classic::{CONSUMER, ClassicGroup};
 use crate::group::consumer::member::{Member, Subscription};
 use crate::group::consumer::partitions::{Partitions, held_since};
 use crate::group::consumer::{ConsumerGroup, ConsumerRecord};
+use crate::group::managed::ManagedGroup;
 use crate::group::member::Member as ClassicMember;
 use crate::group::reconciled::CurrentAssignment;
 use crate::group::turn::Turn;

@@ -1,0 +1,64 @@
+//! `odeon group config`: shows and changes the settings of a group.
+
+use clap::Args;
+use odeon_client::{ConfigChange, ConfigResource, ConfigSource};
+use serde_json::json;
+
+use crate::cli::topic::parse_pair;
+use crate::cli::{ClusterArgs, Failure, output};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ConfigArgs {
+    /// Id of the group, which need not exist yet.
+    group: String,
+    /// Set a property, such as share.auto.offset.reset=earliest. Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
+    set: Vec<(String, String)>,
+    /// Reset a property to its default. Can be repeated.
+    #[arg(long, value_name = "KEY")]
+    unset: Vec<String>,
+    /// Also show the properties that are not set on the group.
+    #[arg(long, conflicts_with_all = ["set", "unset"])]
+    all: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) async fn run(args: ConfigArgs) -> Result<(), Failure> {
+    let admin = args.cluster.connect().await?.admin();
+    let resource = ConfigResource::Group(args.group.clone());
+    let mut changes: Vec<_> = args.unset.into_iter().map(ConfigChange::Unset).collect();
+    changes.extend(
+        args.set
+            .into_iter()
+            .map(|(key, value)| ConfigChange::Set(key, value)),
+    );
+    if !changes.is_empty() {
+        admin.alter_configs(&resource, &changes).await?;
+        let text = format!("changed {}", output::count(changes.len(), "setting"));
+        return output::result(
+            args.json,
+            &json!({"group": args.group, "changed": changes.len()}),
+            &text,
+        );
+    }
+    let mut configs = admin.describe_configs(&resource).await?;
+    configs.retain(|one| args.all || one.source == ConfigSource::Group);
+    if args.json {
+        let configs = configs
+            .iter()
+            .map(|one| json!({"key": one.name, "value": one.value, "source": one.source.name()}));
+        return output::json(&configs.collect());
+    }
+    let rows = configs.into_iter().map(|one| {
+        vec![
+            one.name,
+            one.value.unwrap_or_default(),
+            one.source.name().to_owned(),
+        ]
+    });
+    output::table(&["KEY", "VALUE", "SOURCE"], &rows.collect::<Vec<_>>())
+}
