@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon::{MeshSource, Node, NodeOptions};
+use odeon_actors::tiering::{MemoryStore, SharedStore};
 use odeon_kernel::sim::{Pace, SimClock, SimDisk};
 use odeon_kernel::{Blocking, Rng, Seams, SharedClock, SystemClock, TaskGuard, spawn};
 use odeon_mesh::{Cut, LinkFault, LocalNetwork, LocalOptions};
@@ -63,6 +64,8 @@ pub struct ClusterBuilder {
     simulated: bool,
     latency_max: Duration,
     history: Option<History>,
+    /// Each node's client of the bucket.
+    stores: BTreeMap<NodeId, MemoryStore>,
 }
 
 impl ClusterBuilder {
@@ -91,6 +94,7 @@ impl ClusterBuilder {
             simulated: false,
             latency_max: Duration::ZERO,
             history: None,
+            stores: BTreeMap::new(),
         }
     }
 
@@ -123,6 +127,20 @@ impl ClusterBuilder {
     pub fn watched(mut self, history: History) -> Self {
         self.history = Some(history);
         self
+    }
+
+    /// Enables tiered storage on a new bucket in memory. Call it after [`ClusterBuilder::simulated`].
+    #[must_use]
+    pub fn tiered(self) -> Self {
+        let bucket = MemoryStore::new(self.clock.clone(), self.rng.next_u64());
+        self.tiered_on(&bucket)
+    }
+
+    /// Enables tiered storage on an existing bucket.
+    #[must_use]
+    pub fn tiered_on(mut self, bucket: &MemoryStore) -> Self {
+        self.stores = (1..=self.nodes).map(|id| (id, bucket.client())).collect();
+        self.set("remote.log.storage.system.enable", "true")
     }
 
     /// Sets a property of every node.
@@ -254,6 +272,11 @@ impl TestCluster {
         &self.inner.network
     }
 
+    /// A node's client of the bucket, in a tiered cluster. Its faults outlast a restart.
+    pub fn store(&self, id: NodeId) -> &MemoryStore {
+        &self.inner.builder.stores[&id]
+    }
+
     /// A node's disk.
     pub fn disk(&self, id: NodeId) -> &SimDisk {
         self.machine(id).disk()
@@ -317,8 +340,12 @@ impl TestCluster {
             mesh: MeshSource::Local(self.inner.network.clone()),
             ..NodeOptions::new(self.config(id))
         };
+        let store = builder
+            .stores
+            .get(&id)
+            .map(|store| Arc::new(store.clone()) as SharedStore);
         // In a task of its own, which goes on when this life is over meanwhile.
-        let start = spawn(Box::pin(Node::start_on(seams, options)));
+        let start = spawn(Box::pin(Node::start_on_with_store(seams, options, store)));
         let started = life.or_end(start).await;
         match started {
             None => Err("killed while it started".to_owned()),

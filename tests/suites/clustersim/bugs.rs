@@ -196,3 +196,14 @@ fn a_leader_with_a_hanging_disk_is_found() {
 fn removing_a_tombstone_that_a_replica_lacks_is_found() {
     find(Bug::EarlyTombstoneRemoval, Storage, 7, DELETED_KEY_RETURNS);
 }
+
+#[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
+fn removing_a_segment_before_its_upload_is_found() {
+    find(
+        Bug::EarlyLocalDeletion,
+        Suite::Tiering,
+        0,
+        &["before their upload"],
+    );
+}

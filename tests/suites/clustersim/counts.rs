@@ -73,6 +73,15 @@ impl Counts {
     /// Whether a kind of event that the suite should cause never occurred.
     pub fn lacks_something(&self, suite: Suite) -> bool {
         let disk_events = match suite {
+            Suite::Tiering => {
+                return [
+                    self.failovers,
+                    self.restarts,
+                    self.damaged_disks,
+                    self.moves,
+                ]
+                .contains(&0);
+            }
             Suite::Storage => self.damaged_disks.min(self.hung_disks).min(self.moves),
             _ => self.failed_syncs.min(self.full_disks),
         };

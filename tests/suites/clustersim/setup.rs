@@ -41,6 +41,8 @@ pub enum Suite {
     Money,
     /// Disks lose data or hang, under a lighter load of either kind.
     Storage,
+    /// The remote store of a tiered topic fails, and leaders pause.
+    Tiering,
 }
 
 /// The parameters of one run.

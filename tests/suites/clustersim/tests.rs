@@ -87,6 +87,7 @@ fn check_counts(outcomes: &BTreeMap<u64, Outcome>, suite: Suite) {
             Suite::Storage => {
                 counts.operations >= 50 && counts.damaged_disks + counts.hung_disks > 0
             }
+            Suite::Tiering => counts.acknowledged >= 5 && counts.read > 0,
             _ => counts.operations >= 500 && counts.faults >= 5 && counts.seconds >= 60,
         };
         assert!(is_enough, "too little happened in seed {seed}: {counts:?}");
@@ -118,6 +119,11 @@ fn suite_money_keeps_transactions_atomic_under_faults() {
 #[test]
 fn suite_storage_repairs_damaged_nodes_without_loss() {
     check_all(Suite::Storage);
+}
+
+#[test]
+fn suite_tiering_keeps_all_records_and_leaks_no_object() {
+    check_all(Suite::Tiering);
 }
 
 fn check_all(suite: Suite) {

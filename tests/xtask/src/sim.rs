@@ -10,8 +10,8 @@ pub(crate) struct Arguments {
     /// The number of seeds. A single seed also writes its history to a file
     #[arg(long, default_value_t = 100)]
     seeds: u64,
-    /// Run only this suite [default: all three]
-    #[arg(long, value_parser = ["records", "money", "storage"], conflicts_with = "bugs")]
+    /// Run only this suite [default: all]
+    #[arg(long, value_parser = ["records", "money", "storage", "tiering"], conflicts_with = "bugs")]
     suite: Option<String>,
     /// The first seed
     #[arg(long, default_value_t = 0)]

@@ -1,0 +1,200 @@
+//! Directed scenarios: new replicas, and leaders that recover from the manifest.
+
+use std::sync::Arc;
+
+use odeon_actors::tiering::StoreFaults;
+use odeon_kernel::sim::{self, SimClock};
+use odeon_kernel::{Disk, Rng};
+use odeon_model::NodeId;
+use odeon_tests::ClusterBuilder;
+use odeon_tests::cluster::{Protocol, TransactionalProducer};
+use odeon_tests::records::batch_of;
+
+use super::faults::restart_all;
+use super::{TOPIC, Tiered};
+
+fn simulate<F>(nodes: NodeId, copies: i16, scenario: fn(Tiered) -> F)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(1)));
+    let start = Box::pin(Tiered::start(
+        ClusterBuilder::new(nodes).simulated(&clock, &rng),
+        rng.clone(),
+        copies,
+        &[],
+    ));
+    sim::run(&clock, &rng, async move {
+        Box::pin(scenario(start.await)).await
+    });
+}
+
+fn outage() -> StoreFaults {
+    StoreFaults {
+        failure_percent: 100,
+        ..StoreFaults::default()
+    }
+}
+
+impl Tiered {
+    async fn set(&self, key: &str, value: &str) {
+        let mut client = self.cluster.client("operator");
+        client.set_topic_config(1, TOPIC, key, value).await.unwrap();
+    }
+
+    async fn until_tiered(&self, id: NodeId, end: i64) {
+        self.until("it is tiered", || {
+            self.log(id).unwrap().view().tiered_end() == Some(end)
+        })
+        .await;
+    }
+
+    async fn values(&self) -> Vec<String> {
+        self.read_committed(0).await.into_values().collect()
+    }
+}
+
+#[test]
+fn a_new_replica_copies_only_the_tail_and_as_leader_serves_offset_0_and_recognizes_a_retry() {
+    simulate(2, 1, |world| async move {
+        world.set("local.retention.bytes", "-1").await;
+        let (old, retried) = (
+            world.topic.leader(0).await,
+            batch_of((77, 0, 0), &["tiered"]),
+        );
+        world.topic.produce_batch(0, retried.clone()).await;
+        world.until_tiered(old, 1).await;
+        world.set_store_faults(outage());
+        world.topic.produce(0, "tail").await;
+        let new = 3 - old;
+        world
+            .cluster
+            .client("operator")
+            .reassign(old, TOPIC, 0, &[new])
+            .await
+            .unwrap();
+        world
+            .until("the old replica is gone", || world.log(old).is_none())
+            .await;
+        assert_eq!(
+            world.log(new).unwrap().reader().segments()[0].base_offset,
+            1
+        );
+        assert_eq!(world.topic.produce_batch(0, retried).await, 0);
+        world.set_store_faults(StoreFaults::default());
+        assert_eq!(world.values().await, ["tiered", "tail"]);
+    });
+}
+
+#[test]
+fn an_unclean_leader_waits_for_the_store_and_continues_at_the_tiered_end() {
+    simulate(3, 2, |world| async move {
+        world.set("unclean.leader.election.enable", "true").await;
+        world.topic.produce(0, "both").await;
+        let leader = world.topic.leader(0).await;
+        let stale = world
+            .cluster
+            .ids()
+            .find(|id| *id != leader && world.log(*id).is_some())
+            .unwrap();
+        world.cluster.stop(stale).await;
+        world.topic.produce(0, "tiered").await;
+        world.until_tiered(leader, 2).await;
+        world.cluster.kill(leader);
+        world.cluster.store(stale).set_faults(outage());
+        world.cluster.restart(stale).await;
+        world
+            .until("it is elected", || {
+                world.cluster.leader_of(TOPIC, 0).unwrap().0 == stale
+            })
+            .await;
+        world.sleep(300).await;
+        assert!(
+            world
+                .cluster
+                .client("early")
+                .offset(stale, TOPIC, 0, -1)
+                .await
+                .is_err()
+        );
+        world.set_store_faults(StoreFaults::default());
+        assert_eq!(world.topic.produce(0, "new").await, 2);
+        world.cluster.restart(leader).await;
+        world.until_in_sync().await;
+        assert_eq!(world.values().await, ["both", "tiered", "new"]);
+    });
+}
+
+#[test]
+fn a_leader_that_lost_its_log_ends_the_tiered_transactions_as_they_ended_before() {
+    simulate(2, 2, |world| async move {
+        let mut producers = Vec::new();
+        for name in ["committed", "aborted"] {
+            let mut producer = TransactionalProducer::new(&world.cluster, name, Protocol::Second);
+            producer.take_over(60_000).await.unwrap();
+            producer.send(TOPIC, 0, name).await.unwrap();
+            producers.push((producer, name == "committed"));
+        }
+        let leader = world.topic.leader(0).await;
+        let has_rolled = || {
+            world
+                .log(leader)
+                .unwrap()
+                .reader()
+                .segments()
+                .last()
+                .unwrap()
+                .base_offset
+                == 2
+        };
+        world.until("the segment is closed", has_rolled).await;
+        world.set("odeon.remote.roll.ms", "3600000").await;
+        for (mut producer, commits) in producers {
+            producer.end(commits).await.unwrap();
+        }
+        world.until_tiered(leader, 2).await;
+        // A checkpoint makes the loss detectable, and the coordinator completes the transactions meanwhile.
+        world.sleep(3_500).await;
+        for id in world.cluster.ids() {
+            let folder = world.log(id).unwrap().folder();
+            world.cluster.kill(id);
+            world.cluster.disk(id).remove_dir_all(&folder).unwrap();
+        }
+        restart_all(&world).await;
+        let offset = world.topic.produce(0, "new").await;
+        world.until_in_sync().await;
+        let leader = world.topic.leader(0).await;
+        let log = world.log(leader).unwrap();
+        let aborted = log.reader().aborted(2..offset).unwrap();
+        assert_eq!(
+            aborted
+                .iter()
+                .map(|txn| txn.first_offset)
+                .collect::<Vec<_>>(),
+            [1]
+        );
+        assert_eq!(log.view().first_unstable_offset(), i64::MAX);
+        assert_eq!(log.lost_ranges().first().map(|lost| lost.start), Some(2));
+        assert_eq!(world.topic.fetch(0, 0).await[..2], ["committed", "aborted"]);
+    });
+}
+
+#[test]
+fn a_sole_replica_serves_its_corrupt_segment_from_the_store() {
+    simulate(1, 1, |world| async move {
+        world.set("local.retention.bytes", "-1").await;
+        world.topic.produce(0, "tiered").await;
+        world.until_tiered(1, 1).await;
+        world.topic.produce(0, "tail").await;
+        let first = world
+            .log(1)
+            .unwrap()
+            .folder()
+            .join(format!("{:020}.log", 0));
+        world.cluster.stop(1).await;
+        world.cluster.disk(1).corrupt(&first, 70, 1).unwrap();
+        world.cluster.restart(1).await;
+        assert_eq!(world.values().await, ["tiered", "tail"]);
+        assert!(world.log(1).unwrap().lost_ranges().is_empty());
+    });
+}
