@@ -6,6 +6,7 @@
 //! | [`broker`] | BrokerActor | this node's registration and replicas |
 //! | [`partition`] | PartitionLeader | a partition's log end, acknowledgements, high watermark |
 //! | [`group`] | GroupCoordinator | members, assignments, committed offsets |
+//! | [`share_partition`] | SharePartition | a share group's locks and delivery counts in one partition |
 //! | [`transaction`] | TransactionCoordinator | transactional ids, their producers and transactions |
 //! | [`coordinators`] | - | which coordinators run here, and their logs |
 //! | [`mover`] | Mover | moves of replicas between log directories |
@@ -37,6 +38,7 @@ pub mod quorum_guard;
 pub mod quota;
 pub mod schemas_topic;
 pub mod settings;
+pub mod share_partition;
 pub mod shell;
 pub mod storage;
 pub mod tiering;

@@ -22,6 +22,7 @@ mod node;
 mod partitions;
 mod process;
 mod registry;
+mod share_partitions;
 mod tiering;
 
 use exposition::Exposition;
@@ -108,6 +109,7 @@ impl Sources {
         node::actors(out, node);
         hosted::write(out, edge);
         registry::write(out, gateway.registry.statistics());
+        share_partitions::write(out, gateway);
         process::write(out);
         out.gauges(
             "odeon_metrics_omitted",

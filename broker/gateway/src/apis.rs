@@ -122,6 +122,8 @@ apis! {
     PushTelemetry push_telemetry PushTelemetryRequest;
     ListConfigResources list_config_resources ListConfigResourcesRequest;
     DescribeTopicPartitions describe_topic_partitions DescribeTopicPartitionsRequest;
+    ShareFetch share_fetch ShareFetchRequest;
+    ShareAcknowledge share_acknowledge ShareAcknowledgeRequest;
     AddRaftVoter add_raft_voter AddRaftVoterRequest;
     RemoveRaftVoter remove_raft_voter RemoveRaftVoterRequest;
 }

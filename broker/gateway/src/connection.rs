@@ -186,6 +186,12 @@ struct Connection<W> {
     requests: MessageCounter,
 }
 
+impl<W> Drop for Connection<W> {
+    fn drop(&mut self) {
+        self.gateway.share_sessions.disconnect(&self.peer);
+    }
+}
+
 enum Held {
     Request(Box<dispatch::Request>),
     /// A step of a re-authentication.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use odeon_actors::client_metrics::ClientInstance;
 use odeon_actors::node::NodeHandle;
 use odeon_actors::peer_links::PeerLinks;
+use odeon_actors::share_partition::SharePartitions;
 use odeon_kernel::budget::ByteBudget;
 use odeon_model::Uuid;
 
@@ -21,6 +22,7 @@ use crate::quotas::ClientQuotas;
 use crate::response_budget::{Account, ResponseBudget};
 use crate::response_writer::Parts;
 use crate::session::FetchSessions;
+use crate::share_sessions::ShareSessions;
 use crate::telemetry::Telemetry;
 use crate::tls::TlsListeners;
 
@@ -53,6 +55,10 @@ pub struct GatewayState {
     pub large_requests: crate::request_limits::LargeRequests,
     /// Incremental fetch sessions.
     pub fetch_sessions: FetchSessions,
+    /// The sessions of share group members.
+    pub share_sessions: ShareSessions,
+    /// The actors that lock records for share groups.
+    pub shares: Arc<SharePartitions>,
     /// Which links to other nodes were lost recently.
     pub peer_links: PeerLinks,
     /// The node-wide budget of request bytes in flight.

@@ -263,7 +263,10 @@ where
             Err(error) => return undecodable(api, &context, &error),
         };
         // The client chooses how long these wait, so they must not hold the budget meanwhile.
-        let may_wait = matches!(api, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
+        let may_wait = matches!(
+            api,
+            ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup
+        );
         let permit = (!may_wait).then_some(permit);
         let answer = handler(context.clone(), decoded).await;
         drop(permit);

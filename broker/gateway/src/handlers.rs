@@ -124,6 +124,10 @@ pub mod renew_delegation_token;
 pub mod sasl_authenticate;
 #[path = "handlers/17_sasl_handshake.rs"]
 pub mod sasl_handshake;
+#[path = "handlers/79_share_acknowledge.rs"]
+pub mod share_acknowledge;
+#[path = "handlers/78_share_fetch.rs"]
+pub mod share_fetch;
 #[path = "handlers/77_share_group_describe.rs"]
 pub mod share_group_describe;
 #[path = "handlers/76_share_group_heartbeat.rs"]
@@ -147,6 +151,7 @@ mod acls;
 mod audited;
 pub mod configs;
 mod controllers;
+mod dead_letter_topic;
 mod delegation;
 mod durable;
 mod failover_hold;
@@ -163,6 +168,8 @@ mod replica_selector;
 mod restore;
 mod schema_validation;
 mod share_groups;
+mod share_reading;
+mod share_request;
 pub mod transactions;
 pub mod unverified;
 mod voters;

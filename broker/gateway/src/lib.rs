@@ -31,6 +31,7 @@
 //! | [`response`] | what quotas and counters need of a response |
 //! | [`handlers`] | one file a Kafka API |
 //! | [`session`] | incremental fetch sessions (KIP-227) |
+//! | [`share_sessions`] | share sessions (KIP-932) |
 //! | [`fetch_size`] | the size of a fetch response for a client's round-trip time |
 
 mod access;
@@ -59,6 +60,7 @@ pub mod response;
 pub mod response_budget;
 pub mod response_writer;
 pub mod session;
+pub mod share_sessions;
 pub mod telemetry;
 pub mod tls;
 pub mod warnings;

@@ -69,7 +69,9 @@ impl RequestContext {
     pub(crate) fn throttle(&self, usage: Usage) -> Duration {
         let mut wait = match usage.api {
             ApiKey::Produce => self.charge(Kind::ProducedBytes, self.request_bytes as f64),
-            ApiKey::Fetch => self.charge(Kind::FetchedBytes, usage.record_bytes as f64),
+            ApiKey::Fetch | ApiKey::ShareFetch => {
+                self.charge(Kind::FetchedBytes, usage.record_bytes as f64)
+            }
             _ if usage.waits_for_mutations => self.charge_mutations(0),
             _ => Duration::ZERO,
         };

@@ -56,11 +56,12 @@ impl LargeRequests {
         version: i16,
         body: Body,
     ) -> Result<(Q, Option<SemaphorePermit<'_>>), DecodeError> {
-        // The first three wait for as long as the client likes, commits must keep their order, and a late heartbeat
+        // The first four wait for as long as the client likes, commits must keep their order, and a late heartbeat
         // costs a consumer its membership.
         let never_queues = matches!(
             api,
             ApiKey::Fetch
+                | ApiKey::ShareFetch
                 | ApiKey::JoinGroup
                 | ApiKey::SyncGroup
                 | ApiKey::OffsetCommit

@@ -46,16 +46,11 @@ macro_rules! responses {
     (set throttle $self:ident $value:ident) => { $self.throttle_time_ms = $value; };
     (set records $self:ident $value:ident) => {};
     (bytes throttle $self:ident) => { 0 };
-    (bytes records $self:ident) => { fetched_bytes($self) };
-}
-
-fn fetched_bytes(response: &m::FetchResponse) -> u64 {
-    let partitions = response
-        .responses
-        .iter()
-        .flat_map(|topic| &topic.partitions);
-    let records = partitions.filter_map(|partition| partition.records.as_ref());
-    records.map(|records| records.len() as u64).sum()
+    (bytes records $self:ident) => {{
+        let partitions = $self.responses.iter().flat_map(|topic| &topic.partitions);
+        let records = partitions.filter_map(|partition| partition.records.as_ref());
+        records.map(|records| records.len() as u64).sum::<u64>()
+    }};
 }
 
 responses! {
@@ -63,6 +58,8 @@ responses! {
     MetadataResponse: throttle;
     ProduceResponse: throttle;
     FetchResponse: throttle records;
+    ShareFetchResponse: throttle records;
+    ShareAcknowledgeResponse: throttle;
     ListOffsetsResponse: throttle;
     OffsetForLeaderEpochResponse: throttle;
     CreateTopicsResponse: throttle;

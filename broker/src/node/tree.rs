@@ -171,6 +171,7 @@ pub(super) async fn start_tree(
             controller_handle: controller,
             replicas: replicas.clone(),
             coordinators: coordinators.clone(),
+            shares: gateway.shares.supervisor().clone(),
             system: parts.system.clone(),
             counters: counters.clone(),
         };
@@ -244,6 +245,8 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
     GatewayState {
         peer_links: PeerLinks::start(parts.mesh.clone(), parts.clock.clone()),
         registry: odeon_registry::Registry::new(node.clone()),
+        shares: odeon_actors::share_partition::SharePartitions::new(node.clone()),
+        share_sessions: Default::default(),
         node,
         tls: parts.tls.clone(),
         authorizer: parts.authorization.authorizer.clone(),

@@ -62,6 +62,11 @@ pub async fn alter(
                 Err(rejection) => resource = Err(rejection),
             }
         }
+        if let (Ok(allowed), Ok(operations)) = (&resource, &asked.operations)
+            && allowed.kind == ConfigResourceType::Group
+        {
+            resource = super::dead_letter_topic::check(context, operations).and(resource);
+        }
         let (code, message) = match (resource, asked.operations) {
             (Ok(resource), Ok(operations)) => {
                 places.push(answers.len());

@@ -91,6 +91,8 @@ error_codes! {
         results_by_transaction.topic_results.results_by_partition.partition_error_code,
         results_by_topic_v3_and_below.results_by_partition.partition_error_code
     ];
+    ShareAcknowledgeResponse: [error_code, responses.partitions.error_code];
+    ShareFetchResponse: [error_code, responses.partitions.error_code, responses.partitions.acknowledge_error_code];
     AlterClientQuotasResponse: [entries.error_code];
     AlterReplicaLogDirsResponse: [results.partitions.error_code];
     CreateTopicsResponse: [topics.error_code];

@@ -26,6 +26,7 @@ pub(super) struct Roles {
     pub(super) controller_handle: ControllerHandle,
     pub(super) replicas: SupervisorHandle,
     pub(super) coordinators: SupervisorHandle,
+    pub(super) shares: SupervisorHandle,
     pub(super) system: tokio::runtime::Handle,
     /// Counts what happens to the actors of the whole node.
     pub(super) counters: Arc<Counters>,
@@ -76,6 +77,7 @@ impl Roles {
         let handles = (self.replicas.clone(), self.coordinators.clone());
         let (replicas, coordinators) = (many("Replicas"), many("Coordinators"));
         let node = self.node.clone();
+        let shares = (self.shares.clone(), many("Shares"));
         let hosted = move || {
             let child = |handle, options: &SupervisorOptions| {
                 Supervisor::child(handle, options.clone(), Restart::Permanent, Vec::new)
@@ -83,6 +85,7 @@ impl Roles {
             let mut children = vec![
                 child(&handles.0, &replicas),
                 child(&handles.1, &coordinators),
+                child(&shares.0, &shares.1),
                 broker(),
             ];
             children.extend(tiering(&node));

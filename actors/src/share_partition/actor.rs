@@ -1,0 +1,433 @@
+//! The SharePartition actor: expires locks, and keeps the coordinator's copy of the state current.
+//!
+//! Invariants:
+//! - At most one call to the coordinator is in flight. Changes that arrive meanwhile share the next.
+//! - An acknowledgement is confirmed only when the stored state includes it.
+//! - A dead letter is written only after it has been stored as such.
+//! - The next offset is published before any reply, so a member's next fetch sees the change.
+
+use std::mem::take;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::time::Duration;
+
+use odeon_kernel::sim::{Bug, is_planted};
+use odeon_kernel::supervisor::Backoff;
+use odeon_kernel::{TaskGuard, Waiter, Watch};
+use odeon_metadata::MetadataImage;
+use odeon_model::config::GroupConfig;
+use odeon_model::{ErrorCode, Offset};
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::sync::oneshot;
+
+use super::load::load;
+use super::member::{ShareView, UNLOADED, not_leader};
+use super::registry::Registration;
+use super::state::{
+    Acknowledgement, Acquired, DeadLetter, Deliveries, Demand, Owner, Scan, not_locked,
+};
+use crate::controller::Refusal;
+use crate::coordinators::time::{Alarm, Now};
+use crate::group::share::StateVersion;
+use crate::settings::group_config;
+
+/// How long an actor with unfinished records outlives its last member. In-flight batches are not stored, and a
+/// consumer that restarts should get the same ones.
+const LINGER_MS: i64 = 5_000;
+/// The most dead letters in one append.
+const MAX_DEAD_LETTERS: usize = 1_000;
+const FIRST_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_STORE_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_DEAD_LETTER_BACKOFF: Duration = Duration::from_secs(5);
+
+type Reply<T = ()> = oneshot::Sender<Result<T, Refusal>>;
+
+#[derive(Debug)]
+pub(super) enum Message {
+    Verify(Reply),
+    Acquire(Owner, Scan, Demand, Reply<Acquired>),
+    Acknowledge(Owner, Vec<Acknowledgement>, Reply),
+    Release(Owner, Reply),
+    /// A timer has expired, the metadata has changed, or the leader epoch has ended.
+    Check,
+    Loaded(Result<(StateVersion, Deliveries), ErrorCode>),
+    /// A write or verification has ended. On success, the stored state includes these dead letters.
+    Stored(Result<Vec<DeadLetter>, ErrorCode>),
+    /// An attempt to write dead letters has ended. On success, these were written.
+    Archived(Result<Vec<DeadLetter>, String>),
+}
+
+impl ractor::Message for Message {}
+
+/// A request that waits for the coordinator.
+struct Pending {
+    reply: Reply,
+    /// A verification succeeds also by loading the state again, which undoes an acknowledgement.
+    is_verification: bool,
+}
+
+/// A task that is retried with backoff.
+#[derive(Default)]
+struct Attempts {
+    task: Option<TaskGuard<()>>,
+    failures: u32,
+}
+
+impl Attempts {
+    /// Runs `work` after the backoff, and sends its result to the actor.
+    fn start(
+        &mut self,
+        actor: &Registration,
+        max_backoff: Duration,
+        work: impl Future<Output = Message> + Send + 'static,
+    ) {
+        let backoff = Backoff::new(FIRST_BACKOFF, max_backoff).delay(self.failures);
+        let sleep = (self.failures > 0).then(|| actor.shares.node.clock.sleep(backoff));
+        let (view, work) = (actor.view.clone(), Box::pin(work));
+        self.task = Some(TaskGuard::spawn(async move {
+            if let Some(sleep) = sleep {
+                sleep.await;
+            }
+            view.send(work.await);
+        }));
+    }
+
+    fn end(&mut self, has_failed: bool) {
+        self.task = None;
+        self.failures = if has_failed {
+            self.failures.saturating_add(1)
+        } else {
+            0
+        };
+    }
+}
+
+pub(super) struct SharePartition;
+
+pub(super) struct State {
+    registration: Registration,
+    image: Watch<MetadataImage>,
+    config: Arc<GroupConfig>,
+    /// `None` until the state is loaded, and after the coordinator has rejected it.
+    deliveries: Option<Deliveries>,
+    version: StateVersion,
+    storing: Attempts,
+    /// The requests that wait for the call in flight.
+    covered: Vec<Pending>,
+    /// The requests that wait for the next call.
+    queued: Vec<Pending>,
+    archiving: Attempts,
+    alarm: Alarm,
+    unused_since_ms: Option<i64>,
+    _watcher: TaskGuard<()>,
+}
+
+#[ractor::async_trait]
+impl Actor for SharePartition {
+    type Msg = Message;
+    type State = State;
+    type Arguments = Registration;
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Message>,
+        registration: Registration,
+    ) -> Result<State, ActorProcessingErr> {
+        let mut image = registration.shares.node.image.clone();
+        registration.view.publish_actor(myself);
+        // The first member may have left already.
+        registration.view.send(Message::Check);
+        Ok(State {
+            config: config(&registration, &image.see()),
+            _watcher: TaskGuard::spawn(watch(registration.view.clone(), image.clone())),
+            registration,
+            image,
+            deliveries: None,
+            version: StateVersion::default(),
+            storing: Attempts::default(),
+            covered: Vec::new(),
+            queued: Vec::new(),
+            archiving: Attempts::default(),
+            alarm: Alarm::default(),
+            unused_since_ms: None,
+        })
+    }
+
+    async fn handle(
+        &self,
+        myself: ActorRef<Message>,
+        message: Message,
+        state: &mut State,
+    ) -> Result<(), ActorProcessingErr> {
+        if !state.registration.view.is_closed() {
+            let now_ms = Now::of(&state.registration.shares.node.clock).monotonic_ms;
+            state.refresh(now_ms);
+            state.receive(message, now_ms);
+            state.call_coordinator();
+            state.schedule(now_ms);
+        }
+        if state.registration.view.is_closed() {
+            myself.stop(None);
+        }
+        Ok(())
+    }
+}
+
+impl State {
+    /// Applies changed settings, and releases expired locks.
+    fn refresh(&mut self, now_ms: i64) {
+        if self.image.has_changed() {
+            self.config = config(&self.registration, &self.image.see());
+        }
+        if let Some(deliveries) = &mut self.deliveries {
+            let expired = deliveries.release(|_, until_ms| until_ms <= now_ms, &self.config);
+            self.registration.shares.expired.fetch_add(expired, Relaxed);
+        }
+    }
+
+    fn receive(&mut self, message: Message, now_ms: i64) {
+        match message {
+            Message::Verify(reply) => self.queued.push(Pending {
+                reply,
+                is_verification: true,
+            }),
+            Message::Acquire(owner, scan, demand, reply) => {
+                let deliveries = self.deliveries.as_mut().ok_or_else(not_leader);
+                let acquired = deliveries
+                    .map(|state| state.acquire(owner, &scan, demand, now_ms, &self.config));
+                return self.reply(reply, acquired);
+            }
+            Message::Acknowledge(owner, acknowledgements, reply) => {
+                match self.acknowledge(owner, &acknowledgements, now_ms) {
+                    Ok(()) if !self.is_stored() && !is_planted(Bug::EarlyShareAcknowledgement) => {
+                        self.queued.push(Pending {
+                            reply,
+                            is_verification: false,
+                        });
+                    }
+                    result => return self.reply(reply, result),
+                }
+            }
+            Message::Release(member, reply) => {
+                if let Some(deliveries) = &mut self.deliveries {
+                    deliveries.release(|owner, _| owner == member, &self.config);
+                }
+                return self.reply(reply, Ok(()));
+            }
+            Message::Check => self.alarm.clear(),
+            Message::Loaded(Ok((version, deliveries))) => {
+                (self.version, self.deliveries) = (version, Some(deliveries));
+                return self.confirm();
+            }
+            Message::Stored(Ok(letters)) => {
+                self.write_dead_letters(letters);
+                return self.confirm();
+            }
+            Message::Loaded(Err(code)) | Message::Stored(Err(code)) => {
+                self.handle_store_error(code)
+            }
+            Message::Archived(result) => self.archive(result),
+        }
+        self.publish();
+    }
+
+    fn acknowledge(
+        &mut self,
+        owner: Owner,
+        acknowledgements: &[Acknowledgement],
+        now_ms: i64,
+    ) -> Result<(), Refusal> {
+        let deliveries = self.deliveries.as_mut().ok_or_else(not_locked)?;
+        deliveries.acknowledge(owner, acknowledgements, now_ms, &self.config)?;
+        for (offsets, kind) in acknowledgements {
+            self.registration.shares.acknowledged[*kind as usize]
+                .fetch_add(offsets.end - offsets.start, Relaxed);
+        }
+        Ok(())
+    }
+
+    fn is_stored(&self) -> bool {
+        self.storing.task.is_none() && self.deliveries.as_ref().is_none_or(|state| !state.is_dirty)
+    }
+
+    fn publish(&self) {
+        let (view, state) = (&self.registration.view, self.deliveries.as_ref());
+        view.locked
+            .store(state.map_or(0, Deliveries::locked), Relaxed);
+        view.archiving
+            .store(state.map_or(0, Deliveries::archiving), Relaxed);
+        let next = state.map(|state| state.next_offset(&self.config).unwrap_or(Offset::MAX));
+        view.publish_next_offset(next.unwrap_or(UNLOADED));
+    }
+
+    fn reply<T>(&self, reply: Reply<T>, result: Result<T, Refusal>) {
+        self.publish();
+        let _ = reply.send(result);
+    }
+
+    /// Starts the next load, write or verification, if one is needed.
+    fn call_coordinator(&mut self) {
+        // Requests that have timed out must not accumulate.
+        self.queued.retain(|pending| !pending.reply.is_closed());
+        if self.storing.task.is_some() {
+            return;
+        }
+        self.covered = take(&mut self.queued);
+        let (shares, view) = (
+            self.registration.shares.clone(),
+            self.registration.view.clone(),
+        );
+        let Some(deliveries) = &mut self.deliveries else {
+            if !self.covered.is_empty() {
+                let config = self.config.clone();
+                let work = async move { Message::Loaded(load(&shares, &view, &config).await) };
+                self.storing
+                    .start(&self.registration, MAX_STORE_BACKOFF, work);
+            }
+            return;
+        };
+        let max_letters = if self.archiving.task.is_some() {
+            0
+        } else {
+            MAX_DEAD_LETTERS
+        };
+        let letters: Vec<_> = deliveries.dead_letters().take(max_letters).collect();
+        let snapshot = take(&mut deliveries.is_dirty).then(|| deliveries.snapshot());
+        if snapshot.is_none() && letters.is_empty() && self.covered.is_empty() {
+            return;
+        }
+        let version = self.version.advance();
+        self.storing
+            .start(&self.registration, MAX_STORE_BACKOFF, async move {
+                let result = match snapshot {
+                    Some(snapshot) => shares.store.write(&view.key, version, snapshot).await,
+                    None => shares.store.verify(&view.key, version).await,
+                };
+                Message::Stored(result.map(|()| letters))
+            });
+    }
+
+    fn confirm(&mut self) {
+        self.storing.end(false);
+        self.publish();
+        for pending in self.covered.drain(..) {
+            let _ = pending.reply.send(Ok(()));
+        }
+    }
+
+    /// Keeps the state and its locks for a retry if the coordinator is unavailable. Otherwise discards them.
+    fn handle_store_error(&mut self, code: ErrorCode) {
+        tracing::debug!(key = ?self.registration.view.key, code = code.name(), "a call for share group state failed");
+        self.storing.end(true);
+        self.queued.append(&mut self.covered);
+        let refusal = match code {
+            ErrorCode::CoordinatorNotAvailable => {
+                if let Some(deliveries) = &mut self.deliveries {
+                    deliveries.is_dirty = true;
+                }
+                return;
+            }
+            ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => not_leader(),
+            ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition => Refusal::new(
+                ErrorCode::UnknownTopicOrPartition,
+                "The share group does not exist, or has no state for the partition.",
+            ),
+            code => Refusal::new(
+                code,
+                "The share group's state could not be loaded or stored.",
+            ),
+        };
+        (self.deliveries, self.archiving) = (None, Attempts::default());
+        for pending in take(&mut self.queued) {
+            match pending.is_verification && code == ErrorCode::FencedStateEpoch {
+                true => self.queued.push(pending),
+                false => self.reply(pending.reply, Err(refusal.clone())),
+            }
+        }
+    }
+
+    fn write_dead_letters(&mut self, mut letters: Vec<DeadLetter>) {
+        if letters.is_empty() {
+            return;
+        }
+        let (shares, view) = (
+            self.registration.shares.clone(),
+            self.registration.view.clone(),
+        );
+        let config = self.config.clone();
+        self.archiving
+            .start(&self.registration, MAX_DEAD_LETTER_BACKOFF, async move {
+                let written = shares.dead_letters.write(&view, &config, &letters).await;
+                Message::Archived(written.map(|count| {
+                    letters.truncate(count);
+                    letters
+                }))
+            });
+    }
+
+    fn archive(&mut self, result: Result<Vec<DeadLetter>, String>) {
+        self.archiving.end(result.is_err());
+        let view = &self.registration.view;
+        match (result, &mut self.deliveries) {
+            (Ok(letters), Some(deliveries)) => deliveries.archive(&letters),
+            // The first warning comes after about a second, and then one every five minutes.
+            (Err(error), _) if self.archiving.failures % 60 == 8 => tracing::warn!(
+                group = &*view.key.group,
+                topic = &*view.log.topic,
+                partition = view.log.partition,
+                error,
+                "failed to write a share group's dead letters; they count as lag until a retry succeeds"
+            ),
+            _ => {}
+        }
+    }
+
+    /// Sets the alarm for the next expiry, or closes the view if the actor is no longer needed.
+    fn schedule(&mut self, now_ms: i64) {
+        let (view, state) = (self.registration.view.clone(), self.deliveries.as_ref());
+        let mut at_ms = state.and_then(Deliveries::next_expiry_ms);
+        let is_busy = at_ms.is_some() || !self.is_stored() || self.archiving.task.is_some();
+        if is_busy || view.members.load(SeqCst) > 0 {
+            self.unused_since_ms = None;
+        } else {
+            let stop_ms = *self.unused_since_ms.get_or_insert(now_ms) + LINGER_MS;
+            if now_ms >= stop_ms || state.is_none_or(|state| state.unfinished() == 0) {
+                return self.registration.close_if_unused();
+            }
+            at_ms = Some(stop_ms);
+        }
+        self.alarm
+            .set(&self.registration.shares.node.clock, at_ms, move || {
+                view.send(Message::Check)
+            });
+    }
+}
+
+fn config(registration: &Registration, image: &MetadataImage) -> Arc<GroupConfig> {
+    let node = &registration.shares.node;
+    let mut config = group_config(
+        image,
+        node.node_id,
+        &node.properties,
+        &registration.view.key.group,
+    );
+    if image.share_version() < 2 {
+        config.dead_letter_topic = None;
+    }
+    Arc::new(config)
+}
+
+/// Notifies the actor when the metadata changes, and when its leader epoch ends.
+async fn watch(view: Arc<ShareView>, mut image: Watch<MetadataImage>) {
+    let mut waiter = Waiter::new();
+    waiter.register(&view.log.signal);
+    waiter.register(image.signal());
+    while !view.is_closed() {
+        if image.has_changed() {
+            image.see();
+            view.send(Message::Check);
+        }
+        waiter.wait().await;
+    }
+    view.send(Message::Check);
+}
