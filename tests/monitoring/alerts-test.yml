@@ -73,7 +73,7 @@ tests:
         values: 86400+0x130
       - series: 'odeon_remote_failing_partitions{job="odeon", instance="a"}'
         values: 2+0x130
-      - series: 'odeon_remote_upload_lag_seconds{job="odeon", instance="a"}'
+      - series: 'odeon_remote_upload_lag_bytes{job="odeon", instance="a"}'
         values: 0+60x130
       - series: 'odeon_tls_reload_failed{job="odeon", instance="a", listener="SSL"}'
         values: 1+0x130
@@ -184,7 +184,7 @@ tests:
         values: 8640000+0x130
       - series: 'odeon_remote_read_errors_total{job="odeon", instance="a"}'
         values: 0+0x125 1+0x4
-      - series: 'odeon_remote_upload_lag_seconds{job="odeon", instance="a"}'
+      - series: 'odeon_remote_upload_lag_bytes{job="odeon", instance="a"}'
         values: 30+0x130
       - series: 'odeon_tls_reload_failed{job="odeon", instance="a", listener="SSL"}'
         values: 0+0x130

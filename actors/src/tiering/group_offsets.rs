@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use odeon_model::{Offset, PartitionId, TopicId};
+use odeon_model::{Offset, PartitionId, TopicId, Uuid};
 use serde::{Deserialize, Serialize};
 
 use super::{Store, TieringError, envelope};
@@ -26,12 +26,12 @@ pub(super) type Offsets = BTreeMap<String, BTreeMap<PartitionId, Offset>>;
 /// The contents of one object.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct GroupOffsets {
-    pub(super) owner: String,
+    pub(super) owner: Uuid,
     pub(super) groups: Offsets,
 }
 
 impl GroupOffsets {
-    pub(super) fn key(topic_id: TopicId, owner: &str, coordinator: PartitionId) -> String {
+    pub(super) fn key(topic_id: TopicId, owner: Uuid, coordinator: PartitionId) -> String {
         format!("{topic_id}/groups/{owner}.{coordinator}")
     }
 
@@ -66,7 +66,8 @@ impl GroupOffsets {
             true => Self::read(store, &Self::restored_key(topic_id)).await?,
             false => Self::default(),
         };
-        names.retain(|name| with_later && name.starts_with(&owner));
+        names
+            .retain(|name| with_later && (owner.is_zero() || name.starts_with(&owner.to_string())));
         for name in names {
             for (group, offsets) in Self::read(store, &format!("{directory}/{name}"))
                 .await?

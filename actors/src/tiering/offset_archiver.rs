@@ -113,7 +113,7 @@ fn objects(
         for (name, offsets) in group.offsets {
             if let Some((topic, owner)) = image.topic(&name).zip(owner_of(image, &name)) {
                 let object = objects
-                    .entry(GroupOffsets::key(topic.id, &owner, coordinator))
+                    .entry(GroupOffsets::key(topic.id, owner, coordinator))
                     .or_default();
                 object.owner = owner;
                 object

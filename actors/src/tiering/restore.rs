@@ -43,9 +43,9 @@ fn store_of(node: &NodeHandle) -> Result<&SharedStore> {
 }
 
 /// Returns the owner of a topic that is tiered.
-pub(super) fn owner_of(image: &MetadataImage, topic: &str) -> Option<String> {
+pub(super) fn owner_of(image: &MetadataImage, topic: &str) -> Option<Uuid> {
     let owner = image.config_value(&ConfigResource::topic(topic), REMOTE_OWNER)?;
-    Some(owner.to_string())
+    owner.parse().ok()
 }
 
 /// Makes `count` requests, a few at a time, and returns their results in order.
@@ -121,14 +121,14 @@ pub async fn restore(node: &NodeHandle, options: &RestoreOptions) -> Result<Stor
     let mut topic = plan(&image, id, file, options);
     if topic.existed {
         let owner = owner_of(&image, &topic.topic).unwrap_or_default();
-        source.read(Claim::Expect(&owner), &mut topic).await?;
+        source.read(Claim::Expect(owner), &mut topic).await?;
         return Ok(topic);
     }
     let owner = new_owner(node, id);
     let origin = source.read(Claim::None, &mut topic).await?;
-    create(node, &topic, origin, &owner, true).await?;
+    create(node, &topic, origin, owner, true).await?;
     if options.take_over {
-        let origin = source.read(Claim::TakeOver(&owner), &mut topic).await?;
+        let origin = source.read(Claim::TakeOver(owner), &mut topic).await?;
         let offsets = GroupOffsets {
             owner,
             groups: topic.groups.clone(),
@@ -136,7 +136,7 @@ pub async fn restore(node: &NodeHandle, options: &RestoreOptions) -> Result<Stor
         store
             .put(&GroupOffsets::restored_key(id), offsets.encode()?)
             .await?;
-        create(node, &topic, origin, &offsets.owner, false).await?;
+        create(node, &topic, origin, owner, false).await?;
         tracing::info!(topic = topic.topic, %id, "restored a topic from tiered storage");
     }
     Ok(topic)
@@ -180,7 +180,7 @@ fn plan(
 
 /// All brokers of a cluster choose the same owner, so that concurrent restores agree. Two clusters may have the same
 /// id, but the ids of their voters' directories are random.
-fn new_owner(node: &NodeHandle, id: TopicId) -> String {
+fn new_owner(node: &NodeHandle, id: TopicId) -> Uuid {
     let directory = node
         .quorum
         .status()
@@ -194,18 +194,18 @@ fn new_owner(node: &NodeHandle, id: TopicId) -> String {
         directory.unwrap_or(node.incarnation_id)
     );
     let hash = u128::from(envelope::checksum(seed.as_bytes()));
-    Uuid::from_random(((hash << 64) | hash).to_be_bytes()).to_string()
+    Uuid::from_random(((hash << 64) | hash).to_be_bytes())
 }
 
 async fn create(
     node: &NodeHandle,
     topic: &StoredTopic,
     origin: TopicOrigin,
-    owner: &str,
+    owner: Uuid,
     validate_only: bool,
 ) -> Result<()> {
     let mut configs = topic.configs.clone();
-    configs.insert(REMOTE_OWNER.to_owned(), owner.to_owned());
+    configs.insert(REMOTE_OWNER.to_owned(), owner.to_string());
     let new = NewTopic {
         name: topic.topic.clone(),
         num_partitions: topic.partitions.len() as PartitionId,
@@ -235,10 +235,10 @@ async fn create(
 
 /// What to do about the owner of the manifests.
 #[derive(Clone, Copy)]
-enum Claim<'a> {
+enum Claim {
     None,
-    Expect(&'a str),
-    TakeOver(&'a str),
+    Expect(Uuid),
+    TakeOver(Uuid),
 }
 
 /// A topic's objects.
@@ -250,7 +250,7 @@ struct Source<'a> {
 
 impl Source<'_> {
     /// Fills in the topic's partitions and groups.
-    async fn read(&self, claim: Claim<'_>, topic: &mut StoredTopic) -> Result<TopicOrigin> {
+    async fn read(&self, claim: Claim, topic: &mut StoredTopic) -> Result<TopicOrigin> {
         let read = concurrently(self.count as usize, |index| {
             self.partition(index as PartitionId, claim).boxed()
         });
@@ -267,7 +267,7 @@ impl Source<'_> {
     async fn partition(
         &self,
         index: PartitionId,
-        claim: Claim<'_>,
+        claim: Claim,
     ) -> Result<(StoredPartition, LeaderEpoch)> {
         let remote = RemotePartition::new(self.store.clone(), self.id, index);
         let mut manifest = remote.load().await?.unwrap_or_default();
@@ -278,7 +278,7 @@ impl Source<'_> {
             }
             Claim::TakeOver(owner) if manifest.owner != owner => {
                 let take_over = |manifest: &mut Manifest| {
-                    owner.clone_into(&mut manifest.owner);
+                    manifest.owner = owner;
                     check_not_deleted(manifest)
                 };
                 manifest = remote.update(take_over).await?;
@@ -326,7 +326,7 @@ fn summary(
     let mut stored = StoredPartition {
         partition,
         start_offset,
-        end_offset: segments.last().map_or(start_offset, |last| last.end_offset),
+        end_offset: manifest.next_offset(),
         segments: manifest.segments.len(),
         size_bytes: manifest.size_bytes(),
         max_timestamp: segments

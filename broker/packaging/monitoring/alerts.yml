@@ -133,11 +133,13 @@ groups:
           summary: "Requests of {{ $labels.instance }} to tiered storage are failing."
           runbook: docs/alerts.md#odeontieredstoragefailing
       - alert: OdeonUploadLagging
-        expr: odeon_remote_upload_lag_seconds > 900
+        expr: >-
+          min_over_time(odeon_remote_upload_lag_bytes[15m])
+          > max_over_time(odeon_remote_upload_lag_bytes[15m] offset 30m)
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A segment on {{ $labels.instance }} has waited {{ $value | humanizeDuration }} for its upload."
+          summary: "{{ $labels.instance }} has a growing backlog of {{ $value | humanize1024 }}B to upload."
           runbook: docs/alerts.md#odeonuploadlagging
   - name: odeon-clients
     rules:

@@ -61,7 +61,7 @@ async fn write_sample(shell: &Shell) {
         "",
     );
     shell.ok("produce orders -p 0", "plain\n");
-    let client = Client::connect(&*shell.bootstrap).await.unwrap();
+    let client = Client::connect(&shell.bootstrap).await.unwrap();
     let producer = async |id: &str| {
         client
             .transactional_producer(TransactionalConfig::new(id))
@@ -101,7 +101,7 @@ async fn write_sample(shell: &Shell) {
 }
 
 async fn committed_offset(shell: &Shell, group: &str) -> i64 {
-    let admin = Client::connect(&*shell.bootstrap).await.unwrap().admin();
+    let admin = Client::connect(&shell.bootstrap).await.unwrap().admin();
     admin.group_offsets(group).await.unwrap()[&TopicPartition::new("orders", 0)].offset
 }
 
@@ -112,7 +112,7 @@ async fn check_sample(shell: &Shell) {
     assert_eq!(committed_offset(shell, "slow").await, 1);
     assert_eq!(committed_offset(shell, "fast").await, 8);
     shell.ok("produce orders -p 0", "new-1\n");
-    let client = Client::connect(&*shell.bootstrap).await.unwrap();
+    let client = Client::connect(&shell.bootstrap).await.unwrap();
     let mut producer = client
         .transactional_producer(TransactionalConfig::new("a"))
         .await
@@ -172,7 +172,7 @@ fn a_bucket_of_format_9_is_restored_repeatably_and_then_by_a_third_cluster() {
     assert_eq!(restored[0]["configs"]["retention.ms"], "-1");
     runtime.block_on(check_sample(&shell));
     runtime.block_on(async {
-        let admin = Client::connect(&*shell.bootstrap).await.unwrap().admin();
+        let admin = Client::connect(&shell.bootstrap).await.unwrap().admin();
         let offsets = [(TopicPartition::new("orders", 0), 3)].into();
         admin.alter_group_offsets("slow", &offsets).await.unwrap();
     });

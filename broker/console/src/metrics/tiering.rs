@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
 
 use odeon_actors::node::NodeHandle;
-use odeon_actors::tiering::TierStatus;
+use odeon_model::TieredStats;
 
 use super::Exposition;
 
@@ -13,16 +13,14 @@ use super::Exposition;
 struct Totals {
     remote_bytes: u64,
     lag_bytes: u64,
-    max_lag_ms: i64,
     failing: u32,
 }
 
 impl Totals {
-    fn add(&mut self, status: &TierStatus) {
-        self.remote_bytes += status.remote_bytes;
-        self.lag_bytes += status.lag_bytes;
-        self.max_lag_ms = self.max_lag_ms.max(status.lag_ms);
-        self.failing += u32::from(status.error.is_some());
+    fn add(&mut self, stats: &TieredStats) {
+        self.remote_bytes += stats.remote_bytes.unwrap_or(0);
+        self.lag_bytes += stats.upload_lag_bytes;
+        self.failing += u32::from(stats.error.is_some());
     }
 }
 
@@ -35,9 +33,9 @@ pub(super) fn write(out: &mut Exposition, node: &NodeHandle, limit: usize) {
                 .partitions
                 .keys()
                 .filter_map(|index| node.routing.get(topic.id, *index));
-            for status in routes.filter_map(|route| tiering.status(&route.view)) {
-                totals.get_or_insert_with(Totals::default).add(&status);
-                all.add(&status);
+            for stats in routes.filter_map(|route| tiering.stats(&route.view)) {
+                totals.get_or_insert_with(Totals::default).add(&stats);
+                all.add(&stats);
             }
             topics.extend(totals.map(|totals| (&*topic.name, totals)));
         }
@@ -77,13 +75,8 @@ fn gauges(out: &mut Exposition, node: &NodeHandle, all: &Totals) {
         tiering.map(|_| all.lag_bytes as f64),
     );
     out.gauge(
-        "odeon_remote_upload_lag_seconds",
-        "The longest time that one of those segments has waited for its upload.",
-        tiering.map(|_| all.max_lag_ms as f64 / 1000.0),
-    );
-    out.gauge(
         "odeon_remote_failing_partitions",
-        "Partitions that this node leads and whose last upload or deletion in tiered storage failed.",
+        "Partitions that this node leads and that cannot upload, or have a missing or corrupt object.",
         tiering.map(|_| f64::from(all.failing)),
     );
     out.gauge(

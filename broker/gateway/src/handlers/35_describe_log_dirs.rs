@@ -114,13 +114,7 @@ fn absolute(path: &std::path::Path) -> String {
 fn tiered_field(node: &NodeHandle, log: &Log) -> Option<RawTaggedField> {
     let (tiering, name) = (node.tiering.as_ref()?, log.partition());
     let topic_id = node.image.get().topic(&name.topic)?.id;
-    let status = tiering.status(&node.routing.get(topic_id, name.partition)?.view)?;
-    let mut stats = TieredStats::default();
-    stats.local_start_offset = log.view().local_start();
-    stats.remote_end_offset = status.tiered_end;
-    stats.remote_bytes = status.is_loaded.then_some(status.remote_bytes);
-    stats.upload_lag_bytes = status.lag_bytes;
-    stats.error = status.error.or_else(|| tiering.problem());
+    let stats = tiering.stats(&node.routing.get(topic_id, name.partition)?.view)?;
     Some(RawTaggedField {
         tag: TieredStats::TAG,
         value: serde_json::json!(stats).to_string().into(),

@@ -32,7 +32,7 @@ Restored topics have unlimited retention unless --config sets one.";
 const NOT_IN_THE_STORE: &str = "\
 The store does not have:
   - records from each END offset on, so a committed transaction can be incomplete
-  - the groups' latest commits (by default, up to five minutes)
+  - the groups' latest commits (by default, up to five minutes), and the state of share groups
   - topics without tiered storage, such as compacted topics, schemas and connectors
   - users, ACLs, quotas and the brokers' settings";
 
