@@ -111,7 +111,8 @@ fn crash_during(disk: &SimDisk, work: impl FnOnce(), verify: impl Fn(&Two, &Log)
     let mut states = std::mem::take(&mut *states.lock().unwrap());
     assert!(states.len() > 10, "{}", states.len());
     states.push(disk.fork());
-    let cuts: u64 = std::env::var("ODEON_TIERING_CUTS").map_or(1, |text| text.parse().unwrap());
+    let cuts =
+        1 + std::env::var("ODEON_POWER_SEEDS").map_or(0, |text| text.parse::<u64>().unwrap() / 50);
     for (step, state) in (0..).zip(states) {
         state.clear_faults();
         for cut in 0..=cuts {
@@ -172,7 +173,7 @@ fn an_idle_segment_is_closed_after_the_roll_time() {
 }
 
 #[test]
-fn a_crash_during_local_retention_is_no_damage() {
+fn power_loss_during_local_retention_is_no_damage() {
     let (two, _log, mut writer) = filled();
     let work = || [20, 40].into_iter().for_each(|end| evict(&mut writer, end));
     crash_during(&two.disk, work, |two, log| {
@@ -189,7 +190,7 @@ fn a_crash_during_local_retention_is_no_damage() {
 }
 
 #[test]
-fn a_crash_while_a_head_is_installed_never_raises_the_log_start() {
+fn power_loss_while_a_head_is_installed_never_raises_the_log_start() {
     for (local_start, target) in [(0, 20), (20, 10), (10, 40)] {
         let (two, log, mut writer) = filled();
         let head = log.reader().head_at(OWNER, target).unwrap();
@@ -228,7 +229,7 @@ fn a_truncation_below_the_local_start_returns_to_the_log_start() {
 }
 
 #[test]
-fn a_move_carries_the_head_through_local_retention_and_crashes() {
+fn a_move_carries_the_head_through_local_retention_and_power_loss() {
     let (two, log, mut writer) = filled();
     two.begin();
     two.step();
