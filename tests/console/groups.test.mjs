@@ -86,3 +86,18 @@ scenario("a topic lists its consumers, which are sorted by their lag in it", asy
   await page.getByRole("link", { name: "b 100%?" }).click();
   await see(page, "lag 120");
 });
+
+scenario("a queue is marked in the list, and its start offset is reset", async (page) => {
+  await cluster.cli("topic create jobs --partitions 1");
+  await cluster.cli("produce jobs", "job\n".repeat(30));
+  await cluster.cli("group reset-offsets workers --topic jobs --to 10 --share --execute");
+  await page.goto("/groups");
+  await see(row(page, "workers"), "Queue");
+  await page.getByRole("link", { name: "workers" }).click();
+  await see(page, "Start offset");
+  await see(page, "lag 20");
+  await click(page, "Reset offsets");
+  await submit(page, "Preview", { "Move to": "The beginning" });
+  await submit(page, "Apply");
+  await see(page, "lag 30");
+});

@@ -27,6 +27,7 @@ mod membership;
 mod node_actors;
 mod processes;
 mod security;
+mod share_groups;
 mod sim;
 mod transactions;
 mod upgrade;

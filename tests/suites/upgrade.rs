@@ -22,7 +22,7 @@ mod contents;
 mod sample;
 mod services;
 
-pub use contents::{describe, read_partition};
+pub use contents::{describe, eventually, read_partition};
 
 const SETTINGS: [(&str, &str); 8] = [
     ("min.insync.replicas", "2"),

@@ -1,11 +1,16 @@
 //! A rolling upgrade from a released commit to this build, under load from librdkafka.
 
-use odeon_tests::process::{NodeProcess, binary};
+use odeon_model::ErrorCode;
+use odeon_protocol::messages::UpdateFeaturesRequest;
+use odeon_protocol::messages::update_features_request::FeatureUpdateKey;
+use odeon_tests::RawConnection;
+use odeon_tests::process::{NodeProcess, binary, says};
 use tokio::runtime::Runtime;
 
 use super::kills::acked_beyond;
 use super::load::{Load, Shape};
 use super::rolling::until_whole;
+use crate::share_groups::{fill_queue, progress, work};
 use crate::upgrade::{Release, connect, describe, released_binary, start_released_cluster};
 
 /// The number of records that must be acknowledged with each mix of versions.
@@ -76,4 +81,57 @@ fn a_released_broker_restarts_against_upgraded_controllers() {
         let client = connect(&cluster).await;
         assert!(client.cluster().brokers.contains_key(&4));
     });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the released binary: cargo xtask upgrade"]
+async fn queues_are_enabled_only_after_every_node_is_upgraded() {
+    let mut cluster = start_released_cluster(Release::FIRST);
+    let at = &cluster.bootstrap();
+    until_whole(&cluster);
+    cluster.says(&["topic", "create", "jobs", "--partitions", "3"]);
+    fill_queue(at);
+    let level = FeatureUpdateKey {
+        feature: "share.version".to_owned(),
+        max_version_level: 1,
+        ..Default::default()
+    };
+    let enable = UpdateFeaturesRequest {
+        feature_updates: vec![level],
+        ..Default::default()
+    };
+    for id in 1..=3 {
+        let mut connection = RawConnection::open(cluster.node(1).address()).await;
+        let response = connection.call(2, &enable).await;
+        assert_eq!(
+            response.error_code,
+            ErrorCode::InvalidUpdateVersion.code(),
+            "{response:?}"
+        );
+        let node = cluster.node(id);
+        assert!(node.stop("TERM").0.success(), "node {id}");
+        node.set_binary(binary());
+        node.start_again();
+        until_whole(&cluster);
+    }
+    let reset: Vec<_> = "group reset-offsets workers -t jobs --to 0 --share --execute"
+        .split(' ')
+        .collect();
+    let error = says(at, &reset).unwrap_err();
+    assert!(error.contains("odeon cluster upgrade"), "{error}");
+
+    let raised = cluster.says(&["cluster", "upgrade"]).to_string();
+    assert!(
+        raised.contains("share.version") && raised.contains("streams.version"),
+        "{raised}"
+    );
+    until_whole(&cluster);
+    work(at, 10, &[2, 7]).await;
+    for id in 1..=3 {
+        cluster.node(id).kill();
+    }
+    cluster.start_all();
+    until_whole(&cluster);
+    assert_eq!(progress(at), [Some(2), Some(2)]);
+    assert_eq!(work(at, 2, &[]).await, [2, 7]);
 }

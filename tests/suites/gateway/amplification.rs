@@ -29,7 +29,9 @@ const BYTES_PER_ELEMENT: usize = 256;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The APIs whose responses have a resource's state. They must respond only once to a repeated resource.
-const DESCRIBING: [ApiKey; 12] = [
+const DESCRIBING: [ApiKey; 14] = [
+    ApiKey::ShareGroupDescribe,
+    ApiKey::DescribeShareGroupOffsets,
     ApiKey::StreamsGroupDescribe,
     ApiKey::Fetch,
     ApiKey::Metadata,

@@ -21,6 +21,7 @@ mod cluster;
 mod consumers;
 mod every_version;
 mod rows;
+mod share_groups;
 mod transactions;
 
 /// A question: what to do to what.
@@ -170,6 +171,7 @@ async fn every_api_asks_the_authorizer_and_refuses_in_its_own_words() {
     rows::data(&mut table).await;
     rows::groups(&mut table).await;
     consumers::rows(&mut table).await;
+    share_groups::rows(&mut table).await;
     transactions::rows(&mut table).await;
     rows::admin(&mut table).await;
     assert!(table.failures.is_empty(), "{}", table.failures.join("\n"));

@@ -15,6 +15,7 @@ mod consumers;
 mod data;
 mod groups;
 mod logins;
+pub mod share_groups;
 pub mod streams;
 mod transactions;
 
@@ -133,6 +134,7 @@ pub fn all(world: &World) -> Vec<Sample> {
     data::add(&mut samples, world);
     groups::add(&mut samples, world);
     consumers::add(&mut samples);
+    share_groups::add(&mut samples);
     logins::add(&mut samples);
     streams::add(&mut samples);
     transactions::add(&mut samples, world);

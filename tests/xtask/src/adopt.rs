@@ -46,6 +46,8 @@ struct Seen {
     plain: BTreeSet<String>,
     compacted: BTreeSet<String>,
     group: serde_json::Value,
+    /// The lag and the settings of a share group.
+    queue: (Option<i64>, String),
 }
 
 impl Round {
@@ -77,13 +79,21 @@ impl Round {
         if before.group != after.group {
             return Err(format!("the group was {} and is {}", before.group, after.group).into());
         }
+        if before.queue != after.queue || after.queue.0 != Some(70) {
+            return Err(
+                format!("the queue was {:?} and is {:?}", before.queue, after.queue).into(),
+            );
+        }
+        if !self.take_jobs(&node.bootstrap, 70)?.into_iter().eq(30..100) {
+            return Err("the share group did not continue with its backlog".into());
+        }
         self.go_on(&node.bootstrap, after.plain.len())?;
         if let Some(fault) = node.stop() {
             return Err(fault.into());
         }
         let read = self.read_by_kafka(&data)?;
         println!(
-            "adopt: {} and {} records equal, the group goes on, Kafka reads {read} segments ({})",
+            "adopt: {} and {} records equal, the groups continue, Kafka reads {read} segments ({})",
             after.plain.len(),
             after.compacted.len(),
             if self.killed { "killed" } else { "stopped" }
@@ -111,6 +121,18 @@ impl Round {
             self.ok(&produce("compacted"), at, &lines)?;
         }
         self.ok("consume plain -g readers --from beginning -n 30000", at, "")?;
+        self.ok("topic create jobs -p 1", at, "")?;
+        self.ok(
+            "group config workers --set share.auto.offset.reset=earliest",
+            at,
+            "",
+        )?;
+        self.ok(
+            "produce jobs",
+            at,
+            &(0..100).map(|n| format!("{n}\n")).collect::<String>(),
+        )?;
+        self.take_jobs(at, 30)?;
         let end = Instant::now() + COMPACTION;
         let first = data.join("compacted-0/00000000000000000000.log");
         while fs::metadata(&first)?.len() > 500_000 {
@@ -122,6 +144,22 @@ impl Round {
         Ok(())
     }
 
+    /// Accepts `count` records with Kafka's share consumer, and returns their values.
+    fn take_jobs(&self, at: &str, count: usize) -> Result<BTreeSet<u32>> {
+        let mut java = Command::new("java");
+        java.args(["-Xmx200m", "-cp"])
+            .arg(kafka_jars(&self.home)?.join("*"));
+        java.arg("org.apache.kafka.tools.consumer.ConsoleShareConsumer");
+        java.args("--topic jobs --group workers --timeout-ms 120000".split(' '));
+        java.args(["--bootstrap-server", at, "--max-messages"])
+            .arg(count.to_string());
+        let values = self.output(java.output()?)?;
+        Ok(values
+            .lines()
+            .filter_map(|line| line.parse().ok())
+            .collect())
+    }
+
     fn see(&self, at: &str) -> Result<Seen> {
         let all = |topic: &str| -> Result<BTreeSet<String>> {
             let line = format!("consume {topic} --from beginning --until-end --json");
@@ -129,7 +167,13 @@ impl Round {
         };
         let group = self.ok("group describe readers --json", at, "")?;
         let group: serde_json::Value = serde_json::from_str(&group)?;
+        let queue: serde_json::Value =
+            serde_json::from_str(&self.ok("group describe workers --json", at, "")?)?;
         Ok(Seen {
+            queue: (
+                queue["offsets"][0]["lag"].as_i64(),
+                self.ok("group config workers", at, "")?,
+            ),
             plain: all("plain")?,
             compacted: all("compacted")?,
             group: group["offsets"].clone(),

@@ -189,3 +189,31 @@ fn a_level_of_the_first_release_is_lowered_safely_until_it_is_in_use() {
         assert_eq!(set(&mut cluster, 0, UpdateType::UnsafeDowngrade), None);
     }
 }
+
+#[test]
+fn an_old_broker_or_voter_prevents_enabling_share_groups() {
+    let mut cluster =
+        Cluster::with_settings(ControllerSettings::new(Arc::default()).with_own_features());
+    let set = |level, kind| update("share.version", level, kind);
+    let mut old = registration(1, 1);
+    old.features.retain(|one| one.name != "share.version");
+    let register = |cluster: &mut Cluster| {
+        cluster.decide(|d, draft, now| d.register_broker(draft, old.clone(), now))
+    };
+    assert!(register(&mut cluster).is_err());
+    let message = rejection(&mut cluster, set(0, UpdateType::SafeDowngrade), &[]).unwrap();
+    assert!(message.contains("only an unsafe downgrade"), "{message}");
+    assert_eq!(
+        rejection(&mut cluster, set(0, UpdateType::UnsafeDowngrade), &[]),
+        None
+    );
+
+    let message = rejection(&mut cluster, set(1, UpdateType::Upgrade), &[9]).unwrap();
+    assert!(
+        message.contains("controller 9 does not support"),
+        "{message}"
+    );
+    register(&mut cluster).unwrap();
+    let message = rejection(&mut cluster, set(1, UpdateType::Upgrade), &[]).unwrap();
+    assert!(message.contains("Broker 1 does not support"), "{message}");
+}

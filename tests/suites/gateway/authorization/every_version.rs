@@ -58,6 +58,11 @@ fn expected(key: ApiKey, version: i16) -> Option<Expected> {
         OffsetCommit
         | OffsetFetch
         | OffsetDelete
+        | ShareGroupHeartbeat
+        | ShareGroupDescribe
+        | DescribeShareGroupOffsets
+        | AlterShareGroupOffsets
+        | DeleteShareGroupOffsets
         | FindCoordinator
         | JoinGroup
         | Heartbeat

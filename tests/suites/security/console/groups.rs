@@ -4,6 +4,7 @@ use odeon::Node;
 use serde_json::{Value, json};
 
 use super::{cluster, column, stop};
+use crate::share_groups::{fill_queue, work};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reset_is_previewed_and_then_changes_a_groups_lag() {
@@ -110,5 +111,33 @@ async fn lag_is_unknown_without_a_commit_and_lists_are_sorted_by_it_across_pages
         api.status("GET", "/groups?topic=none", Value::Null).await,
         404
     );
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_shows_its_unfinished_records_as_lag_and_is_reset() {
+    let (nodes, apis) = cluster(Node::builder()).await;
+    let (api, at) = (&apis[1], nodes[0].bootstrap());
+    api.create_topic("jobs", 3).await;
+    fill_queue(&at);
+    work(&at, 10, &[2, 7]).await;
+    let list = api.until("/groups", "/items/0/lag", json!(2)).await;
+    assert_eq!(list["items"][0]["type"], "share");
+    assert_eq!(
+        api.get("/groups/workers/offsets").await["items"][0]["offset"],
+        2
+    );
+    let mut metrics = String::new();
+    for node in &nodes {
+        metrics += &node.metrics().await;
+    }
+    assert!(metrics.contains("odeon_group_lag_records{group=\"workers\",topic=\"jobs\"} 2\n"));
+
+    api.post("/groups/workers/reset", json!({"to": "beginning"}))
+        .await;
+    let offsets = api.get("/groups/workers/offsets").await;
+    assert_eq!(column(&offsets["items"], "/lag"), json!([10, 0, 0]));
+    api.ok("DELETE", "/groups/workers", Value::Null).await;
+    assert_eq!(api.status("GET", "/groups/workers", Value::Null).await, 404);
     stop(nodes).await;
 }
