@@ -77,7 +77,7 @@ async fn complete(
     match deleted.await {
         Ok(()) => tracing::info!(%topic_id, "deleted a topic from remote storage"),
         Err(TieringError::OtherOwner(_)) => {
-            tracing::warn!(%topic_id, "kept a deleted topic in remote storage, because another cluster has restored it");
+            tracing::warn!(%topic_id, "kept a deleted topic in remote storage: another cluster has restored it");
         }
         Err(error) => return Err(error),
     }

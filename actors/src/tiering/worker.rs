@@ -40,6 +40,8 @@ pub(super) struct Worker {
     /// Whether this worker committed that manifest, and nothing has failed since.
     has_fenced: bool,
     needs_sweep: bool,
+    /// Whether the log was behind the manifest. Growing past the tiered end does not make it the same log.
+    has_diverged: bool,
     /// The uploads since the last confirmed commit.
     unconfirmed: Vec<RemoteSegment>,
     topic_file: Option<TopicFile>,
@@ -55,6 +57,7 @@ impl Worker {
             manifest: None,
             has_fenced: false,
             needs_sweep: false,
+            has_diverged: false,
             unconfirmed: Vec::new(),
             topic_file: None,
         }
@@ -142,6 +145,7 @@ impl Worker {
             .await?;
         let due = plan::uploads(&log, current.next_offset().max(start), now_ms);
         let view = &self.route.view;
+        context.storage.set_behind(view, !due.is_empty());
         let topic_file =
             (view.partition == 0).then(|| TopicFile::describe(&context.node, view.topic_id));
         let topic_file = topic_file
@@ -174,7 +178,13 @@ impl Worker {
 
     /// Returns the manifest on which the next commit builds, or `None` until the store check has passed.
     async fn open(&mut self) -> Result<Option<Arc<Manifest>>, TieringError> {
-        if self.has_fenced {
+        if let Some(manifest) = self.manifest.as_ref().filter(|_| self.has_fenced) {
+            // A leader that restarts loses its mailbox.
+            if self.route.view.reader.view().tiered_end() != Some(manifest.next_offset()) {
+                self.route
+                    .leader
+                    .set_tiered_end(self.owner, manifest.next_offset());
+            }
             return Ok(self.manifest.clone());
         }
         // Readers get the manifest even if the store rejects writes.
@@ -207,8 +217,10 @@ impl Worker {
         let end = manifest
             .tiered_end()
             .filter(|end| *end > view.log_start_offset());
-        if let Some(end) = end.filter(|end| !view.reader.continues(&manifest.epoch_entries(), *end))
-        {
+        self.has_diverged = end.is_some_and(|end| {
+            self.has_diverged || !view.reader.continues(&manifest.epoch_entries(), end)
+        });
+        if let Some(end) = end.filter(|_| self.has_diverged) {
             return Err(TieringError::Other(format!(
                 "the local log does not continue the remote segments, which end at offset {end}"
             )));
