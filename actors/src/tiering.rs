@@ -10,6 +10,7 @@ mod commit;
 mod deletion;
 mod envelope;
 mod error;
+mod fuzz;
 mod group_offsets;
 mod handle;
 mod manifest;
@@ -23,6 +24,8 @@ mod segment_meta;
 mod span;
 mod store;
 mod store_check;
+#[cfg(test)]
+mod tests;
 mod throttle;
 mod topic_file;
 mod upload;
@@ -30,6 +33,7 @@ mod worker;
 
 pub use commit::RemotePartition;
 pub use error::TieringError;
+pub use fuzz::fuzz_objects;
 pub use handle::{RemoteStorage, TierStatus, TieringCounters};
 pub use manifest::{Manifest, RemoteSegment};
 pub use memory_store::{MemoryStore, StoreFaults};

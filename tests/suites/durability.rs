@@ -68,7 +68,7 @@ where
 }
 
 /// Deletes the records of `orders-0` before `offset`. Returns the error code.
-async fn delete_records(cluster: &TestCluster, leader: NodeId, offset: i64) -> i16 {
+pub(crate) async fn delete_records(cluster: &TestCluster, leader: NodeId, offset: i64) -> i16 {
     delete_records_within(cluster, leader, offset, 3_000).await
 }
 
@@ -98,7 +98,7 @@ async fn delete_records_within(
     response.topics[0].partitions[0].error_code
 }
 
-async fn delete_topic(cluster: &TestCluster, name: &str) {
+pub(crate) async fn delete_topic(cluster: &TestCluster, name: &str) {
     let request = DeleteTopicsRequest {
         topic_names: vec![name.to_owned()],
         timeout_ms: 10_000,

@@ -11,6 +11,7 @@
 )]
 
 mod adopt;
+mod archive;
 mod cli;
 mod cli_input;
 mod client;

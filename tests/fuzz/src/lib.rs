@@ -48,6 +48,8 @@ pub const TARGETS: &[(&str, Check)] = &[
         typed(data, principal_rules::check)
     }),
     ("record_batch", record_batch::check),
+    #[cfg(feature = "node")]
+    ("remote_objects", odeon_actors::tiering::fuzz_objects),
     ("request_decode", messages::check_request),
     ("response_decode", messages::check_response),
     #[cfg(feature = "connectors")]

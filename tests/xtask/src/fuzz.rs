@@ -33,7 +33,7 @@ const TARGETS: [(&str, &str); 4] = [
         "jdbc_url mqtt_frames mysql postgres s3_path_format",
     ),
     ("streams", "streams"),
-    ("node", "connection"),
+    ("node", "connection remote_objects"),
 ];
 
 /// A target that holds more memory than this has failed.

@@ -1,0 +1,5 @@
+//! Tests of the formats, the planner and the commit protocol. The actors are tested on whole clusters.
+
+mod commit;
+mod formats;
+mod plan;

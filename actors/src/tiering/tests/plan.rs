@@ -1,0 +1,85 @@
+//! The planner, on logs whose records have one byte each and their offsets as timestamps.
+
+use odeon_log::ClosedSegment;
+use odeon_model::Uuid;
+use odeon_model::config::Tiering;
+use proptest::prelude::*;
+
+use crate::tiering::plan::{LocalLog, log_start, uploads};
+use crate::tiering::{Manifest, RemoteSegment};
+
+/// Returns a log that ends at offset 100, and has segments of `size` records from `local_start` on.
+fn log(local_start: i64, size: i64) -> LocalLog {
+    let bases: Vec<i64> = (local_start..100).step_by(size as usize).collect();
+    let segment = |pair: &[i64]| ClosedSegment {
+        base_offset: pair[0],
+        end_offset: pair[1],
+        size_bytes: size as u64,
+        newest_ms: pair[1] - 1,
+    };
+    let active_base = bases[bases.len() - 1];
+    LocalLog {
+        log_start: 0,
+        last_stable_offset: 100,
+        high_watermark: 100,
+        closed: bases.windows(2).map(segment).collect(),
+        active_base,
+        active_bytes: (100 - active_base) as u64,
+        retention_ms: None,
+        retention_bytes: None,
+        tiering: Tiering {
+            owner: Uuid::ONE,
+            local_retention_ms: -1,
+            local_retention_bytes: -1,
+            copy_lag_ms: 0,
+            copy_lag_bytes: -1,
+            is_copy_disabled: false,
+            roll_ms: 1,
+        },
+    }
+}
+
+proptest! {
+    #[test]
+    fn retention_is_never_early_and_late_by_at_most_two_segments(
+        (count, remote_size, local_size, overlap) in (0..10_i64, 1..10_i64, 1..10_i64, 0..50_i64),
+        (limit, by_size) in (0..120_i64, any::<bool>()),
+    ) {
+        let segment = |index: i64| RemoteSegment {
+            base_offset: index * remote_size,
+            end_offset: (index + 1) * remote_size,
+            size_bytes: remote_size as u32,
+            newest_ms: (index + 1) * remote_size - 1,
+            ..RemoteSegment::default()
+        };
+        let manifest = Manifest { segments: (0..count).map(segment).collect(), ..Manifest::default() };
+        let mut log = log((manifest.next_offset() - overlap).max(0), local_size);
+        log.retention_bytes = by_size.then_some(limit as u64);
+        log.retention_ms = Some(if by_size { i64::MAX } else { limit });
+        for _ in 0..3 {
+            log.log_start = log_start(&manifest, &log, 100);
+            prop_assert!((limit.min(100)..limit + 20).contains(&(100 - log.log_start)), "{}", log.log_start);
+        }
+    }
+}
+
+#[test]
+fn a_stable_segment_is_due_when_it_reaches_either_lag() {
+    let due = |log: &LocalLog| {
+        uploads(log, 15, 100)
+            .iter()
+            .map(|one| one.end_offset)
+            .collect::<Vec<_>>()
+    };
+    let mut log = log(0, 10);
+    log.last_stable_offset = 55;
+    assert_eq!(due(&log), [20, 30, 40, 50]);
+    log.tiering.copy_lag_ms = -1;
+    assert!(due(&log).is_empty());
+    log.tiering.local_retention_ms = 71;
+    assert_eq!(due(&log), [20, 30]);
+    log.tiering.copy_lag_bytes = 60;
+    assert_eq!(due(&log), [20, 30, 40]);
+    log.tiering.is_copy_disabled = true;
+    assert!(due(&log).is_empty());
+}
