@@ -1,9 +1,8 @@
-//! The coordinator of classic and consumer groups: members, assignments, committed offsets.
+//! The coordinator of all kinds of groups: their members, assignments and offsets.
 //!
-//! One coordinator ([`child`]) lives per led partition of `__consumer_offsets`, a child of the
-//! broker's coordinators. That partition's log is its only memory: it reads it when it starts,
-//! and answers `COORDINATOR_LOAD_IN_PROGRESS` until then. It owns the groups of the partition
-//! ([`Groups`], pure); nobody else sees them but through [`GroupHandle`].
+//! A node runs one coordinator ([`child`]) for each partition of `__consumer_offsets` that it leads. That log is its
+//! only persistent state, and it returns `COORDINATOR_LOAD_IN_PROGRESS` until it has replayed it. It owns the pure
+//! [`Groups`], which others reach through a [`GroupHandle`].
 //!
 //! | file | what |
 //! |---|---|
@@ -12,17 +11,17 @@
 //! | `consumer` | a group under the consumer protocol (KIP-848) |
 //! | [`streams`] | a group of a Kafka Streams application (KIP-1071) |
 //! | `reconciled` | the members, epochs and reconciliation of consumer and streams groups |
-//! | `producers` | who commits offsets in transactions, and what of it is not decided |
+//! | [`share`] | a share group and its delivery state (KIP-932) |
+//! | `managed` | what consumer, share and streams groups have in common |
+//! | `producers` | transactional producers and their pending offsets |
 //! | `record` | Kafka's formats in `__consumer_offsets` |
 //! | `timers` | one queue of deadlines |
 //! | `log` | rebuilding the groups from the partition's log |
-//! | `actor`, `command`, `handle` | the actor, its mailbox, what others hold of it |
+//! | `actor`, `command`, `handle` | the actor, its messages and its handle |
 //!
-//! Everything decided while the last append ran becomes the next one. A reply waits until the
-//! records of its decision, and of all decisions it may have seen, are committed; only heartbeats
-//! do not wait. An append that fails, or whose outcome is not known, ends the actor: its
-//! supervisor starts it anew, and it reads the log again. Members notice nothing but their parked
-//! requests' end, and keep their sessions by the next heartbeat.
+//! Everything decided during one append becomes the next append. A reply waits until its own and all earlier records
+//! are committed; only classic heartbeats do not wait. If an append fails or its outcome is unknown, the actor exits
+//! and is restarted from the log. Pending requests then fail, but members keep their sessions.
 
 mod actor;
 mod classic;
@@ -66,7 +65,7 @@ pub use turn::{Effects, Now, Token};
 #[cfg(test)]
 mod tests;
 
-/// What group coordinators are called among the broker's coordinators.
+/// The name prefix of group coordinators in the supervision tree.
 pub(crate) const KIND: &str = "groups";
 
 /// The child that coordinates the groups of one partition, and the handle to it.

@@ -1,8 +1,6 @@
-//! The features of a cluster (KIP-584, KIP-1022): the one place that says which there are, which
-//! levels this software serves, and what a new cluster gets.
+//! The features of a cluster (KIP-584, KIP-1022), their supported levels, and the levels of a new cluster.
 //!
-//! A level is served once `max` reaches it, and not before all that it promises to clients is there.
-//! What holds in a cluster says its image: [`MetadataImage::transaction_version`] and its like.
+//! Raise `max` only when the level is fully implemented. The levels in force are in the [`MetadataImage`].
 //!
 //! Kafka has its features depend on a `metadata.version`; all those are older than the first one that
 //! this software runs with.

@@ -21,7 +21,7 @@ use crate::coordinators::log::Entry;
 use crate::coordinators::time::Alarm;
 use crate::coordinators::{CoordinatorLog, CoordinatorLogError};
 
-/// What a coordinator works with.
+/// A coordinator's dependencies.
 #[derive(Debug, Clone)]
 pub struct GroupArguments {
     /// Names the actor among its siblings: the partition of `__consumer_offsets`.
@@ -48,7 +48,7 @@ pub(super) struct CoordinatorState {
     /// None until the log was read.
     groups: Option<Box<Groups>>,
     journal: Journal,
-    /// In order, as are the syncs: who waits hears in this order that the coordinator has ended.
+    /// Ordered, like `syncs`, so that pending requests fail in a deterministic order when the actor exits.
     joins: BTreeMap<Token, RpcReplyPort<JoinReply>>,
     syncs: BTreeMap<Token, RpcReplyPort<SyncReply>>,
     next_token: Token,
@@ -134,7 +134,7 @@ impl CoordinatorState {
         Ok(())
     }
 
-    /// Answers a request, now or later.
+    /// Handles a request. The reply may be sent later.
     fn serve(&mut self, myself: &ActorRef<GroupMessage>, command: Command) {
         if self.groups.is_none() {
             return self.serve_while_loading(command);
@@ -146,7 +146,7 @@ impl CoordinatorState {
             Command::Join(request, port) => self.join(myself, *request, port),
             Command::Sync(request, port) => self.sync(myself, request, port),
             Command::Heartbeat(request, port) => {
-                // Waits for nothing: what it says binds nobody.
+                // The reply promises nothing, so it does not wait for a commit.
                 let error = self.decide(myself, |groups, now, effects| {
                     groups.heartbeat(now, &request, effects)
                 });
@@ -181,7 +181,7 @@ impl CoordinatorState {
 
     fn serve_while_loading(&mut self, command: Command) {
         match command {
-            // Members have a whole session from the end of the read on.
+            // Sessions restart when loading has finished.
             Command::Heartbeat(_, port) => {
                 let _ = port.send(ErrorCode::None);
             }
@@ -233,7 +233,7 @@ impl CoordinatorState {
         self.perform(myself, effects, Some(reply));
     }
 
-    /// Decides something that answers nobody but those who are parked.
+    /// Runs a decision that replies only to pending JoinGroup and SyncGroup requests.
     fn decide<T>(
         &mut self,
         myself: &ActorRef<GroupMessage>,
@@ -292,7 +292,7 @@ impl CoordinatorState {
             })
     }
 
-    /// Sees to it that the next deadline is noticed.
+    /// Sets the alarm to the next deadline.
     fn sleep_until_next(&mut self, myself: &ActorRef<GroupMessage>) {
         let next_ms = self
             .groups

@@ -1,4 +1,4 @@
-//! What the coordinator's mailbox holds.
+//! The messages of a group coordinator.
 
 use std::fmt;
 use std::sync::Arc;
@@ -98,7 +98,7 @@ impl Command {
         }
     }
 
-    /// Answers a request with an error; does nothing for all else.
+    /// Replies to a request with an error. Other messages are dropped.
     pub(super) fn refuse(self, error: ErrorCode) {
         match self {
             Self::Join(request, port) => {

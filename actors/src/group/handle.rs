@@ -1,4 +1,4 @@
-//! What others hold of a GroupCoordinator.
+//! The handle through which requests reach a group coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +20,9 @@ use crate::transaction::markers::Marker;
 /// A replaceable handle: it reaches whichever incarnation of the coordinator runs now. Cheap to
 /// clone.
 ///
-/// Where no coordinator runs, or it does not answer within `offsets.commit.timeout.ms`, the answer is
-/// `COORDINATOR_NOT_AVAILABLE`: what was asked may have been done or not. While it reads its log
-/// the answer is `COORDINATOR_LOAD_IN_PROGRESS`. All methods are cancel safe: what was asked is done
-/// without anybody who hears the answer.
+/// If the coordinator is not running or does not reply within `offsets.commit.timeout.ms`, the error is
+/// `COORDINATOR_NOT_AVAILABLE` and the outcome is unknown. While it replays its log, the error is
+/// `COORDINATOR_LOAD_IN_PROGRESS`. All methods are cancel safe: the request still takes effect.
 #[derive(Debug, Clone)]
 pub struct GroupHandle {
     partition: PartitionId,
@@ -71,7 +70,7 @@ impl GroupHandle {
     /// ConsumerGroupHeartbeat.
     ///
     /// # Errors
-    /// See [`Groups::consumer_heartbeat`](super::Groups::consumer_heartbeat).
+    /// See [`Groups::consumer_heartbeat`].
     pub async fn consumer_heartbeat(
         &self,
         request: ConsumerHeartbeatRequest,
@@ -104,8 +103,8 @@ impl GroupHandle {
         .await
     }
 
-    /// What a producer needs to commit offsets in its transaction: nothing while that is open here,
-    /// else a guard, and then the transaction coordinator's word that it is open.
+    /// Returns a verification guard if the producer's transaction is not open here yet. The caller must then verify the
+    /// transaction with its coordinator.
     ///
     /// # Errors
     /// `INVALID_PRODUCER_EPOCH`.
@@ -135,7 +134,7 @@ impl GroupHandle {
         .await
     }
 
-    /// Ends a transaction: its offsets count from now on, or never.
+    /// Commits or aborts the offsets of a transaction.
     ///
     /// # Errors
     /// `TRANSACTION_COORDINATOR_FENCED`, `INVALID_PRODUCER_EPOCH`.
@@ -168,19 +167,19 @@ impl GroupHandle {
         .await
     }
 
-    /// DescribeGroups, for one group. What is wrong with the group stands in its description.
+    /// DescribeGroups, for one group. The description includes the group's error code.
     ///
     /// # Errors
-    /// What is wrong with the coordinator.
+    /// The coordinator is unavailable.
     pub async fn describe(&self, group_id: String) -> Result<DescribedGroup, ErrorCode> {
         self.read(move |groups| Ok(groups.describe(&group_id)))
             .await
     }
 
-    /// ConsumerGroupDescribe, for one group. What is wrong with the group stands in its description.
+    /// ConsumerGroupDescribe, for one group. The description includes the group's error code.
     ///
     /// # Errors
-    /// What is wrong with the coordinator.
+    /// The coordinator is unavailable.
     pub async fn describe_consumers(
         &self,
         group_id: String,
@@ -192,7 +191,7 @@ impl GroupHandle {
     /// ListGroups: those of this coordinator.
     ///
     /// # Errors
-    /// The code for the whole answer.
+    /// The code for the whole response.
     pub async fn list(&self, filter: ListFilter) -> Result<Vec<ListedGroup>, ErrorCode> {
         self.read(move |groups| Ok(groups.list(&filter))).await
     }
@@ -219,8 +218,8 @@ impl GroupHandle {
         self.ask(|port| Command::Progress(after, port)).await?
     }
 
-    /// Says that topics were deleted: all groups forget their offsets in them. A coordinator that
-    /// reads its log, or does not run, does not hear it; its offsets expire in their time.
+    /// Deletes all groups' offsets in deleted topics. A coordinator that is loading misses this, and deletes them
+    /// later.
     pub fn topics_deleted(&self, topics: Vec<String>) {
         let _ = self.slot.cast(GroupMessage(Command::TopicsDeleted(topics)));
     }

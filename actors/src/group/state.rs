@@ -1,4 +1,4 @@
-//! All groups of one coordinator: what it decides. Pure.
+//! The state machine for all groups of one coordinator. Pure.
 //!
 //! Every method takes both clocks and gives effects: records to append, and replies that may go
 //! out when those records, and all before them, are committed. [`Groups::apply`] rebuilds the
@@ -51,7 +51,7 @@ struct Group {
     streams: Option<Box<StreamsGroup>>,
     offsets: Offsets,
     undecided: Undecided,
-    /// Since when nobody is in it, as far as that is known; for groups of the consumer protocol.
+    /// When the last member left a consumer or streams group, if that is known.
     empty_since_ms: Option<i64>,
 }
 
@@ -87,18 +87,17 @@ impl Groups {
         }
     }
 
-    /// Takes over changed settings; time-outs that run already stay as they are.
+    /// Applies changed settings. Running timeouts keep their deadlines.
     pub fn reconfigure(&mut self, config: GroupConfig) {
         self.config = config;
     }
 
-    /// Takes over newer metadata; consumer groups follow it with their members' heartbeats.
+    /// Sets the current metadata. Groups react to it at their next heartbeat.
     pub fn see(&mut self, image: Arc<MetadataImage>) {
         self.image = image;
     }
 
-    /// Replays a record of the log. False if it is of a kind that this coordinator does not know
-    /// and does without.
+    /// Replays a record of the log. Returns false if its type is unknown.
     ///
     /// # Errors
     /// [`DecodeError`] if the record is not what its key says; nothing has changed then.
@@ -167,7 +166,7 @@ impl Groups {
                     consumer.apply(record);
                 }
                 if let Some(known) = self.groups.get_mut(id.as_str()) {
-                    // The last one of an empty group is about its last member's departure.
+                    // The last record of an empty group is about its last member's departure.
                     known.empty_since_ms = Some(written_ms);
                 }
             }
@@ -175,7 +174,7 @@ impl Groups {
         Ok(true)
     }
 
-    /// The log was read to its end: members get a session to show that they live.
+    /// Starts the members' sessions after the log has been replayed.
     pub fn loaded(&mut self, now: Now, effects: &mut Effects) {
         let check_ms = self.config.offsets_retention_check_interval_ms;
         self.next_expiry_ms = Some(now.monotonic_ms.saturating_add(check_ms));
@@ -205,7 +204,7 @@ impl Groups {
             .min()
     }
 
-    /// Does what is due.
+    /// Handles expired timers and offsets.
     pub fn tick(&mut self, now: Now, effects: &mut Effects) {
         while let Some(key) = self.timers.take_due(now.monotonic_ms) {
             self.with_group(&key.group, now, effects, |group, turn| {
@@ -257,7 +256,7 @@ impl Groups {
         if !bounds.contains(&request.session_timeout_ms) {
             return Err(ErrorCode::InvalidSessionTimeout);
         }
-        // More the group's log could not keep.
+        // Larger metadata would not fit in a record.
         let metadata = request.protocols.iter().map(|(_, metadata)| metadata.len());
         let fits = metadata.sum::<usize>() <= self.config.max_record_bytes();
         if fits && member::tidy(request) {
@@ -294,7 +293,7 @@ impl Groups {
         if let Err(error) = check_group_id(&request.group_id) {
             return error;
         }
-        // No group comes or goes by a heartbeat, so it is not looked at again.
+        // A heartbeat never creates or drops a group, so `with_group` is not needed.
         let (groups, mut turn) = self.turn(now, effects);
         match groups.get_mut(request.group_id.as_str()) {
             Some(group) => group.classic_heartbeat(&mut turn, request),
@@ -395,7 +394,7 @@ impl Groups {
     }
 }
 
-/// Refuses a group id that no member may use.
+/// Rejects a group id that members may not use.
 fn check_group_id(group_id: &str) -> Result<(), ErrorCode> {
     if group_id.is_empty() {
         Err(ErrorCode::InvalidGroupId)
@@ -404,7 +403,7 @@ fn check_group_id(group_id: &str) -> Result<(), ErrorCode> {
     }
 }
 
-/// Refuses a group id that the log cannot keep; offsets may be kept under the empty one.
+/// Rejects a group id that is too long for the log. Offsets may be committed under the empty id.
 fn check_group_id_length(group_id: &str) -> Result<(), ErrorCode> {
     if group_id.len() > GROUP_ID_MAX_BYTES {
         Err(ErrorCode::InvalidGroupId)

@@ -1,4 +1,4 @@
-//! Taking over topics whose partitions lie in directories of Apache Kafka.
+//! Imports topics from the partition directories of Apache Kafka.
 //!
 //! First the files, then the topic: a crash in between leaves logs that no topic claims, and those
 //! are kept as strays. The controller begins each partition above the newest leader epoch of its
@@ -27,7 +27,7 @@ use configs::{Candidate, oldest_timestamp_ms};
 pub(crate) use configs::{SourceCluster, TopicSettings};
 pub(crate) use share_state::SHARE_STATE_TOPIC;
 
-/// Hears how many bytes more are done.
+/// Receives the number of bytes processed since the last call.
 type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 
 /// A topic to import from the partition directories of a stopped Kafka broker or Odeon node. `odeon topic adopt`

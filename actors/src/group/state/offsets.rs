@@ -15,9 +15,9 @@ use crate::group::record;
 use crate::group::turn::{Effects, Now, Turn};
 use crate::producer_ids::Producer;
 
-/// How many records one look for expired offsets makes at most; the rest follows soon.
+/// The maximum number of tombstones in one round of expiry.
 const EXPIRED_AT_ONCE: usize = 10_000;
-/// After how long the rest follows, in ms.
+/// The delay before the next round, if one reached that limit.
 const EXPIRY_PAUSE_MS: i64 = 1_000;
 
 impl Groups {
@@ -137,8 +137,7 @@ impl Groups {
         .unwrap_or(Err(ErrorCode::GroupIdNotFound))
     }
 
-    /// Topics are gone, with them the offsets of all groups in them. There may be others of the same names by now:
-    /// what was committed in those stays.
+    /// Deletes the offsets and delivery state of deleted topics, but not those of new topics with the same names.
     pub fn topics_deleted(&mut self, now: Now, topics: &[String], effects: &mut Effects) {
         let ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
         for id in ids {
@@ -159,7 +158,7 @@ impl Groups {
         }
     }
 
-    /// Looks for offsets that have aged enough, and for groups that nothing is left of.
+    /// Deletes expired offsets, and empty groups that have none left.
     pub(super) fn expire_offsets(&mut self, now: Now, effects: &mut Effects) {
         self.producers.expire(now.wall_ms);
         let before = effects.records.len();
@@ -208,7 +207,7 @@ impl Group {
         }
     }
 
-    /// Writes an offset down.
+    /// Validates an offset and writes its record.
     fn commit_one(
         &self,
         turn: &mut Turn<'_>,
@@ -280,7 +279,7 @@ impl Group {
         }
     }
 
-    /// What is written outside of transactions counts before what is pending.
+    /// Sets an offset outside a transaction. It supersedes pending transactional offsets.
     pub(super) fn set_offset(
         &mut self,
         topic: &str,
@@ -317,7 +316,7 @@ impl Group {
             .filter(|(topic, _, offset)| {
                 offset.is_expired(base, retention_ms, wall_ms) && !self.is_subscribed_to(topic)
             })
-            // The next one is on its way, and may be the last for long.
+            // An open transaction is about to replace the offset.
             .filter(|(topic, partition, _)| !self.undecided.has(topic, *partition))
             .map(|(topic, partition, _)| (topic.clone(), partition))
             .collect();
@@ -368,7 +367,7 @@ fn fetch_topic(
     }
 }
 
-/// An offset of a topic that was deleted and made anew is not one of the new topic.
+/// A recreated topic does not inherit the offsets of the deleted one.
 fn is_same_topic(committed: Uuid, asked: Uuid) -> bool {
     committed.is_zero() || asked.is_zero() || committed == asked
 }

@@ -1,4 +1,4 @@
-//! Metrics of the consumer groups that this node coordinates.
+//! Metrics of the groups that this node coordinates.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
