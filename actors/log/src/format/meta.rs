@@ -89,6 +89,14 @@ impl MetaProperties {
         }
     }
 
+    /// Returns whether the directory has an intact file with the mark of [`MetaProperties::mark_tiered`].
+    pub(crate) fn is_tiered(disk: &SharedDisk, dir: &Path) -> Result<bool> {
+        match Self::read_with_version(disk, dir) {
+            Err(error @ LogError::Io { .. }) => Err(error),
+            found => Ok(matches!(found, Ok(Some((_, version))) if version.ends_with(TIERED))),
+        }
+    }
+
     fn read_with_version(disk: &SharedDisk, dir: &Path) -> Result<Option<(Self, String)>> {
         let path = dir.join(META);
         let Some(text) = read_text(disk, &path)? else {
@@ -139,10 +147,10 @@ impl MetaProperties {
     /// # Errors
     /// `Io`.
     pub fn write(&self, disk: &SharedDisk, dir: &Path) -> Result<()> {
-        let suffix = match Self::read_with_version(disk, dir) {
-            Ok(Some((_, version))) if version.ends_with(TIERED) => TIERED,
-            Err(error @ LogError::Io { .. }) => return Err(error),
-            _ => "",
+        let suffix = if Self::is_tiered(disk, dir)? {
+            TIERED
+        } else {
+            ""
         };
         self.write_as(disk, dir, &[version_of(disk, dir), suffix].concat())
     }

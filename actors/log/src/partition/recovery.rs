@@ -19,6 +19,7 @@ use crate::file_io::quarantine::DAMAGED;
 use crate::format::checkpoint::{self, LOST_RANGES};
 use crate::format::epoch_cache::EpochCache;
 use crate::format::head::{LOG_HEAD, LogHead};
+use crate::format::meta::MetaProperties;
 use crate::format::names::{LOG, SNAPSHOT, SWAP, file_name, parse_offset};
 use crate::format::producer_state::ProducerStates;
 use crate::format::summary::{Gaps, Summary, parse_range};
@@ -244,7 +245,14 @@ impl Loading<'_> {
             .first()
             .map_or(head.min(self.synced_end()), |segment| segment.base_offset);
         let is_head_known = first_epoch.is_some() || (clean && saved.is_some());
-        if is_head_known && head < first.min(self.synced_end()) && !self.gaps.allow(head, first) {
+        // A tiered log may have lost its head file too. A wrong start would then delete its records in the store.
+        let folder = self.place.folder.path();
+        let may_be_tiered =
+            || MetaProperties::is_tiered(&self.place.disk, folder.parent().unwrap_or(&folder));
+        if head < first.min(self.synced_end())
+            && !self.gaps.allow(head, first)
+            && (is_head_known || may_be_tiered()?)
+        {
             self.note_damage(head);
             return Ok((head, Offset::MAX));
         }

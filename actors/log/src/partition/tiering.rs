@@ -47,8 +47,6 @@ pub struct ClosedSegment {
     pub end_offset: Offset,
     /// The size of its batches.
     pub size_bytes: u64,
-    /// Its largest timestamp, or -1.
-    pub max_timestamp: i64,
     /// The time from which its retention counts, in milliseconds since the Unix epoch.
     pub newest_ms: i64,
 }
@@ -114,12 +112,20 @@ impl LogReader {
                 .windows(2)
                 .filter(|pair| pair[1].base_offset > start)
             {
+                // The manifest keeps the time. This limit makes batches without a timestamp count from the start.
+                let is_pending = self
+                    .view()
+                    .tiered_end()
+                    .is_some_and(|end| end < pair[1].base_offset);
+                let limit_ms = match is_pending {
+                    true => now_ms.saturating_sub(pair[0].modified_ms()?),
+                    false => config.retention_ms,
+                };
                 closed.push(ClosedSegment {
                     base_offset: pair[0].base_offset,
                     end_offset: pair[1].base_offset,
                     size_bytes: pair[0].size(),
-                    max_timestamp: pair[0].max_timestamp()?.timestamp,
-                    newest_ms: pair[0].newest_ms(now_ms, config.retention_ms, &config)?,
+                    newest_ms: pair[0].newest_ms(now_ms, limit_ms, &config)?,
                 });
             }
             Ok(closed)

@@ -257,6 +257,9 @@ impl LogWriter {
         let mut core = self.core()?;
         self.shared.unstage(&mut core);
         self.shared.judge(self.shared.leave_journal(&mut core))?;
+        if head.local_start < self.shared.view.log_end() {
+            self.shared.judge(self.begin_repair())?;
+        }
         let result = self.start_anew(&mut core, head.local_start, Some(head));
         if let Err(error) = &result {
             let partition = &self.shared.partition;

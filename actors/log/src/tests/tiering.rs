@@ -321,6 +321,19 @@ fn a_missing_or_corrupt_file_is_rebuilt_or_reported_and_the_store_repairs_it() {
 }
 
 #[test]
+fn losing_both_the_head_and_the_epochs_does_not_raise_the_log_start() {
+    let (two, log, mut writer) = filled();
+    evict(&mut writer, 20);
+    for name in ["odeon-log-head", "leader-epoch-checkpoint"] {
+        two.disk.remove_file(&log.folder().join(name)).unwrap();
+    }
+    let (two, _) = reload(&two.disk);
+    two.manager.checkpoint();
+    let (_two, log) = reload(&two.disk);
+    assert_eq!((log.view().log_start(), log.damage()), (0, Some(0)));
+}
+
+#[test]
 fn the_head_of_format_9_is_read_and_every_flipped_bit_is_detected() {
     let fixture =
         b"\0\x01\0\x60\x9d\xfa\x09\x09\x09\x09\x09\x09\x09\x09\x09\x09\x09\x09\x09\x09\x09\x09\

@@ -91,6 +91,10 @@ impl Manifests {
                 let slot = slots.acquire(1).await;
                 match storage.fence(key.0, key.1, writer.0, writer.1).await {
                     Ok(archived) => break archived,
+                    // The store is still being checked right after a start.
+                    Err(error) if backoff < MAX_BACKOFF / 10 => {
+                        tracing::debug!(partition = %name, %error, "failed to load a manifest; retrying");
+                    }
                     Err(error) => tracing::error!(
                         partition = %name,
                         %error,

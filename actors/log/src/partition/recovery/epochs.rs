@@ -82,6 +82,13 @@ impl Loading<'_> {
                     Ok(())
                 })?;
             }
+            if let Some(first) = runs.0.first_mut()
+                && head.is_none()
+                && self.segments[0].base_offset > log.start
+            {
+                // The next start must still see that the first segments are missing.
+                first.start_offset = log.start;
+            }
         } else {
             runs = std::mem::take(&mut self.new_epochs);
         }
