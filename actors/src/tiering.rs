@@ -34,7 +34,7 @@ mod worker;
 pub use commit::RemotePartition;
 pub use error::TieringError;
 pub use fuzz::fuzz_objects;
-pub use handle::{RemoteStorage, TierStatus, TieringCounters};
+pub use handle::{RemoteStorage, TieringCounters};
 pub use manifest::{Manifest, RemoteSegment};
 pub use memory_store::{MemoryStore, StoreFaults};
 pub use offset_archiver::OffsetArchiver;

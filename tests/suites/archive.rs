@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_actors::tiering::{Manifest, RemotePartition, StoreFaults, TierStatus};
+use odeon_actors::tiering::{Manifest, RemotePartition, StoreFaults};
+use odeon_kernel::Rng;
+use odeon_kernel::sim::{self, SimClock};
 use odeon_log::Log;
-use odeon_model::{NodeId, TopicId, TopicPartition};
+use odeon_model::{NodeId, TieredStats, TopicId, TopicPartition};
 use odeon_tests::cluster::TestTopic;
 use odeon_tests::records::batch;
 use odeon_tests::{ClusterBuilder, TestCluster};
@@ -21,10 +23,25 @@ const TOPIC: &str = "orders";
 
 fn nodes(count: NodeId) -> ClusterBuilder {
     ClusterBuilder::new(count)
-        .tiered(None)
         .set("remote.log.manager.task.interval.ms", "100")
         .set("remote.log.manager.task.retry.backoff.ms", "20")
         .set("remote.log.manager.task.retry.backoff.max.ms", "100")
+}
+
+fn simulate<F>(builder: ClusterBuilder, test: impl FnOnce(TestCluster) -> F + Send + 'static)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    if std::env::var_os("RUST_LOG").is_some() {
+        let _ = tracing_subscriber::fmt::try_init();
+    }
+    let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(1)));
+    let builder = builder.simulated(&clock, &rng).tiered();
+    sim::run(
+        &clock,
+        &rng,
+        Box::pin(async move { Box::pin(test(builder.start().await)).await }),
+    );
 }
 
 fn down() -> StoreFaults {
@@ -92,6 +109,12 @@ impl Tiered {
             .unwrap();
     }
 
+    fn set_faults(&self, faults: StoreFaults) {
+        self.cluster
+            .ids()
+            .for_each(|id| self.cluster.store(id).set_faults(faults));
+    }
+
     fn leader(&self) -> NodeId {
         self.cluster.leader_of(TOPIC, 0).unwrap().0
     }
@@ -104,14 +127,14 @@ impl Tiered {
             .unwrap()
     }
 
-    fn status(&self) -> Option<TierStatus> {
+    fn status(&self) -> Option<TieredStats> {
         let leader = Some(self.leader()).filter(|leader| *leader > 0)?;
         let node = self
             .cluster
             .with_node(leader, |node| node.handle().clone())?;
         node.tiering
             .as_ref()?
-            .status(&node.routing.get(self.id, 0)?.view)
+            .stats(&node.routing.get(self.id, 0)?.view)
     }
 
     fn has_error(&self, text: &str) -> bool {
@@ -175,7 +198,9 @@ impl Tiered {
                 .flat_map(|one| [remote.log_key(one), remote.meta_key(one)]);
             let stored: BTreeSet<String> = self.keys("/0/0").into_iter().collect();
             self.status().is_some_and(|status| {
-                status.is_loaded && status.lag_bytes == 0 && status.error.is_none()
+                status.remote_bytes.is_some()
+                    && status.upload_lag_bytes == 0
+                    && status.error.is_none()
             }) && self.log(self.leader()).reader().segments().len() == 1
                 && self.log(self.leader()).view().log_start() == manifest.log_start
                 && stored == listed.collect::<BTreeSet<_>>()

@@ -146,11 +146,6 @@ impl ArchiverState {
                 metadata_index: (view.partition == 0).then_some(metadata_index),
             };
             if inputs != running.seen || !is_current(view, running.owner) {
-                // The worker corrects this when it plans, which it cannot do while the store is down.
-                let log = view.reader.view();
-                if inputs.stable_end > log.tiered_end().max(Some(log.local_start())) {
-                    storage.set_behind(view, true);
-                }
                 running.seen = inputs;
                 running.wake.notify_one();
             }

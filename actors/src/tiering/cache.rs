@@ -299,6 +299,7 @@ impl Cache {
             ..meta
         });
         let mut indexes = lock(&self.indexes);
+        indexes.retain(|(cached, _)| cached != segment);
         indexes.push_back((*segment, meta.clone()));
         while indexes.len() > INDEXES_MAX
             || (indexes.len() > 1 && index_bytes(&indexes) > self.storage.0.cache_bytes / 8)

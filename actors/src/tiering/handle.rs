@@ -9,7 +9,7 @@ use odeon_kernel::locks::lock;
 use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
 use odeon_kernel::{Rng, SharedClock, Slot};
 use odeon_log::LogHead;
-use odeon_model::{LeaderEpoch, Offset, PartitionId, TopicId, Uuid};
+use odeon_model::{LeaderEpoch, Offset, PartitionId, TieredStats, TopicId, Uuid};
 
 use super::archiver::Archiver;
 use super::cache::{Cache, RemoteCache};
@@ -41,28 +41,9 @@ pub(super) struct Published {
     pub(super) manifest: Option<Arc<Manifest>>,
     /// The end of the newest segment that this leader has seen, even if it has expired since.
     pub(super) uploaded_end: Option<Offset>,
-    /// Since when a segment has been due for upload without interruption.
-    pub(super) behind_since: Option<Duration>,
     pub(super) error: Option<TieringError>,
     /// An offset whose object a reader found missing or corrupt.
     pub(super) unreadable: Option<(Offset, TieringError)>,
-}
-
-/// The state of a tiered partition on its leader.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TierStatus {
-    /// Whether the manifest is loaded. Until then, the tiered end and the remote size are unknown.
-    pub is_loaded: bool,
-    /// The offset after the last remote segment.
-    pub tiered_end: Option<Offset>,
-    /// The size of the remote segments.
-    pub remote_bytes: u64,
-    /// The size of the closed segments that are not uploaded.
-    pub lag_bytes: u64,
-    /// For how long uploads have been behind. A wait for `remote.copy.lag.*` or an open transaction does not count.
-    pub lag_ms: i64,
-    /// Why the last upload or deletion failed, or which object a reader found missing or corrupt.
-    pub error: Option<String>,
 }
 
 /// A node's totals, for metrics.
@@ -144,34 +125,27 @@ impl RemoteStorage {
     }
 
     /// Returns the sizes and the upload lag of a partition that this node leads, or `None` if it is not tiered.
-    pub fn status(&self, view: &PartitionView) -> Option<TierStatus> {
+    pub fn stats(&self, view: &PartitionView) -> Option<TieredStats> {
         view.reader.tiering()?;
         let published = self.published(view);
-        let (manifest, log) = (published.manifest.as_deref(), view.reader.view());
-        let tiered_end = manifest.and_then(Manifest::tiered_end);
-        let uploaded = tiered_end
-            .or(log.tiered_end())
-            .unwrap_or(0)
-            .max(log.local_start());
+        let (manifest, log_start) = (published.manifest.as_deref(), view.log_start_offset());
+        let mut stats = TieredStats::default();
+        stats.local_start_offset = view.reader.view().local_start();
+        stats.remote_end_offset = manifest.and_then(Manifest::tiered_end);
+        stats.remote_bytes = manifest.map(Manifest::size_bytes);
+        let known_end = stats.remote_end_offset.or(view.reader.view().tiered_end());
+        let uploaded = known_end.unwrap_or(0).max(log_start);
         let segments = view.reader.segments();
         let pending = segments
             .windows(2)
             .filter(|pair| pair[1].base_offset > uploaded);
+        stats.upload_lag_bytes = pending.map(|pair| pair[0].size_bytes).sum();
         let unreadable = published
             .unreadable
-            .filter(|(offset, _)| *offset >= log.log_start());
+            .filter(|(offset, _)| *offset >= log_start);
         let error = published.error.or(unreadable.map(|(_, error)| error));
-        let now = self.0.clock.monotonic();
-        Some(TierStatus {
-            is_loaded: manifest.is_some(),
-            tiered_end,
-            remote_bytes: manifest.map_or(0, Manifest::size_bytes),
-            lag_bytes: pending.map(|pair| pair[0].size_bytes).sum(),
-            lag_ms: published
-                .behind_since
-                .map_or(0, |since| now.saturating_sub(since).as_millis() as i64),
-            error: error.map(|error| error.to_string()),
-        })
+        stats.error = self.problem().or(error.map(|error| error.to_string()));
+        Some(stats)
     }
 
     /// Fences the earlier leaders of a partition, and returns what a log needs to continue at its tiered end.
@@ -185,6 +159,9 @@ impl RemoteStorage {
         self.checked()?;
         let remote = RemotePartition::new(self.store().clone(), topic_id, partition);
         let manifest = remote.fence(owner, leader_epoch).await?;
+        if manifest.number == 1 {
+            tracing::warn!(%topic_id, partition, "remote storage had no manifest for a recovering partition");
+        }
         let (meta, offsets) = match manifest.segments.last() {
             Some(last) => (remote.meta(last).await?, last.base_offset..last.end_offset),
             None => (SegmentMeta::default(), 0..0),
@@ -221,13 +198,6 @@ impl RemoteStorage {
         let mut found = Published::default();
         self.publish(view, |published| found = published.clone());
         found
-    }
-
-    pub(super) fn set_behind(&self, view: &PartitionView, is_behind: bool) {
-        let now = self.0.clock.monotonic();
-        self.publish(view, |one| {
-            one.behind_since = is_behind.then_some(one.behind_since.unwrap_or(now))
-        });
     }
 
     /// Changes what is published for a view's leader epoch, unless that has ended.

@@ -12,27 +12,34 @@ use odeon_model::NodeId;
 use super::{RemoteStorage, Store, StoreError, TieringError};
 use crate::node::NodeHandle;
 
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Checks the store until it passes, and again whenever the set of unfenced brokers changes.
 pub(super) async fn run(node: NodeHandle, storage: RemoteStorage) {
     let mut changed = Waiter::new();
     changed.register(node.image.signal());
+    let mut logged_at: Option<Duration> = None;
     loop {
         let (store, checked) = (&**storage.store(), brokers(&node));
         let result = match check_store(store, &node.cluster_id, node.node_id).await {
             Ok(()) => check_shared(store, &node.cluster_id, &checked).await,
             failed => failed,
         };
-        let had_failed = matches!(lock(&storage.0.check).replace(result.clone()), Some(Err(_)));
+        let previous = lock(&storage.0.check).replace(result.clone());
         if let Err(error) = result {
-            if !had_failed {
+            // At the first attempt, the marker of a broker that has just started may be in flight.
+            let is_certain =
+                matches!(error, TieringError::Store(_)) || matches!(previous, Some(Err(_)));
+            let now = node.clock.monotonic();
+            if is_certain && logged_at.is_none_or(|at| now >= at + LOG_INTERVAL) {
+                logged_at = Some(now);
                 tracing::error!(%error, "the check of remote storage failed; nothing is uploaded until it passes");
             }
             node.clock.sleep(RETRY).await;
             continue;
         }
-        if had_failed {
+        if logged_at.take().is_some() {
             tracing::info!("the check of remote storage has passed");
         }
         while brokers(&node) == checked {

@@ -145,7 +145,6 @@ impl Worker {
             .await?;
         let due = plan::uploads(&log, current.next_offset().max(start), now_ms);
         let view = &self.route.view;
-        context.storage.set_behind(view, !due.is_empty());
         let topic_file =
             (view.partition == 0).then(|| TopicFile::describe(&context.node, view.topic_id));
         let topic_file = topic_file
@@ -160,6 +159,10 @@ impl Worker {
         next.segments.retain(|one| one.end_offset > start);
         // What was uploaded or expired before a failure is still committed.
         let uploaded = self.upload_all(due, &mut next).await;
+        if next == *current && topic_file.is_none() {
+            self.sweep(&current).await?;
+            return uploaded.map(|()| false);
+        }
         let permit = context.manifests.acquire().await;
         let committed = self.commit(next).await?;
         // The commit has shown that this cluster still owns the topic.
@@ -193,8 +196,8 @@ impl Worker {
             None if self.manifest.is_some() => {
                 self.route.leader.set_tiered_end(self.owner, 0);
                 return Err(TieringError::Other(
-                    "the partition's manifests were deleted from remote storage; put them back, or restart the broker \
-                     to continue without them"
+                    "the partition's manifests were deleted from remote storage; put them back, or delete the records \
+                     before the local start and the partition's objects, and restart the broker"
                         .to_owned(),
                 ));
             }

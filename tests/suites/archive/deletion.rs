@@ -7,15 +7,15 @@ use odeon_actors::tiering::StoreFaults;
 use odeon_model::{ErrorCode, Uuid};
 use odeon_tests::cluster::ops::Trouble;
 
-use super::{TOPIC, Tiered, down, nodes};
-use crate::durability::{delete_records, delete_topic, simulate};
+use super::{TOPIC, Tiered, down, nodes, simulate};
+use crate::durability::{delete_records, delete_topic};
 
 #[test]
 fn leader_changes_and_failed_uploads_never_make_size_retention_delete_early() {
     simulate(nodes(3), |cluster| async move {
         // Between 18 and 19 records.
         let orders = Tiered::create(&cluster, 1, &[("retention.bytes", "6000")]).await;
-        cluster.set_store_faults(StoreFaults {
+        orders.set_faults(StoreFaults {
             failure_percent: 5,
             lost_response_percent: 5,
             ..StoreFaults::default()
@@ -47,10 +47,10 @@ fn deleted_records_stay_deleted_after_a_failover_during_an_outage() {
         orders.settle().await;
         orders.fail_over().await;
         orders.assert_holds(0..13).await;
-        cluster.set_store_faults(down());
+        orders.set_faults(down());
         assert_eq!(delete_records(&cluster, orders.leader(), 7).await, 0);
         orders.fail_over().await;
-        cluster.set_store_faults(StoreFaults::default());
+        orders.set_faults(StoreFaults::default());
         orders.settle().await;
         orders.assert_holds(7..13).await;
         assert_eq!(orders.keys(".log").len(), 2);
@@ -105,11 +105,11 @@ fn disabling_tiering_and_deleting_the_topic_each_remove_all_objects() {
         orders.settle().await;
         orders.assert_holds(6..13).await;
 
-        cluster.set_store_faults(down());
+        orders.set_faults(down());
         delete_topic(&cluster, TOPIC).await;
         cluster.kill(1);
         cluster.restart(1).await;
-        cluster.set_store_faults(StoreFaults::default());
+        orders.set_faults(StoreFaults::default());
         until_deleted(&orders).await;
         assert_eq!(orders.keys(""), [""; 0]);
     });

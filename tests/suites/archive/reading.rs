@@ -14,8 +14,8 @@ use odeon_tests::node::list_offset_request;
 use odeon_tests::records::{batch, read};
 use odeon_tests::requests::fetch_request;
 
-use super::{TOPIC, Tiered, nodes, value};
-use crate::durability::{delete_records, simulate};
+use super::{TOPIC, Tiered, nodes, simulate, value};
+use crate::durability::delete_records;
 
 fn slow(latency_ms: u64) -> StoreFaults {
     StoreFaults {
@@ -30,7 +30,7 @@ fn short_fetches_progress_with_two_seconds_of_latency_and_a_long_one_is_woken() 
         let (orders, clock) = (Tiered::create(&cluster, 1, &[]).await, cluster.clock());
         orders.produce(0..31).await;
         orders.settle().await;
-        cluster.set_store_faults(slow(2_000));
+        orders.set_faults(slow(2_000));
         let start = clock.monotonic();
         // The limit is below the size of a batch.
         let request = fetch_request((TOPIC, 0), 28, 10_000, 1);
@@ -95,7 +95,7 @@ fn a_fetch_of_200_partitions_starves_none_and_downloads_each_byte_once() {
         orders
             .until("all are tiered", || (0..200).all(is_remote))
             .await;
-        cluster.set_store_faults(slow(50));
+        orders.set_faults(slow(50));
         let counters = node.tiering.as_ref().unwrap().counters();
         let (mut next, mut delivered) = ([0_i64; 200], 0);
         let deadline = cluster.clock().monotonic() + Duration::from_secs(20);

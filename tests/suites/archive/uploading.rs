@@ -7,8 +7,8 @@ use odeon_log::LogConfig;
 use odeon_model::ErrorCode;
 use odeon_tests::cluster::ops::Trouble;
 
-use super::{TOPIC, Tiered, down, nodes};
-use crate::durability::{delete_records, simulate};
+use super::{TOPIC, Tiered, down, nodes, simulate};
+use crate::durability::delete_records;
 
 #[test]
 fn a_paused_leader_and_other_segment_boundaries_leave_no_gap_or_leak() {
@@ -34,11 +34,10 @@ fn a_paused_leader_and_other_segment_boundaries_leave_no_gap_or_leak() {
                 stalled_suffix: Some(stalled),
                 ..StoreFaults::default()
             });
+            let requests = store.requests();
             orders.produce(7..13).await;
             orders
-                .until("the upload stalls", || {
-                    orders.status().unwrap().lag_ms > 200
-                })
+                .until("the upload starts", || store.requests() > requests)
                 .await;
             cluster.isolate(old);
             orders
@@ -77,17 +76,17 @@ fn an_outage_stops_no_producer_and_every_replica_frees_its_disk_afterwards() {
         let orders = Tiered::create(&cluster, 1, &[]).await;
         orders.produce(0..7).await;
         orders.settle().await;
-        cluster.set_store_faults(down());
+        orders.set_faults(down());
         for round in 0..3 {
             orders.fail_over().await;
             orders.produce(7 + round * 4..11 + round * 4).await;
         }
         orders
             .until("the lag is reported", || {
-                orders.has_error("injected fault") && orders.status().unwrap().lag_ms > 0
+                orders.has_error("injected fault") && orders.status().unwrap().upload_lag_bytes > 0
             })
             .await;
-        assert!(orders.status().unwrap().lag_bytes > 3_000);
+        assert!(orders.status().unwrap().upload_lag_bytes > 3_000);
         assert_eq!(orders.topic.fetch(0, 6).await.len(), 13);
         let mut client = cluster.client("reader");
         let failed = Some(Trouble::Code(ErrorCode::KafkaStorageError));
@@ -100,7 +99,7 @@ fn an_outage_stops_no_producer_and_every_replica_frees_its_disk_afterwards() {
             failed
         );
 
-        cluster.set_store_faults(StoreFaults::default());
+        orders.set_faults(StoreFaults::default());
         orders.settle().await;
         orders
             .until("all disks are freed", || {

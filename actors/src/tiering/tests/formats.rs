@@ -20,7 +20,8 @@ const SEGMENT: RemoteSegment = RemoteSegment {
     max_timestamp: -1,
     newest_ms: 1_000,
 };
-const MANIFEST: &str = "4f444d46019607c41000000000000000000000000000000001030592920005920232919800640200ccc828ffcd03e899e559faa5c0d1a8";
+const MANIFEST: &str = "4f444d46019607c41000000000000000000000000000000001030592920005920232\
+    919800640200ccc828ffcd03e899e559faa5c0d1a8";
 const META: &str = "4f44534d01940091955a00ccc8ff099194040a7879c4020102e332fab31d1c9309";
 const TOPIC: &str = r#"{"version":1,"checksum":"52584d047c4b1746","topic":
     {"name":"t","cluster_id":"c","partitions":2,"replication_factor":3,"settings":{"retention.ms":"-1"}}}"#;
