@@ -29,6 +29,7 @@ mod node_actors;
 mod processes;
 mod security;
 mod share_groups;
+mod share_records;
 mod sim;
 mod transactions;
 mod upgrade;

@@ -25,6 +25,7 @@ use crate::context::{Peer, RequestContext};
 pub(crate) const OPEN_EPOCH: i32 = 0;
 /// The epoch of the request that closes a session.
 pub(crate) const CLOSE_EPOCH: i32 = -1;
+const MAX_GROUP_ID_BYTES: usize = 1_024;
 /// The length of a UUID, as in Kafka.
 const MAX_MEMBER_ID_BYTES: usize = 36;
 /// The most partitions in a session, and in a request.
@@ -123,21 +124,24 @@ pub(crate) fn session_key(
     if context.node().image.get().share_version() < 1 {
         return Err(Refusal::new(
             ErrorCode::UnsupportedVersion,
-            "Share groups need share.version 1 or higher.",
+            "share.version is 0. Run `odeon cluster upgrade`.",
         ));
     }
-    let group =
-        group.ok_or_else(|| Refusal::new(ErrorCode::InvalidRequest, "The group id is missing."))?;
+    let checked = |id: Option<String>, what: &str, max_bytes: usize| {
+        let invalid = || {
+            Refusal::new(
+                ErrorCode::InvalidRequest,
+                format!("A {what} id must have 1 to {max_bytes} bytes."),
+            )
+        };
+        id.filter(|id| (1..=max_bytes).contains(&id.len()))
+            .ok_or_else(invalid)
+    };
+    let group = checked(group, "group", MAX_GROUP_ID_BYTES)?;
     if !context.allows_group(Operation::Read, &group) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
-    match member {
-        Some(member) if (1..=MAX_MEMBER_ID_BYTES).contains(&member.len()) => Ok((group, member)),
-        _ => Err(Refusal::new(
-            ErrorCode::InvalidRequest,
-            format!("A member id must have 1 to {MAX_MEMBER_ID_BYTES} bytes."),
-        )),
-    }
+    Ok((group, checked(member, "member", MAX_MEMBER_ID_BYTES)?))
 }
 
 /// The session of one member.

@@ -172,6 +172,7 @@ async fn every_api_asks_the_authorizer_and_refuses_in_its_own_words() {
     rows::groups(&mut table).await;
     consumers::rows(&mut table).await;
     share_groups::rows(&mut table).await;
+    consumers::share_record_rows(&mut table).await;
     transactions::rows(&mut table).await;
     rows::admin(&mut table).await;
     assert!(table.failures.is_empty(), "{}", table.failures.join("\n"));

@@ -16,6 +16,7 @@ mod data;
 mod groups;
 mod logins;
 pub mod share_groups;
+pub mod share_records;
 pub mod streams;
 mod transactions;
 
@@ -136,6 +137,7 @@ pub fn all(world: &World) -> Vec<Sample> {
     consumers::add(&mut samples);
     share_groups::add(&mut samples);
     logins::add(&mut samples);
+    share_records::add(&mut samples, world);
     streams::add(&mut samples);
     transactions::add(&mut samples, world);
     admin::add(&mut samples, world);

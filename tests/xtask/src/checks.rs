@@ -13,6 +13,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("acls", "--sets 1000"),
     ("avro", "--pairs 500"),
     ("connect-data", "--rounds 50"),
+    ("share-sequences", "--seeds 20"),
     ("adopt", ""),
     ("mirror", ""),
     ("containers", ""),

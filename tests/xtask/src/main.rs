@@ -34,6 +34,7 @@ mod registry;
 mod release;
 mod released;
 mod sh;
+mod share_sequences;
 mod sim;
 mod streams;
 mod tidy;
@@ -101,6 +102,8 @@ enum Command {
     Kerberos(kerberos::Arguments),
     /// Import the log directories of a Kafka broker that was stopped cleanly, and of one that was killed
     Adopt,
+    /// Compare the deliveries of share groups with those of Apache Kafka, on random sequences of requests
+    ShareSequences(share_sequences::Arguments),
     /// Move topics and consumer groups from a running Apache Kafka with MirrorMaker 2
     Mirror,
     /// Validate the Compose file and the Helm chart, and run their nodes in network namespaces; needs root
@@ -256,6 +259,7 @@ fn main() -> ExitCode {
         Command::Sim(arguments) => sim::run(&arguments),
         Command::Dist => versus::dist::run(),
         Command::Versus(arguments) => versus::run(&arguments),
+        Command::ShareSequences(arguments) => share_sequences::run(&arguments),
         Command::Groups(arguments) => groups::run(&arguments),
         Command::Profile(arguments) => versus::profile::run(&arguments),
         Command::Counts(arguments) => counts::run(&arguments),

@@ -187,7 +187,8 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         8 => (0..3u64, 1..12i64, any::<bool>(), prop::option::weighted(0.2, 0..60i64))
             .prop_map(|(owner, max, exact, from)| Step::Fetch(owner, max, exact, from)),
-        8 => (0..3u64, 0..4usize, 1..5i64, kind).prop_map(|(owner, nth, len, kind)| Step::Acknowledge(owner, nth, len, kind)),
+        8 => (0..3u64, 0..4usize, 1..5i64, kind)
+            .prop_map(|(owner, nth, len, kind)| Step::Acknowledge(owner, nth, len, kind)),
         2 => (0..3u64).prop_map(Step::Close),
         2 => (0..30_000i64).prop_map(Step::Wait),
         1 => (0..4i64).prop_map(Step::DeleteRecords),

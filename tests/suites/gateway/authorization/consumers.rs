@@ -5,7 +5,7 @@ use odeon_model::ErrorCode::GroupAuthorizationFailed;
 use odeon_protocol::messages as m;
 
 use super::{Names, On, Table};
-use crate::gateway::samples::{join_consumers, streams};
+use crate::gateway::samples::{TOPIC, join_consumers, share_records, streams};
 
 pub(super) async fn rows(t: &mut Table) {
     let failed = GroupAuthorizationFailed;
@@ -30,4 +30,19 @@ pub(super) async fn rows(t: &mut Table) {
     let codes = |a: &m::ConsumerGroupDescribeResponse| vec![a.groups[0].error_code];
     let asked = [(Describe, On::Group)];
     t.row((1, false), make, codes, failed, &asked).await;
+}
+
+pub(super) async fn share_record_rows(t: &mut Table) {
+    let id = t.node.node.handle().image.get().topic(TOPIC).unwrap().id;
+    let (failed, asked) = (
+        GroupAuthorizationFailed,
+        [(Read, On::Group), (Read, On::Topic)],
+    );
+    let make = |n: Names| share_records::fetch(n.group, "member", id);
+    let codes = |a: &m::ShareFetchResponse| vec![a.error_code];
+    t.row((2, false), make, codes, failed, &asked).await;
+
+    let make = |n: Names| share_records::acknowledge(n.group, "member", id, (0, 0), &[1]);
+    let codes = |a: &m::ShareAcknowledgeResponse| vec![a.error_code];
+    t.row((2, false), make, codes, failed, &asked).await;
 }

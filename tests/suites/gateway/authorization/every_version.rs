@@ -64,6 +64,8 @@ fn expected(key: ApiKey, version: i16) -> Option<Expected> {
         | AlterShareGroupOffsets
         | DeleteShareGroupOffsets
         | FindCoordinator
+        | ShareFetch
+        | ShareAcknowledge
         | JoinGroup
         | Heartbeat
         | LeaveGroup
