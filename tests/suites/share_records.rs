@@ -164,7 +164,7 @@ impl Queue {
     }
 
     /// Repeats a request to the group's coordinator until its response is as expected.
-    async fn coordinate<R: Request + Sync>(
+    async fn coordinate<R: Request>(
         &self,
         version: i16,
         request: R,
@@ -215,7 +215,7 @@ impl Queue {
     }
 
     /// Sends a request to the partition's leader.
-    async fn call<R: Request + Sync>(&self, version: i16, request: R) -> R::Response {
+    async fn call<R: Request>(&self, version: i16, request: R) -> R::Response {
         let leader = self.topic.leader(0).await;
         self.cluster
             .client("admin")
