@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_kernel::watch;
-use odeon_kernel::{SharedClock, TaskGuard, clock};
+use odeon_kernel::{SharedClock, TaskGuard, clock, locks};
 use odeon_model::config::HostPort;
 use odeon_protocol::{ApiKey, Request, encode_request};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -75,7 +75,7 @@ struct Inner {
     next_correlation_id: AtomicI32,
     versions: OnceLock<BrokerVersions>,
     /// When the SASL session expires, on the options' clock.
-    expires: OnceLock<Duration>,
+    expires: Mutex<Option<Duration>>,
     _tasks: Option<[TaskGuard<()>; 2]>,
 }
 
@@ -203,14 +203,20 @@ impl Connection {
             })?;
         let versions = versions::negotiate(&connection).await?;
         let _ = connection.inner.versions.set(versions);
-        if let Some(sasl) = &options.sasl
-            && let Some(lifetime) = sasl::authenticate(&connection, sasl).await?
-        {
-            // The connection is replaced early, so that the expiry interrupts no request.
-            let expires = options.clock.monotonic() + lifetime * 9 / 10;
-            let _ = connection.inner.expires.set(expires);
-        }
+        connection.authenticate().await?;
         Ok(connection)
+    }
+
+    /// Logs in, or renews the login (KIP-368), if the client uses SASL. No other request may be in flight.
+    pub(crate) async fn authenticate(&self) -> Result<(), ClientError> {
+        let options = &self.inner.options;
+        if let Some(sasl) = &options.sasl {
+            let lifetime = sasl::authenticate(self, sasl).await?;
+            // The login counts as expired early, so that the expiry interrupts no request.
+            let expires = lifetime.map(|lifetime| options.clock.monotonic() + lifetime * 9 / 10);
+            *locks::lock(&self.inner.expires) = expires;
+        }
+        Ok(())
     }
 
     fn start(
@@ -244,7 +250,7 @@ impl Connection {
                 session,
                 next_correlation_id: AtomicI32::new(0),
                 versions: OnceLock::new(),
-                expires: OnceLock::new(),
+                expires: Mutex::default(),
                 _tasks: tasks,
             }),
         }
@@ -258,8 +264,8 @@ impl Connection {
     /// Whether the connection is closed or about to expire, so that new requests need another one.
     pub(crate) fn is_closed(&self) -> bool {
         let inner = &self.inner;
-        let is_over = |expires: &Duration| inner.options.clock.monotonic() >= *expires;
-        inner.expires.get().is_some_and(is_over) || self.has_ended()
+        let is_over = |expires: Duration| inner.options.clock.monotonic() >= expires;
+        locks::lock(&inner.expires).is_some_and(is_over) || self.has_ended()
     }
 
     /// Whether the requests in flight will get no response.

@@ -22,6 +22,7 @@
 //! | Produce records | [`Producer`], [`TransactionalProducer`], [`ProducerActor`] |
 //! | Consume records | [`Consumer`]; [`Client::deliver`] sends them to an actor |
 //! | Handle your own type, with retries and dead letters | [`TypedConsumer`] |
+//! | Process a topic as a queue | [`WorkerPool`], [`ShareConsumer`]; [`Client::work`] feeds actors |
 //! | Manage topics, configs, groups, offsets, quotas and brokers | [`Admin`] |
 //! | Configure TLS, SASL and timeouts | [`ClientConfig`] |
 //! | Join a group with your own assignor | [`membership`] |
@@ -50,8 +51,10 @@ mod retry;
 #[cfg(test)]
 mod scripted;
 mod security;
+mod share;
 mod subscription;
 mod typed;
+mod workers;
 
 pub use address::{DEFAULT_PORT, parse_address, parse_addresses};
 pub use admin::ScramCredential;
@@ -94,8 +97,10 @@ pub use producer::{
 #[doc(hidden)]
 pub use security::TokenEndpoint;
 pub use security::{ClientCertificate, ReloadingStores, Sasl, TlsConfig};
+pub use share::{AcquiredRecord, Outcome, QueueConfig, ShareConsumer};
 pub use subscription::Subscription;
 pub use typed::{HandlerError, Reject, TypedConsumer};
+pub use workers::{Job, Worker, WorkerId, WorkerPool, Workers};
 
 /// The former name of [`RecordMetadata`].
 #[deprecated(note = "renamed to `RecordMetadata`")]

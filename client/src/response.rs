@@ -69,6 +69,7 @@ pub(crate) fn error_message(response: &dyn Any) -> Option<String> {
         DescribeGroupsResponse.groups,
         IncrementalAlterConfigsResponse.responses,
         StreamsGroupDescribeResponse.groups,
+        ShareGroupHeartbeatResponse,
         UnregisterBrokerResponse,
     }
     None

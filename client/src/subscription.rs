@@ -1,4 +1,5 @@
-//! The handle of a delivery or a typed consumer. A stop is bounded in time, and any other end is logged and reported.
+//! The handle of a delivery, a typed consumer or a worker pool. A stop is bounded in time, and any other end is logged
+//! and reported.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -23,8 +24,8 @@ pub(crate) type StopSignal = BoxFuture<'static, Duration>;
 /// The last error of each record that a typed consumer cannot get past.
 pub(crate) type BlockedRecords = Arc<Mutex<BTreeMap<(TopicPartition, Offset), ClientError>>>;
 
-/// A running delivery from [`Client::deliver`], or a running [`TypedConsumer`](crate::TypedConsumer). Dropping it
-/// stops it in the background.
+/// A running delivery from [`Client::deliver`], a [`TypedConsumer`](crate::TypedConsumer) or a worker pool. Dropping
+/// it stops it in the background.
 ///
 /// An actor keeps it in its state, so that the delivery stops with the actor. After a restart, delivery resumes
 /// from the last committed offset (at-least-once).
@@ -45,9 +46,26 @@ impl Subscription {
         blocked: BlockedRecords,
         run: impl FnOnce(StopSignal) -> BoxFuture<'static, Result<(), ClientError>>,
     ) -> Self {
+        Self::spawn_for(
+            client,
+            &config.group_id,
+            config.rebalance_timeout / 2,
+            blocked,
+            run,
+        )
+    }
+
+    /// `after_drop` is the drain timeout of a subscription that is dropped.
+    pub(crate) fn spawn_for(
+        client: &Client,
+        group_id: &str,
+        after_drop: Duration,
+        blocked: BlockedRecords,
+        run: impl FnOnce(StopSignal) -> BoxFuture<'static, Result<(), ClientError>>,
+    ) -> Self {
         let (stop, stopped) = oneshot::channel();
         let (failed, failure) = watch::channel(None);
-        let (group, after_drop) = (config.group_id.clone(), config.rebalance_timeout / 2);
+        let group = group_id.to_owned();
         let running = run(Box::pin(async move { stopped.await.unwrap_or(after_drop) }));
         let task = odeon_kernel::spawn(async move {
             let error = match catch_panic(running).await {
@@ -64,13 +82,13 @@ impl Subscription {
             failure,
             blocked,
             clock: Arc::clone(client.clock()),
-            group: config.group_id.clone(),
+            group: group_id.to_owned(),
         }
     }
 
     /// Waits until the subscription ends by itself, and returns why: an actor did not acknowledge a batch, the
-    /// configuration is invalid, another consumer took the group instance id, or a typed consumer is not authorized.
-    /// Other errors are logged and retried.
+    /// configuration is invalid, another consumer took the group instance id, a typed consumer or a pool is not
+    /// authorized, or the cluster has no share groups for a pool. Other errors are logged and retried.
     ///
     /// Cancel safe.
     pub async fn failed(&self) -> ClientError {

@@ -5,9 +5,7 @@
 //! ```
 //!
 //! An offset is committed only when all earlier records of its partition were handled or written as dead letters.
-//! Only this file is generic over the user's types.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_kernel::supervisor::Backoff;
@@ -19,7 +17,7 @@ use crate::{
 };
 
 mod dead_letters;
-mod handler;
+pub(crate) mod handler;
 mod member;
 mod partition;
 mod queue;
@@ -198,16 +196,7 @@ impl TypedConsumer {
         D: Future<Output = Result<T, HandlerError>> + Send + 'static,
         F: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
-        let handler = Arc::new(handler);
-        let function: handler::HandlerFn = Arc::new(move |record| {
-            let (decoding, handler) = (decoder(record), Arc::clone(&handler));
-            Box::pin(async move {
-                let value = decoding.await?;
-                let call: handler::Call = Box::pin(async move { handler(value).await });
-                Ok(call)
-            })
-        });
-        member::start(self, function).await
+        member::start(self, handler::erase(decoder, handler)).await
     }
 
     fn check(&self) -> Result<(), ClientError> {

@@ -17,10 +17,31 @@ const MAX_MESSAGE_BYTES: usize = 4096;
 const BLOCKED_BACKOFF: Duration = Duration::from_secs(1);
 
 /// One call of the user's handler, which has not started yet.
-pub(super) type Call = BoxFuture<'static, Result<(), HandlerError>>;
+pub(crate) type Call = BoxFuture<'static, Result<(), HandlerError>>;
 /// Decodes a record.
-pub(super) type HandlerFn =
+pub(crate) type HandlerFn =
     Arc<dyn Fn(ConsumedRecord) -> BoxFuture<'static, Result<Call, HandlerError>> + Send + Sync>;
+
+/// Combines a decoder and a handler, so that the code that calls them is not generic.
+pub(crate) fn erase<T, D, F>(
+    decoder: impl Fn(ConsumedRecord) -> D + Send + Sync + 'static,
+    handler: impl Fn(T) -> F + Send + Sync + 'static,
+) -> HandlerFn
+where
+    T: Send + 'static,
+    D: Future<Output = Result<T, HandlerError>> + Send + 'static,
+    F: Future<Output = Result<(), HandlerError>> + Send + 'static,
+{
+    let handler = Arc::new(handler);
+    Arc::new(move |record| {
+        let (decoding, handler) = (decoder(record), Arc::clone(&handler));
+        Box::pin(async move {
+            let value = decoding.await?;
+            let call: Call = Box::pin(async move { handler(value).await });
+            Ok(call)
+        })
+    })
+}
 
 /// A decoder's error for which the record is not at fault.
 #[derive(Debug, thiserror::Error)]
@@ -110,7 +131,7 @@ impl Drop for Listing<'_> {
 }
 
 /// An error's message followed by its causes.
-fn describe(error: &HandlerError) -> String {
+pub(crate) fn describe(error: &HandlerError) -> String {
     let (mut text, mut source) = (error.to_string(), error.source());
     while let Some(cause) = source.filter(|_| text.len() < MAX_MESSAGE_BYTES) {
         text = format!("{text}: {cause}");

@@ -1,0 +1,365 @@
+//! Decides what a share consumer requests from which broker, and applies the responses. Does no I/O.
+//!
+//! Brokers with a backlog divide the application's demand, and respond without waiting. Each other broker waits for
+//! one record, outside that demand, so that an idle broker never keeps workers from a busy one.
+//!
+//! A partition that fails is not fetched until [`State::route`] assigns it again, which is its backoff.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition};
+
+use super::decode::Decoded;
+use super::session::{FINAL_EPOCH, InFlight, Lock, Partitions, Request, Session};
+use super::{AcquiredRecord, LockId, Outcome, PartitionKey, QueueConfig, TICK};
+use crate::ClientError;
+
+/// How long a fetch waits if its session has no locks, so that it can delay no acknowledgement.
+const IDLE_WAIT: Duration = Duration::from_millis(500);
+/// How long an unanswered fetch keeps its part of the demand from other brokers.
+const RESERVATION: Duration = Duration::from_secs(1);
+/// The shortest inactivity after which a member leaves its group.
+const MIN_INACTIVITY: Duration = Duration::from_secs(10);
+
+/// The response to a [`Request`].
+#[derive(Debug, Default)]
+pub(super) struct Response {
+    pub(super) lock_duration: Duration,
+    pub(super) acknowledged: BTreeMap<PartitionKey, Result<(), ClientError>>,
+    pub(super) fetched: Vec<(PartitionKey, Decoded)>,
+}
+
+#[derive(Debug)]
+pub(crate) struct State {
+    config: QueueConfig,
+    sessions: BTreeMap<NodeId, Session>,
+    /// Records that the application has not taken. Their locks may have been lost since.
+    ready: VecDeque<AcquiredRecord>,
+    demand: usize,
+    /// When the application last requested or took records.
+    active_at: Duration,
+    requests: u64,
+    pub(super) assignment: Vec<PartitionKey>,
+    /// The assigned partitions whose topics are known by name.
+    pub(super) named_assignment: Vec<TopicPartition>,
+    pub(super) is_closing: bool,
+    /// The last failure of a fetch since the leaders were looked up.
+    pub(super) fetch_failure: Option<ClientError>,
+    /// The error for the next poll.
+    pub(super) error: Option<ClientError>,
+    /// The error for the next commit.
+    pub(crate) unconfirmed: Option<ClientError>,
+}
+
+impl State {
+    pub(super) fn new(config: QueueConfig, now: Duration) -> Self {
+        Self {
+            config,
+            sessions: BTreeMap::new(),
+            ready: VecDeque::new(),
+            demand: 0,
+            active_at: now,
+            requests: 0,
+            assignment: Vec::new(),
+            named_assignment: Vec::new(),
+            is_closing: false,
+            fetch_failure: None,
+            error: None,
+            unconfirmed: None,
+        }
+    }
+
+    pub(super) fn demand(&mut self, records: usize, now: Duration) {
+        self.demand = records;
+        if records > 0 {
+            self.active_at = now;
+        }
+    }
+
+    pub(super) fn is_active(&self, now: Duration) -> bool {
+        now.saturating_sub(self.active_at) < self.config.max_processing_time.max(MIN_INACTIVITY)
+    }
+
+    pub(crate) fn has_records(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
+    /// Whether records are ready, or may arrive without further demand.
+    pub(crate) fn expects_records(&self) -> bool {
+        let mut in_flight = self
+            .sessions
+            .values()
+            .filter_map(|session| session.in_flight);
+        self.has_records() || in_flight.any(|request| request.max_records > 0)
+    }
+
+    /// Whether every acknowledgement has its result, and a closing consumer has closed its sessions.
+    pub(super) fn is_committed(&self) -> bool {
+        self.sessions.values().all(|session| {
+            !self.is_closing
+                && !session.in_flight.is_some_and(|request| request.is_awaited)
+                && session.locks.values().all(|lock| lock.outcome.is_none())
+        })
+    }
+
+    /// Hands up to `limit` records to the application.
+    pub(crate) fn take(&mut self, limit: usize, now: Duration) -> Vec<AcquiredRecord> {
+        let mut records = Vec::new();
+        while records.len() < limit
+            && let Some(record) = self.ready.pop_front()
+        {
+            if let Some(lock) = self.lock(record.lock).filter(|lock| now < lock.expires_at) {
+                lock.taken_at = Some(now);
+                self.active_at = now;
+                records.push(record);
+            }
+        }
+        self.demand = self.demand.saturating_sub(records.len());
+        records
+    }
+
+    pub(super) fn acknowledge(&mut self, id: LockId, outcome: Outcome) {
+        match self.lock(id) {
+            Some(lock) if lock.outcome.is_none() => lock.outcome = Some(outcome),
+            _ => {
+                self.unconfirmed
+                    .get_or_insert_with(|| not_locked(id.offset));
+            }
+        }
+    }
+
+    fn lock(&mut self, id: LockId) -> Option<&mut Lock> {
+        let lock = self
+            .sessions
+            .get_mut(&id.node)?
+            .locks
+            .get_mut(&(id.partition, id.offset));
+        lock.filter(|lock| lock.request == id.request)
+    }
+
+    /// Sets the partitions to fetch from each broker.
+    pub(super) fn route(&mut self, leaders: BTreeMap<NodeId, Partitions>) {
+        for session in self.sessions.values_mut() {
+            session.assigned.clear();
+        }
+        for (node, partitions) in leaders {
+            self.sessions.entry(node).or_default().assigned = partitions;
+        }
+    }
+
+    /// Returns the requests to send now. Each must be passed to [`State::complete`].
+    pub(super) fn next_requests(&mut self, now: Duration) -> Vec<(NodeId, Request)> {
+        self.sessions.retain(|_, session| {
+            let is_open = session.epoch != 0 || session.in_flight.is_some();
+            is_open || !(self.is_closing || session.assigned.is_empty())
+        });
+        let demand = if now <= self.active_at + 2 * TICK {
+            self.demand
+        } else {
+            0
+        };
+        let missing = demand.saturating_sub(self.ready.len());
+        let busy = self.sessions.values().filter(|session| session.has_backlog);
+        let portion = missing.div_ceil(busy.clone().count().max(1));
+        let reserved = busy
+            .filter_map(|session| session.in_flight)
+            .filter(|sent| now < sent.sent_at + RESERVATION);
+        let mut unreserved = missing.saturating_sub(reserved.map(|sent| sent.max_records).sum());
+        let is_only_broker = self.sessions.len() == 1;
+
+        let mut idle: Vec<_> = self
+            .sessions
+            .iter_mut()
+            .filter(|(_, session)| session.in_flight.is_none())
+            .collect();
+        idle.sort_by_key(|(_, session)| session.last_fetch);
+        let mut requests = Vec::new();
+        for (node, session) in idle {
+            if let Some(offset) = session.drop_locks(|_, lock| lock.expires_at <= now) {
+                self.unconfirmed.get_or_insert_with(|| not_locked(offset));
+            }
+            if self.is_closing {
+                session.release_forgotten();
+            }
+            let mut request = session.acknowledgements(now, |lock| {
+                let used_for = now.saturating_sub(lock.taken_at.unwrap_or(self.active_at));
+                !self.is_closing && used_for < self.config.max_processing_time
+            });
+            self.requests += 1;
+            request.number = self.requests;
+            if self.is_closing || session.assigned.is_empty() && session.locks.is_empty() {
+                request.epoch = FINAL_EPOCH;
+            } else {
+                let reserves = session.has_backlog || is_only_broker;
+                let count = if reserves {
+                    portion.min(unreserved)
+                } else {
+                    missing.min(1)
+                };
+                session.add_fetch(&mut request, count.min(self.config.max_records));
+                if request.max_records == 0 && request.acks.is_empty() {
+                    continue;
+                }
+                if reserves {
+                    unreserved -= request.max_records;
+                }
+                if request.acks.is_empty() && (is_only_broker || !reserves) {
+                    request.max_wait = if session.locks.is_empty() {
+                        IDLE_WAIT
+                    } else {
+                        TICK
+                    };
+                }
+            }
+            session.in_flight = Some(InFlight {
+                sent_at: now,
+                max_records: request.max_records,
+                is_awaited: !request.awaited.is_empty(),
+            });
+            requests.push((*node, request));
+        }
+        requests
+    }
+
+    /// Applies the result of a request. After an error the session is gone, and its connection must be closed.
+    pub(super) fn complete(
+        &mut self,
+        node: NodeId,
+        request: &Request,
+        result: Result<Response, ClientError>,
+        now: Duration,
+    ) {
+        let Some(mut session) = self.sessions.remove(&node) else {
+            return;
+        };
+        let mut response = match result {
+            Ok(response) => response,
+            Err(error) => {
+                if session.drop_locks(|_, _| true).is_some() || !request.awaited.is_empty() {
+                    self.unconfirmed.get_or_insert_with(|| error.clone());
+                }
+                return self.fetch_failed(error);
+            }
+        };
+        session.in_flight = None;
+        session.epoch = request.epoch.checked_add(1).unwrap_or(1);
+        if !response.lock_duration.is_zero() {
+            session.lock_duration = response.lock_duration;
+        }
+        for partition in request.acks.keys() {
+            match response
+                .acknowledged
+                .remove(partition)
+                .unwrap_or_else(|| Err(omitted(node)))
+            {
+                Ok(()) => session.renewed(*partition, request, now),
+                Err(error) if request.awaited.contains(partition) => {
+                    self.unconfirmed.get_or_insert(error);
+                }
+                Err(error) => tracing::debug!(%error, "failed to renew locks or to report gaps"),
+            }
+        }
+        session.has_backlog &= request.max_records == 0;
+        for (partition, decoded) in response.fetched {
+            self.acquired(&mut session, (node, partition), request, decoded, now);
+        }
+        if request.epoch == FINAL_EPOCH {
+            session = session.successor();
+        }
+        self.sessions.insert(node, session);
+    }
+
+    fn acquired(
+        &mut self,
+        session: &mut Session,
+        (node, partition): (NodeId, PartitionKey),
+        request: &Request,
+        decoded: Decoded,
+        now: Duration,
+    ) {
+        session.has_backlog |= !decoded.records.is_empty() || !decoded.skipped.is_empty();
+        for range in decoded.skipped {
+            session.skipped.entry(partition).or_default().push(range);
+        }
+        for (record, delivery_count) in decoded.records {
+            let offset = record.offset;
+            let lock = Lock {
+                request: request.number,
+                renew_at: request.sent_at + session.lock_duration / 2,
+                expires_at: now + session.lock_duration,
+                taken_at: None,
+                outcome: None,
+            };
+            if session
+                .locks
+                .insert((partition, offset), lock)
+                .is_some_and(|old| old.outcome.is_some())
+            {
+                self.unconfirmed.get_or_insert_with(|| not_locked(offset));
+            }
+            let lock = LockId {
+                node,
+                partition,
+                offset,
+                request: request.number,
+            };
+            self.ready.push_back(AcquiredRecord {
+                record,
+                delivery_count,
+                lock,
+            });
+        }
+        if let Some(error) = decoded.error {
+            self.partition_failed(session, partition, error);
+        }
+    }
+
+    fn partition_failed(
+        &mut self,
+        session: &mut Session,
+        partition: PartitionKey,
+        error: ClientError,
+    ) {
+        use ErrorCode::{FencedLeaderEpoch, FencedStateEpoch, NotLeaderOrFollower, UnknownTopicId};
+        session.assigned.remove(&partition);
+        if matches!(
+            error.code(),
+            Some(NotLeaderOrFollower | FencedLeaderEpoch | FencedStateEpoch | UnknownTopicId)
+        ) && session.drop_locks(|key, _| key == partition).is_some()
+        {
+            self.unconfirmed.get_or_insert_with(|| error.clone());
+        }
+        self.fetch_failed(error);
+    }
+
+    fn fetch_failed(&mut self, error: ClientError) {
+        use ErrorCode::{FencedStateEpoch, GroupIdNotFound, UnknownMemberId};
+        // These follow a reset or a deletion of the group, from which the heartbeats recover.
+        let is_reset = matches!(
+            error.code(),
+            Some(FencedStateEpoch | GroupIdNotFound | UnknownMemberId)
+        );
+        if !error.is_transient() && !is_reset {
+            self.error = Some(error.clone());
+        }
+        self.fetch_failure = Some(error);
+    }
+}
+
+fn not_locked(offset: Offset) -> ClientError {
+    let message = "the record's lock expired or was lost, or the record was already acknowledged";
+    let code = ErrorCode::InvalidRecordState.code();
+    ClientError::refused(
+        format!("acknowledge offset {offset}"),
+        code,
+        Some(message.to_owned()),
+    )
+}
+
+fn omitted(node: NodeId) -> ClientError {
+    ClientError::Malformed {
+        address: format!("broker {node}").into(),
+        reason: "an acknowledged partition has no result".into(),
+    }
+}
