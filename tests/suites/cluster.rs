@@ -21,6 +21,7 @@ mod members;
 mod metadata_files;
 mod metrics;
 mod moves;
+mod streams_groups;
 
 /// Runs a test on several threads, as nodes have them. With `RUST_LOG` set, what these say is printed.
 pub(crate) fn threads(test: impl Future<Output = ()> + Send + 'static) {

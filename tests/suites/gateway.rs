@@ -38,6 +38,7 @@ mod large_batches;
 mod produce;
 mod quotas;
 pub mod samples;
+mod streams_groups;
 mod telemetry;
 mod topics;
 mod transactions;

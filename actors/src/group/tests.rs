@@ -9,3 +9,4 @@ mod properties;
 mod rebalance;
 mod shares;
 mod statics;
+mod streams;
