@@ -5,6 +5,7 @@
 //! | `setup` | the parameters that a seed selects |
 //! | `faults` | injecting and ending faults |
 //! | `load`, `money` | the clients, without and with transactions |
+//! | `queues` | the workers of a share group, and their invariants |
 //! | `entries` | their records |
 //! | `known` | what was acknowledged to them, and what they read |
 //! | `monitor` | continuous checks of the nodes' state |
@@ -37,6 +38,7 @@ mod known;
 mod load;
 mod money;
 mod monitor;
+mod queues;
 mod reassignment;
 mod setup;
 mod tests;
@@ -162,6 +164,9 @@ impl World {
     fn all_places(&self) -> Vec<Place> {
         let mut places = self.places();
         places.push((QUIET.to_owned(), 0));
+        if self.setup.suite == Suite::Queues {
+            places.push((queues::DEAD_LETTERS.to_owned(), 0));
+        }
         let coordinators = 0..OFFSETS_PARTITIONS;
         places.extend(coordinators.map(|index| (self.coordinators.to_owned(), index)));
         places
@@ -252,7 +257,8 @@ async fn start(
 ) -> World {
     history.note(|| format!("{setup:?}"));
     // With three nodes, a damaged node has a replica of every partition.
-    let is_small = setup.suite == Suite::Storage && rng.below(4) > 0;
+    let is_small =
+        setup.suite == Suite::Queues || setup.suite == Suite::Storage && rng.below(4) > 0;
     let nodes = if is_small { 3 } else { 3 + rng.below(3) as i32 };
     let latency_max_ms = [0, 1, 5, 20][rng.below(4) as usize];
     let lag_max_ms = [500, 1_500, 3_000][rng.below(3) as usize];
@@ -264,6 +270,9 @@ async fn start(
     let settings = setup.node_settings().into_iter();
     let builder = settings.fold(builder, |builder, (key, value)| builder.set(key, value));
     let (topics, compacted, coordinators) = match setup.has_transactions {
+        false if setup.suite == Suite::Queues => {
+            (vec![(queues::TOPIC, queues::PARTITIONS)], "", OFFSETS_TOPIC)
+        }
         false => (vec![("orders", 2), (LATEST, 1)], LATEST, OFFSETS_TOPIC),
         true => (
             vec![(money::TOPIC, money::ACCOUNTS)],
@@ -329,6 +338,9 @@ async fn scenario(mut world: World, planted: Option<Plant>) -> Result<(), String
             let disk = world.cluster.disk(id);
             disk.ignore_sync_of(IgnoredSync::Files, Arc::new(records));
         }
+    }
+    if setup.suite == Suite::Queues {
+        return Box::pin(queues::scenario(&world)).await;
     }
     let clients = match setup.has_transactions {
         false => load::start(&world),

@@ -207,3 +207,14 @@ fn removing_a_segment_before_its_upload_is_found() {
         &["before their upload"],
     );
 }
+
+#[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
+fn confirming_an_acknowledgement_before_it_is_stored_is_found() {
+    find(
+        Bug::EarlyShareAcknowledgement,
+        Suite::Queues,
+        0,
+        &["after its Accept was confirmed"],
+    );
+}

@@ -40,6 +40,8 @@ pub struct Counts {
     pub hung_disks: u64,
     /// Accepted moves between log directories.
     pub moves: u64,
+    pub worker_faults: u64,
+    pub dead_letters: u64,
 }
 
 impl AddAssign for Counts {
@@ -66,13 +68,15 @@ impl AddAssign for Counts {
         self.damaged_disks += other.damaged_disks;
         self.hung_disks += other.hung_disks;
         self.moves += other.moves;
+        self.worker_faults += other.worker_faults;
+        self.dead_letters += other.dead_letters;
     }
 }
 
 impl Counts {
     /// Whether a kind of event that the suite should cause never occurred.
     pub fn lacks_something(&self, suite: Suite) -> bool {
-        let disk_events = match suite {
+        let own_events = match suite {
             Suite::Tiering => {
                 return [
                     self.failovers,
@@ -83,6 +87,7 @@ impl Counts {
                 .contains(&0);
             }
             Suite::Storage => self.damaged_disks.min(self.hung_disks).min(self.moves),
+            Suite::Queues => self.worker_faults.min(self.dead_letters),
             _ => self.failed_syncs.min(self.full_disks),
         };
         [
@@ -93,7 +98,7 @@ impl Counts {
             self.restarts,
             self.stale_refused,
             self.compactions,
-            disk_events,
+            own_events,
         ]
         .contains(&0)
     }

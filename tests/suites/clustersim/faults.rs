@@ -10,7 +10,7 @@ use odeon_kernel::{Clock, spawn};
 use odeon_mesh::{Cut, LinkFault};
 use odeon_model::NodeId;
 
-use super::{Place, World};
+use super::{Place, Suite, World};
 
 mod disasters;
 mod disks;
@@ -32,7 +32,13 @@ const FAULTS_WITHOUT_DISK_ERRORS: u64 = 32;
 pub async fn inject(world: &World, for_a_while: Duration) {
     let until = world.clock.monotonic() + for_a_while;
     while world.clock.monotonic() < until && world.known().wrong.is_none() {
-        world.pause(4_000).await;
+        world
+            .pause(if world.setup.suite == Suite::Queues {
+                2_500
+            } else {
+                4_000
+            })
+            .await;
         one(world, world.rng.below(FAULTS)).await;
     }
 }

@@ -37,6 +37,7 @@ pub struct Known {
     pub storage_faults: Vec<String>,
     /// The latest error with which a node failed to start.
     pub start_error: Option<String>,
+    pub jobs: super::queues::Jobs,
     pub counts: Counts,
 }
 

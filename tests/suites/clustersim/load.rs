@@ -30,6 +30,7 @@ const KEYS: u64 = 20;
 pub fn start(world: &World) -> Vec<Working> {
     let [producers, readers, group_members] = match world.setup.suite {
         Suite::Storage => [2, 1, 0],
+        Suite::Queues => [1, 0, 0],
         _ => [3, 2, MEMBERS],
     };
     let mut clients = Vec::new();
@@ -72,7 +73,13 @@ async fn produce(world: World, number: usize) {
             routes: Routes::new(),
         };
         while !world.is_over() {
-            world.pause(150).await;
+            world
+                .pause(if world.setup.suite == Suite::Queues {
+                    400
+                } else {
+                    150
+                })
+                .await;
             let place = world.pick(&places).unwrap().clone();
             let first = *numbers.get(&place).unwrap_or(&0);
             let count = 1 + world.rng.below(3);
@@ -90,6 +97,10 @@ async fn produce(world: World, number: usize) {
 /// Returns a producer's record with this number. A key is used for a while and then never again, so that later writes
 /// do not hide a wrong value.
 fn entry(world: &World, place: &Place, producer: usize, number: u64) -> String {
+    if world.setup.suite == Suite::Queues {
+        // Dead letters are recognized by their contents, so these are unique across partitions.
+        return format!("{}={number}", place.1);
+    }
     let key = (number / 3).saturating_sub(world.rng.below(KEYS));
     match world.is_compacted(place) && world.rng.below(4) == 0 {
         true => format!("{producer}-{key}="),

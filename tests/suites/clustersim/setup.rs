@@ -32,6 +32,17 @@ const STORAGE_SETTINGS: [(&str, &str); 4] = [
     ("controller.quorum.election.timeout.ms", "1000"),
 ];
 
+/// The additional settings of [`Suite::Queues`].
+const QUEUE_SETTINGS: [(&str, &str); 7] = [
+    ("group.share.min.record.lock.duration.ms", "1000"),
+    ("group.share.record.lock.duration.ms", "1500"),
+    ("group.share.min.heartbeat.interval.ms", "1000"),
+    ("group.share.heartbeat.interval.ms", "1000"),
+    ("group.share.min.session.timeout.ms", "3000"),
+    ("group.share.session.timeout.ms", "3000"),
+    ("group.share.delivery.count.limit", "3"),
+];
+
 /// A family of runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Suite {
@@ -41,6 +52,8 @@ pub enum Suite {
     Money,
     /// Disks lose data or hang, under a lighter load of either kind.
     Storage,
+    /// The faults of [`Self::Records`] occur in a shorter time, while the workers of a share group fail too.
+    Queues,
     /// The remote store of a tiered topic fails, and leaders pause.
     Tiering,
 }
@@ -88,6 +101,9 @@ impl Setup {
         settings.push(("metadata.log.dir", self.metadata_dir));
         if !self.has_journal {
             settings.push(("odeon.log.journal.bytes", "0"));
+        }
+        if self.suite == Suite::Queues {
+            settings.extend(QUEUE_SETTINGS);
         }
         if self.has_short_retention {
             settings.push(("log.cleaner.delete.retention.ms", "300"));

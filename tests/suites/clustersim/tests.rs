@@ -88,6 +88,9 @@ fn check_counts(outcomes: &BTreeMap<u64, Outcome>, suite: Suite) {
                 counts.operations >= 50 && counts.damaged_disks + counts.hung_disks > 0
             }
             Suite::Tiering => counts.acknowledged >= 5 && counts.read > 0,
+            Suite::Queues => {
+                counts.commits > 0 && counts.read >= counts.commits && counts.faults > 0
+            }
             _ => counts.operations >= 500 && counts.faults >= 5 && counts.seconds >= 60,
         };
         assert!(is_enough, "too little happened in seed {seed}: {counts:?}");
@@ -124,6 +127,11 @@ fn suite_storage_repairs_damaged_nodes_without_loss() {
 #[test]
 fn suite_tiering_keeps_all_records_and_leaks_no_object() {
     check_all(Suite::Tiering);
+}
+
+#[test]
+fn suite_queues_finishes_each_job_once_under_faults() {
+    check_all(Suite::Queues);
 }
 
 fn check_all(suite: Suite) {

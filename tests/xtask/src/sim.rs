@@ -11,7 +11,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 100)]
     seeds: u64,
     /// Run only this suite [default: all]
-    #[arg(long, value_parser = ["records", "money", "storage", "tiering"], conflicts_with = "bugs")]
+    #[arg(long, value_parser = ["records", "money", "queues", "storage", "tiering"], conflicts_with = "bugs")]
     suite: Option<String>,
     /// The first seed
     #[arg(long, default_value_t = 0)]
