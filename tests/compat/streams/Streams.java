@@ -4,6 +4,7 @@ import java.util.stream.*;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.*;
 import org.apache.kafka.streams.*;
 import org.apache.kafka.streams.kstream.*;
@@ -14,6 +15,7 @@ import org.apache.kafka.streams.kstream.*;
  */
 public class Streams {
     static final int LINES = 6000, WORDS = 20, USERS = 50;
+    static final String PROTOCOL = System.getProperty("group.protocol");
     static String servers, run;
 
     public static void main(String[] a) throws Exception {
@@ -21,8 +23,8 @@ public class Streams {
         run = a[2];
         switch (a[0]) {
             case "prepare" -> prepare();
-            case "feed" -> feed();
-            case "run" -> app(a[3]);
+            case "feed" -> feed(Integer.parseInt(a[3]));
+            case "run" -> app(a[3], a[4]);
             case "check" -> { check(); System.exit(0); }
             default -> throw new IllegalArgumentException(a[0]);
         }
@@ -45,16 +47,22 @@ public class Streams {
         try (Admin admin = Admin.create(with())) {
             var topics = Stream.of("lines", "clicks", "users", "counts", "joined");
             admin.createTopics(topics.map(t -> new NewTopic(topic(t), 2, (short) -1)).toList()).all().get();
+            var settings = Map.of("session.timeout.ms", "6000", "heartbeat.interval.ms", "1000", "num.standby.replicas", "1");
+            var changes = settings.entrySet().stream()
+                .map(e -> new AlterConfigOp(new ConfigEntry("streams." + e.getKey(), e.getValue()), AlterConfigOp.OpType.SET));
+            var group = new ConfigResource(ConfigResource.Type.GROUP, "app-" + run);
+            admin.incrementalAlterConfigs(Map.of(group, changes.toList())).all().get();
         }
         try (var p = producer()) {
             for (int i = 0; i < USERS; i++) p.send(new ProducerRecord<>(topic("users"), "u" + i, "name" + i));
         }
     }
 
-    /** Writes for about half a minute. */
-    static void feed() throws Exception {
+    /** Writes the first, second or last third of the input, in ten seconds. */
+    static void feed(int third) throws Exception {
         try (var p = producer()) {
-            for (int i = 0; i < LINES; i++) {
+            for (int i = (third - 1) * LINES / 3; i < third * LINES / 3; i++) {
+                if (i % (LINES / 3) == LINES / 6) System.out.println("halfway");
                 p.send(new ProducerRecord<>(topic("lines"), "" + i, "w" + i % WORDS + " all"));
                 p.send(new ProducerRecord<>(topic("clicks"), "u" + i % USERS, "" + i));
                 if (i % 20 == 0) Thread.sleep(100);
@@ -62,7 +70,7 @@ public class Streams {
         }
     }
 
-    static void app(String state) {
+    static void app(String state, String name) throws Exception {
         var b = new StreamsBuilder();
         b.<String, String>stream(topic("lines"))
             .flatMapValues(line -> List.of(line.split(" ")))
@@ -73,12 +81,23 @@ public class Streams {
             .to(topic("counts"));
         KTable<String, String> users = b.table(topic("users"));
         b.<String, String>stream(topic("clicks")).join(users, (click, user) -> click + "=" + user).to(topic("joined"));
-        var streams = new KafkaStreams(b.build(), with(
+        var settings = with(
+            "group.protocol", PROTOCOL, "application.server", name + ":1",
             "application.id", "app-" + run, "processing.guarantee", "exactly_once_v2", "state.dir", state,
-            "num.stream.threads", 2, "statestore.cache.max.bytes", 0, "session.timeout.ms", 6000, "auto.offset.reset", "earliest",
-            "default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class));
+            "num.stream.threads", 2, "statestore.cache.max.bytes", 0, "auto.offset.reset", "earliest",
+            "default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class);
+        if (PROTOCOL.equals("classic")) settings.put("session.timeout.ms", 6000);
+        var streams = new KafkaStreams(b.build(), settings);
+        Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
         streams.setStateListener((now, before) -> System.out.println("state " + now));
         streams.start();
+        // Reports where interactive queries would go.
+        while (true) {
+            Thread.sleep(1000);
+            if (streams.state() != KafkaStreams.State.RUNNING) continue;
+            var hosts = streams.metadataForAllStreamsClients();
+            System.out.println("hosts " + hosts.size() + " partitions " + hosts.stream().mapToInt(h -> h.topicPartitions().size()).sum());
+        }
     }
 
     /** Reads committed records until all are there, and a little longer: nothing may come twice. */
@@ -119,6 +138,7 @@ public class Streams {
     }
 
     static void verdict(String test, Map<String, List<String>> wanted, Map<String, List<String>> found) {
+        test += " (" + PROTOCOL + ")";
         String why = null;
         for (var key : wanted.keySet()) {
             var want = wanted.get(key);

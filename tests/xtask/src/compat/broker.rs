@@ -259,6 +259,8 @@ transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=8
 group.initial.rebalance.delay.ms=0
 group.min.session.timeout.ms=1000
+group.streams.min.session.timeout.ms=6000
+group.streams.min.heartbeat.interval.ms=1000
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 allow.everyone.if.no.acl.found=true
 super.users=User:ANONYMOUS
@@ -273,7 +275,7 @@ default.replication.factor=3
 odeon.cluster.secret=the-secret-of-a-test-cluster
 ";
 
-/// What Odeon does not serve yet, so that a suite's whole count is Kafka's.
+/// Settings that only Kafka needs.
 const KAFKA_ONLY: &str = "\
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1

@@ -13,8 +13,6 @@ use std::collections::BTreeSet;
 const FEATURES: &[(&str, &[i16])] = &[
     ("transactions", &[24, 25, 26, 28, 65, 66]),
     ("KIP-848 groups", &[68, 69]),
-    ("share groups", &[76, 77, 78, 79]),
-    ("streams groups", &[88, 89]),
     ("ACLs", &[29, 30, 31]),
     ("SASL", &[17, 36]),
     ("TLS", &[]),
