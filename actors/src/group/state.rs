@@ -131,7 +131,6 @@ impl Groups {
                 let id = group.classic.id().clone();
                 group.classic = ClassicGroup::load(id, value);
                 group.consumer = None;
-                group.streams = None;
             }
             GroupRecord::Group { group, value: None } => {
                 // Offsets that were committed later make a group of their own.
@@ -156,7 +155,6 @@ impl Groups {
             GroupRecord::Consumer { group: id, record } => {
                 if record.says_something() {
                     let group = self.get_or_create(&id);
-                    group.streams = None;
                     let id = group.classic.id();
                     let new = || Box::new(ConsumerGroup::new(id.clone()));
                     group.consumer.get_or_insert_with(new).apply(record);

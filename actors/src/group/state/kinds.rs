@@ -62,6 +62,7 @@ impl Group {
 
     pub(super) fn loaded(&mut self, turn: &mut Turn<'_>) {
         self.delete_superseded_share_group(turn);
+        self.delete_superseded_streams_group(turn);
         if !self.is_empty() {
             self.empty_since_ms = None;
         }

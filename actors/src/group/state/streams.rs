@@ -6,11 +6,12 @@ use odeon_model::ErrorCode;
 
 use super::{Group, Groups, check_group_id};
 use crate::controller::Refusal;
+use crate::group::managed::ManagedGroup;
 use crate::group::message::JOINING;
 use crate::group::streams::{
     DescribedStreamsGroup, StreamsGroup, StreamsHeartbeat, StreamsHeartbeatReply, StreamsRecord,
 };
-use crate::group::turn::{Effects, Now};
+use crate::group::turn::{Effects, Now, Turn};
 
 impl Groups {
     /// StreamsGroupHeartbeat.
@@ -87,6 +88,15 @@ impl Groups {
 }
 
 impl Group {
+    /// Releases without streams groups ignored those in an imported log, so another group may have taken the id.
+    pub(super) fn delete_superseded_streams_group(&mut self, turn: &mut Turn<'_>) {
+        if (self.consumer.is_some() || !self.classic.is_forgettable())
+            && let Some(mut streams) = self.streams.take()
+        {
+            streams.dissolve(turn);
+        }
+    }
+
     fn streams_or_new(&mut self) -> &mut StreamsGroup {
         let id = self.classic.id();
         self.streams

@@ -14,6 +14,9 @@ use super::layout::TaskRange;
 use super::{Role, Tasks};
 use crate::group::reconciled::partitions::each;
 
+/// How many of the least loaded members are compared for a standby task. This bounds the time in very large groups.
+const STANDBY_CANDIDATES: usize = 128;
+
 /// A subtopology id and a partition.
 type Task = (Arc<str>, PartitionId);
 
@@ -178,7 +181,7 @@ impl<'a> Placement<'a> {
                 {
                     let mut previous = self.previous(task).iter().map(|(_, index)| *index);
                     let sticky = previous.find(|index| {
-                        self.overlap(task, *index) == Some(overlap)
+                        self.overlap(task, *index).is_some_and(|own| own <= overlap)
                             && self.members[*index].load < quota.max(self.members[best].load + 1)
                     });
                     if sticky.is_none() && only_previous {
@@ -193,13 +196,16 @@ impl<'a> Placement<'a> {
     /// The least loaded of the members with the smallest overlap, and that overlap.
     fn best_standby(&self, task: &Task) -> Option<(usize, usize)> {
         let mut best: Option<(usize, usize)> = None;
-        for &(_, _, index) in &self.by_load {
-            match self.overlap(task, index) {
-                Some(0) => return Some((index, 0)),
-                Some(overlap) if best.is_none_or(|(_, least)| overlap < least) => {
-                    best = Some((index, overlap))
-                }
-                _ => {}
+        let eligible = self
+            .by_load
+            .iter()
+            .filter_map(|&(_, _, index)| Some((index, self.overlap(task, index)?)));
+        for (index, overlap) in eligible.take(STANDBY_CANDIDATES) {
+            if best.is_none_or(|(_, least)| overlap < least) {
+                best = Some((index, overlap));
+            }
+            if overlap == 0 {
+                break;
             }
         }
         best

@@ -229,6 +229,17 @@ fn only_an_empty_group_changes_its_protocol_and_it_keeps_its_offsets() {
 }
 
 #[test]
+fn a_classic_group_of_an_older_release_replaces_an_imported_streams_group() {
+    let (mut imported, mut older) = (bench(1), Bench::new());
+    Thread::new("a", "p").beat(&mut imported).unwrap();
+    older.stable_group(1);
+    imported.log.extend(older.log);
+    let upgraded = imported.reloaded();
+    assert_eq!(upgraded.groups.describe(GROUP).members.len(), 1);
+    assert!(upgraded.replayed().kept_consumers().is_empty());
+}
+
+#[test]
 fn offsets_expire_only_after_the_application_stops_and_then_no_record_remains() {
     let mut bench = bench(4);
     bench.config.offsets_retention_ms = 1_000;
