@@ -16,6 +16,8 @@ const CHECKS: &[(&str, &str)] = &[
     ("share-sequences", "--seeds 20"),
     ("adopt", ""),
     ("mirror", ""),
+    ("remote-offsets", ""),
+    ("remote-bench", ""),
     ("containers", ""),
     ("compat", "quick"),
     ("compat quick --nodes 3", ""),

@@ -33,6 +33,7 @@ mod records;
 mod registry;
 mod release;
 mod released;
+mod remote_reads;
 mod sh;
 mod share_sequences;
 mod sim;
@@ -106,6 +107,14 @@ enum Command {
     ShareSequences(share_sequences::Arguments),
     /// Move topics and consumer groups from a running Apache Kafka with MirrorMaker 2
     Mirror,
+    /// Compare ListOffsets and DeleteRecords on a tiered topic with Apache Kafka
+    RemoteOffsets,
+    /// Measure remote reads, memory and new replicas with 50 ms of store latency
+    RemoteBench {
+        /// The size of the larger history
+        #[arg(long, default_value_t = 1500)]
+        megabytes: u32,
+    },
     /// Validate the Compose file and the Helm chart, and run their nodes in network namespaces; needs root
     Containers,
     /// Kill a node repeatedly under load, and check with librdkafka that no acknowledged record is lost
@@ -236,6 +245,8 @@ fn main() -> ExitCode {
         Command::Procedures(arguments) => procedures::run(&arguments),
         Command::Kerberos(arguments) => kerberos::run(&arguments),
         Command::Adopt => adopt::run(),
+        Command::RemoteOffsets => remote_reads::offsets(),
+        Command::RemoteBench { megabytes } => remote_reads::bench(megabytes),
         Command::Mirror => mirror::run(),
         Command::Containers => containers::run(),
         Command::CrashQuick => crash::quick(),

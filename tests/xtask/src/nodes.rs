@@ -36,6 +36,21 @@ impl Nodes {
         Self::prepare(home, make, count)?.launch(make)
     }
 
+    /// The same with more lines for every node's properties file.
+    pub(crate) fn start_configured(
+        home: &Path,
+        make: &Make,
+        count: usize,
+        settings: &str,
+    ) -> Result<Self> {
+        let nodes = Self::prepare(home, make, count)?;
+        for id in 1..=count {
+            let path = nodes.folder.join(format!("{id}.properties"));
+            fs::write(&path, fs::read_to_string(&path)? + settings)?;
+        }
+        nodes.launch(make)
+    }
+
     /// The same with a second listener that uses TLS, also for replication. `odeon` issues the certificate.
     ///
     /// # Errors
