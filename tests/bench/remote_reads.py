@@ -65,7 +65,7 @@ def partition() -> Any:
 
 
 def grow(megabytes: int) -> None:
-    """Appends whole segments, so that the local tail keeps about its size, and waits for their upload."""
+    """Appends records, and waits until only the active segment is local."""
     lines = b"".join(base64.b64encode(os.urandom(RECORD_BYTES * 3 // 4)) + b"\n" for _ in range(100))
     command = [ARGUMENTS["odeon"], "produce", "history", "-b", BOOTSTRAP]
     with subprocess.Popen(command, stdin=subprocess.PIPE) as producer:
@@ -112,13 +112,19 @@ def add_replica() -> float:
     return seconds
 
 
+def local_megabytes() -> int:
+    state = partition()
+    return (state["end_offset"] - state["tiered"]["local_start_offset"]) * RECORD_BYTES // 10**6
+
+
 def measure() -> tuple[float, float, float]:
+    # The tail has the same size in both measurements.
+    grow((16 - local_megabytes()) % (SEGMENT_BYTES // 10**6))
     rates, memories = zip(*(read_history() for _ in range(3)), strict=True)
     seconds = median(add_replica() for _ in range(ROUNDS))
-    state = partition()
-    tail = (state["end_offset"] - state["tiered"]["local_start_offset"]) * RECORD_BYTES
+    remote = partition()["tiered"]["remote_bytes"]
     print(
-        f"{state['tiered']['remote_bytes'] / 1e6:.0f} MB remote, {tail / 1e6:.0f} MB local: {median(rates):.0f} MB/s, "
+        f"{remote / 1e6:.0f} MB remote, {local_megabytes()} MB local: {median(rates):.0f} MB/s, "
         f"{median(memories):.0f} MB of memory, {seconds:.2f} s to add a replica",
         flush=True,
     )

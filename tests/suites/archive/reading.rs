@@ -316,3 +316,46 @@ fn list_offsets_covers_both_tiers() {
         }
     });
 }
+
+#[test]
+fn an_idle_segment_with_future_timestamps_is_uploaded_searched_and_expired() {
+    let builder = nodes(1)
+        .set("log.retention.check.interval.ms", "100")
+        .set("log.initial.task.delay.ms", "0");
+    simulate(builder, |cluster| async move {
+        let orders = Tiered::create(
+            &cluster,
+            1,
+            &[
+                ("remote.log.copy.disable", "true"),
+                ("local.retention.bytes", "-2"),
+            ],
+        )
+        .await;
+        let future = cluster.clock().now_ms() + 1_000_000;
+        orders
+            .topic
+            .produce_batch(0, batch(future, &["a", "b", "c"]))
+            .await;
+        orders.set("message.timestamp.after.max.ms", "0").await;
+        orders.set("remote.log.copy.disable", "false").await;
+        orders.set("local.retention.ms", "100").await;
+        orders
+            .until("the local log is empty", || {
+                orders.log(1).view().local_start() == 3
+            })
+            .await;
+        assert_eq!(delete_records(&cluster, 1, 1).await, 0);
+        for (time, offset) in [(0, 1), (future + 2, 2), (future + 3, -1), (-3, 2)] {
+            assert_eq!(
+                cluster.client("reader").offset(1, TOPIC, 0, time).await,
+                Ok(offset),
+                "{time}"
+            );
+        }
+        orders.set("retention.ms", "100").await;
+        orders
+            .until("the segment expires", || orders.keys(".log").is_empty())
+            .await;
+    });
+}
