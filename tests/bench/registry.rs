@@ -24,6 +24,10 @@ use tokio::net::TcpStream;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
+/// As in the `odeon` binary.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const VERSION: i16 = 9;
 const SCHEMAS: usize = 100_000;
 /// Kafka's default `batch.size`.

@@ -160,7 +160,8 @@ impl State {
 
     fn insert(&mut self, version: Version) {
         let (key, version) = (version.key(), Arc::new(version));
-        self.remove(&key);
+        let old = self.versions.insert(key.clone(), version.clone());
+        self.remove_from_indexes(&key, old);
         self.raise_id(version.context(), version.id);
         self.text_bytes += version.bytes();
         self.by_id
@@ -171,12 +172,16 @@ impl State {
             self.by_reference
                 .insert((version.target(reference), key.clone()), version.clone());
         }
-        self.versions.insert(key, version);
     }
 
     fn remove(&mut self, key: &VersionKey) {
+        let old = self.versions.remove(key);
+        self.remove_from_indexes(key, old);
+    }
+
+    fn remove_from_indexes(&mut self, key: &VersionKey, old: Option<Arc<Version>>) {
         self.cleared.remove(key);
-        let Some(version) = self.versions.remove(key) else {
+        let Some(version) = old else {
             return;
         };
         self.text_bytes -= version.bytes();
