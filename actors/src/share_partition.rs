@@ -8,12 +8,13 @@
 //! | File | Contents |
 //! |---|---|
 //! | `state` | The pure state machine |
-//! | `actor`, `load` | Timers, and calls to the coordinator |
+//! | `actor`, `attempts`, `load` | Timers, and calls to the coordinator |
 //! | `member` | [`ShareMember`], through which a session fetches and acknowledges |
 //! | `registry` | [`SharePartitions`], the running actors of a node |
 //! | `dead_letters` | Writes rejected and exhausted records to the dead letter topic |
 
 mod actor;
+mod attempts;
 mod dead_letters;
 mod load;
 mod member;

@@ -3,6 +3,7 @@
 //! Invariants:
 //! - At most one call to the coordinator is in flight. Changes that arrive meanwhile share the next.
 //! - An acknowledgement is confirmed only when the stored state includes it.
+//! - Records are acquired only during the [`LEASE`] of a write, or after a write that began after the request.
 //! - A dead letter is written only after it has been stored as such.
 //! - The next offset is published before any reply, so a member's next fetch sees the change.
 
@@ -12,7 +13,6 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_kernel::supervisor::Backoff;
 use odeon_kernel::{TaskGuard, Waiter, Watch};
 use odeon_metadata::MetadataImage;
 use odeon_model::config::GroupConfig;
@@ -20,7 +20,8 @@ use odeon_model::{ErrorCode, Offset};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 
-use super::load::load;
+use super::attempts::Attempts;
+use super::load::{LEASE, has_other_brokers, load};
 use super::member::{ShareView, UNLOADED, not_leader};
 use super::registry::Registration;
 use super::state::{
@@ -36,11 +37,10 @@ use crate::settings::group_config;
 const LINGER_MS: i64 = 5_000;
 /// The most dead letters in one append.
 const MAX_DEAD_LETTERS: usize = 1_000;
-const FIRST_BACKOFF: Duration = Duration::from_millis(10);
 const MAX_STORE_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_DEAD_LETTER_BACKOFF: Duration = Duration::from_secs(5);
 
-type Reply<T = ()> = oneshot::Sender<Result<T, Refusal>>;
+pub(super) type Reply<T = ()> = oneshot::Sender<Result<T, Refusal>>;
 
 #[derive(Debug)]
 pub(super) enum Message {
@@ -60,46 +60,12 @@ pub(super) enum Message {
 impl ractor::Message for Message {}
 
 /// A request that waits for the coordinator.
-struct Pending {
-    reply: Reply,
-    /// A verification succeeds also by loading the state again, which undoes an acknowledgement.
-    is_verification: bool,
-}
-
-/// A task that is retried with backoff.
-#[derive(Default)]
-struct Attempts {
-    task: Option<TaskGuard<()>>,
-    failures: u32,
-}
-
-impl Attempts {
-    /// Runs `work` after the backoff, and sends its result to the actor.
-    fn start(
-        &mut self,
-        actor: &Registration,
-        max_backoff: Duration,
-        work: impl Future<Output = Message> + Send + 'static,
-    ) {
-        let backoff = Backoff::new(FIRST_BACKOFF, max_backoff).delay(self.failures);
-        let sleep = (self.failures > 0).then(|| actor.shares.node.clock.sleep(backoff));
-        let (view, work) = (actor.view.clone(), Box::pin(work));
-        self.task = Some(TaskGuard::spawn(async move {
-            if let Some(sleep) = sleep {
-                sleep.await;
-            }
-            view.send(work.await);
-        }));
-    }
-
-    fn end(&mut self, has_failed: bool) {
-        self.task = None;
-        self.failures = if has_failed {
-            self.failures.saturating_add(1)
-        } else {
-            0
-        };
-    }
+enum Pending {
+    Verify(Reply),
+    /// Has been applied.
+    Acknowledge(Reply),
+    /// Is applied after the write.
+    Acquire(Owner, Scan, Demand, Reply<Acquired>),
 }
 
 pub(super) struct SharePartition;
@@ -112,6 +78,9 @@ pub(super) struct State {
     deliveries: Option<Deliveries>,
     version: StateVersion,
     storing: Attempts,
+    /// When the call in flight began, if it is a write.
+    writing_since_ms: Option<i64>,
+    lease_end_ms: i64,
     /// The requests that wait for the call in flight.
     covered: Vec<Pending>,
     /// The requests that wait for the next call.
@@ -145,6 +114,8 @@ impl Actor for SharePartition {
             deliveries: None,
             version: StateVersion::default(),
             storing: Attempts::default(),
+            writing_since_ms: None,
+            lease_end_ms: 0,
             covered: Vec::new(),
             queued: Vec::new(),
             archiving: Attempts::default(),
@@ -163,7 +134,7 @@ impl Actor for SharePartition {
             let now_ms = Now::of(&state.registration.shares.node.clock).monotonic_ms;
             state.refresh(now_ms);
             state.receive(message, now_ms);
-            state.call_coordinator();
+            state.call_coordinator(now_ms);
             state.schedule(now_ms);
         }
         if state.registration.view.is_closed() {
@@ -187,23 +158,22 @@ impl State {
 
     fn receive(&mut self, message: Message, now_ms: i64) {
         match message {
-            Message::Verify(reply) => self.queued.push(Pending {
-                reply,
-                is_verification: true,
-            }),
+            Message::Verify(reply) => self.queued.push(Pending::Verify(reply)),
             Message::Acquire(owner, scan, demand, reply) => {
-                let deliveries = self.deliveries.as_mut().ok_or_else(not_leader);
-                let acquired = deliveries
-                    .map(|state| state.acquire(owner, &scan, demand, now_ms, &self.config));
-                return self.reply(reply, acquired);
+                let needs_write = now_ms >= self.lease_end_ms
+                    && !scan.batches.is_empty()
+                    && has_other_brokers(&self.image.get());
+                let Some(deliveries) = self.deliveries.as_mut().filter(|_| needs_write) else {
+                    return self.acquire(owner, &scan, demand, reply, now_ms);
+                };
+                deliveries.is_dirty = true;
+                self.queued
+                    .push(Pending::Acquire(owner, scan, demand, reply));
             }
             Message::Acknowledge(owner, acknowledgements, reply) => {
                 match self.acknowledge(owner, &acknowledgements, now_ms) {
                     Ok(()) if !self.is_stored() && !is_planted(Bug::EarlyShareAcknowledgement) => {
-                        self.queued.push(Pending {
-                            reply,
-                            is_verification: false,
-                        });
+                        self.queued.push(Pending::Acknowledge(reply));
                     }
                     result => return self.reply(reply, result),
                 }
@@ -217,11 +187,11 @@ impl State {
             Message::Check => self.alarm.clear(),
             Message::Loaded(Ok((version, deliveries))) => {
                 (self.version, self.deliveries) = (version, Some(deliveries));
-                return self.confirm();
+                return self.confirm(now_ms);
             }
             Message::Stored(Ok(letters)) => {
                 self.write_dead_letters(letters);
-                return self.confirm();
+                return self.confirm(now_ms);
             }
             Message::Loaded(Err(code)) | Message::Stored(Err(code)) => {
                 self.handle_store_error(code)
@@ -229,6 +199,21 @@ impl State {
             Message::Archived(result) => self.archive(result),
         }
         self.publish();
+    }
+
+    fn acquire(
+        &mut self,
+        owner: Owner,
+        scan: &Scan,
+        demand: Demand,
+        reply: Reply<Acquired>,
+        now_ms: i64,
+    ) {
+        // Locking records for a fetch that has ended would cost them a delivery.
+        let deliveries = self.deliveries.as_mut().filter(|_| !reply.is_closed());
+        let acquired =
+            deliveries.map(|state| state.acquire(owner, scan, demand, now_ms, &self.config));
+        self.reply(reply, acquired.ok_or_else(not_leader));
     }
 
     fn acknowledge(
@@ -266,9 +251,12 @@ impl State {
     }
 
     /// Starts the next load, write or verification, if one is needed.
-    fn call_coordinator(&mut self) {
+    fn call_coordinator(&mut self, now_ms: i64) {
         // Requests that have timed out must not accumulate.
-        self.queued.retain(|pending| !pending.reply.is_closed());
+        self.queued.retain(|pending| match pending {
+            Pending::Verify(reply) | Pending::Acknowledge(reply) => !reply.is_closed(),
+            Pending::Acquire(.., reply) => !reply.is_closed(),
+        });
         if self.storing.task.is_some() {
             return;
         }
@@ -296,6 +284,7 @@ impl State {
         if snapshot.is_none() && letters.is_empty() && self.covered.is_empty() {
             return;
         }
+        self.writing_since_ms = snapshot.is_some().then_some(now_ms);
         let version = self.version.advance();
         self.storing
             .start(&self.registration, MAX_STORE_BACKOFF, async move {
@@ -307,11 +296,19 @@ impl State {
             });
     }
 
-    fn confirm(&mut self) {
+    fn confirm(&mut self, now_ms: i64) {
         self.storing.end(false);
+        if let Some(since_ms) = self.writing_since_ms.take() {
+            self.lease_end_ms = since_ms + LEASE.as_millis() as i64;
+        }
         self.publish();
-        for pending in self.covered.drain(..) {
-            let _ = pending.reply.send(Ok(()));
+        for pending in take(&mut self.covered) {
+            match pending {
+                Pending::Verify(reply) | Pending::Acknowledge(reply) => drop(reply.send(Ok(()))),
+                Pending::Acquire(owner, scan, demand, reply) => {
+                    self.acquire(owner, &scan, demand, reply, now_ms)
+                }
+            }
         }
     }
 
@@ -319,6 +316,7 @@ impl State {
     fn handle_store_error(&mut self, code: ErrorCode) {
         tracing::debug!(key = ?self.registration.view.key, code = code.name(), "a call for share group state failed");
         self.storing.end(true);
+        self.writing_since_ms = None;
         self.queued.append(&mut self.covered);
         let refusal = match code {
             ErrorCode::CoordinatorNotAvailable => {
@@ -339,9 +337,15 @@ impl State {
         };
         (self.deliveries, self.archiving) = (None, Attempts::default());
         for pending in take(&mut self.queued) {
-            match pending.is_verification && code == ErrorCode::FencedStateEpoch {
-                true => self.queued.push(pending),
-                false => self.reply(pending.reply, Err(refusal.clone())),
+            match pending {
+                // The next call loads the new state.
+                Pending::Verify(_) if code == ErrorCode::FencedStateEpoch => {
+                    self.queued.push(pending)
+                }
+                Pending::Verify(reply) | Pending::Acknowledge(reply) => {
+                    self.reply(reply, Err(refusal.clone()))
+                }
+                Pending::Acquire(.., reply) => self.reply(reply, Err(refusal.clone())),
             }
         }
     }

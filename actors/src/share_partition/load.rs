@@ -3,7 +3,9 @@
 //! The start offset is stored before any record is delivered. Otherwise the next leader could choose a later one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use odeon_metadata::MetadataImage;
 use odeon_model::config::{GroupConfig, ShareOffsetReset};
 use odeon_model::{ErrorCode, Offset};
 
@@ -13,6 +15,15 @@ use super::state::Deliveries;
 use crate::group::share::StateVersion;
 use crate::node::NodeHandle;
 use crate::partition::PartitionView;
+
+/// How long after the start of a successful write an actor may deliver records. A successor waits this long after its
+/// load has fenced such writes, so a deposed leader cannot deliver what the successor has finished.
+pub(super) const LEASE: Duration = Duration::from_millis(250);
+
+/// Whether the lease is needed.
+pub(super) fn has_other_brokers(image: &MetadataImage) -> bool {
+    image.brokers().nth(1).is_some()
+}
 
 /// Makes one attempt. The errors are those of the state store, and `KAFKA_STORAGE_ERROR`.
 pub(super) async fn load(
@@ -54,6 +65,9 @@ pub(super) async fn load(
             .store
             .write(key, version.advance(), deliveries.snapshot())
             .await?;
+    }
+    if log.leader_epoch > 0 && has_other_brokers(&shares.node.image.get()) {
+        shares.node.clock.sleep(LEASE).await;
     }
     Ok((version, deliveries))
 }

@@ -14,15 +14,15 @@ use odeon_model::{ErrorCode, Offset};
 use ractor::ActorRef;
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
-use super::actor::Message;
+use super::actor::{Message, Reply};
 use super::state::{Acknowledgement, Acquired, Demand, Owner, Scan};
 use crate::controller::Refusal;
 use crate::group::share::ShareKey;
 use crate::partition::PartitionView;
 
-/// How long a fetch waits for the coordinator to load or verify the state.
+/// How long a fetch waits for the coordinator in one call.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long an acknowledgement waits to be stored. Both timeouts together are below the request timeout of clients.
+/// How long an acknowledgement waits to be stored. With both calls of a fetch, it is below clients' timeout.
 const STORE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The next offset while the actor has no state.
 pub(super) const UNLOADED: Offset = -1;
@@ -159,10 +159,7 @@ impl ShareMember {
     /// # Errors
     /// When the coordinator is unavailable, or has no state for the partition.
     pub async fn verify(&self) -> Result<(), Refusal> {
-        let reply = timeout(&*self.clock, VERIFY_TIMEOUT, self.call(Message::Verify)).await;
-        // Clients treat the coordinator's error codes as fatal in a fetch.
-        let message = "Timed out loading the share group's state from its coordinator.";
-        reply.unwrap_or_else(|_| Err(Refusal::new(ErrorCode::ReplicaNotAvailable, message)))?;
+        self.call_for_fetch(Message::Verify).await?;
         self.is_verified.store(true, SeqCst);
         Ok(())
     }
@@ -205,9 +202,9 @@ impl ShareMember {
     /// Locks available records of a scan. If it is cancelled, they stay locked.
     ///
     /// # Errors
-    /// As [`Self::next_offset`].
+    /// As [`Self::next_offset`] and [`Self::verify`].
     pub async fn acquire(&self, scan: Scan, demand: Demand) -> Result<Acquired, Refusal> {
-        self.call(|reply| Message::Acquire(self.id, scan, demand, reply))
+        self.call_for_fetch(|reply| Message::Acquire(self.id, scan, demand, reply))
             .await
     }
 
@@ -228,10 +225,17 @@ impl ShareMember {
         let _ = self.call(|reply| Message::Release(self.id, reply)).await;
     }
 
-    async fn call<T>(
+    async fn call_for_fetch<T>(
         &self,
-        message: impl FnOnce(oneshot::Sender<Result<T, Refusal>>) -> Message,
+        message: impl FnOnce(Reply<T>) -> Message,
     ) -> Result<T, Refusal> {
+        let reply = timeout(&*self.clock, VERIFY_TIMEOUT, self.call(message)).await;
+        // Clients treat the coordinator's error codes as fatal in a fetch.
+        let message = "Timed out waiting for the share group's coordinator.";
+        reply.unwrap_or_else(|_| Err(Refusal::new(ErrorCode::ReplicaNotAvailable, message)))
+    }
+
+    async fn call<T>(&self, message: impl FnOnce(Reply<T>) -> Message) -> Result<T, Refusal> {
         self.view
             .wait_until(|| self.view.actor.get().is_some())
             .await;

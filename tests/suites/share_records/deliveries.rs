@@ -83,6 +83,27 @@ fn a_failover_in_mid_batch_keeps_acceptances_and_delivers_the_rest_once() {
 }
 
 #[test]
+fn a_deposed_leader_does_not_deliver_what_its_successor_has_finished() {
+    simulate(ClusterBuilder::new(3), |queue| async move {
+        queue.produce(2).await;
+        let mut stale = queue.member("a").await;
+        assert_eq!(stale.fetch(1).await, [(0, 0, 1)]);
+        let mut current = queue.member("b").await;
+        queue.cluster.isolate(stale.node);
+        while current.node == stale.node {
+            current.node = queue.cluster.leader_of(TOPIC, 0).unwrap().0;
+            queue.pass(100).await;
+        }
+        assert_eq!(
+            delivered(&current.send_fetch(9, 1_000).await).unwrap(),
+            [(0, 1, 1)]
+        );
+        assert_eq!(current.acknowledge(0, 1, &[ACCEPT]).await, OK);
+        assert!(delivered(&stale.send_fetch(9, 0).await).is_err());
+    });
+}
+
+#[test]
 fn a_record_that_crashes_every_consumer_exhausts_no_other() {
     simulate(ClusterBuilder::new(1), |queue| async move {
         queue.produce(20).await;

@@ -130,6 +130,13 @@ impl<'a> ShareReading<'a> {
                 source.turn = source.turn.take().or_else(|| source.member.try_turn());
                 // Records that are already locked must be delivered. The next fetch meets the error again.
                 let error = self.read_partition(source, max_bytes).await.err();
+                if error
+                    .as_ref()
+                    .is_some_and(|error| error.code == ErrorCode::ReplicaNotAvailable)
+                {
+                    // The other partitions would wait for the same coordinator.
+                    self.demand.max_records = 0;
+                }
                 source.part.error = error.filter(|_| source.part.deliveries.is_empty());
                 has_failed |= source.part.error.is_some();
             }
