@@ -35,6 +35,21 @@ pub(super) async fn run(shared: &Shared) {
     let mut connections: BTreeMap<NodeId, Connection> = BTreeMap::new();
     let mut in_flight = FuturesUnordered::new();
     loop {
+        // The records of a session that ended between requests may already belong to other members.
+        connections.retain(|node, connection| {
+            let has_ended = connection.has_ended();
+            if has_ended {
+                let error = ClientError::Disconnected {
+                    address: connection.address().clone(),
+                    reason: "its share session has ended".into(),
+                };
+                shared
+                    .state()
+                    .complete(*node, &Request::default(), Err(error), shared.now());
+                shared.reroute.notify_one();
+            }
+            !has_ended
+        });
         let requests = shared.state().next_requests(shared.now());
         for (node, request) in requests {
             let connection = connections.remove(&node);

@@ -21,6 +21,13 @@ const IDLE_WAIT: Duration = Duration::from_millis(500);
 const RESERVATION: Duration = Duration::from_secs(1);
 /// The shortest inactivity after which a member leaves its group.
 const MIN_INACTIVITY: Duration = Duration::from_secs(10);
+/// From this delivery on, a record may have killed the processes that held it. Nothing is fetched while the member
+/// holds it, so that it exhausts no other record.
+const SUSPECT_DELIVERY: u16 = 3;
+/// The longest time for which such a record stops fetches.
+const ISOLATION: Duration = Duration::from_secs(1);
+/// For this long after the application has released a record, ordinary failures explain redeliveries.
+const RELEASE_MEMORY: Duration = Duration::from_secs(60);
 
 /// The response to a [`Request`].
 #[derive(Debug, Default)]
@@ -39,6 +46,9 @@ pub(crate) struct State {
     demand: usize,
     /// When the application last requested or took records.
     active_at: Duration,
+    released_at: Option<Duration>,
+    /// The last suspect record, and the end of its isolation.
+    suspect: Option<(LockId, Duration)>,
     requests: u64,
     pub(super) assignment: Vec<PartitionKey>,
     /// The assigned partitions whose topics are known by name.
@@ -60,6 +70,8 @@ impl State {
             ready: VecDeque::new(),
             demand: 0,
             active_at: now,
+            released_at: None,
+            suspect: None,
             requests: 0,
             assignment: Vec::new(),
             named_assignment: Vec::new(),
@@ -120,6 +132,9 @@ impl State {
     }
 
     pub(super) fn acknowledge(&mut self, id: LockId, outcome: Outcome) {
+        if outcome == Outcome::Release {
+            self.released_at = Some(self.active_at);
+        }
         match self.lock(id) {
             Some(lock) if lock.outcome.is_none() => lock.outcome = Some(outcome),
             _ => {
@@ -148,18 +163,24 @@ impl State {
         }
     }
 
+    /// The number of records to fetch.
+    fn missing(&mut self, now: Duration) -> usize {
+        let suspect = self.suspect.filter(|(_, until)| now < *until);
+        let isolates =
+            suspect.is_some_and(|(id, _)| self.lock(id).is_some_and(|lock| lock.outcome.is_none()));
+        if isolates || now > self.active_at + 2 * TICK {
+            return 0;
+        }
+        self.demand.saturating_sub(self.ready.len())
+    }
+
     /// Returns the requests to send now. Each must be passed to [`State::complete`].
     pub(super) fn next_requests(&mut self, now: Duration) -> Vec<(NodeId, Request)> {
         self.sessions.retain(|_, session| {
             let is_open = session.epoch != 0 || session.in_flight.is_some();
             is_open || !(self.is_closing || session.assigned.is_empty())
         });
-        let demand = if now <= self.active_at + 2 * TICK {
-            self.demand
-        } else {
-            0
-        };
-        let missing = demand.saturating_sub(self.ready.len());
+        let missing = self.missing(now);
         let busy = self.sessions.values().filter(|session| session.has_backlog);
         let portion = missing.div_ceil(busy.clone().count().max(1));
         let reserved = busy
@@ -255,6 +276,7 @@ impl State {
             {
                 Ok(()) => session.renewed(*partition, request, now),
                 Err(error) if request.awaited.contains(partition) => {
+                    session.drop_locks(|key, _| key == *partition && has_lost_locks(&error));
                     self.unconfirmed.get_or_insert(error);
                 }
                 Err(error) => tracing::debug!(%error, "failed to renew locks or to report gaps"),
@@ -304,6 +326,11 @@ impl State {
                 offset,
                 request: request.number,
             };
+            if delivery_count >= SUSPECT_DELIVERY
+                && self.released_at.is_none_or(|at| now > at + RELEASE_MEMORY)
+            {
+                self.suspect = Some((lock, now + ISOLATION));
+            }
             self.ready.push_back(AcquiredRecord {
                 record,
                 delivery_count,
@@ -321,13 +348,8 @@ impl State {
         partition: PartitionKey,
         error: ClientError,
     ) {
-        use ErrorCode::{FencedLeaderEpoch, FencedStateEpoch, NotLeaderOrFollower, UnknownTopicId};
         session.assigned.remove(&partition);
-        if matches!(
-            error.code(),
-            Some(NotLeaderOrFollower | FencedLeaderEpoch | FencedStateEpoch | UnknownTopicId)
-        ) && session.drop_locks(|key, _| key == partition).is_some()
-        {
+        if has_lost_locks(&error) && session.drop_locks(|key, _| key == partition).is_some() {
             self.unconfirmed.get_or_insert_with(|| error.clone());
         }
         self.fetch_failed(error);
@@ -345,6 +367,15 @@ impl State {
         }
         self.fetch_failure = Some(error);
     }
+}
+
+/// Whether a partition's error shows that the broker no longer has its locks.
+fn has_lost_locks(error: &ClientError) -> bool {
+    use ErrorCode::{FencedLeaderEpoch, FencedStateEpoch, NotLeaderOrFollower, UnknownTopicId};
+    matches!(
+        error.code(),
+        Some(NotLeaderOrFollower | FencedLeaderEpoch | FencedStateEpoch | UnknownTopicId)
+    )
 }
 
 fn not_locked(offset: Offset) -> ClientError {
