@@ -45,6 +45,10 @@ struct Client;
 struct TypedConsumers;
 
 #[cfg(doctest)]
+#[doc = include_str!("../../docs/queues.md")]
+struct Queues;
+
+#[cfg(doctest)]
 #[doc = include_str!("../../docs/embedding.md")]
 struct Embedding;
 

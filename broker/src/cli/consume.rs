@@ -20,6 +20,7 @@ use super::signal::Interrupts;
 use super::{ClusterArgs, Failure, diagnosis};
 
 mod outage;
+mod queue;
 
 use outage::OutageCheck;
 
@@ -39,6 +40,10 @@ pub(super) struct ConsumeArgs {
     /// the group's committed offsets.
     #[arg(long, short = 'g', value_name = "GROUP")]
     group: Option<String>,
+    /// Read as a member of this share group, and accept each record after printing it. The group's settings
+    /// determine where it starts: see `odeon group config`.
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "from", "partitions", "until_end", "committed"])]
+    queue: Option<String>,
     /// Read only these partitions.
     #[arg(
         long,
@@ -66,6 +71,27 @@ pub(super) struct ConsumeArgs {
     decoding: DecodeArgs,
 }
 
+impl ConsumeArgs {
+    async fn connect(&self) -> Result<(Client, Decoder), Failure> {
+        let settings = self.cluster.settings()?;
+        let decoder = Decoder::new(&self.decoding, &self.cluster, &settings)?;
+        Ok((
+            diagnosis::connect(self.cluster.config_of(settings)?).await?,
+            decoder,
+        ))
+    }
+
+    /// Replaces `text` with the record in the selected format.
+    fn render(&self, record: &ConsumedRecord, text: &mut Vec<u8>) {
+        text.clear();
+        if self.json {
+            write_json(record, text);
+        } else {
+            self.format.write(record, text);
+        }
+    }
+}
+
 fn from_help() -> String {
     format!(
         "Where to start: {PLACE_HELP} [default: end]. With --group, only `beginning` and \
@@ -79,11 +105,12 @@ fn format_help() -> String {
 
 pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
     let mut interrupts = Interrupts::new()?;
+    if let Some(group) = &args.queue {
+        return Box::pin(queue::run(&args, group, interrupts)).await;
+    }
     let clock = SystemClock::new();
     let set_up = async {
-        let settings = args.cluster.settings()?;
-        let decoder = Decoder::new(&args.decoding, &args.cluster, &settings)?;
-        let client = diagnosis::connect(args.cluster.config_of(settings)?).await?;
+        let (client, decoder) = args.connect().await?;
         let reader = Reader::new(&args, &client, decoder).await?;
         Ok::<_, Failure>((client, reader))
     };
@@ -183,7 +210,7 @@ impl Reader {
         while self.left > 0 && !self.out.is_closed() && !self.is_at_end() {
             let records = self.consumer.poll(POLL).await?;
             self.outage
-                .polled(&self.consumer, records.is_empty())
+                .polled(|| self.consumer.assignment(), records.is_empty())
                 .await?;
             let first = records.first();
             self.unprinted = first.map(|first| (first.partition.clone(), first.offset));
@@ -217,12 +244,7 @@ impl Reader {
                 self.count += 1;
                 self.bytes += value;
                 self.bar.inc(value);
-                text.clear();
-                if args.json {
-                    write_json(record, &mut text);
-                } else {
-                    args.format.write(record, &mut text);
-                }
+                args.render(record, &mut text);
                 self.out.write(&text)?;
             }
             self.bar.set_message(format!("{} records", self.count));

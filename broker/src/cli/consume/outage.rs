@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use odeon_client::{Admin, ClientError, Consumer, Isolation, OffsetSpec};
+use odeon_client::{Admin, ClientError, Isolation, OffsetSpec, TopicPartition};
 use odeon_kernel::{Clock, SystemClock, TaskGuard};
 
 use crate::cli::{Failure, output};
@@ -37,7 +37,7 @@ impl OutageCheck {
     /// To be called after every poll. Does not wait.
     pub(super) async fn polled(
         &mut self,
-        consumer: &Consumer,
+        assignment: impl FnOnce() -> Vec<TopicPartition>,
         is_empty: bool,
     ) -> Result<(), Failure> {
         let now = self.clock.monotonic();
@@ -59,7 +59,7 @@ impl OutageCheck {
                 _ => self.has_warned = false,
             }
         } else if self.check.is_none() && now.saturating_sub(self.quiet_since) >= QUIET {
-            let partitions = consumer.assignment().into_iter();
+            let partitions = assignment().into_iter();
             let wanted = partitions.map(|one| (one, OffsetSpec::Latest)).collect();
             let admin = self.admin.clone();
             self.check = Some(TaskGuard::spawn(async move {
