@@ -12,6 +12,7 @@ use odeon_tests::process::{NodeProcess, binary};
 use serde_json::Value;
 
 mod administration;
+mod consume_queue;
 mod losses;
 mod profiles;
 mod restore;

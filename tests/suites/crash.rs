@@ -8,6 +8,7 @@
 //! | `cut` | the only replica with some records | our consumer, which read them |
 //! | `damage` | one node's files | kcat, and a comparison of the replicas |
 //! | `restore` | nodes with tiered storage and MinIO, and then all disks | librdkafka (`crash/restore.py`) |
+//! | `queue` | nodes, and the workers of a share group | the workers' logs and the dead letters |
 //! | `rolling` | the processes of a cluster in turn, in order | the same |
 //! | `upgrade` | the same, from the released binary to this build | the same |
 //! | `steady` | nobody, under full load and with disks that block | the cluster's own metadata and logs |
@@ -26,6 +27,7 @@ mod damage;
 mod kills;
 mod load;
 mod power;
+mod queue;
 mod restart;
 mod restore;
 pub(crate) mod rolling;

@@ -20,6 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 mod failures;
 mod handles;
 mod producer_actor;
+mod queue;
 mod rebalance;
 mod recreated;
 mod remote;

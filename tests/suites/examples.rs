@@ -52,6 +52,11 @@ fn typed_consumer_prints_what_it_says() {
 }
 
 #[test]
+fn job_queue_prints_what_it_says() {
+    check("job_queue");
+}
+
+#[test]
 fn actor_consumer_prints_what_it_says() {
     check("actor_consumer");
 }

@@ -12,7 +12,7 @@ mod http;
 mod init;
 mod kafka_verdicts;
 mod links;
-mod login;
+pub(crate) mod login;
 mod oauthbearer;
 mod pki;
 mod process;

@@ -17,3 +17,4 @@ mod connectsim;
 mod counted;
 mod registrysim;
 mod streamsim;
+mod worker_pools;

@@ -27,6 +27,8 @@ const CHECKS: &[(&str, &str)] = &[
     ("restore", "--kills 4"),
     ("bank", "--rounds 5"),
     ("singleton", "--kills 3"),
+    ("queues kafka", ""),
+    ("queues kills", "--jobs 50000 --kills 6"),
     ("copy", "--rounds 5"),
     ("steady --blocked-disk", "--minutes 1"),
     ("powercut", "--seeds 50"),

@@ -120,7 +120,7 @@ pub(crate) fn suite(name: &str) -> Command {
 }
 
 /// `--workspace` selects the same features as `cargo test --workspace`, so that nothing is compiled again.
-fn test(what: &[&str]) -> Command {
+pub(crate) fn test(what: &[&str]) -> Command {
     let mut cargo = Command::new("cargo");
     cargo.args(["test", "--quiet", "--workspace"]).args(what);
     cargo.args(["--", "--nocapture"]);

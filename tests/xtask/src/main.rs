@@ -29,6 +29,7 @@ mod nodes;
 mod package;
 mod portable;
 mod procedures;
+mod queues;
 mod records;
 mod registry;
 mod release;
@@ -204,6 +205,9 @@ enum Command {
     Versus(versus::Arguments),
     /// Measure how fast a consumer group is assigned new partitions, on Odeon and on Apache Kafka
     Groups(groups::Arguments),
+    /// Check and measure share groups and worker pools
+    #[command(subcommand)]
+    Queues(queues::Suite),
     /// Draw flame graphs of the CPU time of a row of `versus --peak`; needs perf
     Profile(versus::profile::Arguments),
     /// Count the instructions of a produce and of a fetch, and compare them with the stored counts
@@ -271,6 +275,7 @@ fn main() -> ExitCode {
         Command::Dist => versus::dist::run(),
         Command::Versus(arguments) => versus::run(&arguments),
         Command::ShareSequences(arguments) => share_sequences::run(&arguments),
+        Command::Queues(suite) => queues::run(&suite),
         Command::Groups(arguments) => groups::run(&arguments),
         Command::Profile(arguments) => versus::profile::run(&arguments),
         Command::Counts(arguments) => counts::run(&arguments),

@@ -214,6 +214,7 @@ fn properties(folder: &Path, id: i32, [port, controller, ..]: Ports) -> String {
          inter.broker.listener.name=PLAINTEXT\n\
          listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
          group.initial.rebalance.delay.ms=0\n\
+         group.share.min.record.lock.duration.ms=1000\n\
          log.retention.check.interval.ms=10000\n\
          log.segment.delete.delay.ms=100\n\
          log.dirs={}/data-{id}\n",
@@ -248,6 +249,8 @@ fn replicas(count: usize) -> String {
          offsets.topic.replication.factor={count}\n\
          transaction.state.log.replication.factor={count}\n\
          transaction.state.log.min.isr={in_sync}\n\
+         share.coordinator.state.topic.replication.factor={count}\n\
+         share.coordinator.state.topic.min.isr={in_sync}\n\
          min.insync.replicas={in_sync}\n"
     )
 }
