@@ -30,7 +30,6 @@ use super::state::{
 use crate::controller::Refusal;
 use crate::coordinators::time::{Alarm, Now};
 use crate::group::share::StateVersion;
-use crate::settings::group_config;
 
 /// How long an actor with unfinished records outlives its last member. In-flight batches are not stored, and a
 /// consumer that restarts should get the same ones.
@@ -107,7 +106,7 @@ impl Actor for SharePartition {
         // The first member may have left already.
         registration.view.send(Message::Check);
         Ok(State {
-            config: config(&registration, &image.see()),
+            config: registration.config(&image.see()),
             _watcher: TaskGuard::spawn(watch(registration.view.clone(), image.clone())),
             registration,
             image,
@@ -148,7 +147,7 @@ impl State {
     /// Applies changed settings, and releases expired locks.
     fn refresh(&mut self, now_ms: i64) {
         if self.image.has_changed() {
-            self.config = config(&self.registration, &self.image.see());
+            self.config = self.registration.config(&self.image.see());
         }
         if let Some(deliveries) = &mut self.deliveries {
             let expired = deliveries.release(|_, until_ms| until_ms <= now_ms, &self.config);
@@ -211,6 +210,9 @@ impl State {
     ) {
         // Locking records for a fetch that has ended would cost them a delivery.
         let deliveries = self.deliveries.as_mut().filter(|_| !reply.is_closed());
+        if let Some(state) = &deliveries {
+            self.registration.report_deleted(state, scan.log_start);
+        }
         let acquired =
             deliveries.map(|state| state.acquire(owner, scan, demand, now_ms, &self.config));
         self.reply(reply, acquired.ok_or_else(not_leader));
@@ -223,10 +225,11 @@ impl State {
         now_ms: i64,
     ) -> Result<(), Refusal> {
         let deliveries = self.deliveries.as_mut().ok_or_else(not_locked)?;
+        let start = deliveries.start();
         deliveries.acknowledge(owner, acknowledgements, now_ms, &self.config)?;
         for (offsets, kind) in acknowledgements {
             self.registration.shares.acknowledged[*kind as usize]
-                .fetch_add(offsets.end - offsets.start, Relaxed);
+                .fetch_add(offsets.end.max(start) - offsets.start.max(start), Relaxed);
         }
         Ok(())
     }
@@ -405,20 +408,6 @@ impl State {
                 view.send(Message::Check)
             });
     }
-}
-
-fn config(registration: &Registration, image: &MetadataImage) -> Arc<GroupConfig> {
-    let node = &registration.shares.node;
-    let mut config = group_config(
-        image,
-        node.node_id,
-        &node.properties,
-        &registration.view.key.group,
-    );
-    if image.share_version() < 2 {
-        config.dead_letter_topic = None;
-    }
-    Arc::new(config)
 }
 
 /// Notifies the actor when the metadata changes, and when its leader epoch ends.

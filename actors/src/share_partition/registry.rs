@@ -9,13 +9,18 @@ use std::sync::{Arc, Mutex};
 
 use odeon_kernel::locks::lock;
 use odeon_kernel::supervisor::{ChildSpec, SupervisorHandle, spawn_counted};
+use odeon_metadata::MetadataImage;
+use odeon_model::Offset;
+use odeon_model::config::GroupConfig;
 
 use super::actor::SharePartition;
 use super::dead_letters::DeadLetterWriter;
 use super::member::{ShareMember, ShareView};
+use super::state::Deliveries;
 use crate::group::share::{ShareKey, ShareStateStore};
 use crate::node::NodeHandle;
 use crate::partition::PartitionView;
+use crate::settings::group_config;
 
 /// Totals over the share partitions of a node.
 #[derive(Debug, Clone, Copy)]
@@ -32,6 +37,8 @@ pub struct ShareStatistics {
     pub acknowledged: [i64; 4],
     /// Locks that have expired since the node started.
     pub expired: i64,
+    /// Unfinished offsets that were skipped since the node started, because their records had been deleted.
+    pub deleted: i64,
 }
 
 /// Finds or starts the actor of a group and a partition.
@@ -42,6 +49,7 @@ pub struct SharePartitions {
     pub(super) dead_letters: DeadLetterWriter,
     pub(super) acknowledged: [AtomicI64; 4],
     pub(super) expired: AtomicI64,
+    deleted: AtomicI64,
     supervisor: SupervisorHandle,
     running: Mutex<BTreeMap<ShareKey, Arc<ShareView>>>,
     next_id: AtomicU64,
@@ -59,6 +67,7 @@ impl SharePartitions {
             dead_letters: DeadLetterWriter::serve(node.clone()),
             acknowledged: Default::default(),
             expired: AtomicI64::new(0),
+            deleted: AtomicI64::new(0),
             supervisor: SupervisorHandle::new(node.clock.clone()),
             running: Mutex::default(),
             next_id: AtomicU64::new(0),
@@ -120,6 +129,7 @@ impl SharePartitions {
                 .each_ref()
                 .map(|count| count.load(Relaxed)),
             expired: self.expired.load(Relaxed),
+            deleted: self.deleted.load(Relaxed),
         }
     }
 }
@@ -131,6 +141,32 @@ pub(super) struct Registration {
 }
 
 impl Registration {
+    /// The group's settings that are in force.
+    pub(super) fn config(&self, image: &MetadataImage) -> Arc<GroupConfig> {
+        let node = &self.shares.node;
+        let mut config = group_config(image, node.node_id, &node.properties, &self.view.key.group);
+        if image.share_version() < 2 {
+            config.dead_letter_topic = None;
+        }
+        Arc::new(config)
+    }
+
+    /// Logs and counts the unfinished records before `log_start`, which are about to be skipped.
+    pub(super) fn report_deleted(&self, state: &Deliveries, log_start: Offset) {
+        let records = state.deleted(log_start);
+        if records > 0 {
+            self.shares.deleted.fetch_add(records, Relaxed);
+            tracing::warn!(
+                group = &*self.view.key.group,
+                topic = &*self.view.log.topic,
+                partition = self.view.log.partition,
+                records,
+                offsets = ?(state.start()..log_start),
+                "a share group skips records that were deleted before it had processed them"
+            );
+        }
+    }
+
     /// Closes the view, unless it has a member.
     pub(super) fn close_if_unused(&self) {
         let _running = lock(&self.shares.running);

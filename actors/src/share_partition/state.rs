@@ -328,6 +328,15 @@ impl Deliveries {
         self.count(|_| true)
     }
 
+    /// The number of offsets before `log_start` that the next acquisition skips although they are unfinished.
+    pub(super) fn deleted(&self, log_start: Offset) -> i64 {
+        let offsets = 0..log_start;
+        let available = self
+            .within(&offsets)
+            .filter(|span| span.status == Status::Available);
+        available.map(|span| span.len()).sum::<i64>() + (log_start - self.end).max(0)
+    }
+
     fn count(&self, selects: impl Fn(&Span) -> bool) -> i64 {
         self.spans
             .iter()
@@ -337,7 +346,7 @@ impl Deliveries {
     }
 
     /// The first unfinished offset.
-    fn start(&self) -> Offset {
+    pub(super) fn start(&self) -> Offset {
         self.spans.first().map_or(self.end, |span| span.start)
     }
 

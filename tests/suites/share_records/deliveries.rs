@@ -203,6 +203,7 @@ fn deleting_records_past_locked_ones_skips_nothing_after_them() {
             OK
         );
         assert_eq!(b.fetch(99).await, [(15, 19, 1)]);
+        assert_eq!(queue.statistics(1).deleted, 11);
         assert_eq!(b.acknowledge(13, 19, &[ACCEPT]).await, OK);
         queue.await_lag(0).await;
     });

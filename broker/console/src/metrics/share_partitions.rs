@@ -31,6 +31,11 @@ pub(super) fn write(out: &mut Exposition, gateway: &GatewayState) {
         types.map(|(name, count)| ([name], count as f64)),
     );
     out.counter(
+        "odeon_share_deleted_records_total",
+        "Records that retention or DeleteRecords removed before a share group had processed them.",
+        totals.deleted as f64,
+    );
+    out.counter(
         "odeon_share_expired_locks_total",
         "Records whose lock expired before they were acknowledged.",
         totals.expired as f64,
