@@ -52,7 +52,7 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(
         SimClock::new(1_700_000_000_000),
         Arc::new(Rng::from_seed(1)),
     );
-    let builder = builder.simulated(&clock, &rng);
+    let builder = builder.simulated(&clock, &rng).tiered();
     sim::run(
         &clock,
         &rng,

@@ -209,3 +209,55 @@ fn an_exhausted_record_goes_to_an_automatically_created_topic_without_its_conten
         assert_eq!(header_lines(&letters[0])[4..], expected);
     });
 }
+
+#[test]
+fn records_in_tiered_storage_are_delivered_and_copied() {
+    simulate(
+        ClusterBuilder::new(1).set("remote.log.manager.task.interval.ms", "100"),
+        |queue| async move {
+            for (key, value) in [
+                ("remote.storage.enable", "true"),
+                ("internal.segment.bytes", "1024"),
+                ("local.retention.bytes", "1"),
+            ] {
+                queue
+                    .cluster
+                    .client("admin")
+                    .set_topic_config(1, TOPIC, key, value)
+                    .await
+                    .unwrap();
+            }
+            queue
+                .cluster
+                .create_topic_with(LETTERS, 1, 1, &[ENABLED])
+                .await;
+            queue.copy_dead_letters().await;
+            for _ in 0..4 {
+                queue.produce(60).await;
+            }
+            let log = queue
+                .cluster
+                .with_node(1, |node| node.handle().routing.led_view(queue.topic_id, 0))
+                .flatten()
+                .unwrap();
+            queue
+                .cluster
+                .until("three segments are only remote", |_| {
+                    log.reader.view().local_start() == 180
+                })
+                .await;
+            let mut member = queue.member("a").await;
+            for next in (0..240i64).step_by(20) {
+                let deliveries = delivered(&member.send_fetch(20, 5_000).await).unwrap();
+                assert_eq!(deliveries, [(next, next + 19, 1)]);
+                assert_eq!(member.acknowledge(next, next + 18, &[ACCEPT]).await, OK);
+                assert_eq!(
+                    member.acknowledge(next + 19, next + 19, &[REJECT]).await,
+                    OK
+                );
+            }
+            let letters = queue.dead_letters().await;
+            assert!(letters.len() == 12 && letters.iter().all(|letter| letter.value.is_some()));
+        },
+    );
+}
