@@ -62,7 +62,7 @@ pub(crate) struct Streams {
     delayed_until_ms: Option<i64>,
     /// The member that asked the whole application to stop.
     shutdown_requester: Option<String>,
-    /// Cached until the next record.
+    /// A cache.
     endpoints: Option<Arc<Endpoints>>,
 }
 
@@ -106,7 +106,9 @@ impl Protocol for Streams {
     }
 
     fn apply(group: &mut StreamsGroup, record: StreamsRecord) {
-        group.protocol.endpoints = None;
+        if !matches!(record, StreamsRecord::Current(..)) {
+            group.protocol.endpoints = None;
+        }
         match record {
             StreamsRecord::Epoch(value) => {
                 let value = value.unwrap_or_default();

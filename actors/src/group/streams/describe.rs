@@ -35,6 +35,9 @@ impl StreamsGroup {
 
     /// The input partitions of each endpoint. The threads of an instance share one entry, because Java's client keeps
     /// only the last entry for an endpoint.
+    ///
+    /// The client hashes keys by the number of partitions listed here. They therefore come from the target, which also
+    /// has the tasks that are moving.
     pub(super) fn endpoints(&mut self, image: &MetadataImage) -> Arc<Endpoints> {
         if let Some(cached) = &self.protocol.endpoints {
             return cached.clone();
@@ -52,7 +55,7 @@ impl StreamsGroup {
                 .partitions
                 .entry((endpoint.host.clone(), endpoint.port))
                 .or_default();
-            for ((role, id), indexes) in &member.current.assigned {
+            for ((role, id), indexes) in &member.target {
                 let names = subtopologies
                     .get(&**id)
                     .copied()
@@ -60,7 +63,7 @@ impl StreamsGroup {
                     .flat_map(inputs);
                 for topic in names.filter_map(|name| image.topic(name)) {
                     // The topics of a subtopology can have different partition counts.
-                    for (index, _) in indexes.range(..topic.partition_count()) {
+                    for index in indexes.range(..topic.partition_count()) {
                         served
                             .entry((*role, topic.name.clone()))
                             .or_default()

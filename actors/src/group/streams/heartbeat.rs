@@ -272,7 +272,7 @@ impl StreamsGroup {
         id: &MemberId,
         with_assignment: bool,
     ) -> Result<StreamsHeartbeatReply, ErrorCode> {
-        let endpoints = self.endpoints(turn.image);
+        let endpoints = (self.epoch == self.target_epoch).then(|| self.endpoints(turn.image));
         let member = self.members.get(id).ok_or(ErrorCode::UnknownMemberId)?;
         let layout = &self.protocol.layout;
         let mut statuses = Vec::from_iter(layout.problem.clone());

@@ -127,8 +127,8 @@ pub struct StreamsHeartbeatReply {
     pub assignment: Option<Tasks>,
     /// The conditions that apply, with a message for each.
     pub statuses: Vec<(Status, String)>,
-    /// The endpoints of the group.
-    pub endpoints: Arc<Endpoints>,
+    /// The endpoints of the group, unless they are incomplete because the next target is pending.
+    pub endpoints: Option<Arc<Endpoints>>,
     /// The internal topics that the caller must create with the member's rights.
     pub missing_topics: Vec<NewTopic>,
 }

@@ -68,7 +68,10 @@ pub async fn handle(
             status_detail,
             ..Default::default()
         });
-    let has_new_endpoints = reply.endpoints.epoch != known_endpoints && reply.member_epoch >= 0;
+    let changed = reply
+        .endpoints
+        .as_deref()
+        .filter(|new| new.epoch != known_endpoints);
     StreamsGroupHeartbeatResponse {
         member_id,
         member_epoch: reply.member_epoch,
@@ -77,8 +80,8 @@ pub async fn handle(
         active_tasks,
         standby_tasks,
         warmup_tasks,
-        endpoint_information_epoch: reply.endpoints.epoch,
-        partitions_by_user_endpoint: has_new_endpoints.then(|| endpoints(&reply.endpoints)),
+        endpoint_information_epoch: changed.map_or(known_endpoints, |new| new.epoch),
+        partitions_by_user_endpoint: changed.map(endpoints),
         ..Default::default()
     }
 }

@@ -148,7 +148,7 @@ fn a_static_member_returns_to_its_tasks_without_a_rebalance() {
 }
 
 #[test]
-fn endpoints_merge_threads_and_name_only_existing_partitions() {
+fn endpoints_list_each_partition_of_all_threads_even_during_a_rebalance() {
     let mut bench = bench(4);
     bench.grow_topic("small", 1);
     let mut threads = ["a", "b"].map(|id| {
@@ -161,7 +161,7 @@ fn endpoints_merge_threads_and_name_only_existing_partitions() {
         thread
     });
     settle(&mut bench, &mut threads);
-    let endpoints = threads[0].beat(&mut bench).unwrap().endpoints;
+    let endpoints = threads[0].beat(&mut bench).unwrap().endpoints.unwrap();
     let [active, ..] = by_role(
         &endpoints.partitions[&("h".to_owned(), 1)],
         |topic, indexes| (topic, indexes),
@@ -175,13 +175,21 @@ fn endpoints_merge_threads_and_name_only_existing_partitions() {
     );
     compact_and_reload(&mut bench);
     assert_eq!(describe(&bench).state, "Stable");
-    assert_eq!(threads[0].beat(&mut bench).unwrap().endpoints, endpoints);
+    assert_eq!(
+        threads[0].beat(&mut bench).unwrap().endpoints.unwrap(),
+        endpoints
+    );
     configure(&mut bench, "streams.assignment.interval.ms", "15000");
     threads[1].leave(&mut bench);
-    assert_ne!(
-        threads[0].beat(&mut bench).unwrap().endpoints.epoch,
-        endpoints.epoch
-    );
+    assert_eq!(threads[0].beat(&mut bench).unwrap().endpoints, None);
+    settle(&mut bench, &mut threads[..1]);
+    bench.pass_ms(15_000);
+    threads[1].join.endpoint.as_mut().unwrap().port = 2;
+    threads[1].beat(&mut bench).unwrap();
+    let moving = threads[0].beat(&mut bench).unwrap().endpoints.unwrap();
+    assert_eq!(describe(&bench).state, "Reconciling");
+    assert_ne!(moving.epoch, endpoints.epoch);
+    assert_eq!(moving.partitions.values().flat_map(each).count(), 5);
 }
 
 #[test]
