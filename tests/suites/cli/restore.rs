@@ -218,7 +218,7 @@ fn what_the_store_lacks_is_named_and_a_rejected_restore_changes_nothing() {
         let error = shell.fails(&format!("topic restore --take-over {arguments}"), code);
         assert!(error.contains(reason), "{reason}: {error}");
     };
-    rejects("-r 2", 1, "replication factor");
+    rejects("-r 2", 1, "2 brokers are required");
     rejects("other", 1, "no readable topic other");
     for (file, reason) in [
         (topic.join("topic.json"), "topic.json"),
