@@ -132,7 +132,7 @@ def measure() -> tuple[float, float, float]:
 
 
 def tail_p99() -> float:
-    return odeon("bench --rate 1000 --duration 3s -p 2 -r 2")["end_to_end_latency_ms"]["p99"]
+    return odeon("bench --rate 1000 --duration 3s -p 2 -r 2")["end_to_end"]["latency_ms"]["p99"]
 
 
 def main() -> None:
