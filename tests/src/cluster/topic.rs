@@ -8,7 +8,7 @@ use odeon_model::{ErrorCode, NodeId};
 
 use super::ops::{Tried, Trouble};
 use super::{ClusterClient, PATIENCE, TestCluster};
-use crate::records::batch_of;
+use crate::records::{batch_of, headers, read};
 
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -153,11 +153,16 @@ impl TestTopic {
         while next < end {
             let leader = asking.leader().await;
             let client = &mut asking.client;
-            let answer = client.fetch(leader, &self.name, partition, next, 100).await;
-            for (offset, value) in asking.take(answer).unwrap_or_default().0 {
-                next = offset + 1;
-                values.push(value);
-            }
+            let answer = client
+                .fetch_set(leader, (&self.name, partition), next, 100)
+                .await;
+            let set = asking.take(answer).unwrap_or_default().0;
+            let records = read(&set)
+                .into_iter()
+                .filter(|(offset, ..)| *offset >= next);
+            values.extend(records.map(|(.., value)| value));
+            // Compaction can leave batches without records.
+            next = headers(&set).last().map_or(next, |last| last.next_offset());
         }
         values
     }
