@@ -48,12 +48,16 @@ public class TieredOffsets {
         for (long offset : new long[] {4, 2, 9, 21, 16, 19}) {
             var deletion = admin.deleteRecords(Map.of(PARTITION, RecordsToDelete.beforeOffset(offset)));
             note("delete " + offset, () -> deletion.lowWatermarks().get(PARTITION).get().lowWatermark());
+            // Kafka finds nothing by time until it has removed the local segments below the log start.
+            until(OffsetSpec.forTimestamp(0), list(OffsetSpec.earliest()).offset());
             observe("after deleting " + offset);
         }
         produce(20, 32);
         until(OffsetSpec.latestTiered(), 29);
         until(OffsetSpec.earliestLocal(), 27);
         observe("continued");
+        admin.deleteRecords(Map.of(PARTITION, RecordsToDelete.beforeOffset(-1))).all().get();
+        observe("emptied");
         return results;
     }
 

@@ -236,10 +236,14 @@ async fn find(
                 .uploaded_end(view)
                 .await
                 .map_err(|error| error.code())?;
-            Ok(match timestamp {
-                LATEST_TIERED => end.map_or(nothing, |end| at(end - 1)),
-                _ => at(end.unwrap_or(0).max(view.log_start_offset())),
-            })
+            let offset = match timestamp {
+                LATEST_TIERED => end.map(|end| end - 1),
+                // As in Kafka, nothing is pending unless the client can read a record there.
+                _ => {
+                    Some(end.unwrap_or(0).max(view.log_start_offset())).filter(|next| *next < bound)
+                }
+            };
+            Ok(offset.map_or(nothing, at))
         }
         time if time < 0 && time != MAX_TIMESTAMP => Err(ErrorCode::UnsupportedVersion),
         time if time >= 0 && is_behind => Err(not_available(context)),
