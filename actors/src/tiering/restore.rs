@@ -124,6 +124,12 @@ pub async fn restore(node: &NodeHandle, options: &RestoreOptions) -> Result<Stor
         source.read(Claim::Expect(owner), &mut topic).await?;
         return Ok(topic);
     }
+    if image.topic(&topic.topic).is_some() {
+        return Err(other(
+            "another topic of this name already exists, which a running client may have created; delete it, or \
+             restore under another name with --as",
+        ));
+    }
     let owner = new_owner(node, id);
     let origin = source.read(Claim::None, &mut topic).await?;
     create(node, &topic, origin, owner, true).await?;

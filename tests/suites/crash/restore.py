@@ -101,6 +101,8 @@ class Writer(threading.Thread):
         self.stopping.set()
         self.join(TIMEOUT)
         assert self.has_ended
+        # It would create the topic again in a new cluster.
+        del self.producer
         return self.committed
 
 
@@ -145,6 +147,17 @@ def is_trimmed(partition: Any) -> bool:
     sizes = partition["replica_size_bytes"].values()
     is_uploaded = remote_bytes(partition) and not partition["tiered"]["upload_lag_bytes"]
     return bool(is_uploaded) and len(sizes) == 3 and max(sizes) <= LOCAL_BYTES + SEGMENT_BYTES
+
+
+def check_multipart_upload() -> None:
+    configs = "-c remote.storage.enable=true -c segment.bytes=18000000 -c local.retention.bytes=1"
+    odeon(f"topic create {TOPIC} -p {len(PARTITIONS)} -r 2 {configs}")
+    producer, keys = Producer({**CLIENT, "enable.idempotence": True}), [str(number) for number in range(9500)]
+    for key in keys:
+        producer.produce(TOPIC, value_of(key), key, partition=0)
+    assert producer.flush(TIMEOUT) == 0
+    until(partitions, lambda now: remote_bytes(now[0]) and now[0]["tiered"]["local_start_offset"])
+    assert [row[3] for row in read("read_committed")] == keys
 
 
 class Check:
@@ -208,6 +221,7 @@ class Check:
         until(leaks, lambda wrong: not wrong)
         odeon(f"topic delete {TOPIC}")
         until(objects, lambda keys: not keys)
+        check_multipart_upload()
         return {"new": len(new)} | {name: len(rows) for name, rows in tiered.items()}
 
 

@@ -113,12 +113,18 @@ fn print(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Result<(), Fa
         i16::try_from(replication_factor(topic)).unwrap_or(i16::MAX),
     );
     let size = size_bytes(&stats).map(|bytes| format!(", {}", HumanBytes(bytes)));
+    let remote: Option<u64> = stats
+        .iter()
+        .map(|one| one.tiered.as_ref()?.remote_bytes)
+        .sum();
+    let remote = remote.map(|bytes| format!(" local, {} remote", HumanBytes(bytes)));
     let heading = format!(
-        "{} ({}): {}{}",
+        "{} ({}): {}{}{}",
         topic.name,
         topic.id,
         shown(counts),
-        size.unwrap_or_default()
+        size.unwrap_or_default(),
+        remote.unwrap_or_default()
     );
     output::line(&printable(&heading))?;
     for config in configs {

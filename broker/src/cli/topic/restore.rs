@@ -81,7 +81,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
     }
     let (mut results, mut failure) = (Vec::new(), None);
     for (number, (name, id)) in (1..).zip(&selected) {
-        let bar = output::partitions(0);
+        let bar = output::progress(None);
         bar.set_message(format!(
             "{} ({number} of {})",
             printable(name),
@@ -224,14 +224,15 @@ async fn until_served(
     let mut pending: BTreeMap<_, _> = topic.partitions.iter().map(end).collect();
     let clock = SystemClock::new();
     let mut progressed = clock.monotonic();
-    bar.set_length(pending.len() as u64);
+    let label = bar.message();
     loop {
+        let left = output::count(pending.len(), "partition");
+        bar.set_message(format!("{label}: waiting for {left}"));
         let partitions: Vec<_> = pending.keys().cloned().collect();
         for (partition, stats) in admin.partition_stats(&partitions, limit).await? {
             if stats.end_offset >= pending.get(&partition).copied() {
                 pending.remove(&partition);
                 progressed = clock.monotonic();
-                bar.inc(1);
             }
         }
         let Some((partition, end)) = pending.first_key_value() else {
