@@ -108,7 +108,10 @@ mod tests {
         ];
         assert_eq!(chosen(&mut agenda, seen), [1, 2]);
         assert_eq!(agenda.due(11), [name(0)], "two may run, and the rest waits");
-        assert_eq!(chosen(&mut agenda, vec![(name(0), dirt(60, None))]), []);
+        assert_eq!(
+            chosen(&mut agenda, vec![(name(0), dirt(60, None))]),
+            [0i32; 0]
+        );
         agenda.ended(name(1), None, 20);
         assert_eq!(
             agenda.due(20),

@@ -57,7 +57,7 @@ fn the_silence_of_the_controller_before_counts_up_to_half_a_session() {
             cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now))
         };
         let almost = session * left / 4 - Duration::from_millis(1);
-        assert_eq!(fenced(almost), [], "silent for {silent} quarters");
+        assert_eq!(fenced(almost), [0i32; 0], "silent for {silent} quarters");
         assert_eq!(
             fenced(Duration::from_millis(1)),
             [1],
@@ -96,7 +96,7 @@ fn a_silent_broker_is_fenced_and_its_leaders_move() {
     cluster.heartbeat(beat).unwrap();
     assert_eq!(
         cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)),
-        []
+        [0i32; 0]
     );
     cluster.pass(1);
     assert_eq!(
@@ -118,7 +118,7 @@ fn a_new_controller_gives_every_broker_a_whole_session() {
     cluster.decisions = Decisions::new(settings, &cluster.image, Rng::from_seed(1), cluster.now);
     assert_eq!(
         cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)),
-        []
+        [0i32; 0]
     );
     cluster.pass(9);
     assert_eq!(

@@ -83,10 +83,8 @@ impl Queue {
     }
 
     fn lag(&self) -> i64 {
-        self.state
-            .snapshot()
-            .lag(self.log.start, self.log.end)
-            .unwrap()
+        let stored = self.state.snapshot();
+        self.log.end - stored.start_offset.unwrap() - stored.finished_count()
     }
 }
 
@@ -349,6 +347,6 @@ proptest! {
         model.apply(Step::Fetch(0, 1, true, None));
         let log = &model.queue.log;
         prop_assert!(model.records[log.start as usize..].iter().all(|record| !record.is_open));
-        prop_assert_eq!(model.stored.lag(log.start, log.end), Some(0));
+        prop_assert_eq!(model.stored.start_offset, Some(log.end));
     }
 }
