@@ -199,6 +199,11 @@ pub(super) fn partitions(count: usize) -> ProgressBar {
     on_terminal(bar, "{bar:30} {pos}/{len} partitions {elapsed} {msg}")
 }
 
+/// Shows a message and the elapsed time on a terminal.
+pub(super) fn spinner() -> ProgressBar {
+    on_terminal(ProgressBar::new_spinner(), "{spinner} {elapsed} {msg}")
+}
+
 fn on_terminal(bar: ProgressBar, template: &str) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();

@@ -5,6 +5,8 @@
 //! for a new format.
 
 use std::fs::{self, File};
+use std::io::Write;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
 use flate2::read::GzDecoder;
@@ -47,6 +49,12 @@ fn fixture() -> TempDir {
         .unpack(&store)
         .unwrap();
     store
+}
+
+fn http_get(shell: &Shell, path: &str) -> String {
+    let mut stream = TcpStream::connect(shell.node.ready()["console"].as_str().unwrap()).unwrap();
+    write!(stream, "GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
+    std::io::read_to_string(stream).unwrap()
 }
 
 fn record(value: &'static str) -> Record {
@@ -137,6 +145,11 @@ fn a_new_cluster_restores_identical_records_and_takes_the_topic_from_the_old_one
         old.json("topic describe orders --json")[0]["partitions"][0]["tiered"]["remote_end_offset"]
             == 8
     });
+    assert!(
+        http_get(&old, "/metrics")
+            .contains("odeon_topic_remote_size_bytes{topic=\"orders\"} 622\n")
+    );
+    assert!(http_get(&old, "/topics/orders/partitions").contains("622 B"));
     until("the offsets are uploaded", || {
         new.json("topic restore --json")[0]["groups"] == json!({"fast": {"0": 8}, "slow": {"0": 1}})
     });

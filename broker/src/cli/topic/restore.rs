@@ -81,7 +81,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
     }
     let (mut results, mut failure) = (Vec::new(), None);
     for (number, (name, id)) in (1..).zip(&selected) {
-        let bar = output::progress(None);
+        let bar = output::spinner();
         bar.set_message(format!(
             "{} ({number} of {})",
             printable(name),
