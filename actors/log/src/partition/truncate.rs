@@ -260,6 +260,13 @@ impl LogWriter {
         if head.local_start < self.shared.view.log_end() {
             self.shared.judge(self.begin_repair())?;
         }
+        // On a full disk, this fails while the log is still usable. Removing the segments then frees space.
+        self.shared.judge(
+            self.shared
+                .dir()
+                .checkpoints
+                .lower(&self.shared.partition, 0),
+        )?;
         let result = self.start_anew(&mut core, head.local_start, Some(head));
         if let Err(error) = &result {
             let partition = &self.shared.partition;

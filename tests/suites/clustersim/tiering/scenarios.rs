@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use odeon_actors::controller::remote_deletions;
 use odeon_actors::tiering::StoreFaults;
 use odeon_kernel::sim::{self, SimClock};
 use odeon_kernel::{Disk, Rng};
@@ -196,5 +197,39 @@ fn a_sole_replica_serves_its_corrupt_segment_from_the_store() {
         world.cluster.restart(1).await;
         assert_eq!(world.values().await, ["tiered", "tail"]);
         assert!(world.log(1).unwrap().lost_ranges().is_empty());
+    });
+}
+
+#[test]
+fn a_replica_that_missed_disabling_and_enabling_tiering_gives_up_only_the_old_objects() {
+    simulate(3, 3, |world| async move {
+        world.topic.produce(0, "old").await;
+        world.until_disks_are_free().await;
+        world.set("remote.log.delete.on.disable", "true").await;
+        world.cluster.stop(3).await;
+        world.topic.end(0).await;
+        world.set("remote.storage.enable", "false").await;
+        let is_deleted = || {
+            remote_deletions(&world.cluster.image(1).unwrap()).is_empty()
+                && world.manifest().number == 0
+        };
+        world.until("the objects are deleted", is_deleted).await;
+        world.set("remote.storage.enable", "true").await;
+        world.topic.produce(0, "new").await;
+        world.until_disks_are_free().await;
+        world.cluster.restart(3).await;
+        world
+            .cluster
+            .client("operator")
+            .reassign(1, TOPIC, 0, &[3])
+            .await
+            .unwrap();
+        world
+            .until("it leads", || {
+                world.cluster.leader_of(TOPIC, 0).unwrap().0 == 3
+            })
+            .await;
+        assert_eq!(world.log(3).unwrap().view().log_start(), 1);
+        assert_eq!(world.topic.fetch(0, 1).await, ["new"]);
     });
 }
