@@ -140,6 +140,7 @@ def main() -> None:
     settings = f"-c remote.storage.enable=true -c segment.bytes={SEGMENT_BYTES} -c local.retention.bytes=1"
     odeon(f"topic create history -p 1 -r 1 {settings}")
     odeon("partition reassign history:0 --replicas 1")
+    assert ARGUMENTS["megabytes"] >= 400, "a tenth of the history must exceed one segment"
     grow(ARGUMENTS["megabytes"] // 10)
     small = measure()
     grow(ARGUMENTS["megabytes"] * 9 // 10)
