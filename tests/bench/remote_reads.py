@@ -120,9 +120,9 @@ def local_megabytes() -> int:
 def measure() -> tuple[float, float, float]:
     # The tail has the same size in both measurements.
     grow((16 - local_megabytes()) % (SEGMENT_BYTES // 10**6))
+    remote = partition()["tiered"]["remote_bytes"]
     rates, memories = zip(*(read_history() for _ in range(3)), strict=True)
     seconds = median(add_replica() for _ in range(ROUNDS))
-    remote = partition()["tiered"]["remote_bytes"]
     print(
         f"{remote / 1e6:.0f} MB remote, {local_megabytes()} MB local: {median(rates):.0f} MB/s, "
         f"{median(memories):.0f} MB of memory, {seconds:.2f} s to add a replica",

@@ -57,6 +57,8 @@ public class TieredOffsets {
         until(OffsetSpec.earliestLocal(), 27);
         observe("continued");
         admin.deleteRecords(Map.of(PARTITION, RecordsToDelete.beforeOffset(-1))).all().get();
+        // Kafka reports a deleted record until it has removed its segment.
+        until(OffsetSpec.maxTimestamp(), -1);
         observe("emptied");
         return results;
     }

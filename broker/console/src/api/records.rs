@@ -286,6 +286,12 @@ impl<'a> Reader<'a> {
                 self.fetch(&topic, needs, &mut scan, deadline).await?;
                 needs = scan.advance();
             }
+            if !needs.is_empty() && scan.scanned_records == 0 {
+                call.warn(format!(
+                    "the records of {} did not arrive in time; try again",
+                    self.topic
+                ));
+            }
         }
         scan.finish();
         Ok(Page { scan, follow })
@@ -358,6 +364,9 @@ impl<'a> Reader<'a> {
             ..Default::default()
         });
         let request = FetchRequest {
+            // The records exist, so the fetch waits only if they must be downloaded from tiered storage.
+            min_bytes: 1,
+            max_wait_ms: POLL_INTERVAL.as_millis() as i32,
             max_bytes: FETCH_BYTES,
             isolation_level: needs.iter().all(|need| need.is_stable).into(),
             topics: vec![FetchTopic {
