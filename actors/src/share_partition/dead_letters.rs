@@ -144,11 +144,11 @@ impl DeadLetterWriter {
         let (node, log) = (&self.node, &view.log);
         let log_start = log.log_start_offset();
         let mut source = LogRead::default();
-        let first = letters
-            .iter()
-            .map(|letter| letter.offset)
-            .find(|offset| *offset >= log_start);
-        if copies && let Some(first) = first {
+        let first = letters.first().map_or(log_start, |letter| letter.offset);
+        if first < log_start {
+            // Deleted records are not copied, even if their batch is still in the log.
+            letters.retain(|letter| letter.offset < log_start);
+        } else if copies {
             source = self.read(log, first).await?;
             letters.retain(|letter| letter.offset < source.next_offset.max(first + 1));
         }

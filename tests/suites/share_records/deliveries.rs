@@ -182,7 +182,7 @@ fn compacted_records_are_skipped_and_leave_no_lag() {
             }
             queue.pass(2_000).await;
         }
-        assert_eq!(member.fetch(9).await, [(3, 4, 1)]);
+        assert_eq!(member.fetch(9).await, [(3, 3, 1), (4, 4, 1)]);
         assert_eq!(member.acknowledge(3, 4, &[ACCEPT]).await, OK);
         queue.await_lag(0).await;
     });
