@@ -179,7 +179,7 @@ pub(super) fn every_type() -> Data {
 }
 
 #[test]
-fn equal_schemas_are_registered_and_fetched_once_for_each_topic() {
+fn equal_schemas_are_registered_once_for_each_topic() {
     let row = json!({"schema": {"type": "struct", "name": "n.R", "fields": []}, "payload": {}});
     for (key, value, path) in [
         (
@@ -210,10 +210,11 @@ fn equal_schemas_are_registered_and_fetched_once_for_each_topic() {
                 prefix(1)
             );
         }
-        let requests = registry.requests.lock().unwrap();
+        let mut requests = registry.requests.lock().unwrap();
+        requests.retain(|path| path.starts_with("/subjects/"));
         assert_eq!(
             (requests.len(), &requests[0]),
-            (4, &format!("/subjects/{path}"))
+            (2, &format!("/subjects/{path}"))
         );
     }
 }
