@@ -34,7 +34,7 @@ pub async fn inject(world: &World, for_a_while: Duration) {
     while world.clock.monotonic() < until && world.known().wrong.is_none() {
         world
             .pause(if world.setup.suite == Suite::Queues {
-                2_500
+                1_200
             } else {
                 4_000
             })

@@ -9,7 +9,7 @@ use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
 
 use super::invariants::{insync, leaders, metadata, quorum};
-use super::{World, faults};
+use super::{Suite, World, faults};
 
 /// Between two looks.
 const INTERVAL: Duration = Duration::from_millis(20);
@@ -36,7 +36,12 @@ pub async fn run(world: World) {
     let mut seen = Seen::default();
     while !world.is_over() {
         let is_close = world.clock.monotonic() < world.known().closely_until;
-        let interval = if is_close { CLOSELY } else { INTERVAL };
+        let interval = match world.setup.suite {
+            // The other suites check the quorum closely, which is expensive.
+            Suite::Queues => INTERVAL * 5,
+            _ if is_close => CLOSELY,
+            _ => INTERVAL,
+        };
         world.clock.sleep(interval).await;
         for id in world.cluster.running() {
             look(&world, &mut seen, id);

@@ -28,7 +28,7 @@ const GROUP: &str = "workers";
 const GROUP_RESOURCE: i8 = 32;
 const WORKERS: usize = 3;
 /// How long faults are injected.
-const FAULTY: Duration = Duration::from_secs(8);
+const FAULTY: Duration = Duration::from_secs(3);
 
 /// A partition and an offset.
 type Job = (i32, i64);

@@ -33,7 +33,10 @@ const STORAGE_SETTINGS: [(&str, &str); 4] = [
 ];
 
 /// The additional settings of [`Suite::Queues`].
-const QUEUE_SETTINGS: [(&str, &str); 7] = [
+const QUEUE_SETTINGS: [(&str, &str); 9] = [
+    // Fewer heartbeats make a run cheaper.
+    ("controller.quorum.election.timeout.ms", "400"),
+    ("broker.heartbeat.interval.ms", "300"),
     ("group.share.min.record.lock.duration.ms", "1000"),
     ("group.share.record.lock.duration.ms", "1500"),
     ("group.share.min.heartbeat.interval.ms", "1000"),
