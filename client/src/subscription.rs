@@ -88,7 +88,8 @@ impl Subscription {
 
     /// Waits until the subscription ends by itself, and returns why: an actor did not acknowledge a batch, the
     /// configuration is invalid, another consumer took the group instance id, a typed consumer or a pool is not
-    /// authorized, or the cluster has no share groups for a pool. Other errors are logged and retried.
+    /// authorized, or a pool meets a corrupt batch or a cluster without share groups.
+    /// Other errors are logged and retried.
     ///
     /// Cancel safe.
     pub async fn failed(&self) -> ClientError {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use odeon_client::{
-    AcquiredRecord, Client, ConfigChange, ConfigResource, NewTopic, QueueConfig, Record,
-    ShareConsumer,
+    AcquiredRecord, Client, ClientConfig, ConfigChange, ConfigResource, NewTopic, QueueConfig,
+    Record, ShareConsumer,
 };
 use odeon_kernel::sim::{self, SimClock};
 use odeon_kernel::{Rng, SharedClock};
@@ -163,9 +163,11 @@ fn simulate(nodes: i32, scenario: fn(Queue, TestCluster) -> BoxFuture<'static, (
 }
 
 async fn outside_client() -> Client {
-    Client::connect(&std::env::var("ODEON_QUEUES_BOOTSTRAP").unwrap())
-        .await
-        .unwrap()
+    let bootstrap = std::env::var("ODEON_QUEUES_BOOTSTRAP").unwrap();
+    let mut config = ClientConfig::new(odeon_client::parse_addresses(&bootstrap).unwrap());
+    // Kafka lists no new topic while it creates the partitions of its internal topics.
+    config.unknown_topic_timeout = LIMIT;
+    Client::with_config(config).await.unwrap()
 }
 
 macro_rules! portable {

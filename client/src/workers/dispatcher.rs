@@ -223,11 +223,14 @@ async fn process(shared: Arc<Shared>, busy: BusyWorker, acquired: AcquiredRecord
     Outcome::Release
 }
 
-/// A corrupt batch, a full group and a failed login can pass without a change to the application.
+/// A full group and a failed login can pass by themselves. Retrying a corrupt batch would exhaust its records.
 fn is_fatal(error: &ClientError) -> bool {
     matches!(
         error,
-        ClientError::Unsupported { .. } | ClientError::Encode(_) | ClientError::Closed
+        ClientError::Unsupported { .. }
+            | ClientError::Damaged { .. }
+            | ClientError::Encode(_)
+            | ClientError::Closed
     ) || matches!(
         error.code(),
         Some(
