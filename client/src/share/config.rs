@@ -58,7 +58,8 @@ impl QueueConfig {
         self
     }
 
-    /// Sets whether a pool keeps up to two records ready for each worker while jobs take under 100 ms. Default: `true`.
+    /// Sets whether a pool with short jobs keeps 100 ms of work ready, up to five records for each worker and
+    /// `max_records` in all. Default: `true`.
     pub fn prefetch(mut self, prefetch: bool) -> Self {
         self.prefetch = prefetch;
         self

@@ -17,6 +17,8 @@ use crate::ClientError;
 
 /// How long a fetch waits if its session has no locks, so that it can delay no acknowledgement.
 const IDLE_WAIT: Duration = Duration::from_millis(500);
+/// How long a prefetch waits. The partition may be at its limit of locks until the next acknowledgements.
+const PREFETCH_WAIT: Duration = Duration::from_millis(10);
 /// How long an unanswered fetch keeps its part of the demand from other brokers.
 const RESERVATION: Duration = Duration::from_secs(1);
 /// The shortest inactivity after which a member leaves its group.
@@ -226,10 +228,10 @@ impl State {
                     unreserved -= request.max_records;
                 }
                 if request.acks.is_empty() && (is_only_broker || !reserves) {
-                    request.max_wait = if session.locks.is_empty() {
-                        IDLE_WAIT
-                    } else {
-                        TICK
+                    request.max_wait = match (session.locks.is_empty(), self.ready.is_empty()) {
+                        (true, _) => IDLE_WAIT,
+                        (false, true) => TICK,
+                        (false, false) => PREFETCH_WAIT,
                     };
                 }
             }

@@ -2,6 +2,7 @@
 //!
 //! A worker that exceeds `max_processing_time` loses its record, and gets no other until it has replied.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use crate::{
 
 /// Below this duration of a job, waiting for a fetch would cost a worker a noticeable part of its time.
 const SHORT_JOB: Duration = Duration::from_millis(100);
-const PREFETCH_PER_WORKER: usize = 2;
+const PREFETCH_PER_WORKER: usize = 5;
 /// A crashing actor drops its reply port before it counts as stopped. It gets no record for this long.
 const CRASH_BACKOFF: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -43,7 +44,7 @@ impl Client {
             workers: workers.clone(),
             running: FuturesUnordered::new(),
             overdue: Vec::new(),
-            prefetch: 0,
+            short_jobs: VecDeque::new(),
             next_warning: Duration::ZERO,
         };
         Ok(Subscription::spawn_for(
@@ -68,8 +69,8 @@ struct Dispatcher {
     workers: Workers,
     running: FuturesUnordered<BoxFuture<'static, JobEnd>>,
     overdue: Vec<TaskGuard<Outcome>>,
-    /// How many records to keep ready for workers that are still busy.
-    prefetch: usize,
+    /// When recent short jobs ended.
+    short_jobs: VecDeque<Duration>,
     next_warning: Duration,
 }
 
@@ -118,16 +119,31 @@ impl Dispatcher {
             }
             self.start_jobs();
             let idle = self.workers.idle();
-            self.prefetch = self
-                .prefetch
-                .min((idle + self.running.len()) * PREFETCH_PER_WORKER);
-            shared.demand(idle + self.prefetch);
+            shared.demand(idle + self.prefetch(idle));
             tokio::select! {
                 biased;
                 () = self.progress() => {}
                 _ = workers.changed() => {}
             }
         }
+    }
+
+    /// The number of records to keep ready for busy workers: as many as they have finished in the last [`SHORT_JOB`].
+    fn prefetch(&mut self, idle: usize) -> usize {
+        let shared = &self.consumer.shared;
+        let now = shared.now();
+        let expired = self
+            .short_jobs
+            .partition_point(|end| *end + SHORT_JOB < now);
+        self.short_jobs.drain(..expired);
+        if !shared.config.prefetch {
+            return 0;
+        }
+        let limit = (idle + self.running.len()) * PREFETCH_PER_WORKER;
+        self.short_jobs
+            .len()
+            .min(limit)
+            .min(shared.config.max_records)
     }
 
     /// Finishes the running jobs, and the records that are already acquired: releasing them would use up a delivery.
@@ -167,8 +183,8 @@ impl Dispatcher {
         };
         while let Some(end) = ended {
             match end {
-                JobEnd::Short => self.prefetch += usize::from(shared.config.prefetch),
-                JobEnd::Long => self.prefetch /= 2,
+                JobEnd::Short => self.short_jobs.push_back(shared.now()),
+                JobEnd::Long => {}
                 JobEnd::Overdue(task) => {
                     self.overdue.retain(|task| !task.is_finished());
                     self.overdue.push(task);
