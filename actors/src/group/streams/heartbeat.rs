@@ -170,11 +170,12 @@ impl StreamsGroup {
         request: &StreamsHeartbeat,
     ) -> Result<bool, ErrorCode> {
         let known = self.members.get(id).map(|member| &member.subscription);
-        // A joining member sends all fields, so it does not inherit an endpoint that it no longer has.
-        let mut new = known
-            .filter(|_| request.member_epoch != JOINING)
-            .cloned()
-            .unwrap_or_default();
+        let mut new = known.cloned().unwrap_or_default();
+        if request.member_epoch == JOINING {
+            // A joining member sends all fields, so it lacks those that it omits.
+            (new.instance_id, new.rack_id, new.user_endpoint) = (None, None, None);
+            new.client_tags.clear();
+        }
         new.instance_id = request.instance_id.clone().or(new.instance_id);
         new.rack_id = request.rack_id.clone().or(new.rack_id);
         new.client_id.clone_from(&request.client_id);
