@@ -3,7 +3,9 @@
 use odeon_gateway::context::Peer;
 use odeon_model::acl::{AclFilter, AclOperation, AclResourceType};
 use odeon_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use odeon_protocol::messages::share_fetch_request::FetchPartition;
+use odeon_protocol::messages::share_fetch_request::{
+    AcknowledgementBatch, FetchPartition, ForgottenTopic,
+};
 use odeon_tests::frame_of;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -216,5 +218,45 @@ fn another_principal_cannot_use_replace_or_close_a_session() {
             );
         }
         assert_eq!(member.acknowledge(0, 0, &[ACCEPT]).await, OK);
+    });
+}
+
+#[test]
+fn a_fetch_that_removes_a_partition_or_closes_the_session_acknowledges_but_acquires_nothing() {
+    simulate(ClusterBuilder::new(1), |queue| async move {
+        queue.produce(4).await;
+        let mut member = queue.member("a").await;
+        assert_eq!(member.fetch(3).await, [(0, 2, 1)]);
+        let accept = |offset: i64| {
+            vec![AcknowledgementBatch {
+                first_offset: offset,
+                last_offset: offset,
+                acknowledge_types: vec![ACCEPT],
+                ..Default::default()
+            }]
+        };
+        member.request.topics[0].partitions[0].acknowledgement_batches = accept(0);
+        let reopening = m::ShareFetchRequest {
+            share_session_epoch: 0,
+            ..member.request.clone()
+        };
+        assert_eq!(
+            delivered(&queue.call(2, reopening).await),
+            Err(ErrorCode::InvalidRequest)
+        );
+        member.request.forgotten_topics_data = vec![ForgottenTopic {
+            topic_id: queue.topic_id,
+            partitions: vec![0],
+            ..Default::default()
+        }];
+        assert_eq!(member.fetch(9).await, NOTHING);
+        member.request.forgotten_topics_data.clear();
+        member.request.topics[0].partitions[0].acknowledgement_batches = accept(1);
+        member.request.share_session_epoch = -1;
+        assert_eq!(member.fetch(9).await, NOTHING);
+        assert_eq!(
+            queue.member("b").await.fetch(9).await,
+            [(2, 2, 2), (3, 3, 1)]
+        );
     });
 }
