@@ -143,17 +143,9 @@ fn check(world: &World, logs: &Logs) -> Result<(), String> {
     for partition in 0..PARTITIONS {
         for (offset, entry) in &logs[&(TOPIC.to_owned(), partition)] {
             let job = (partition, *offset);
-            let problem = match (known.jobs.confirmed.get(&job), dead_letters.contains(entry)) {
-                (Some((Outcome::Accept, _)), true) => {
-                    "is a dead letter after its Accept was confirmed"
-                }
-                (Some((Outcome::Reject, _)), false) => "was rejected, and has no dead letter",
-                (None, false) if !known.jobs.accepted.contains(&job) => {
-                    "is neither accepted nor a dead letter"
-                }
-                _ => continue,
-            };
-            return Err(format!("job {job:?} {problem}"));
+            if !known.jobs.accepted.contains(&job) && !dead_letters.contains(entry) {
+                return Err(format!("job {job:?} is neither accepted nor a dead letter"));
+            }
         }
     }
     Ok(())

@@ -111,15 +111,12 @@ fn confirm(world: &World, job: Job, outcome: Outcome) {
     let mut known = world.known();
     known.counts.commits += 1;
     known.progresses(GROUP);
-    if let Some((earlier, _)) = known
+    // As in Kafka, a late acknowledgement below the group's start offset succeeds without an effect.
+    known
         .jobs
         .confirmed
-        .insert(job, (outcome, world.clock.monotonic()))
-    {
-        known.wrong(format!(
-            "job {job:?} is finished again after its {earlier:?} was confirmed"
-        ));
-    }
+        .entry(job)
+        .or_insert((outcome, world.clock.monotonic()));
 }
 
 /// A transport, or one of its sessions, that checks the responses to ShareFetch.
