@@ -52,8 +52,13 @@ fn fixture() -> TempDir {
 }
 
 fn http_get(shell: &Shell, path: &str) -> String {
-    let mut stream = TcpStream::connect(shell.node.ready()["console"].as_str().unwrap()).unwrap();
-    write!(stream, "GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
+    let address = shell.node.ready()["console"].as_str().unwrap();
+    let mut stream = TcpStream::connect(address).unwrap();
+    write!(
+        stream,
+        "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
+    )
+    .unwrap();
     std::io::read_to_string(stream).unwrap()
 }
 
