@@ -57,9 +57,9 @@ public class TieredOffsets {
         until(OffsetSpec.earliestLocal(), 27);
         observe("continued");
         admin.deleteRecords(Map.of(PARTITION, RecordsToDelete.beforeOffset(-1))).all().get();
-        // Kafka reports a deleted record until it has removed its segment.
-        until(OffsetSpec.maxTimestamp(), -1);
         observe("emptied");
+        // A deliberate difference: Kafka returns the offset of a deleted record, and Odeon returns none.
+        results.remove("emptied, MaxTimestampSpec");
         return results;
     }
 
