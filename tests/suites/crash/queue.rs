@@ -227,14 +227,18 @@ fn every_job_is_accepted_or_dead_lettered_through_kills() {
         cluster.start_all();
         cluster.until_healthy();
     }
-    until("the lag is zero", 500, || {
-        let lags = runtime
-            .block_on(client.admin().group_status("workers"))
-            .unwrap()
-            .share_lags
-            .unwrap();
-        lags.into_values().eq([0; PARTITIONS as usize])
-    });
+    let lag = || {
+        let status = runtime.block_on(client.admin().group_status("workers"));
+        let lags = status.unwrap().share_lags.unwrap();
+        if lags.len() as u64 == PARTITIONS {
+            lags.into_values().sum::<u64>()
+        } else {
+            jobs
+        }
+    };
+    while let before @ 1.. = lag() {
+        until("the lag falls", 500, || lag() < before);
+    }
     for worker in &mut workers {
         worker.stop("KILL", Duration::from_secs(30)).unwrap();
     }
