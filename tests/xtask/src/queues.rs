@@ -30,7 +30,7 @@ pub(crate) enum Suite {
     /// Measure the rate of Java's share consumer and the utilization of a pool, on Odeon and on Apache Kafka
     Bench {
         /// The number of records in the backlog
-        #[arg(long, default_value_t = 3_000_000)]
+        #[arg(long, default_value_t = 500_000)]
         records: u32,
         /// How often the backlog is read. The first rounds warm up the JVMs
         #[arg(long, default_value_t = 5)]
