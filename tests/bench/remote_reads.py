@@ -117,18 +117,18 @@ def local_megabytes() -> int:
     return (state["end_offset"] - state["tiered"]["local_start_offset"]) * RECORD_BYTES // 10**6
 
 
-def measure() -> tuple[float, float, float]:
+def measure(passes: int) -> tuple[float, float, float]:
     # The tail has the same size in both measurements.
     grow((16 - local_megabytes()) % (SEGMENT_BYTES // 10**6))
     remote = partition()["tiered"]["remote_bytes"]
-    rates, memories = zip(*(read_history() for _ in range(3)), strict=True)
+    rates, memories = zip(*(read_history() for _ in range(passes)), strict=True)
     seconds = median(add_replica() for _ in range(ROUNDS))
     print(
         f"{remote / 1e6:.0f} MB remote, {local_megabytes()} MB local: {median(rates):.0f} MB/s, "
-        f"{median(memories):.0f} MB of memory, {seconds:.2f} s to add a replica",
+        f"{max(memories):.0f} MB of memory, {seconds:.2f} s to add a replica",
         flush=True,
     )
-    return median(rates), median(memories), seconds
+    return median(rates), max(memories), seconds
 
 
 def tail_p99() -> float:
@@ -142,16 +142,20 @@ def main() -> None:
     odeon("partition reassign history:0 --replicas 1")
     assert ARGUMENTS["megabytes"] >= 400, "a tenth of the history must exceed one segment"
     grow(ARGUMENTS["megabytes"] // 10)
-    small = measure()
+    # Both measurements read the same number of bytes, so that only the size of the history differs.
+    small = measure(10)
     grow(ARGUMENTS["megabytes"] * 9 // 10)
-    large = measure()
+    large = measure(1)
+    odeon("cluster config set remote.log.manager.fetch.max.bytes.per.second=100000000")
     alone, beside = [], []
     for _ in range(ROUNDS):
         alone.append(tail_p99())
         with consumer(1 << 30) as reader:
+            # The quota allows a burst at first.
+            time.sleep(1)
             beside.append(tail_p99())
             reader.kill()
-    print(f"p99 of the tail in ms: {sorted(alone)} alone, {sorted(beside)} beside the consumer")
+    print(f"p99 of the tail in ms: {sorted(alone)} alone, {sorted(beside)} beside a consumer at 100 MB/s")
     goals = {
         "one consumer reads 100 MB/s": large[0] >= 100,
         "the tail's p99 rises by at most a fifth": median(beside) <= 1.2 * median(alone),
