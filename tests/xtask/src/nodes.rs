@@ -48,6 +48,11 @@ impl Nodes {
             let path = nodes.folder.join(format!("{id}.properties"));
             fs::write(&path, fs::read_to_string(&path)? + settings)?;
         }
+        // Linux applies scheduling policies only among the processes of one session.
+        fs::write(
+            nodes.folder.join("start"),
+            script(make).replace("setsid ", ""),
+        )?;
         nodes.launch(make)
     }
 
