@@ -18,7 +18,8 @@ mod backend;
 mod settings;
 #[cfg(feature = "s3")]
 mod store;
-#[cfg(all(test, feature = "s3"))]
+#[cfg(test)]
+#[cfg(feature = "s3")]
 mod tests;
 
 pub(crate) const ENABLE: &str = "remote.log.storage.system.enable";
