@@ -9,10 +9,12 @@ use odeon_connect::{Request, json};
 use super::page;
 use crate::{ActorSpec, Node};
 
-/// Only a listener with TLS has series of these.
-const BY_TLS_LISTENER: [&str; 2] = [
-    "odeon_tls_certificate_expiry_timestamp_seconds",
-    "odeon_tls_reload_failed",
+/// The metrics that have series only with TLS or with a tiered topic, and their label.
+const WITHOUT_SERIES: [(&str, &str); 4] = [
+    ("odeon_tls_certificate_expiry_timestamp_seconds", "listener"),
+    ("odeon_tls_reload_failed", "listener"),
+    ("odeon_topic_remote_size_bytes", "topic"),
+    ("odeon_topic_upload_lag_bytes", "topic"),
 ];
 
 struct Idle;
@@ -83,8 +85,8 @@ fn the_metrics_reference_is_current() {
         let prefix = format!("# TYPE {name} ");
         let kind = text.lines().find_map(|line| line.strip_prefix(&prefix));
         let kind = kind.expect("every metric has a type");
-        let of_tls = || BY_TLS_LISTENER.contains(&name).then(|| vec!["listener"]);
-        let labels = labels(&text, name, kind).or_else(of_tls);
+        let known = WITHOUT_SERIES.iter().find(|(metric, _)| *metric == name);
+        let labels = labels(&text, name, kind).or_else(|| known.map(|(_, label)| vec![*label]));
         let labels = match labels {
             Some(labels) => labels.iter().map(|label| format!("`{label}`")).collect(),
             None if name.starts_with("process_") && !cfg!(target_os = "linux") => Vec::new(),
