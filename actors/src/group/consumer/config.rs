@@ -30,7 +30,7 @@ impl MigrationPolicy {
 }
 
 /// What a broker's configuration says about consumer groups. The field docs name Kafka's settings.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct ConsumerGroupConfig {
     /// Whether `group.coordinator.rebalance.protocols` has `consumer`.
     pub is_offered: bool,
@@ -46,6 +46,15 @@ pub struct ConsumerGroupConfig {
     pub node_id: NodeId,
     /// Its properties: a group has them where it has no setting of its own.
     pub properties: Arc<ConfigMap>,
+}
+
+/// Omits the broker's properties, which include passwords.
+impl std::fmt::Debug for ConsumerGroupConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ConsumerGroupConfig")
+            .field("is_offered", &self.is_offered)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for ConsumerGroupConfig {
