@@ -1,4 +1,6 @@
-//! Calls that describe and change topics, configs and groups.
+//! The admin client, its request routing and its topic calls. The submodules add the other calls.
+//!
+//! A request is retried until the API timeout, so a broker may receive it twice. A failure to connect is not retried.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,7 +138,7 @@ impl Admin {
         i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// Asks any broker, by a request that may depend on its version.
+    /// Sends a request to any broker, with retries. `request` builds it for the negotiated version.
     async fn ask<R: Request>(
         &self,
         request: impl Fn(i16) -> R,
@@ -160,9 +162,9 @@ impl Admin {
         self.client.patiently(attempt).await
     }
 
-    /// Asks for a change that brokers of a cluster with ZooKeeper do not pass on to the controller. In any
-    /// other cluster, brokers name one of themselves for it. `code` finds the first code in the answer: a
-    /// broker that is not the controller says so of everything.
+    /// Sends a request to the controller, because the brokers of a ZooKeeper cluster do not forward it. Other clusters
+    /// name one of their brokers as the controller. `code` returns the response's first error code, which is enough
+    /// because `NOT_CONTROLLER` applies to all entries.
     async fn ask_controller<R: Request>(
         &self,
         request: impl Fn(i16) -> R,
@@ -180,8 +182,8 @@ impl Admin {
             };
             let answer = self.call(connection, &request).await?;
             let code = ErrorCode::from_code(code(&answer));
-            // Nothing was done, as the controller has moved or there is none for a moment; or the broker has
-            // lost its answer, as we may lose the broker's.
+            // Either nothing was changed, because the controller has moved or is being elected, or the broker lost the
+            // controller's response. That is retried like a response that the client lost.
             if matches!(code, ErrorCode::NotController | ErrorCode::RequestTimedOut) {
                 return Err(ClientError::refused(
                     format!("send {:?} to the controller", R::KEY),
@@ -286,7 +288,7 @@ impl Admin {
         let response = self
             .ask_controller::<CreateTopicsRequest>(
                 |_| request.clone(),
-                |answer| answer.topics.first().map_or(0, |one| one.error_code),
+                |response| response.topics.first().map_or(0, |one| one.error_code),
             )
             .await?;
         let throttle = throttle_time(&response);
@@ -337,8 +339,8 @@ impl Admin {
             request
         };
         let response = self
-            .ask_controller::<DeleteTopicsRequest>(request, |answer| {
-                answer.responses.first().map_or(0, |one| one.error_code)
+            .ask_controller::<DeleteTopicsRequest>(request, |response| {
+                response.responses.first().map_or(0, |one| one.error_code)
             })
             .await?;
         let throttle = throttle_time(&response);
@@ -386,7 +388,7 @@ impl Admin {
         let response = self
             .ask_controller::<CreatePartitionsRequest>(
                 |_| request.clone(),
-                |answer| answer.results.first().map_or(0, |one| one.error_code),
+                |response| response.results.first().map_or(0, |one| one.error_code),
             )
             .await?;
         let results = response.results.iter().map(|result| {

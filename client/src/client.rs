@@ -1,5 +1,7 @@
-//! The state that a client's producers, consumers and admin calls share: configuration, cached metadata and
-//! connections for short requests.
+//! The state that a client's producers, consumers and admin calls share: configuration, cached metadata and connections
+//! for short requests.
+//!
+//! The metadata is copied on write, so a snapshot that a caller holds never changes.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -242,7 +244,7 @@ impl Client {
         Backoff::new(config.retry_backoff, config.retry_backoff_max)
     }
 
-    /// Waits before the next attempt; `false` when the deadline comes first.
+    /// Waits before the next attempt. Returns `false` immediately if the deadline would come first.
     pub(crate) async fn pause(&self, backoff: &mut Backoff, deadline: &Deadline) -> bool {
         let pause = backoff.next(self.rng());
         if deadline.left() <= pause {
@@ -273,7 +275,7 @@ impl Client {
         locks::lock(&self.inner.cluster)
     }
 
-    /// A connection to a broker of the cluster.
+    /// Returns the shared connection to a broker. Fails if the cached metadata does not list the broker.
     pub(crate) async fn broker(&self, id: NodeId) -> Result<Connection, ClientError> {
         self.inner.pool.get(self.cluster().reach(id)?).await
     }
@@ -365,7 +367,8 @@ impl Client {
         Arc::make_mut(&mut self.lock()).forget_leader(partition);
     }
 
-    /// Makes the next user of a topic fetch its metadata, since a broker disagreed. Its leader epochs are kept.
+    /// Invalidates a topic's cached metadata, so that its next user fetches it. Its leader epochs are kept if it has an
+    /// id.
     pub(crate) fn forget_topic(&self, name: &str) {
         let mut current = self.lock();
         if current.topic(name).is_some() {
@@ -373,7 +376,7 @@ impl Client {
         }
     }
 
-    /// Sends a request to any broker; tries again when a connection fails.
+    /// Sends a request to any broker, and retries if the connection is lost or the request times out.
     pub(crate) async fn call_any<R: Request>(
         &self,
         request: &R,

@@ -1,4 +1,4 @@
-//! Committed offsets of a group: read and written at its coordinator.
+//! Fetches and commits a group's offsets at its coordinator.
 //!
 //! A commit names topics by id where it can, so that an offset of a deleted topic is not stored for its successor.
 
@@ -20,7 +20,7 @@ use crate::error::check;
 use crate::metadata::by_topic;
 use crate::{ClientError, Cluster};
 
-/// The last versions that name topics; later ones have their ids.
+/// The last version of OffsetCommit and OffsetFetch that identifies topics by name instead of by id.
 const LAST_VERSION_WITH_NAMES: i16 = 9;
 
 /// A committed offset.
@@ -45,14 +45,14 @@ impl CommittedOffset {
     }
 }
 
-/// Offsets by partition.
 pub(crate) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 /// The topics that offsets were read from, where known.
 pub(crate) type TopicIds = BTreeMap<TopicPartition, TopicId>;
-/// What a coordinator says of each partition: its offset, if it has one, or why that cannot be told.
-pub(crate) type Answers = BTreeMap<TopicPartition, Result<Option<CommittedOffset>, ClientError>>;
+/// For each partition, its committed offset if it has one, or the coordinator's error.
+pub(crate) type PartitionResults =
+    BTreeMap<TopicPartition, Result<Option<CommittedOffset>, ClientError>>;
 
-/// In whose name offsets are committed.
+/// The member identity that a commit carries.
 #[derive(Debug, Clone)]
 pub(crate) struct Committer {
     pub(crate) generation: i32,
@@ -61,7 +61,7 @@ pub(crate) struct Committer {
 }
 
 impl Committer {
-    /// Somebody outside the group; refused while the group has members.
+    /// The identity of a client outside the group. The coordinator rejects its commits while the group has members.
     pub(crate) fn outsider() -> Self {
         Self {
             generation: -1,
@@ -118,9 +118,9 @@ impl GroupMetadata {
     }
 }
 
-/// The committed offsets of `partitions`, or of all that the group has any of. Partitions without
-/// one are left out. Whoever names partitions goes on reading there, and so waits for transactions that
-/// are about to commit offsets of them.
+/// Fetches the committed offsets of `partitions`, or all of the group's for `None`. Partitions without an offset are
+/// omitted. A caller that names partitions will resume from their offsets, so the call then waits for open transactions
+/// that commit them.
 pub(crate) async fn fetch(
     coordinator: &mut Coordinator,
     partitions: Option<&[TopicPartition]>,
@@ -138,11 +138,11 @@ pub(crate) async fn fetch(
     known.collect()
 }
 
-/// As [`fetch`], asked once: nobody waits for a transaction who can do something else meanwhile.
+/// As [`fetch`], with a single attempt, so that the caller can read other partitions while a transaction is open.
 pub(crate) async fn fetch_now(
     coordinator: &mut Coordinator,
     partitions: &[TopicPartition],
-) -> Result<Answers, ClientError> {
+) -> Result<PartitionResults, ClientError> {
     let group = Arc::clone(&coordinator.key);
     let request = |version| fetch_request(&group, Some(partitions), version);
     let response = coordinator
@@ -209,13 +209,13 @@ fn fetch_request(
     }
 }
 
-fn read(response: OffsetFetchResponse, group: &str) -> Result<Answers, ClientError> {
+fn read(response: OffsetFetchResponse, group: &str) -> Result<PartitionResults, ClientError> {
     let what = || format!("read the offsets of group '{group}'");
     check(what, response.error_code, None)?;
     for answer in &response.groups {
         check(what, answer.error_code, None)?;
     }
-    let mut answers = Answers::new();
+    let mut answers = PartitionResults::new();
     let mut add = |topic: &str, index, offset, leader_epoch, metadata: Option<String>, code| {
         let committed = CommittedOffset {
             offset,

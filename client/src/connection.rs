@@ -1,8 +1,8 @@
 //! A connection to one broker. Requests are pipelined, and responses arrive in order.
 //!
 //! ```text
-//! submit ─> writer task ─> socket        a request's waiter enters the queue before its bytes
-//!              │ waiters, in order       leave, so the reader always knows whom a frame is for
+//! submit ─> writer task ─> socket        a request's waiter is queued before its bytes are written,
+//!              │ waiters, in order       so the reader always finds the waiter of a response
 //!              v
 //! wait   <─ reader task <─ socket
 //! ```
@@ -46,7 +46,6 @@ use versions::BrokerVersions;
 /// The most requests in flight on one connection.
 const MAX_IN_FLIGHT: usize = 1_000;
 
-/// How connections are made and used.
 #[derive(Debug, Clone)]
 pub(crate) struct ConnectionOptions {
     pub(crate) client_id: Arc<str>,
@@ -60,7 +59,7 @@ pub(crate) struct ConnectionOptions {
     pub(crate) departures: DepartureWatch,
 }
 
-/// A connection to a broker. Clones are the same connection; it ends with the last of them.
+/// A handle of a connection to a broker. The connection closes when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Connection {
     inner: Arc<Inner>,
@@ -70,7 +69,7 @@ struct Inner {
     link: Arc<Link>,
     options: ConnectionOptions,
     outgoing: mpsc::UnboundedSender<Outgoing>,
-    /// Takes requests in place of a socket.
+    /// Replaces the socket for a broker in this process.
     session: Option<Box<dyn Session>>,
     next_correlation_id: AtomicI32,
     versions: OnceLock<BrokerVersions>,
@@ -79,7 +78,7 @@ struct Inner {
     _tasks: Option<[TaskGuard<()>; 2]>,
 }
 
-/// What the handle and the two tasks share.
+/// The state that the handle shares with the reader and writer tasks.
 struct Link {
     address: Arc<str>,
     in_flight: AtomicUsize,
@@ -101,7 +100,7 @@ impl Link {
         }
     }
 
-    /// Ends the connection; the first reason is the one that callers see.
+    /// Closes the connection. Only the first reason is reported to callers.
     fn fail(&self, reason: impl Into<Arc<str>>) {
         let _ = self.failure.set(ClientError::Disconnected {
             address: Arc::clone(&self.address),
@@ -115,7 +114,7 @@ impl Link {
     }
 
     /// The error for a request beyond [`MAX_IN_FLIGHT`].
-    fn overfull(&self) -> ClientError {
+    fn too_many_requests(&self) -> ClientError {
         ClientError::Disconnected {
             address: Arc::clone(&self.address),
             reason: format!("{MAX_IN_FLIGHT} requests are already in flight").into(),
@@ -152,8 +151,6 @@ impl fmt::Debug for Connection {
 
 impl Connection {
     /// Connects, negotiates API versions and authenticates.
-    ///
-    /// The future is boxed, so that the crates which await it do not compile it again.
     #[inline(never)]
     pub(crate) fn open<'a>(
         address: &'a HostPort,
@@ -194,7 +191,7 @@ impl Connection {
             .await
             .map_err(|_| failed(format!("timed out after {:?}", options.connect_timeout)))?
             .map_err(|reason| failed(reason.to_owned()))?
-            .map_err(|error: std::io::Error| match tls::is_about_trust(&error) {
+            .map_err(|error: std::io::Error| match tls::is_tls_error(&error) {
                 false => failed(error.to_string()),
                 true => ClientError::Distrusted {
                     address: Arc::clone(&name),
@@ -256,7 +253,6 @@ impl Connection {
         }
     }
 
-    /// The broker's address as text.
     pub(crate) fn address(&self) -> &Arc<str> {
         &self.inner.link.address
     }
@@ -284,15 +280,14 @@ impl Connection {
         self.inner.link.is_stale.store(is_stale, Ordering::Relaxed);
     }
 
-    /// The APIs and versions of the broker.
     pub(crate) fn versions(&self) -> &BrokerVersions {
         self.inner.versions.get_or_init(BrokerVersions::default)
     }
 
-    /// The newest version of `R` that both sides have, at most `limit`.
+    /// The newest version of `R` that both sides support, at most `limit`.
     ///
     /// # Errors
-    /// [`ClientError::Unsupported`] when there is none.
+    /// [`ClientError::Unsupported`] if there is none.
     pub(crate) fn version_up_to<R: Request>(&self, limit: i16) -> Result<i16, ClientError> {
         let ours = R::KEY.stable_versions();
         let newest = limit.min(*ours.end());
@@ -307,7 +302,7 @@ impl Connection {
     /// Queues a request, which is sent after those queued before it.
     ///
     /// # Errors
-    /// The connection has ended, too many requests wait, or `version` cannot carry the request.
+    /// The connection is closed, too many requests are in flight, or the request cannot be encoded in `version`.
     pub(crate) fn submit<R: Request>(
         &self,
         request: &R,
@@ -386,7 +381,7 @@ impl Connection {
         let link = &self.inner.link;
         if link.in_flight.fetch_add(1, Ordering::Relaxed) >= MAX_IN_FLIGHT {
             link.in_flight.fetch_sub(1, Ordering::Relaxed);
-            return Err(link.overfull());
+            return Err(link.too_many_requests());
         }
         self.queue(Outgoing {
             segments,

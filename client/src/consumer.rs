@@ -39,7 +39,7 @@ use group::Group;
 pub use group::{GroupConfig, GroupProtocol, Rebalance, RebalanceListener, Rebalanced};
 use leader_check::LeaderCheck;
 pub use metrics::ConsumerMetrics;
-use rebalancing::Farewell;
+use rebalancing::PendingLeave;
 use session::FetchSession;
 pub use stream::RecordStream;
 
@@ -55,7 +55,7 @@ struct Position {
     start: Option<Start>,
     /// The next offset to return; `None` until the start is resolved.
     next: Option<Offset>,
-    /// The leader's epoch of the record before it; -1 when that is not known.
+    /// The leader epoch of the record before `next`, or -1 if unknown.
     epoch: LeaderEpoch,
     /// The end of the prefetched records, where the next fetch starts.
     ahead: Option<Place>,
@@ -184,8 +184,8 @@ pub struct Consumer {
     done: mpsc::UnboundedReceiver<Done>,
     done_in: mpsc::UnboundedSender<Done>,
     group: Option<Group>,
-    /// A group that was subscribed to before and is to be left.
-    former: Option<Farewell>,
+    /// A previous group that the consumer must still leave.
+    former: Option<PendingLeave>,
     leaving: Option<TaskGuard<()>>,
     committed_at: Duration,
     /// A commit in the background.
@@ -193,7 +193,7 @@ pub struct Consumer {
     /// Whether partitions were revoked and the new assignment is not applied yet.
     is_unsettled: bool,
     /// The running call of the rebalance listener.
-    telling: Option<TaskGuard<()>>,
+    listener_call: Option<TaskGuard<()>>,
     metrics: ConsumerMetrics,
     /// Whether a start that the reset policy chose is committed before it is read.
     commits_starts: bool,
@@ -220,7 +220,7 @@ impl Consumer {
             committed_at: Duration::ZERO,
             committing: None,
             is_unsettled: false,
-            telling: None,
+            listener_call: None,
             metrics: ConsumerMetrics::default(),
             commits_starts: false,
         }
@@ -228,8 +228,8 @@ impl Consumer {
 
     /// Replaces the assignment with these partitions. If the consumer is in a group, it leaves at the next poll.
     pub fn assign(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, Start)>) {
-        if let Some(farewell) = self.part() {
-            self.former.get_or_insert(farewell);
+        if let Some(pending_leave) = self.unsubscribe() {
+            self.former.get_or_insert(pending_leave);
         }
         self.buffered.clear();
         self.commits_starts = false;
@@ -282,20 +282,21 @@ impl Consumer {
     pub async fn poll(&mut self, max_wait: Duration) -> Result<Vec<ConsumedRecord>, ClientError> {
         let deadline = Deadline::after(self.client.clock(), max_wait);
         let _attending = self.group.as_ref().map(Group::attend);
-        if !self.tend_group(&deadline).await? {
+        if !self.maintain_group(&deadline).await? {
             return Ok(Vec::new());
         }
         loop {
             while let Ok(done) = self.done.try_recv() {
                 self.take(done)?;
             }
-            // Before anything is read: the brokers work meanwhile, and what is read cannot get lost.
+            // Fetches are sent before records are decoded. The brokers then work concurrently, and no await follows the
+            // decoding, so a cancellation loses no records.
             let clock = Arc::clone(self.client.clock());
             let limit = deadline.left().max(TROUBLE);
             let asked = clock::timeout(&*clock, limit, self.ask()).await;
-            let mut was_void = false;
+            let mut has_discarded = false;
             while let Some(fetched) = self.next_fetched() {
-                was_void = true;
+                has_discarded = true;
                 let records = self.read(&fetched)?;
                 if !records.is_empty() {
                     if let Ok(Err(error)) = &asked {
@@ -313,7 +314,7 @@ impl Consumer {
                 Ok(asked) => asked?,
                 Err(clock::Elapsed) => Duration::ZERO,
             };
-            if was_void {
+            if has_discarded {
                 // Discarding stale responses freed space for another fetch.
                 continue;
             }
@@ -330,15 +331,14 @@ impl Consumer {
                 },
                 () = clock.sleep(pause) => {}
                 // The application may want to commit before partitions are revoked.
-                () = rebalances => if !self.positions.is_empty() || !self.tend_group(&deadline).await? {
+                () = rebalances => if !self.positions.is_empty() || !self.maintain_group(&deadline).await? {
                     return Ok(Vec::new());
                 }
             }
         }
     }
 
-    /// Asks brokers for what is missing: positions, then records. Returns how long to wait at most before
-    /// this is to be done again.
+    /// Resolves unknown positions and sends fetches. Returns the longest time to wait before the next call.
     async fn ask(&mut self) -> Result<Duration, ClientError> {
         let next_try = self.find_positions().await?;
         if self.commits_starts {

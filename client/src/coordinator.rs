@@ -1,4 +1,6 @@
-//! The coordinator of a group or a transactional id: found, asked, and found again when it has moved.
+//! Finds the coordinator of a group or a transactional id, and sends requests to it.
+//!
+//! The coordinator's address is cached. After a failed connection or a coordinator error, it is looked up again.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -17,7 +19,7 @@ use crate::response::error_message;
 use crate::retry::{Backoff, Deadline, Outage};
 use crate::{Client, ClientError};
 
-/// The first pause for a transactional id. Mostly its last transaction stands in the way, which takes
+/// The initial backoff for a transactional id. The usual cause of a retry is its previous transaction, which takes only
 /// milliseconds to end.
 const TRANSACTION_BACKOFF: Duration = Duration::from_millis(20);
 
@@ -25,7 +27,7 @@ const TRANSACTION_BACKOFF: Duration = Duration::from_millis(20);
 /// normal failover is faster, and is not delayed by a request to the failed broker.
 const LOOK_ELSEWHERE_AFTER: Duration = Duration::from_secs(3);
 
-/// What has a coordinator.
+/// The key type of a FindCoordinator request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Coordinated {
     Group,
@@ -50,22 +52,22 @@ impl fmt::Display for Coordinated {
     }
 }
 
-/// The way to one coordinator.
+/// A handle of one coordinator. Clones share its address and its connection.
 #[derive(Debug, Clone)]
 pub(crate) struct Coordinator {
     pub(crate) client: Client,
-    /// The group's or the transactional id.
+    /// The group id or the transactional id.
     pub(crate) key: Arc<str>,
     kind: Coordinated,
     pool: Arc<Pool>,
-    /// As far as it is known; for all clones.
+    /// `None` until it is looked up.
     address: Arc<Mutex<Option<HostPort>>>,
-    /// The current series of failed requests and its last error; for all clones.
+    /// The current series of failed requests, and its last error.
     outage: Arc<Mutex<Option<(Outage, ClientError)>>>,
 }
 
 impl Coordinator {
-    /// That of a group.
+    /// Returns a handle of a group's coordinator.
     pub(crate) fn new(client: Client, group: &str) -> Self {
         Self::of(Coordinated::Group, client, group)
     }
@@ -146,7 +148,7 @@ impl Coordinator {
         *current = Some((outage, error.clone()));
     }
 
-    /// The coordinator is another broker by now, perhaps.
+    /// Makes the next request look the coordinator up again, because it may have moved.
     pub(crate) fn forget(&self) {
         *self.address() = None;
     }
@@ -155,9 +157,9 @@ impl Coordinator {
         locks::lock(&self.address)
     }
 
-    /// Asks the coordinator, again while it moves, loads or cannot be reached. `request` makes the
-    /// request for a version of at most `newest`; `code` finds the code in the answer, which is the
-    /// caller's to judge unless it is about the coordinator.
+    /// Sends a request, and retries while the coordinator is moving, loading or unreachable. `request` builds it for a
+    /// version of at most `newest`. `code` returns the response's error code. The caller must check for all other
+    /// errors.
     pub(crate) async fn call<R: Request>(
         &mut self,
         newest: i16,
@@ -165,11 +167,11 @@ impl Coordinator {
         request: impl Fn(i16) -> R,
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, ClientError> {
-        self.call_while(newest, timeout, request, code, is_about_coordinator)
+        self.call_while(newest, timeout, request, code, is_coordinator_error)
             .await
     }
 
-    /// As [`Coordinator::call`], and asks again after every refusal that passes by itself.
+    /// As [`Coordinator::call`], but retries after every retriable error code.
     pub(crate) async fn call_patiently<R: Request>(
         &mut self,
         newest: i16,
@@ -181,8 +183,8 @@ impl Coordinator {
             .await
     }
 
-    /// Asks the coordinator once, and looks once for where it is. What it refuses is the caller's to judge, also what
-    /// passes by itself.
+    /// As [`Coordinator::call`], with a single attempt. The caller must check for all error codes, including retriable
+    /// ones.
     pub(crate) async fn call_now<R: Request>(
         &mut self,
         newest: i16,
@@ -199,13 +201,13 @@ impl Coordinator {
         timeout: Duration,
         request: impl Fn(i16) -> R,
         code: impl Fn(&R::Response) -> i16,
-        is_passing: impl Fn(ErrorCode) -> bool,
+        should_retry: impl Fn(ErrorCode) -> bool,
     ) -> Result<R::Response, ClientError> {
         let deadline = Deadline::after(self.client.clock(), self.client.config().api_timeout);
         let mut backoff = self.backoff();
         loop {
             let error = match self.call_once(newest, timeout, &request, &code).await {
-                Ok(response) if !is_passing(ErrorCode::from_code(code(&response))) => {
+                Ok(response) if !should_retry(ErrorCode::from_code(code(&response))) => {
                     return Ok(response);
                 }
                 Ok(response) => self.rejection::<R>(code(&response), &response),
@@ -256,7 +258,7 @@ impl Coordinator {
         let failure = match &result {
             Ok(response) => {
                 let code = code(response);
-                is_about_coordinator(ErrorCode::from_code(code))
+                is_coordinator_error(ErrorCode::from_code(code))
                     .then(|| self.rejection::<R>(code, response))
             }
             Err(error) => Some(error.clone()),
@@ -313,8 +315,8 @@ impl Coordinator {
     }
 }
 
-/// The codes that say: ask again, perhaps elsewhere.
-fn is_about_coordinator(code: ErrorCode) -> bool {
+/// Whether an error code requires a new lookup of the coordinator and a retry.
+fn is_coordinator_error(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::NotCoordinator

@@ -1,4 +1,4 @@
-//! What can go wrong between a client and a cluster.
+//! The client's error type, and the classification that decides which errors are retried.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -194,7 +194,7 @@ fn because(cause: Option<&ClientError>) -> String {
 }
 
 impl ClientError {
-    /// The cluster answered `code` to `what`.
+    /// The cluster rejected the operation `what` with `code`.
     pub(crate) fn refused(what: impl Into<String>, code: i16, message: Option<String>) -> Self {
         Self::Refused {
             what: what.into(),
@@ -216,7 +216,6 @@ impl ClientError {
         Self::refused(what, ErrorCode::LeaderNotAvailable.code(), Some(message))
     }
 
-    /// A response from `address` did not parse.
     pub(crate) fn malformed(address: &Arc<str>, error: &DecodeError) -> Self {
         Self::Malformed {
             address: Arc::clone(address),
@@ -235,7 +234,7 @@ impl ClientError {
         self
     }
 
-    /// A transaction fails because of this.
+    /// Wraps this error as the cause of an aborted transaction, unless it already reports an abort or fencing.
     pub(crate) fn aborts(self) -> Self {
         match self {
             Self::TransactionAborted { .. } | Self::ProducerFenced(_) => self,
@@ -280,7 +279,7 @@ impl ClientError {
         self.is_retriable() || self.code() == Some(ErrorCode::UnknownServerError)
     }
 
-    /// Whether nobody listens where a broker should be.
+    /// Whether no connection to the broker could be established.
     pub(crate) fn is_unheard(&self) -> bool {
         match self {
             Self::Connect { .. } => true,
@@ -290,7 +289,7 @@ impl ClientError {
     }
 }
 
-/// `Ok` for code 0, the error otherwise.
+/// Converts a response's error code to a result. `what` names the operation.
 pub(crate) fn check(
     what: impl FnOnce() -> String,
     code: i16,
@@ -307,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_says_what_was_asked_and_what_the_cluster_said() {
+    fn an_error_names_the_operation_the_code_and_the_message() {
         let error = ClientError::refused("create topic a", 36, Some("it is there".to_owned()));
         assert_eq!(
             error.to_string(),
@@ -322,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn an_aborted_transaction_says_why() {
+    fn an_aborted_transaction_reports_its_cause() {
         let cause = ClientError::refused("write to t-0", 10, None);
         let aborted = cause.aborts();
         let text = aborted.to_string();
@@ -336,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_connection_may_be_tried_again() {
+    fn a_lost_connection_is_retriable() {
         let error = ClientError::Disconnected {
             address: "a:1".into(),
             reason: "gone".into(),

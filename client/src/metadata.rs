@@ -1,4 +1,6 @@
-//! What a client knows of the cluster: brokers, topics, leaders.
+//! The cached cluster metadata, and the rules for merging a response into it. Does no I/O.
+//!
+//! A stale response does not lower a partition's leader epoch, unless all responses have been stale for five minutes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -120,7 +122,7 @@ pub struct Cluster {
     topics: HashMap<Arc<str>, Known>,
 }
 
-/// A topic and when (on the client's monotonic clock) it was learned.
+/// A cached topic. Times are on the client's monotonic clock.
 #[derive(Debug, Clone)]
 struct Known {
     topic: Arc<Topic>,
@@ -143,7 +145,7 @@ impl Cluster {
         self.brokers.get(&id).map(|broker| &broker.address)
     }
 
-    /// Where a broker is that leads something. One that has just gone is not listed any more.
+    /// Returns a broker's address, or a retriable error: a leader that has just failed is no longer listed.
     pub(crate) fn reach(&self, id: NodeId) -> Result<&HostPort, ClientError> {
         self.address(id).ok_or_else(|| ClientError::Connect {
             address: format!("broker {id}").into(),
@@ -183,7 +185,7 @@ impl Cluster {
             .map_or(-1, |partition| partition.leader_epoch)
     }
 
-    /// A topic that was learned at `since` or later.
+    /// A topic's metadata, if it is valid and was fetched at `since` or later.
     pub(crate) fn topic_since(&self, name: &str, since: Duration) -> Option<&Arc<Topic>> {
         let known = self.topics.get(name)?;
         (!known.is_invalid && known.learned >= since).then_some(&known.topic)
@@ -207,7 +209,6 @@ impl Cluster {
         Some((leader, self.address(leader)?))
     }
 
-    /// Forgets who leads a partition.
     pub(crate) fn forget_leader(&mut self, of: &TopicPartition) {
         let Some(known) = self.topics.get_mut(&*of.topic) else {
             return;
@@ -316,7 +317,7 @@ impl Known {
     }
 }
 
-/// What belongs to partitions, grouped as requests have it.
+/// Groups values of partitions by topic, as requests list them.
 pub(crate) fn by_topic<'a, T>(
     of_partitions: impl IntoIterator<Item = (&'a TopicPartition, T)>,
 ) -> BTreeMap<&'a Arc<str>, Vec<T>> {

@@ -146,13 +146,12 @@ impl ProducerConfig {
     }
 }
 
-/// What the handle and the sender share.
+/// The state that the producer's clones share with the sender task.
 struct Shared {
     accumulator: Mutex<Accumulator>,
     wake: Notify,
     memory: ByteBudget,
     rules: Rules,
-    /// Of a producer that writes in transactions.
     transactional_id: Option<Arc<str>>,
 }
 
@@ -162,7 +161,7 @@ impl Shared {
     }
 }
 
-/// Nothing lingers while one of these lives.
+/// While this guard exists, batches are sent without waiting for `linger`.
 struct Urgent<'a>(&'a Shared);
 
 impl<'a> Urgent<'a> {
@@ -279,7 +278,7 @@ impl Producer {
         self.append(partition, &record).await
     }
 
-    /// The partition of its topic that a record goes to, if it is not too large for any.
+    /// Checks the record's size, and chooses its partition.
     async fn place(&self, record: &Record) -> Result<PartitionId, ClientError> {
         let bytes = record.batch_size_bytes();
         if bytes > self.config.max_request_bytes {

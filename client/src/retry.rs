@@ -1,4 +1,5 @@
-//! Deadlines, pauses between attempts, and attempts that outlive who waits for them.
+//! Deadlines, backoff and rate-limited warnings for retries. Time and randomness are injected, so that simulations are
+//! deterministic.
 
 use std::time::Duration;
 
@@ -6,7 +7,6 @@ use odeon_kernel::{Rng, SharedClock, clock};
 
 use crate::ClientError;
 
-/// A moment after which nobody waits any more.
 #[derive(Debug, Clone)]
 pub(crate) struct Deadline {
     clock: SharedClock,
@@ -51,8 +51,7 @@ impl Deadline {
     }
 }
 
-/// Pauses that double from attempt to attempt, each a fifth longer or shorter by chance, so that
-/// clients that failed together do not come back together.
+/// Exponential backoff with 20 % of jitter, so that clients that failed together do not retry together.
 #[derive(Debug, Clone)]
 pub(crate) struct Backoff {
     first: Duration,
@@ -69,7 +68,6 @@ impl Backoff {
         }
     }
 
-    /// The pause before the next attempt.
     pub(crate) fn next(&mut self, rng: &Rng) -> Duration {
         let doubled = self.first.saturating_mul(1 << self.attempts.min(16));
         self.attempts += 1;
@@ -115,8 +113,8 @@ impl Outage {
     }
 }
 
-/// Sees a question to its end, also when nobody waits for the answer any more: that a broker is silent is found
-/// out by whoever waits as long as an answer may take.
+/// Runs a request in a task, which continues if the caller is cancelled. Otherwise a caller with a short timeout would
+/// never reach the request timeout, by which the client detects an unresponsive broker.
 pub(crate) async fn to_the_end<T: Send + 'static>(
     asked: impl Future<Output = Result<T, ClientError>> + Send + 'static,
 ) -> Result<T, ClientError> {
@@ -124,7 +122,7 @@ pub(crate) async fn to_the_end<T: Send + 'static>(
     asked.unwrap_or(Err(ClientError::Closed))
 }
 
-/// Milliseconds, as requests carry them.
+/// Converts a duration to the protocol's milliseconds, saturating at `i32::MAX`.
 pub(crate) fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
@@ -134,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_up_to_the_longest() {
+    fn backoff_grows_up_to_its_maximum() {
         let rng = Rng::from_seed(1);
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
         for _ in 0..200 {

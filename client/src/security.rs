@@ -1,4 +1,4 @@
-//! A client's TLS and SASL settings.
+//! A client's TLS and SASL settings. Their `Debug` output never contains a password, a token or a private key.
 
 use std::error::Error;
 use std::fmt;
@@ -75,7 +75,6 @@ pub(crate) enum Mechanism {
     OAuthBearer(TokenSource),
 }
 
-/// A name and a password.
 #[derive(Clone)]
 pub(crate) struct Credentials {
     pub(crate) username: String,
@@ -153,7 +152,7 @@ impl Sasl {
         }
     }
 
-    /// The mechanism's name.
+    /// The value of `sasl.mechanism`.
     pub(crate) fn name(&self) -> &'static str {
         match self.mechanism {
             Mechanism::Plain(_) => "PLAIN",
@@ -163,7 +162,7 @@ impl Sasl {
     }
 }
 
-/// Without what is secret.
+/// Omits the credentials.
 impl fmt::Debug for Sasl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Sasl").field(&self.name()).finish()
@@ -185,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_reads_a_secret_in_a_log() {
+    fn debug_output_omits_secrets() {
         let certificate = ClientCertificate {
             chain: Vec::new(),
             key: b"secret".to_vec(),

@@ -1,4 +1,6 @@
-//! Configs of topics, groups and brokers, and log levels.
+//! Describes and changes the configuration of topics, groups and brokers, and log levels.
+//!
+//! Changes are incremental: properties that a change does not name keep their values.
 
 use odeon_model::{ErrorCode, NodeId};
 use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -86,7 +88,7 @@ impl ConfigChange {
     }
 }
 
-/// Something that has configuration properties.
+/// A resource that has configuration properties.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConfigResource {
@@ -349,7 +351,7 @@ impl Admin {
             },
             None => None,
         };
-        // A broker passes a change on to the controller, which may be moving.
+        // A broker forwards the change to the controller, which may be failing over.
         let is_final = |response: &IncrementalAlterConfigsResponse| {
             let code = response.responses.first().map_or(0, |one| one.error_code);
             resource_type == BROKER_LOGGER || code != ErrorCode::NotController.code()
@@ -359,7 +361,7 @@ impl Admin {
             None => {
                 self.ask_controller::<IncrementalAlterConfigsRequest>(
                     |_| request.clone(),
-                    |answer| answer.responses.first().map_or(0, |one| one.error_code),
+                    |response| response.responses.first().map_or(0, |one| one.error_code),
                 )
                 .await?
             }

@@ -1,4 +1,6 @@
-//! Groups and their committed offsets.
+//! Lists, describes and deletes groups, reads and sets their committed offsets, and looks up partition offsets.
+//!
+//! A list of groups covers all live brokers, or the call fails.
 
 use std::collections::BTreeMap;
 
@@ -134,8 +136,11 @@ impl Admin {
             ..Default::default()
         };
         let response = coordinator
-            .call::<DeleteGroupsRequest>(i16::MAX, timeout, request, |answer| {
-                answer.results.first().map_or(0, |result| result.error_code)
+            .call::<DeleteGroupsRequest>(i16::MAX, timeout, request, |response| {
+                response
+                    .results
+                    .first()
+                    .map_or(0, |result| result.error_code)
             })
             .await?;
         for result in response.results {
@@ -195,7 +200,7 @@ impl Admin {
     }
 }
 
-/// A group of the protocol since Kafka 4; none when it is a classic one.
+/// Describes a group that uses the consumer protocol (KIP-848). Returns `None` if there is no such group.
 async fn describe_consumer_group(
     coordinator: &mut Coordinator,
 ) -> Result<Option<DescribedGroup>, ClientError> {
@@ -206,8 +211,8 @@ async fn describe_consumer_group(
         ..Default::default()
     };
     let response = coordinator
-        .call::<ConsumerGroupDescribeRequest>(i16::MAX, timeout, request, |answer| {
-            answer.groups.first().map_or(0, |group| group.error_code)
+        .call::<ConsumerGroupDescribeRequest>(i16::MAX, timeout, request, |response| {
+            response.groups.first().map_or(0, |group| group.error_code)
         })
         .await?;
     let Some(group) = response.groups.into_iter().next() else {
@@ -255,8 +260,8 @@ async fn describe_classic_group(
         ..Default::default()
     };
     let response = coordinator
-        .call::<DescribeGroupsRequest>(i16::MAX, timeout, request, |answer| {
-            answer.groups.first().map_or(0, |group| group.error_code)
+        .call::<DescribeGroupsRequest>(i16::MAX, timeout, request, |response| {
+            response.groups.first().map_or(0, |group| group.error_code)
         })
         .await?;
     let what = || format!("describe group '{group_id}'");
@@ -272,7 +277,7 @@ async fn describe_classic_group(
         instance_id: member.group_instance_id,
         client_id: member.client_id,
         host: member.client_host,
-        // Groups of other protocols than the consumers' assign something else.
+        // The assignments of other protocol types, such as `connect`, contain no partitions.
         assignment: decode_assignment(member.member_assignment).unwrap_or_default(),
     });
     Ok(DescribedGroup {

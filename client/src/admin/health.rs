@@ -1,4 +1,4 @@
-//! The health of a cluster, with its problems in plain words.
+//! Collects the state of brokers, disks, partitions and the metadata quorum for a health check. Changes nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -204,7 +204,7 @@ impl Admin {
                 skipped.push(error);
                 (None, BTreeMap::new(), true)
             }
-            // The broker that was asked has failed, which says nothing about the quorum.
+            // The queried broker is unreachable, so the state of the quorum is unknown.
             Err(error) if error.is_unheard() => return Err(error),
             Err(_) => (None, BTreeMap::new(), false),
         };

@@ -1,4 +1,5 @@
-//! Nodes of a cluster, its metadata quorum, and where replicas lie.
+//! Describes the brokers and the metadata quorum, starts reassignments and preferred elections, and unregisters
+//! brokers. All changes are sent to the controller.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -240,7 +241,7 @@ impl Admin {
         let response = self
             .ask_controller::<AlterPartitionReassignmentsRequest>(
                 |_| request.clone(),
-                |answer| answer.error_code,
+                |response| response.error_code,
             )
             .await?;
         let what = || "reassign partitions".to_owned();
@@ -284,7 +285,7 @@ impl Admin {
         let response = self
             .ask_controller::<UnregisterBrokerRequest>(
                 |_| request.clone(),
-                |answer| answer.error_code,
+                |response| response.error_code,
             )
             .await?;
         let what = || format!("unregister node {node}");

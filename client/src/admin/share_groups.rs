@@ -1,4 +1,5 @@
-//! Share groups (KIP-932), their start offsets and their lag.
+//! Describes share groups (KIP-932) with their lag, and sets and deletes their start offsets. All requests go to the
+//! group's coordinator.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
-//! Log directories, and the offsets and sizes of partitions.
+//! Describes log directories and the offsets and sizes of partitions, and accepts reported record losses.
+//!
+//! An unresponsive broker does not fail a description: its part is reported as an error or as unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use super::Admin;
 use crate::ClientError;
 use crate::error::check;
 
-/// A voter counts as running if the leader has heard from it within this time.
+/// A voter counts as running if it has fetched from the leader within this time.
 const RESPONSIVE_MS: i64 = 2_000;
 
 impl Admin {
@@ -64,7 +64,7 @@ fn refusal(node: NodeId, code: ErrorCode, reason: String) -> ClientError {
     ClientError::refused(format!("remove voter {node}"), code.code(), Some(reason))
 }
 
-/// A missing majority is retriable, because a new leader has not heard from every voter yet.
+/// A missing majority is retriable, because some voters may not have fetched from a new leader yet.
 fn check_majority(voters: &[ReplicaState], node: NodeId) -> Result<(), ClientError> {
     // The leader's own entry has the leader's current time.
     let now_ms = voters

@@ -18,7 +18,7 @@ use crate::retry::to_the_end;
 use crate::{ClientError, Cluster, Topic};
 
 /// The timeout of a request that other brokers can serve too.
-const ELSEWHERE: Duration = Duration::from_secs(2);
+const RANDOM_BROKER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The updated metadata, and the errors of single topics.
 type Learned = (Arc<Cluster>, HashMap<String, ErrorCode>);
@@ -36,7 +36,7 @@ impl Client {
         self.ask_for(wanted, auto_create).await
     }
 
-    /// As [`Client::refresh_elsewhere`], for topics of which nothing but the ids is known.
+    /// As [`Client::refresh_elsewhere`], for topics that are known only by id.
     pub(crate) async fn refresh_by_id(&self, ids: &[TopicId]) -> Result<(), ClientError> {
         let topics = ids.iter().map(|id| MetadataRequestTopic {
             topic_id: *id,
@@ -129,7 +129,7 @@ impl Client {
         let index = self.rng().below(addresses.len() as u64);
         let address = addresses.swap_remove(usize::try_from(index).ok()?);
         let asked = async { ask(self.inner.pool.get(address).await?).await };
-        clock::timeout(&**self.clock(), ELSEWHERE, Box::pin(asked))
+        clock::timeout(&**self.clock(), RANDOM_BROKER_TIMEOUT, Box::pin(asked))
             .await
             .ok()?
             .ok()
@@ -144,7 +144,7 @@ impl Client {
         found(&self.refresh(Some(&[name]), auto_create).await?, name)
     }
 
-    /// As [`Client::ask_topic`], from another broker each time: see [`Client::refresh_elsewhere`].
+    /// As [`Client::ask_topic`], from a random broker: see [`Client::refresh_elsewhere`].
     pub(crate) async fn ask_topic_elsewhere(&self, name: &str) -> Result<Arc<Topic>, ClientError> {
         found(&self.refresh_elsewhere(&[name]).await?, name)
     }

@@ -1,4 +1,4 @@
-//! How a client behaves.
+//! The client's configuration and its defaults, from which the options of all its connections are derived.
 
 use std::sync::Arc;
 use std::time::Duration;

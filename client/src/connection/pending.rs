@@ -13,7 +13,7 @@ use crate::ClientError;
 use crate::client::is_lookup;
 use crate::response::throttle_time;
 
-/// Receives a response.
+/// Receives a response: as a frame from a socket, or as a value from an in-process session.
 #[derive(Debug)]
 pub(super) enum Answer {
     Frame(oneshot::Receiver<Bytes>),

@@ -1,3 +1,5 @@
+//! Tests version negotiation, pipelining and connection failures, mostly against a mock broker.
+
 use odeon_kernel::SystemClock;
 use odeon_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, MetadataResponse,
@@ -25,7 +27,7 @@ fn options() -> ConnectionOptions {
     }
 }
 
-/// What the broker of a test does with a request that is not `ApiVersions`.
+/// How the mock broker responds to requests other than `ApiVersions`.
 #[derive(Clone, Copy)]
 enum Answer {
     Echo,
@@ -80,7 +82,7 @@ async fn broker(answer: Answer) -> HostPort {
     }
 }
 
-/// As an old broker answers: version 3 is unknown to it.
+/// The response of an old broker, which supports only version 0 of `ApiVersions`.
 fn api_versions(id: i32, version: i16) -> Vec<u8> {
     let api = |api_key, max_version| ApiVersion {
         api_key,
@@ -124,7 +126,7 @@ async fn the_newest_common_version_is_chosen() {
 }
 
 #[tokio::test]
-async fn pipelined_requests_get_their_own_answers() {
+async fn pipelined_requests_get_their_own_responses() {
     let connection = connect(Answer::Echo).await;
     let pending: Vec<_> = (0..300)
         .map(|_| connection.submit(&MetadataRequest::default(), 9).unwrap())
@@ -136,7 +138,7 @@ async fn pipelined_requests_get_their_own_answers() {
 }
 
 #[tokio::test]
-async fn an_answer_that_does_not_come_ends_the_connection() {
+async fn a_request_timeout_closes_the_connection() {
     let connection = connect(Answer::Nothing).await;
     let request = MetadataRequest::default();
     let error = connection
@@ -150,7 +152,7 @@ async fn an_answer_that_does_not_come_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn whatever_a_broker_does_wrong_ends_the_connection_with_a_reason() {
+async fn a_protocol_violation_closes_the_connection_with_a_reason() {
     for (answer, reason) in [
         (Answer::WrongId, "out of order"),
         (Answer::Huge, "exceeds the limit"),
@@ -168,7 +170,7 @@ async fn whatever_a_broker_does_wrong_ends_the_connection_with_a_reason() {
 }
 
 #[tokio::test]
-async fn nobody_at_the_address_is_an_error_that_names_it() {
+async fn a_connect_error_names_the_address() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     drop(listener);
@@ -184,7 +186,7 @@ async fn nobody_at_the_address_is_an_error_that_names_it() {
 }
 
 #[test]
-fn a_client_goes_on_when_the_runtime_that_it_was_made_in_has_ended() {
+fn a_client_works_after_its_first_runtime_has_shut_down() {
     let broker = odeon_testing::broker();
     let runtime = || tokio::runtime::Runtime::new().unwrap();
     let connected = runtime().block_on(crate::Client::connect(broker.bootstrap()));

@@ -1,4 +1,5 @@
-//! TLS below a connection.
+//! The TLS handshake of a connection. TLS errors are distinguished from network errors, because only network errors are
+//! retriable.
 
 use std::fmt;
 use std::io;
@@ -12,7 +13,6 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::{ClientError, ReloadingStores, TlsConfig};
 
-/// Makes TLS connections.
 #[derive(Clone)]
 pub(crate) struct Tls(TlsConnector);
 
@@ -30,7 +30,7 @@ impl Tls {
     /// Runs the handshake with the broker at `host`. `stores` take precedence over those of the configuration.
     ///
     /// # Errors
-    /// The connection's; [`is_about_trust`] tells whether the two do not trust each other.
+    /// An I/O error or a TLS error, such as an untrusted certificate. [`is_tls_error`] distinguishes them.
     pub(super) async fn connect(
         &self,
         stream: TcpStream,
@@ -47,8 +47,7 @@ impl Tls {
     }
 }
 
-/// Whether an error is TLS's and not the network's.
-pub(super) fn is_about_trust(error: &io::Error) -> bool {
+pub(super) fn is_tls_error(error: &io::Error) -> bool {
     error
         .get_ref()
         .is_some_and(|cause| cause.is::<rustls::Error>())

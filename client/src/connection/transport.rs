@@ -1,4 +1,6 @@
-//! Another way to a broker than a socket: requests and answers as values, for a broker in this process.
+//! Connections to a broker in the same process, which pass requests and responses as values instead of using a socket.
+//!
+//! A request that could not be encoded for a socket is rejected here too.
 
 use std::any::Any;
 use std::fmt;
@@ -49,14 +51,14 @@ pub struct TypedRequest {
 }
 
 impl Connection {
-    /// Makes a connection of a session.
+    /// Wraps a session in a connection, and fetches the broker's API versions.
     pub(super) async fn over(
         session: Box<dyn Session>,
         address: Arc<str>,
         options: &ConnectionOptions,
     ) -> Result<Self, ClientError> {
         let link = Arc::new(Link::new(address));
-        // Nothing is ever encoded for it.
+        // The queue stays unused, because there is no writer task.
         let (outgoing, _) = mpsc::unbounded_channel();
         let connection = Self::assemble(link, options, outgoing, Some(session), None);
         let versions = versions::ask(&connection).await?;
@@ -64,7 +66,6 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Hands a request to the session.
     pub(super) fn submit_typed<R: Request>(
         &self,
         session: &dyn Session,
@@ -75,8 +76,8 @@ impl Connection {
         if let Some(failure) = link.failure.get() {
             return Err(failure.clone());
         }
-        // Written all the same, without the records: what the protocol cannot carry is refused here too,
-        // and the broker's quotas count bytes.
+        // The request is still encoded, without copying its records. This rejects what the protocol cannot carry, and
+        // gives the size that the broker's quotas count.
         let (_, segments) = self.encode(request, version)?;
         let frame_bytes: usize = segments.iter().map(Bytes::len).sum();
         let (answer, receiver) = oneshot::channel();
@@ -94,6 +95,6 @@ impl Connection {
             link.fail("closed by the broker");
             return Err(link.failure());
         }
-        Err(link.overfull())
+        Err(link.too_many_requests())
     }
 }

@@ -102,7 +102,7 @@ impl Consumer {
         before
     }
 
-    /// Waits for the end of a commit that was begun in the background.
+    /// Waits for the background commit, if there is one, and returns its result.
     pub(super) async fn end_commit(&mut self) -> Result<(), ClientError> {
         let Some(task) = &mut self.committing else {
             return Ok(());
@@ -112,7 +112,7 @@ impl Consumer {
         ended.unwrap_or(Err(ClientError::Closed))
     }
 
-    /// Of these, the offsets of partitions that this consumer reads.
+    /// Keeps the offsets of assigned partitions, and adds their leader epochs where known.
     pub(super) fn to_commit(
         &self,
         offsets: impl IntoIterator<Item = (TopicPartition, Offset)>,

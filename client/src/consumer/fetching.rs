@@ -19,8 +19,8 @@ use crate::error::check;
 const CLOSE_SESSIONS_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Consumer {
-    /// Sends a fetch to every broker that leads an idle partition and has none under way, unless enough
-    /// waits to be polled. Returns how long to wait at most before this is to be done again.
+    /// Sends a fetch to each broker that leads an idle partition and has no fetch in flight, unless the prefetch buffer
+    /// is full. Returns the longest time to wait before the next call.
     pub(super) async fn fetch(&mut self) -> Result<Duration, ClientError> {
         let now = self.client.clock().monotonic();
         let mut again = LONG;
@@ -94,7 +94,7 @@ impl Consumer {
                 self.send(leader, wanted);
             }
         }
-        // The others are on their way.
+        // The error is returned only now, so that the other partitions are still fetched.
         failure.map(|()| again)
     }
 
@@ -124,7 +124,7 @@ impl Consumer {
                 connection.call_at(&request, version, timeout).await
             };
             let answer = answer.await;
-            // A consumer that is gone does not care.
+            // Sending fails only if the consumer was dropped.
             let _ = done.send(Done {
                 node,
                 wanted,
@@ -203,9 +203,9 @@ impl Consumer {
             if let Some(end) = fetched.cut_at
                 && end < fetched.asked
             {
-                failure = failure.and(self.go_back(&fetched.partition, end));
+                failure = failure.and(self.handle_truncation(&fetched.partition, end));
             } else if fetched.cut_at.is_some() {
-                // Nothing is lost: the log only does not know the epoch any more. The offset alone will do.
+                // No records were lost: the log just no longer has the epoch. The next fetch uses only the offset.
                 position.epoch = -1;
                 position.ahead = position.ahead.map(|ahead| Place { epoch: -1, ..ahead });
             } else if fetched.code.is_none() {
@@ -226,7 +226,7 @@ impl Consumer {
                 // The remaining partitions of the response are still applied.
                 failure = failure.and(self.refused(&fetched));
             } else {
-                // What came before it is to be polled first.
+                // The error is handled after the prefetched records before it have been polled.
                 self.postpone(&fetched.partition);
             }
         }
@@ -277,7 +277,11 @@ impl Consumer {
     }
 
     /// Resumes where the log was truncated, after the election of a leader that lacked the later records.
-    fn go_back(&mut self, partition: &TopicPartition, cut_at: Offset) -> Result<(), ClientError> {
+    fn handle_truncation(
+        &mut self,
+        partition: &TopicPartition,
+        cut_at: Offset,
+    ) -> Result<(), ClientError> {
         if let Some(position) = self.positions.get_mut(partition)
             && position.next.is_some_and(|next| next <= cut_at)
         {
@@ -308,7 +312,7 @@ impl Consumer {
     fn refused(&mut self, fetched: &Fetched) -> Result<(), ClientError> {
         let (partition, code) = (&fetched.partition, fetched.code);
         if code == ErrorCode::OffsetOutOfRange {
-            // Without a reset this comes again, now and then.
+            // Without a reset policy the error recurs, so it needs a backoff.
             self.put_off(partition, self.client.config().retry_backoff_max);
             let start = self.config.reset.start(partition)?;
             tracing::warn!(
@@ -349,7 +353,7 @@ impl Consumer {
             .as_ref()
             .map_or(true, |read| read.next < fetched.end().offset)
         {
-            // Perhaps it was damaged on its way here: it is fetched once more.
+            // The batch may have been corrupted in transit, so it is fetched again.
             position.ahead = None;
         }
         match read {

@@ -1,10 +1,13 @@
-//! A consumer's place in a group, under either protocol.
+//! A consumer's group membership, for both the classic and the consumer protocol.
 //!
 //! ```text
-//! the member's task, all the time         the consumer, at its polls
-//!   what the group has for it (Standing) --> lets go of what is not its own any more, takes what is new
-//!   what it reads             <-- (Share) says so
+//! membership task (runs continuously)          consumer (acts during a poll)
+//!   publishes the target assignment (Standing) --> revokes and adds partitions
+//!   reports the owned partitions   <-- (Share) publishes the assignment that it has applied
 //! ```
+//!
+//! The consumer confirms an assignment only after it has stopped reading the revoked partitions, and only if that
+//! assignment is still the target.
 
 use std::time::Duration;
 
@@ -125,7 +128,7 @@ impl GroupConfig {
     }
 }
 
-/// A member of a group, or somebody about to be one.
+/// The consumer's side of a group membership. The membership task starts at the first poll.
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) config: GroupConfig,
@@ -139,7 +142,7 @@ impl Group {
         let standing = Standing {
             member_id: match config.protocol {
                 GroupProtocol::Consumer => Uuid::from_random(client.rng().bytes16()).to_string(),
-                // The coordinator names it.
+                // The coordinator assigns the member id.
                 GroupProtocol::Classic | GroupProtocol::Cooperative => String::new(),
             },
             ..Standing::default()
@@ -157,13 +160,13 @@ impl Group {
         }
     }
 
-    /// The consumer is polled until this is dropped.
+    /// Marks a poll as running until the guard is dropped, which suspends the poll deadline.
     pub(super) fn attend(&self) -> Attending {
         self.attention.pay()
     }
 
-    /// Takes part in the group from now on, if it does not yet.
-    pub(super) fn take_part(&mut self) -> Result<(), ClientError> {
+    /// Starts the membership task, unless it is already started.
+    pub(super) fn start(&mut self) -> Result<(), ClientError> {
         if self.task.is_some() {
             return Ok(());
         }
@@ -185,7 +188,7 @@ impl Group {
         Ok(())
     }
 
-    /// Whether the group has other partitions for this member than it reads, or a failure.
+    /// Whether the target assignment differs from the applied one, or the membership has failed.
     pub(super) fn must_rebalance(&self) -> bool {
         let ties = &self.ties;
         !ties.standing.borrow().agrees_with(&ties.held.borrow())
@@ -194,7 +197,7 @@ impl Group {
     /// Whether an assigned partition stays assigned at the next poll.
     pub(super) fn keeps(&self, partition: &TopicPartition) -> bool {
         let share = &self.ties.standing.borrow().share;
-        self.goes_on(share)
+        self.is_continuous(share)
             && share
                 .partitions
                 .as_ref()
@@ -210,17 +213,17 @@ impl Group {
         }
     }
 
-    /// Whether the consumer reads what the group has given to it.
-    pub(super) fn has_share(&self) -> bool {
+    /// Whether the consumer has applied an assignment from the group.
+    pub(super) fn has_assignment(&self) -> bool {
         self.ties.held.borrow().partitions.is_some()
     }
 
-    /// What to read. The consumer says [`Group::settle`] when it does.
+    /// Returns the target assignment. The consumer calls [`Group::settle`] when it has applied it.
     pub(super) fn share(&mut self) -> Result<Share, ClientError> {
         let standing = self.ties.standing.borrow().clone();
         match standing.failure {
             Some(error) => {
-                // The next poll tries once more.
+                // The next poll starts a new membership task.
                 self.task = None;
                 Err(error)
             }
@@ -228,16 +231,16 @@ impl Group {
         }
     }
 
-    /// Whether what the consumer reads was its own all the time until it was given `share`.
-    pub(super) fn goes_on(&self, share: &Share) -> bool {
+    /// Whether the consumer has stayed a member between its applied assignment and `share`.
+    pub(super) fn is_continuous(&self, share: &Share) -> bool {
         self.ties.held.borrow().life == share.life
     }
 
-    /// The consumer reads from now on what it was given, unless the group has something else for it by now. The
-    /// group hears it at once: others may wait for what was let go of.
+    /// Marks `share` as applied, or returns `false` if the target has changed since. The membership task is notified
+    /// immediately, because other members may be waiting for the revoked partitions.
     pub(super) fn settle(&self, share: Share) -> bool {
         let mut is_settled = false;
-        // Its task cannot change it meanwhile.
+        // Holds the channel's lock, so that the membership task cannot change the target concurrently.
         self.ties.standing.send_if_modified(|now| {
             is_settled = now.agrees_with(&share);
             if is_settled {
@@ -248,8 +251,8 @@ impl Group {
         is_settled
     }
 
-    /// Has the user's listener hear of a change, if there is any; ends with its answer.
-    pub(super) fn tell(&self, change: Rebalance) -> Option<TaskGuard<()>> {
+    /// Calls the rebalance listener in a task. Returns `None` if there is no listener or no partition changed.
+    pub(super) fn notify_listener(&self, change: Rebalance) -> Option<TaskGuard<()>> {
         let listener = self.config.listener.clone();
         let listener = listener.filter(|_| !change.partitions().is_empty())?;
         let clock = SharedClock::clone(self.ties.coordinator.client.clock());
@@ -259,8 +262,8 @@ impl Group {
         Some(TaskGuard::spawn(told))
     }
 
-    /// Leaves the group, so that the others take over at once. A static member is expected back: its
-    /// place is kept for its next life.
+    /// Leaves the group, so that its partitions are reassigned immediately. A static member is expected to restart, so
+    /// the group keeps its assignment.
     pub(super) async fn leave(&mut self) -> Result<(), ClientError> {
         if self.task.take().is_none() {
             return Ok(());

@@ -12,20 +12,20 @@ use crate::ClientError;
 use crate::committed::{Offsets, TopicIds};
 use crate::retry::Deadline;
 
-/// What is to be done when a consumer leaves a group.
+/// The state that a consumer needs to commit and leave a group after it has unsubscribed.
 #[derive(Debug)]
-pub(super) struct Farewell {
+pub(super) struct PendingLeave {
     group: Group,
-    /// What was read, and how far.
+    /// The last assignment. `read` has its positions.
     partitions: Vec<TopicPartition>,
     read: Offsets,
     topic_ids: TopicIds,
     committing: Option<TaskGuard<Result<(), ClientError>>>,
-    telling: Option<TaskGuard<()>>,
+    listener_call: Option<TaskGuard<()>>,
 }
 
-impl Farewell {
-    async fn say(mut self) -> Result<(), ClientError> {
+impl PendingLeave {
+    async fn commit_and_leave(mut self) -> Result<(), ClientError> {
         let committed = self.revoke().await;
         committed.and(self.group.leave().await)
     }
@@ -39,14 +39,14 @@ impl Farewell {
         if self.group.config.auto_commit_interval.is_some() {
             committed = self.group.ties.commit(&self.read, &self.topic_ids).await;
         }
-        if let Some(task) = &mut self.telling {
+        if let Some(task) = &mut self.listener_call {
             task.join().await;
         }
         let change = match self.group.ties.is_member() {
             true => Rebalance::Revoked(self.partitions.clone()),
             false => Rebalance::Lost(self.partitions.clone()),
         };
-        if let Some(mut task) = self.group.tell(change) {
+        if let Some(mut task) = self.group.notify_listener(change) {
             task.join().await;
         }
         committed
@@ -87,15 +87,15 @@ impl Consumer {
             .is_some_and(|group| !group.keeps(partition))
     }
 
-    pub(super) fn part(&mut self) -> Option<Farewell> {
+    pub(super) fn unsubscribe(&mut self) -> Option<PendingLeave> {
         self.is_unsettled = false;
-        Some(Farewell {
+        Some(PendingLeave {
             read: self.to_commit(self.positions()),
             partitions: self.assignment(),
             topic_ids: self.topic_ids(),
             group: self.group.take()?,
             committing: self.committing.take(),
-            telling: self.telling.take(),
+            listener_call: self.listener_call.take(),
         })
     }
 
@@ -104,20 +104,20 @@ impl Consumer {
         self.group.as_ref().map(|group| &*group.config.group_id)
     }
 
-    /// Ends the memberships in groups that were subscribed to before. What cannot be committed is read again there.
+    /// Leaves previous groups. If the last commit fails, their other members read those records again.
     async fn leave_former(&mut self) {
         loop {
             if let Some(task) = &mut self.leaving {
                 task.join().await;
                 self.leaving = None;
             }
-            // On its own: a poll may be dropped half-way.
+            // Leaving runs as a task, because the poll may be cancelled.
             let Some(former) = self.former.take() else {
                 return;
             };
             self.leaving = Some(TaskGuard::spawn(async move {
                 let group = former.group.config.group_id.clone();
-                if let Err(error) = former.say().await {
+                if let Err(error) = former.commit_and_leave().await {
                     tracing::warn!(%error, group, "failed to leave the previous consumer group cleanly");
                 }
             }));
@@ -131,8 +131,8 @@ impl Consumer {
     /// The commit or the leave request failed. The consumer is closed anyway.
     pub async fn close(mut self) -> Result<(), ClientError> {
         self.leave_former().await;
-        let left = match self.part() {
-            Some(farewell) => farewell.say().await,
+        let left = match self.unsubscribe() {
+            Some(pending_leave) => pending_leave.commit_and_leave().await,
             None => Ok(()),
         };
         Box::pin(self.close_sessions()).await;
@@ -155,12 +155,12 @@ impl Consumer {
         {
             tracing::warn!(%error, group, "the last offset commit failed; records may be delivered again");
         }
-        if let Some(mut farewell) = self.part() {
+        if let Some(mut pending_leave) = self.unsubscribe() {
             let revoked = deadline
-                .run(GRACE, "the rebalance listener", farewell.revoke())
+                .run(GRACE, "the rebalance listener", pending_leave.revoke())
                 .await;
             let left = deadline
-                .run(GRACE, "the coordinator", farewell.group.leave())
+                .run(GRACE, "the coordinator", pending_leave.group.leave())
                 .await;
             if let Err(error) = revoked.and(left) {
                 tracing::warn!(%error, group, "failed to leave the consumer group cleanly");
@@ -180,7 +180,7 @@ impl Consumer {
         Some(error.after_retries(timeout))
     }
 
-    /// Counts as a poll: what polls returned is still being worked on.
+    /// Resets the poll deadline, because the records of the last poll are still being processed.
     pub(crate) fn attend(&self) {
         drop(self.group.as_ref().map(Group::attend));
     }
@@ -188,7 +188,7 @@ impl Consumer {
     /// Returns whether the consumer has its full assignment, either set manually or received from its group.
     /// Returns `false` before the first assignment and during a rebalance.
     pub fn is_assigned(&self) -> bool {
-        self.group.as_ref().is_none_or(Group::has_share) && !self.must_rebalance()
+        self.group.as_ref().is_none_or(Group::has_assignment) && !self.must_rebalance()
     }
 
     /// Whether the consumer is a member of its group, and so may commit.
@@ -197,12 +197,12 @@ impl Consumer {
         group.is_some_and(|group| group.ties.is_member())
     }
 
-    /// Whether the next poll lets go of partitions, or takes new ones.
+    /// Whether the next poll revokes or adds partitions.
     pub(crate) fn must_rebalance(&self) -> bool {
         self.is_unsettled || self.group.as_ref().is_some_and(Group::must_rebalance)
     }
 
-    /// Completes when the group has other partitions for this consumer.
+    /// Completes when the target assignment differs from the applied one, or the membership fails.
     pub(crate) fn rebalances(&self) -> impl Future<Output = ()> + Send + use<> {
         let change = self.group.as_ref().map(Group::watch);
         async move {
@@ -214,28 +214,31 @@ impl Consumer {
     }
 
     /// Commits if that is due, and applies a new assignment. Returns `false` if the next poll must retry.
-    pub(super) async fn tend_group(&mut self, deadline: &Deadline) -> Result<bool, ClientError> {
+    pub(super) async fn maintain_group(
+        &mut self,
+        deadline: &Deadline,
+    ) -> Result<bool, ClientError> {
         if self.former.is_some() || self.leaving.is_some() {
             let clock = Arc::clone(self.client.clock());
             let limit = deadline.left().max(TROUBLE);
             let left = clock::timeout(&*clock, limit, Box::pin(self.leave_former()));
             if left.await.is_err() {
-                // It goes on, and the next poll looks again.
+                // Leaving continues in the background, and the next poll waits for it again.
                 return Ok(false);
             }
         }
-        self.end_telling().await;
+        self.wait_for_listener().await;
         let Some(group) = &mut self.group else {
             return Ok(true);
         };
-        group.take_part()?;
+        group.start()?;
         let (is_member, interval) = (group.ties.is_member(), group.config.auto_commit_interval);
         let now = self.client.clock().monotonic();
         let is_due =
             interval.is_some_and(|interval| now >= self.committed_at.saturating_add(interval));
         let must_rebalance = self.must_rebalance();
         if (is_due || must_rebalance) && is_member {
-            // Whoever reads on from here may see some records twice; that is all.
+            // A failed commit is only logged: at worst, a partition's next owner reads some records again.
             let clock = Arc::clone(self.client.clock());
             let limit = deadline.left().max(TROUBLE);
             let commit = Box::pin(self.commit_before(must_rebalance, interval.is_some()));
@@ -271,7 +274,8 @@ impl Consumer {
         Ok(true)
     }
 
-    /// Commits the positions if the group commits by itself. No commit is under way when a rebalance begins.
+    /// Commits the positions if automatic commits are enabled. Before a rebalance, also waits until no commit is in
+    /// flight.
     async fn commit_before(
         &mut self,
         must_rebalance: bool,
@@ -288,9 +292,9 @@ impl Consumer {
     async fn rebalance(&mut self) -> Result<(), ClientError> {
         while let Some(group) = &mut self.group {
             let share = group.share()?;
-            let goes_on = group.goes_on(&share);
+            let is_continuous = group.is_continuous(&share);
             let partitions = share.partitions.clone().unwrap_or_default();
-            let is_kept = |one: &TopicPartition| goes_on && partitions.contains(one);
+            let is_kept = |one: &TopicPartition| is_continuous && partitions.contains(one);
             if self
                 .positions
                 .iter()
@@ -301,11 +305,11 @@ impl Consumer {
             let gone = self.positions.keys().filter(|one| !is_kept(one));
             let gone = gone.cloned().collect();
             self.is_unsettled = true;
-            // What is not committed by now is others' to read again.
+            // The next owners read the records that are still uncommitted again.
             self.committing = None;
             self.positions.retain(|one, _| is_kept(one));
             self.buffered.retain(|one| is_kept(&one.partition));
-            self.tell(match goes_on {
+            self.notify_listener(match is_continuous {
                 true => Rebalance::Revoked(gone),
                 false => Rebalance::Lost(gone),
             })
@@ -316,7 +320,7 @@ impl Consumer {
             let (group_id, is_given) = (&group.config.group_id, share.partitions.is_some());
             if group.settle(share) {
                 self.is_unsettled = false;
-                // Where they begin may take long to find out. What stays does not wait for that.
+                // The new positions are resolved later, so that a slow lookup does not stall the retained partitions.
                 let begun = new.iter().map(|one| (one.clone(), Position::new(None)));
                 self.positions.extend(begun);
                 if is_given {
@@ -328,7 +332,7 @@ impl Consumer {
                     );
                     self.metrics.rebalances += 1;
                 }
-                self.tell(Rebalance::Assigned(new)).await;
+                self.notify_listener(Rebalance::Assigned(new)).await;
                 break;
             }
         }
@@ -336,15 +340,18 @@ impl Consumer {
     }
 
     /// Notifies the listener and waits for it. If this is cancelled, the next poll waits instead.
-    async fn tell(&mut self, change: Rebalance) {
-        self.telling = self.group.as_ref().and_then(|group| group.tell(change));
-        self.end_telling().await;
+    async fn notify_listener(&mut self, change: Rebalance) {
+        self.listener_call = self
+            .group
+            .as_ref()
+            .and_then(|group| group.notify_listener(change));
+        self.wait_for_listener().await;
     }
 
-    async fn end_telling(&mut self) {
-        if let Some(task) = &mut self.telling {
+    async fn wait_for_listener(&mut self) {
+        if let Some(task) = &mut self.listener_call {
             task.join().await;
-            self.telling = None;
+            self.listener_call = None;
         }
     }
 }

@@ -165,7 +165,7 @@ pub struct RecordMetadata {
     pub append_time_ms: Option<i64>,
 }
 
-/// What became of a batch.
+/// The broker's acknowledgement of a batch.
 #[derive(Debug, Clone)]
 pub(super) struct BatchWritten {
     pub(super) base_offset: Offset,
@@ -173,7 +173,7 @@ pub(super) struct BatchWritten {
 }
 
 impl BatchWritten {
-    /// What a broker tells, or -1 each.
+    /// Takes the values of a produce response, in which -1 means that a value is absent.
     pub(super) fn at(base_offset: Offset, append_time_ms: i64) -> Self {
         Self {
             base_offset,
@@ -182,16 +182,15 @@ impl BatchWritten {
     }
 }
 
-/// How a batch ends.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// Written or given up.
+    /// The batch was written, or has failed permanently.
     Over(Result<BatchWritten, ClientError>),
-    /// As smaller ones, never none. With each stands which of the records is its first.
+    /// The batch was split. Lists each part with the index of its first record; never empty.
     Parts(Vec<(i32, Arc<Fate>)>),
 }
 
-/// What becomes of a batch: its records' senders share it.
+/// The pending outcome of a batch, shared by the deliveries of its records.
 #[derive(Debug)]
 pub(super) struct Fate {
     partition: TopicPartition,
@@ -208,17 +207,17 @@ impl Fate {
         }
     }
 
-    /// Tells the senders. The first word counts.
+    /// Sets the outcome and wakes the waiters. Later calls have no effect.
     pub(super) fn settle(&self, outcome: Outcome) {
         if self.outcome.set(outcome).is_ok() {
             self.known.notify_waiters();
         }
     }
 
-    /// Waits until it is settled. Cancel safe.
+    /// Waits for the outcome. Cancel safe.
     pub(super) async fn settled(&self) -> &Outcome {
         loop {
-            // Made before the look: what is settled after it wakes this, also before the first poll.
+            // Created before the check, so that it receives any later notification, even before its first poll.
             let known = self.known.notified();
             if let Some(outcome) = self.outcome.get() {
                 return outcome;
@@ -227,7 +226,7 @@ impl Fate {
         }
     }
 
-    /// What that means for one of the records.
+    /// Derives the result of the record at `index` from that of its batch.
     fn written(
         &self,
         index: i32,
@@ -253,7 +252,7 @@ impl Fate {
 #[derive(Debug)]
 pub struct Delivery {
     pub(super) batch: Arc<Fate>,
-    /// Among the batch's records.
+    /// The record's index in the batch.
     pub(super) index: i32,
 }
 
@@ -296,7 +295,7 @@ impl Delivery {
         }
     }
 
-    /// The batch that the record is in by now, and its index there.
+    /// Follows splits to the batch that now holds the record, and returns it with the record's index in it.
     fn place(&self) -> (&Fate, i32) {
         let (mut batch, mut index) = (&*self.batch, self.index);
         while let Some(Outcome::Parts(parts)) = batch.outcome.get() {

@@ -1,3 +1,5 @@
+//! Tests of the client against scripted brokers on a simulated clock, and their shared helpers.
+
 use odeon_model::TopicPartition;
 
 use super::*;

@@ -1,4 +1,4 @@
-//! The settings of a share consumer or a worker pool.
+//! The settings of a share consumer or a worker pool. They are validated when the consumer starts.
 
 use std::time::Duration;
 

@@ -236,7 +236,6 @@ impl Member {
         )
     }
 
-    /// The offsets to commit.
     fn offsets(&self) -> Vec<(TopicPartition, Offset)> {
         let mut offsets = Vec::from_iter(self.consumer.positions());
         for (name, offset) in &mut offsets {

@@ -1,4 +1,6 @@
-//! What ties a consumer, and each of its commits, to its group.
+//! Commits offsets with a group member's current identity.
+//!
+//! A commit with a stale epoch is retried with the new one, but never after the consumer has lost its membership.
 
 use odeon_kernel::{clock, watch};
 use odeon_model::ErrorCode;
@@ -8,19 +10,19 @@ use crate::ClientError;
 use crate::committed::{self, Committer, Offsets, TopicIds};
 use crate::coordinator::Coordinator;
 
-/// See the module.
+/// The membership state that a consumer shares with its background commits.
 #[derive(Debug, Clone)]
 pub(crate) struct Ties {
     pub(crate) coordinator: Coordinator,
     pub(super) instance_id: Option<String>,
-    /// What the member's task says.
+    /// The member's state and target assignment, published by the membership task.
     pub(super) standing: watch::Sender<Standing>,
-    /// What the consumer reads.
+    /// The assignment that the consumer has applied.
     pub(super) held: watch::Sender<Share>,
 }
 
 impl Ties {
-    /// In whose name offsets of what the consumer reads are committed: nobody's, if it is others' by now.
+    /// The identity for a commit. Its generation is 0, which is never valid, if the consumer has lost its partitions.
     pub(crate) fn committer(&self) -> Committer {
         Committer {
             generation: self.generation(),
@@ -37,12 +39,12 @@ impl Ties {
         }
     }
 
-    /// Whether what the consumer reads is its own to commit.
+    /// Whether the consumer still owns its partitions, and so may commit.
     pub(crate) fn is_member(&self) -> bool {
         self.generation() > 0
     }
 
-    /// Commits offsets of what the consumer reads; all of them, or the first partition's error.
+    /// Commits offsets, and returns the error of the first partition that failed. The others may be committed.
     pub(crate) async fn commit(
         &mut self,
         offsets: &Offsets,
@@ -56,32 +58,32 @@ impl Ties {
             }
             let committer = self.committer();
             match committed::commit(&mut self.coordinator, &committer, offsets, ids).await {
-                // The group has moved on meanwhile; what this member reads is its own all the same.
+                // The group has a new epoch, but this member still owns the partitions that it reads.
                 Err(error)
-                    if error.code().is_some_and(is_of_the_past)
-                        && self.has_left_behind(&committer).await => {}
+                    if error.code().is_some_and(is_stale_epoch)
+                        && self.wait_for_new_epoch(&committer).await => {}
                 result => return result,
             }
         }
     }
 
-    /// Waits until the member has another epoch than that of a commit that came too late; `false` if it
-    /// is none any more, or its coordinator says nothing for too long.
-    async fn has_left_behind(&self, committer: &Committer) -> bool {
+    /// Waits until the member's epoch differs from that of a rejected commit. Returns `false` if the membership is lost
+    /// or the request timeout passes first.
+    async fn wait_for_new_epoch(&self, committer: &Committer) -> bool {
         let mut standing = self.standing.subscribe();
         let client = &self.coordinator.client;
         let limit = client.config().request_timeout;
         let is_new = |now: &Standing| now.epoch != committer.generation || now.failure.is_some();
-        let news = standing.wait_for(is_new);
-        let is_over = clock::timeout(&**client.clock(), limit, news)
+        let changed = standing.wait_for(is_new);
+        let is_over = clock::timeout(&**client.clock(), limit, changed)
             .await
             .is_err();
         !is_over && self.is_member() && self.standing.borrow().failure.is_none()
     }
 }
 
-/// Whether a commit was refused because it came from an epoch or a generation that ends.
-const fn is_of_the_past(code: ErrorCode) -> bool {
+/// Whether a commit was rejected because its epoch or generation has ended or is ending.
+const fn is_stale_epoch(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::StaleMemberEpoch | ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress

@@ -1,4 +1,6 @@
-//! What a producer of transactions asks coordinators, and what their refusals mean to it.
+//! The requests of a transactional producer, and whether their errors abort the transaction or fence the producer.
+//!
+//! A commit is reported as aborted only if the error shows that the coordinator did not accept it.
 
 use std::time::Duration;
 
@@ -19,17 +21,17 @@ use crate::producer::batch::{Identity, TransactionVersion};
 use crate::retry::millis;
 use crate::{ClientError, GroupMetadata};
 
-/// The feature of a cluster whose level 2 brings an epoch for each transaction.
+/// From level 2 of this feature, each transaction has its own producer epoch (KIP-890).
 const FEATURE: &str = "transaction.version";
-/// The last version of AddPartitionsToTxn that is for clients; brokers have the later ones.
+/// The last version of AddPartitionsToTxn for clients. Only brokers use later versions.
 const LAST_ADD_FOR_CLIENTS: i16 = 3;
-/// The last versions whose answer leaves the producer its epoch.
+/// The last versions of EndTxn and TxnOffsetCommit for transaction version 1, which keeps the producer epoch.
 const LAST_CLASSIC_END: i16 = 4;
 const LAST_CLASSIC_COMMIT: i16 = 4;
-/// The last version that names topics; later ones have their ids.
+/// The last version of TxnOffsetCommit that identifies topics by name instead of by id.
 const LAST_COMMIT_WITH_NAMES: i16 = 5;
 
-/// Takes a transactional id over, as a new producer or as the one that has it `last`.
+/// Gets a producer id and a new epoch for the transactional id. `last` is this producer's previous identity, if any.
 pub(super) async fn init(
     coordinator: &mut Coordinator,
     timeout: Duration,
@@ -43,11 +45,11 @@ pub(super) async fn init(
         producer_epoch: last.map_or(-1, |last| last.epoch),
         ..Default::default()
     };
-    let answer = coordinator
-        .call_patiently::<InitProducerIdRequest>(i16::MAX, request, |answer| answer.error_code)
+    let response = coordinator
+        .call_patiently::<InitProducerIdRequest>(i16::MAX, request, |response| response.error_code)
         .await?;
     let what = || format!("initialise transactional id '{id}'");
-    let taken = check(what, answer.error_code, None);
+    let taken = check(what, response.error_code, None);
     taken.map_err(|error| match last {
         None => error,
         Some(_) => ClientError::ProducerFenced(Box::new(error)),
@@ -58,13 +60,13 @@ pub(super) async fn init(
         _ => TransactionVersion::Classic,
     };
     Ok(Identity {
-        producer_id: answer.producer_id,
-        epoch: answer.producer_epoch,
+        producer_id: response.producer_id,
+        epoch: response.producer_epoch,
         transactions: Some(version),
     })
 }
 
-/// Adds a partition to the transaction (version 1).
+/// Adds a partition to the transaction. Only transaction version 1 needs this.
 pub(super) async fn add_partition(
     coordinator: &mut Coordinator,
     identity: Identity,
@@ -82,19 +84,19 @@ pub(super) async fn add_partition(
         }],
         ..Default::default()
     };
-    let code = |answer: &AddPartitionsToTxnResponse| {
-        let topics = answer.results_by_topic_v3_and_below.iter();
+    let code = |response: &AddPartitionsToTxnResponse| {
+        let topics = response.results_by_topic_v3_and_below.iter();
         let mut partitions = topics.flat_map(|topic| &topic.results_by_partition);
         partitions.next().map_or(0, |one| one.partition_error_code)
     };
-    let answer = coordinator
+    let response = coordinator
         .call_patiently::<AddPartitionsToTxnRequest>(LAST_ADD_FOR_CLIENTS, request, code)
         .await?;
     let what = || format!("add {partition} to the transaction");
-    judge(what, code(&answer))
+    classify(what, code(&response))
 }
 
-/// Adds a group's offsets to the transaction (version 1).
+/// Adds a group's offsets to the transaction. Only transaction version 1 needs this.
 pub(super) async fn add_group(
     coordinator: &mut Coordinator,
     identity: Identity,
@@ -108,14 +110,14 @@ pub(super) async fn add_group(
         group_id: group.group_id().to_owned(),
         ..Default::default()
     };
-    let answer = coordinator
-        .call_patiently::<AddOffsetsToTxnRequest>(i16::MAX, request, |answer| answer.error_code)
+    let response = coordinator
+        .call_patiently::<AddOffsetsToTxnRequest>(i16::MAX, request, |response| response.error_code)
         .await?;
     let what = || format!("add group '{}' to the transaction", group.group_id());
-    judge(what, answer.error_code)
+    classify(what, response.error_code)
 }
 
-/// Commits a group's offsets at the group's coordinator, for when the transaction is committed.
+/// Sends offsets to the group's coordinator. They take effect when the transaction commits.
 pub(super) async fn commit_offsets(
     transactional_id: &str,
     identity: Identity,
@@ -147,16 +149,16 @@ pub(super) async fn commit_offsets(
         ..Default::default()
     };
     let mut coordinator = group.coordinator.clone();
-    let code = |answer: &TxnOffsetCommitResponse| {
-        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    let code = |response: &TxnOffsetCommitResponse| {
+        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let mut codes = partitions.map(|one| one.error_code);
         codes.find(|code| *code != 0).unwrap_or(0)
     };
-    let answer = coordinator
+    let response = coordinator
         .call_patiently::<TxnOffsetCommitRequest>(newest, request, code)
         .await?;
     let what = || format!("commit offsets of group '{}'", group.group_id());
-    judge(what, commit_code(code(&answer)))
+    classify(what, commit_code(code(&response)))
 }
 
 fn topics(commit: &CommitTopics<'_>) -> Vec<TxnOffsetCommitRequestTopic> {
@@ -180,7 +182,7 @@ fn topics(commit: &CommitTopics<'_>) -> Vec<TxnOffsetCommitRequestTopic> {
     topics.collect()
 }
 
-/// Commits or aborts the transaction; the identity for the next one.
+/// Commits or aborts the transaction, and returns the identity for the next one.
 pub(super) async fn end(
     coordinator: &mut Coordinator,
     identity: Identity,
@@ -200,29 +202,29 @@ pub(super) async fn end(
         committed: commit,
         ..Default::default()
     };
-    let answer = coordinator
-        .call_patiently::<EndTxnRequest>(newest, request, |answer| answer.error_code)
+    let response = coordinator
+        .call_patiently::<EndTxnRequest>(newest, request, |response| response.error_code)
         .await?;
-    let code = ErrorCode::from_code(answer.error_code);
+    let code = ErrorCode::from_code(response.error_code);
     let what = || format!("end the transaction of '{id}'");
     match code {
-        ErrorCode::None if answer.producer_id >= 0 => Ok(Identity {
-            producer_id: answer.producer_id,
-            epoch: answer.producer_epoch,
+        ErrorCode::None if response.producer_id >= 0 => Ok(Identity {
+            producer_id: response.producer_id,
+            epoch: response.producer_epoch,
             ..identity
         }),
         ErrorCode::None => Ok(identity),
-        // Nothing of what was to be aborted has reached the coordinator.
+        // No part of the transaction reached the coordinator, so there is nothing to abort.
         ErrorCode::InvalidTxnState if is_classic && !commit => Ok(identity),
         // The coordinator may have logged the decision before it failed. The next `begin` repeats the request.
         _ if code == ErrorCode::UnknownServerError || commit && !rules_out_commit(code) => {
             let action = if commit { "commit" } else { "abort" };
             let what = format!("{action} the transaction of '{id}' (outcome unknown)");
-            Err(ClientError::refused(what, answer.error_code, None))
+            Err(ClientError::refused(what, response.error_code, None))
         }
-        _ if commit => judge(what, answer.error_code).map(|()| identity),
+        _ if commit => classify(what, response.error_code).map(|()| identity),
         _ => {
-            let error = ClientError::refused(what(), answer.error_code, None);
+            let error = ClientError::refused(what(), response.error_code, None);
             Err(ClientError::ProducerFenced(Box::new(error)))
         }
     }
@@ -253,9 +255,8 @@ fn is_fatal(code: ErrorCode) -> bool {
     )
 }
 
-/// What a coordinator's code means: that all is well, that the transaction is to be aborted, or that the
-/// producer is shut out.
-fn judge(what: impl FnOnce() -> String, code: i16) -> Result<(), ClientError> {
+/// Converts an error code to a result. An error either fences the producer or aborts the transaction.
+fn classify(what: impl FnOnce() -> String, code: i16) -> Result<(), ClientError> {
     check(what, code, None).map_err(|error| match is_fatal(ErrorCode::from_code(code)) {
         true => ClientError::ProducerFenced(Box::new(error)),
         false => error.aborts(),
@@ -267,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_costs_the_transaction_or_the_producer() {
+    fn an_error_aborts_the_transaction_or_fences_the_producer() {
         for (code, is_fatal) in [
             (ErrorCode::ProducerFenced, true),
             (ErrorCode::InvalidProducerEpoch, true),
@@ -280,11 +281,11 @@ mod tests {
             (ErrorCode::FencedInstanceId, false),
             (ErrorCode::UnknownProducerId, false),
         ] {
-            let error = judge(|| "x".to_owned(), code.code()).unwrap_err();
+            let error = classify(|| "x".to_owned(), code.code()).unwrap_err();
             let is_fenced = matches!(error, ClientError::ProducerFenced(_));
             assert_eq!(is_fenced, is_fatal, "{code}");
             assert_eq!(error.code(), Some(code));
         }
-        judge(|| "x".to_owned(), 0).unwrap();
+        classify(|| "x".to_owned(), 0).unwrap();
     }
 }

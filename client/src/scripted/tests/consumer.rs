@@ -1,3 +1,5 @@
+//! Tests the consumer with deposed leaders, fetch errors, throttling and coordinator failures.
+
 use odeon_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use odeon_protocol::messages::fetch_response::{
     EpochEndOffset, FetchableTopicResponse, PartitionData,

@@ -1,3 +1,5 @@
+//! Tests the producer with throttling, deposed leaders, expired records and failed commits.
+
 use odeon_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 
 use super::*;

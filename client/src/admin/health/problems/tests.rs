@@ -1,3 +1,5 @@
+//! Tests which problems a health check finds in given observations.
+
 use odeon_model::{ErrorCode, TopicId};
 
 use super::*;
