@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use odeon_model::{ErrorCode, NodeId, PartitionId, TopicId};
 use odeon_protocol::Request;
 use odeon_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -250,59 +251,62 @@ impl Admin {
             .await
     }
 
-    async fn create_topics_once(
+    #[inline(never)]
+    fn create_topics_once(
         &self,
         topics: Vec<NewTopic>,
         validate_only: bool,
-    ) -> Result<(Results<CreatedTopic>, Duration), ClientError> {
-        let creatable = topics.iter().map(|topic| CreatableTopic {
-            name: topic.name.clone(),
-            num_partitions: topic.partitions.unwrap_or(-1),
-            replication_factor: topic.replication_factor.unwrap_or(-1),
-            assignments: topic
-                .assignment
-                .iter()
-                .map(|(index, brokers)| CreatableReplicaAssignment {
-                    partition_index: *index,
-                    broker_ids: brokers.clone(),
-                    ..Default::default()
-                })
-                .collect(),
-            configs: topic
-                .configs
-                .iter()
-                .map(|(name, value)| CreatableTopicConfig {
-                    name: name.clone(),
-                    value: Some(value.clone()),
-                    ..Default::default()
-                })
-                .collect(),
-            ..Default::default()
-        });
-        let request = CreateTopicsRequest {
-            topics: creatable.collect(),
-            timeout_ms: self.timeout_ms(),
-            validate_only,
-            ..Default::default()
-        };
-        let response = self
-            .ask_controller::<CreateTopicsRequest>(
-                |_| request.clone(),
-                |response| response.topics.first().map_or(0, |one| one.error_code),
-            )
-            .await?;
-        let throttle = throttle_time(&response);
-        let results = response.topics.into_iter().map(|topic| {
-            let what = || format!("create topic '{}'", topic.name);
-            let created = check(what, topic.error_code, topic.error_message.as_ref());
-            let created = created.map(|()| CreatedTopic {
-                id: topic.topic_id,
-                partitions: topic.num_partitions,
-                replication_factor: topic.replication_factor,
+    ) -> BoxFuture<'_, Result<(Results<CreatedTopic>, Duration), ClientError>> {
+        Box::pin(async move {
+            let creatable = topics.iter().map(|topic| CreatableTopic {
+                name: topic.name.clone(),
+                num_partitions: topic.partitions.unwrap_or(-1),
+                replication_factor: topic.replication_factor.unwrap_or(-1),
+                assignments: topic
+                    .assignment
+                    .iter()
+                    .map(|(index, brokers)| CreatableReplicaAssignment {
+                        partition_index: *index,
+                        broker_ids: brokers.clone(),
+                        ..Default::default()
+                    })
+                    .collect(),
+                configs: topic
+                    .configs
+                    .iter()
+                    .map(|(name, value)| CreatableTopicConfig {
+                        name: name.clone(),
+                        value: Some(value.clone()),
+                        ..Default::default()
+                    })
+                    .collect(),
+                ..Default::default()
             });
-            (topic.name.clone(), created)
-        });
-        Ok((results.collect(), throttle))
+            let request = CreateTopicsRequest {
+                topics: creatable.collect(),
+                timeout_ms: self.timeout_ms(),
+                validate_only,
+                ..Default::default()
+            };
+            let response = self
+                .ask_controller::<CreateTopicsRequest>(
+                    |_| request.clone(),
+                    |response| response.topics.first().map_or(0, |one| one.error_code),
+                )
+                .await?;
+            let throttle = throttle_time(&response);
+            let results = response.topics.into_iter().map(|topic| {
+                let what = || format!("create topic '{}'", topic.name);
+                let created = check(what, topic.error_code, topic.error_message.as_ref());
+                let created = created.map(|()| CreatedTopic {
+                    id: topic.topic_id,
+                    partitions: topic.num_partitions,
+                    replication_factor: topic.replication_factor,
+                });
+                (topic.name.clone(), created)
+            });
+            Ok((results.collect(), throttle))
+        })
     }
 
     /// Deletes topics. Each topic has its own result.

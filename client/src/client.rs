@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use odeon_kernel::locks;
 use odeon_kernel::{Ambient, Rng, SharedClock};
@@ -282,40 +283,47 @@ impl Client {
 
     /// A connection to any broker that responds. It prefers an open connection, then the known brokers, then the
     /// bootstrap addresses.
-    pub(crate) async fn any_broker(&self) -> Result<Connection, ClientError> {
-        if let Some(connection) = self.inner.pool.any_open() {
-            return Ok(connection);
-        }
-        let cluster = self.cluster();
-        let mut addresses: Vec<HostPort> = Vec::new();
-        let known = cluster.brokers.values().map(|broker| &broker.address);
-        for address in known.chain(&self.inner.config.bootstrap) {
-            if !addresses.contains(address) {
-                addresses.push(address.clone());
+    #[inline(never)]
+    pub(crate) fn any_broker(&self) -> BoxFuture<'_, Result<Connection, ClientError>> {
+        Box::pin(async move {
+            if let Some(connection) = self.inner.pool.any_open() {
+                return Ok(connection);
             }
-        }
-        let mut last = ClientError::Closed;
-        let (mut untried, mut attempts) = (addresses.iter(), FuturesUnordered::new());
-        loop {
-            if let Some(address) = untried.next() {
-                attempts.push(self.inner.pool.get(address));
+            let cluster = self.cluster();
+            let mut addresses: Vec<HostPort> = Vec::new();
+            let known = cluster.brokers.values().map(|broker| &broker.address);
+            for address in known.chain(&self.inner.config.bootstrap) {
+                if !addresses.contains(address) {
+                    addresses.push(address.clone());
+                }
             }
-            match odeon_kernel::clock::timeout(&**self.clock(), NEXT_ADDRESS_DELAY, attempts.next())
+            let mut last = ClientError::Closed;
+            let (mut untried, mut attempts) = (addresses.iter(), FuturesUnordered::new());
+            loop {
+                if let Some(address) = untried.next() {
+                    attempts.push(self.inner.pool.get(address));
+                }
+                match odeon_kernel::clock::timeout(
+                    &**self.clock(),
+                    NEXT_ADDRESS_DELAY,
+                    attempts.next(),
+                )
                 .await
-            {
-                Ok(Some(Ok(connection))) => return Ok(connection),
-                Ok(Some(Err(error))) => last = error,
-                Ok(None) => break,
-                Err(_) => {}
+                {
+                    Ok(Some(Ok(connection))) => return Ok(connection),
+                    Ok(Some(Err(error))) => last = error,
+                    Ok(None) => break,
+                    Err(_) => {}
+                }
             }
-        }
-        if let [_] = addresses.as_slice() {
-            return Err(last);
-        }
-        let shown: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-        Err(ClientError::NoBroker {
-            addresses: shown.join(", "),
-            last: Box::new(last),
+            if let [_] = addresses.as_slice() {
+                return Err(last);
+            }
+            let shown: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+            Err(ClientError::NoBroker {
+                addresses: shown.join(", "),
+                last: Box::new(last),
+            })
         })
     }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::iter::once;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use odeon_model::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use odeon_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -121,21 +122,24 @@ impl GroupMetadata {
 /// Fetches the committed offsets of `partitions`, or all of the group's for `None`. Partitions without an offset are
 /// omitted. A caller that names partitions will resume from their offsets, so the call then waits for open transactions
 /// that commit them.
-pub(crate) async fn fetch(
-    coordinator: &mut Coordinator,
-    partitions: Option<&[TopicPartition]>,
-) -> Result<Offsets, ClientError> {
-    let group = Arc::clone(&coordinator.key);
-    let request = |version| fetch_request(&group, partitions, version);
-    let response = coordinator
-        .call_patiently::<OffsetFetchRequest>(LAST_VERSION_WITH_NAMES, request, first_error)
-        .await?;
-    let answers = read(response, &group)?.into_iter();
-    let known = answers.filter_map(|(partition, answer)| {
-        let committed = answer.transpose()?;
-        Some(committed.map(|committed| (partition, committed)))
-    });
-    known.collect()
+#[inline(never)]
+pub(crate) fn fetch<'a>(
+    coordinator: &'a mut Coordinator,
+    partitions: Option<&'a [TopicPartition]>,
+) -> BoxFuture<'a, Result<Offsets, ClientError>> {
+    Box::pin(async move {
+        let group = Arc::clone(&coordinator.key);
+        let request = |version| fetch_request(&group, partitions, version);
+        let response = coordinator
+            .call_patiently::<OffsetFetchRequest>(LAST_VERSION_WITH_NAMES, request, first_error)
+            .await?;
+        let answers = read(response, &group)?.into_iter();
+        let known = answers.filter_map(|(partition, answer)| {
+            let committed = answer.transpose()?;
+            Some(committed.map(|committed| (partition, committed)))
+        });
+        known.collect()
+    })
 }
 
 /// As [`fetch`], with a single attempt, so that the caller can read other partitions while a transaction is open.
@@ -315,65 +319,69 @@ pub(crate) fn commit_code(code: i16) -> i16 {
 }
 
 /// Commits offsets, and returns the error of the first partition that failed. The others may be committed.
-pub(crate) async fn commit(
-    coordinator: &mut Coordinator,
-    committer: &Committer,
-    offsets: &Offsets,
-    ids: &TopicIds,
-) -> Result<(), ClientError> {
-    let group = Arc::clone(&coordinator.key);
-    let commit = CommitTopics::new(offsets, ids, &coordinator.client.cluster());
-    if commit.topics.is_empty() {
-        return commit.check(&group);
-    }
-    let timeout = coordinator.client.config().request_timeout;
-    let mut topics = Vec::new();
-    for (&(name, topic_id), offsets) in &commit.topics {
-        let partitions = offsets
-            .iter()
-            .map(|(index, committed)| OffsetCommitRequestPartition {
-                partition_index: *index,
-                committed_offset: committed.offset,
-                committed_leader_epoch: committed.leader_epoch,
-                committed_metadata: Some(committed.metadata.clone()),
+#[inline(never)]
+pub(crate) fn commit<'a>(
+    coordinator: &'a mut Coordinator,
+    committer: &'a Committer,
+    offsets: &'a Offsets,
+    ids: &'a TopicIds,
+) -> BoxFuture<'a, Result<(), ClientError>> {
+    Box::pin(async move {
+        let group = Arc::clone(&coordinator.key);
+        let commit = CommitTopics::new(offsets, ids, &coordinator.client.cluster());
+        if commit.topics.is_empty() {
+            return commit.check(&group);
+        }
+        let timeout = coordinator.client.config().request_timeout;
+        let mut topics = Vec::new();
+        for (&(name, topic_id), offsets) in &commit.topics {
+            let partitions =
+                offsets
+                    .iter()
+                    .map(|(index, committed)| OffsetCommitRequestPartition {
+                        partition_index: *index,
+                        committed_offset: committed.offset,
+                        committed_leader_epoch: committed.leader_epoch,
+                        committed_metadata: Some(committed.metadata.clone()),
+                        ..Default::default()
+                    });
+            topics.push(OffsetCommitRequestTopic {
+                name: name.to_owned(),
+                topic_id,
+                partitions: partitions.collect(),
                 ..Default::default()
             });
-        topics.push(OffsetCommitRequestTopic {
-            name: name.to_owned(),
-            topic_id,
-            partitions: partitions.collect(),
-            ..Default::default()
-        });
-    }
-    let newest = commit.newest_version(LAST_VERSION_WITH_NAMES);
-    let request = |version| OffsetCommitRequest {
-        group_id: group.to_string(),
-        generation_id_or_member_epoch: committer.generation,
-        member_id: committer.member_id.clone(),
-        group_instance_id: committer.instance_id.clone().filter(|_| version >= 7),
-        topics: topics.clone(),
-        ..Default::default()
-    };
-    let response = coordinator
-        .call::<OffsetCommitRequest>(newest, timeout, request, |response| {
-            let topics = response.topics.iter();
-            let mut codes = topics
-                .flat_map(|topic| &topic.partitions)
-                .map(|one| one.error_code);
-            codes.find(|code| *code != 0).unwrap_or(0)
-        })
-        .await?;
-    for topic in &response.topics {
-        for one in &topic.partitions {
-            let what = || {
-                let sent = topics
-                    .iter()
-                    .find(|sent| topic.name.is_empty() && sent.topic_id == topic.topic_id);
-                let name = sent.map_or(&topic.name, |sent| &sent.name);
-                format!("commit {name}-{} for group '{group}'", one.partition_index)
-            };
-            check(what, commit_code(one.error_code), None)?;
         }
-    }
-    commit.check(&group)
+        let newest = commit.newest_version(LAST_VERSION_WITH_NAMES);
+        let request = |version| OffsetCommitRequest {
+            group_id: group.to_string(),
+            generation_id_or_member_epoch: committer.generation,
+            member_id: committer.member_id.clone(),
+            group_instance_id: committer.instance_id.clone().filter(|_| version >= 7),
+            topics: topics.clone(),
+            ..Default::default()
+        };
+        let response = coordinator
+            .call::<OffsetCommitRequest>(newest, timeout, request, |response| {
+                let topics = response.topics.iter();
+                let mut codes = topics
+                    .flat_map(|topic| &topic.partitions)
+                    .map(|one| one.error_code);
+                codes.find(|code| *code != 0).unwrap_or(0)
+            })
+            .await?;
+        for topic in &response.topics {
+            for one in &topic.partitions {
+                let what = || {
+                    let sent = topics
+                        .iter()
+                        .find(|sent| topic.name.is_empty() && sent.topic_id == topic.topic_id);
+                    let name = sent.map_or(&topic.name, |sent| &sent.name);
+                    format!("commit {name}-{} for group '{group}'", one.partition_index)
+                };
+                check(what, commit_code(one.error_code), None)?;
+            }
+        }
+        commit.check(&group)
+    })
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use odeon_kernel::{TaskGuard, clock};
 use odeon_model::{LeaderEpoch, NodeId, Offset, TopicId, TopicPartition};
 use odeon_protocol::messages::FetchResponse;
@@ -280,62 +281,72 @@ impl Consumer {
     /// A failure that retrying cannot fix: the topic is not authorized, a position is out of range or its topic was
     /// recreated with [`OffsetReset::Error`], a batch is corrupt, or the group rejects the member.
     pub async fn poll(&mut self, max_wait: Duration) -> Result<Vec<ConsumedRecord>, ClientError> {
-        let deadline = Deadline::after(self.client.clock(), max_wait);
-        let _attending = self.group.as_ref().map(Group::attend);
-        if !self.maintain_group(&deadline).await? {
-            return Ok(Vec::new());
-        }
-        loop {
-            while let Ok(done) = self.done.try_recv() {
-                self.take(done)?;
-            }
-            // Fetches are sent before records are decoded. The brokers then work concurrently, and no await follows the
-            // decoding, so a cancellation loses no records.
-            let clock = Arc::clone(self.client.clock());
-            let limit = deadline.left().max(TROUBLE);
-            let asked = clock::timeout(&*clock, limit, self.ask()).await;
-            let mut has_discarded = false;
-            while let Some(fetched) = self.next_fetched() {
-                has_discarded = true;
-                let records = self.read(&fetched)?;
-                if !records.is_empty() {
-                    if let Ok(Err(error)) = &asked {
-                        tracing::warn!(
-                            %error,
-                            group = self.group_id(),
-                            "failed to fetch from some partitions; the others continue"
-                        );
-                    }
-                    return Ok(records);
-                }
-            }
-            // Buffered records are returned before an error.
-            let next_try = match asked {
-                Ok(asked) => asked?,
-                Err(clock::Elapsed) => Duration::ZERO,
-            };
-            if has_discarded {
-                // Discarding stale responses freed space for another fetch.
-                continue;
-            }
-            if deadline.is_over() {
+        self.poll_boxed(max_wait).await
+    }
+
+    #[inline(never)]
+    fn poll_boxed(
+        &mut self,
+        max_wait: Duration,
+    ) -> BoxFuture<'_, Result<Vec<ConsumedRecord>, ClientError>> {
+        Box::pin(async move {
+            let deadline = Deadline::after(self.client.clock(), max_wait);
+            let _attending = self.group.as_ref().map(Group::attend);
+            if !self.maintain_group(&deadline).await? {
                 return Ok(Vec::new());
             }
-            let pause = deadline.left().min(next_try);
-            let rebalances = self.rebalances();
-            tokio::select! {
-                biased;
-                done = self.done.recv() => match done {
-                    Some(done) => self.take(done)?,
-                    None => return Err(ClientError::Closed),
-                },
-                () = clock.sleep(pause) => {}
-                // The application may want to commit before partitions are revoked.
-                () = rebalances => if !self.positions.is_empty() || !self.maintain_group(&deadline).await? {
+            loop {
+                while let Ok(done) = self.done.try_recv() {
+                    self.take(done)?;
+                }
+                // Fetches are sent before records are decoded. The brokers then work concurrently, and no await
+                // follows the decoding, so a cancellation loses no records.
+                let clock = Arc::clone(self.client.clock());
+                let limit = deadline.left().max(TROUBLE);
+                let asked = clock::timeout(&*clock, limit, self.ask()).await;
+                let mut has_discarded = false;
+                while let Some(fetched) = self.next_fetched() {
+                    has_discarded = true;
+                    let records = self.read(&fetched)?;
+                    if !records.is_empty() {
+                        if let Ok(Err(error)) = &asked {
+                            tracing::warn!(
+                                %error,
+                                group = self.group_id(),
+                                "failed to fetch from some partitions; the others continue"
+                            );
+                        }
+                        return Ok(records);
+                    }
+                }
+                // Buffered records are returned before an error.
+                let next_try = match asked {
+                    Ok(asked) => asked?,
+                    Err(clock::Elapsed) => Duration::ZERO,
+                };
+                if has_discarded {
+                    // Discarding stale responses freed space for another fetch.
+                    continue;
+                }
+                if deadline.is_over() {
                     return Ok(Vec::new());
                 }
+                let pause = deadline.left().min(next_try);
+                let rebalances = self.rebalances();
+                tokio::select! {
+                    biased;
+                    done = self.done.recv() => match done {
+                        Some(done) => self.take(done)?,
+                        None => return Err(ClientError::Closed),
+                    },
+                    () = clock.sleep(pause) => {}
+                    // The application may want to commit before partitions are revoked.
+                    () = rebalances => if !self.positions.is_empty() || !self.maintain_group(&deadline).await? {
+                        return Ok(Vec::new());
+                    }
+                }
             }
-        }
+        })
     }
 
     /// Resolves unknown positions and sends fetches. Returns the longest time to wait before the next call.

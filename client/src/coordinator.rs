@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use odeon_kernel::locks;
 use odeon_model::ErrorCode;
 use odeon_model::config::HostPort;
@@ -274,14 +275,17 @@ impl Coordinator {
     }
 
     /// Looks the coordinator up once.
-    async fn find(&self) -> Result<HostPort, ClientError> {
-        if self.failing_for(LOOK_ELSEWHERE_AFTER).is_some() {
-            let found = self.client.ask_random_broker(|other| self.find_at(other));
-            if let Some(address) = found.await {
-                return Ok(address);
+    #[inline(never)]
+    fn find(&self) -> BoxFuture<'_, Result<HostPort, ClientError>> {
+        Box::pin(async move {
+            if self.failing_for(LOOK_ELSEWHERE_AFTER).is_some() {
+                let found = self.client.ask_random_broker(|other| self.find_at(other));
+                if let Some(address) = found.await {
+                    return Ok(address);
+                }
             }
-        }
-        self.find_at(self.client.any_broker().await?).await
+            self.find_at(self.client.any_broker().await?).await
+        })
     }
 
     async fn find_at(&self, connection: Connection) -> Result<HostPort, ClientError> {

@@ -29,6 +29,9 @@
 //! | Choose partitions | [`partitioner`] |
 //! | Handle errors | [`ClientError`] |
 
+// The body of an `async fn` is compiled again in each crate that awaits it. Large bodies that many crates use are
+// therefore in non-generic `#[inline(never)]` functions that return a `BoxFuture`. None of them runs for each record.
+
 mod address;
 mod admin;
 mod client;

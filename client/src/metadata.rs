@@ -1,6 +1,6 @@
 //! The cached cluster metadata, and the rules for merging a response into it. Does no I/O.
 //!
-//! A stale response does not lower a partition's leader epoch, unless all responses have been stale for five minutes.
+//! Within one topic id, a response does not lower a leader epoch, unless all responses have been stale for 5 minutes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

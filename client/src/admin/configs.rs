@@ -2,6 +2,7 @@
 //!
 //! Changes are incremental: properties that a change does not name keep their values.
 
+use futures_util::future::BoxFuture;
 use odeon_model::{ErrorCode, NodeId};
 use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use odeon_protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -259,25 +260,36 @@ impl Admin {
         topics: &[&str],
         keys: &[&str],
     ) -> Result<Results<Vec<ConfigDetails>>, ClientError> {
-        let keys: Vec<String> = keys.iter().map(|key| (*key).to_owned()).collect();
-        let mut results = Vec::with_capacity(topics.len());
-        for chunk in topics.chunks(TOPICS_PER_REQUEST) {
-            let mut request = DescribeConfigsRequest::default();
-            for topic in chunk {
-                request.resources.push(DescribeConfigsResource {
-                    resource_type: TOPIC,
-                    resource_name: (*topic).to_owned(),
-                    configuration_keys: (!keys.is_empty()).then(|| keys.clone()),
-                    ..Default::default()
-                });
+        self.topics_configs_boxed(topics, keys).await
+    }
+
+    #[inline(never)]
+    fn topics_configs_boxed<'a>(
+        &'a self,
+        topics: &'a [&'a str],
+        keys: &'a [&'a str],
+    ) -> BoxFuture<'a, Result<Results<Vec<ConfigDetails>>, ClientError>> {
+        Box::pin(async move {
+            let keys: Vec<String> = keys.iter().map(|key| (*key).to_owned()).collect();
+            let mut results = Vec::with_capacity(topics.len());
+            for chunk in topics.chunks(TOPICS_PER_REQUEST) {
+                let mut request = DescribeConfigsRequest::default();
+                for topic in chunk {
+                    request.resources.push(DescribeConfigsResource {
+                        resource_type: TOPIC,
+                        resource_name: (*topic).to_owned(),
+                        configuration_keys: (!keys.is_empty()).then(|| keys.clone()),
+                        ..Default::default()
+                    });
+                }
+                for result in self.client.call_any(&request).await?.results {
+                    let topic = result.resource_name.clone();
+                    let subject = ConfigResource::Topic(topic.clone()).subject();
+                    results.push((topic, details(&subject, result)));
+                }
             }
-            for result in self.client.call_any(&request).await?.results {
-                let topic = result.resource_name.clone();
-                let subject = ConfigResource::Topic(topic.clone()).subject();
-                results.push((topic, details(&subject, result)));
-            }
-        }
-        Ok(results)
+            Ok(results)
+        })
     }
 
     /// Returns all properties of a resource with their sources and documentation, sorted by name.

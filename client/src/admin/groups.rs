@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use odeon_model::{ErrorCode, Offset, TopicPartition};
 use odeon_protocol::ApiKey;
 use odeon_protocol::messages::{
@@ -102,26 +102,36 @@ impl Admin {
     /// # Errors
     /// The group does not exist, or the coordinator rejects the request or does not respond.
     pub async fn describe_group(&self, group_id: &str) -> Result<DescribedGroup, ClientError> {
-        let mut coordinator = Coordinator::new(self.client.clone(), group_id);
-        let has_new = coordinator
-            .connection()
-            .await?
-            .versions()
-            .has(ApiKey::ConsumerGroupDescribe);
-        if has_new {
-            let group = describe_consumer_group(&mut coordinator).await?;
-            if let Some(group) = group {
-                return Ok(group);
+        self.describe_group_boxed(group_id).await
+    }
+
+    #[inline(never)]
+    fn describe_group_boxed<'a>(
+        &'a self,
+        group_id: &'a str,
+    ) -> BoxFuture<'a, Result<DescribedGroup, ClientError>> {
+        Box::pin(async move {
+            let mut coordinator = Coordinator::new(self.client.clone(), group_id);
+            let has_new = coordinator
+                .connection()
+                .await?
+                .versions()
+                .has(ApiKey::ConsumerGroupDescribe);
+            if has_new {
+                let group = describe_consumer_group(&mut coordinator).await?;
+                if let Some(group) = group {
+                    return Ok(group);
+                }
             }
-        }
-        match describe_classic_group(&mut coordinator).await {
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
-                Box::pin(super::streams_groups::describe(&mut coordinator))
-                    .await?
-                    .ok_or(error)
+            match describe_classic_group(&mut coordinator).await {
+                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+                    Box::pin(super::streams_groups::describe(&mut coordinator))
+                        .await?
+                        .ok_or(error)
+                }
+                described => described,
             }
-            described => described,
-        }
+        })
     }
 
     /// Deletes an empty group and its committed offsets.
@@ -195,8 +205,19 @@ impl Admin {
         wanted: &BTreeMap<TopicPartition, OffsetSpec>,
         isolation: Isolation,
     ) -> Result<BTreeMap<TopicPartition, Option<FoundOffset>>, ClientError> {
-        Box::pin(self.client.confirm_leaders(wanted)).await?;
-        self.client.list_offsets(wanted, isolation).await
+        self.list_offsets_boxed(wanted, isolation).await
+    }
+
+    #[inline(never)]
+    fn list_offsets_boxed<'a>(
+        &'a self,
+        wanted: &'a BTreeMap<TopicPartition, OffsetSpec>,
+        isolation: Isolation,
+    ) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, Option<FoundOffset>>, ClientError>> {
+        Box::pin(async move {
+            Box::pin(self.client.confirm_leaders(wanted)).await?;
+            self.client.list_offsets(wanted, isolation).await
+        })
     }
 }
 

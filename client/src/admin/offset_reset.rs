@@ -114,7 +114,7 @@ impl Admin {
                 offsets.map(|(key, one)| (key, one.offset)).collect()
             }
         };
-        let (mut active_members, share) = match Box::pin(self.describe_group(group_id)).await {
+        let (mut active_members, share) = match self.describe_group(group_id).await {
             Err(error) if is_new(&error) => (0, Box::pin(self.share_group_status(group_id)).await?),
             result => (result?.members.len(), None),
         };
@@ -215,7 +215,7 @@ impl Admin {
         spec: OffsetSpec,
     ) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
         let wanted: BTreeMap<_, _> = partitions.iter().map(|one| (one.clone(), spec)).collect();
-        let found = Box::pin(self.list_offsets(&wanted, Isolation::default())).await?;
+        let found = self.list_offsets(&wanted, Isolation::default()).await?;
         let found = found.into_iter();
         Ok(found
             .filter_map(|(partition, found)| Some((partition, found?.offset)))

@@ -41,7 +41,7 @@ impl Admin {
     /// The group does not exist, or the coordinator rejects a request or does not respond.
     pub async fn group_status(&self, group_id: &str) -> Result<GroupStatus, ClientError> {
         let (group, offsets) = join(
-            Box::pin(self.describe_group(group_id)),
+            self.describe_group(group_id),
             Box::pin(self.group_offsets(group_id)),
         )
         .await;

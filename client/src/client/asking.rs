@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use odeon_kernel::clock;
 use odeon_model::config::HostPort;
 use odeon_model::{ErrorCode, TopicId};
@@ -53,16 +54,19 @@ impl Client {
         self.ask_elsewhere(named(topics)).await
     }
 
-    async fn ask_elsewhere(
+    #[inline(never)]
+    fn ask_elsewhere(
         &self,
         topics: Vec<MetadataRequestTopic>,
-    ) -> Result<Learned, ClientError> {
-        let request = &request(Some(topics), false);
-        let ask = |connection| self.metadata_from(connection, request);
-        match self.ask_random_broker(ask).await {
-            Some(learned) => Ok(learned),
-            None => self.ask_for(request.topics.clone(), false).await,
-        }
+    ) -> BoxFuture<'_, Result<Learned, ClientError>> {
+        Box::pin(async move {
+            let request = &request(Some(topics), false);
+            let ask = |connection| self.metadata_from(connection, request);
+            match self.ask_random_broker(ask).await {
+                Some(learned) => Ok(learned),
+                None => self.ask_for(request.topics.clone(), false).await,
+            }
+        })
     }
 
     /// Runs `ask` on a connection to a broker that is chosen at random. Returns `None` if that fails or takes long.
@@ -149,14 +153,17 @@ impl Client {
         found(&self.refresh_elsewhere(&[name]).await?, name)
     }
 
-    async fn ask_for(
+    #[inline(never)]
+    fn ask_for(
         &self,
         topics: Option<Vec<MetadataRequestTopic>>,
         auto_create: bool,
-    ) -> Result<Learned, ClientError> {
-        let (client, request) = (self.clone(), request(topics, auto_create));
-        let asked = async move { client.patiently(|| client.fetch_metadata(&request)).await };
-        to_the_end(Box::pin(asked)).await
+    ) -> BoxFuture<'_, Result<Learned, ClientError>> {
+        Box::pin(async move {
+            let (client, request) = (self.clone(), request(topics, auto_create));
+            let asked = async move { client.patiently(|| client.fetch_metadata(&request)).await };
+            to_the_end(Box::pin(asked)).await
+        })
     }
 
     /// One attempt. If the usual broker has no usable metadata, another one may.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use odeon_kernel::{TaskGuard, clock};
 use odeon_model::{Offset, TopicPartition};
 
@@ -129,14 +130,21 @@ impl Consumer {
     ///
     /// # Errors
     /// The commit or the leave request failed. The consumer is closed anyway.
-    pub async fn close(mut self) -> Result<(), ClientError> {
-        self.leave_former().await;
-        let left = match self.unsubscribe() {
-            Some(pending_leave) => pending_leave.commit_and_leave().await,
-            None => Ok(()),
-        };
-        Box::pin(self.close_sessions()).await;
-        left
+    pub async fn close(self) -> Result<(), ClientError> {
+        self.close_boxed().await
+    }
+
+    #[inline(never)]
+    fn close_boxed(mut self) -> BoxFuture<'static, Result<(), ClientError>> {
+        Box::pin(async move {
+            self.leave_former().await;
+            let left = match self.unsubscribe() {
+                Some(pending_leave) => pending_leave.commit_and_leave().await,
+                None => Ok(()),
+            };
+            Box::pin(self.close_sessions()).await;
+            left
+        })
     }
 
     /// Commits `offsets` and leaves the group, less than 5 s after `deadline`. Each step is tried even if the one

@@ -79,7 +79,7 @@ impl Reader {
             if let Some(record) = self.records.next() {
                 return Ok(record);
             }
-            let poll = Box::pin(self.consumer.poll(Duration::from_secs(1)));
+            let poll = self.consumer.poll(Duration::from_secs(1));
             self.records = poll.await?.into_iter();
         }
     }

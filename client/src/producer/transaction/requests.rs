@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use odeon_model::{ErrorCode, TopicPartition};
 use odeon_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use odeon_protocol::messages::txn_offset_commit_request::{
@@ -32,68 +33,76 @@ const LAST_CLASSIC_COMMIT: i16 = 4;
 const LAST_COMMIT_WITH_NAMES: i16 = 5;
 
 /// Gets a producer id and a new epoch for the transactional id. `last` is this producer's previous identity, if any.
-pub(super) async fn init(
+#[inline(never)]
+pub(super) fn init(
     coordinator: &mut Coordinator,
     timeout: Duration,
     last: Option<Identity>,
-) -> Result<Identity, ClientError> {
-    let id = coordinator.key.to_string();
-    let request = |_| InitProducerIdRequest {
-        transactional_id: Some(id.clone()),
-        transaction_timeout_ms: millis(timeout),
-        producer_id: last.map_or(-1, |last| last.producer_id),
-        producer_epoch: last.map_or(-1, |last| last.epoch),
-        ..Default::default()
-    };
-    let response = coordinator
-        .call_patiently::<InitProducerIdRequest>(i16::MAX, request, |response| response.error_code)
-        .await?;
-    let what = || format!("initialise transactional id '{id}'");
-    let taken = check(what, response.error_code, None);
-    taken.map_err(|error| match last {
-        None => error,
-        Some(_) => ClientError::ProducerFenced(Box::new(error)),
-    })?;
-    let connection = coordinator.connection().await?;
-    let version = match connection.versions().feature(FEATURE) {
-        Some(2..) => TransactionVersion::EpochBump,
-        _ => TransactionVersion::Classic,
-    };
-    Ok(Identity {
-        producer_id: response.producer_id,
-        epoch: response.producer_epoch,
-        transactions: Some(version),
+) -> BoxFuture<'_, Result<Identity, ClientError>> {
+    Box::pin(async move {
+        let id = coordinator.key.to_string();
+        let request = |_| InitProducerIdRequest {
+            transactional_id: Some(id.clone()),
+            transaction_timeout_ms: millis(timeout),
+            producer_id: last.map_or(-1, |last| last.producer_id),
+            producer_epoch: last.map_or(-1, |last| last.epoch),
+            ..Default::default()
+        };
+        let response = coordinator
+            .call_patiently::<InitProducerIdRequest>(i16::MAX, request, |response| {
+                response.error_code
+            })
+            .await?;
+        let what = || format!("initialise transactional id '{id}'");
+        let taken = check(what, response.error_code, None);
+        taken.map_err(|error| match last {
+            None => error,
+            Some(_) => ClientError::ProducerFenced(Box::new(error)),
+        })?;
+        let connection = coordinator.connection().await?;
+        let version = match connection.versions().feature(FEATURE) {
+            Some(2..) => TransactionVersion::EpochBump,
+            _ => TransactionVersion::Classic,
+        };
+        Ok(Identity {
+            producer_id: response.producer_id,
+            epoch: response.producer_epoch,
+            transactions: Some(version),
+        })
     })
 }
 
 /// Adds a partition to the transaction. Only transaction version 1 needs this.
-pub(super) async fn add_partition(
-    coordinator: &mut Coordinator,
+#[inline(never)]
+pub(super) fn add_partition<'a>(
+    coordinator: &'a mut Coordinator,
     identity: Identity,
-    partition: &TopicPartition,
-) -> Result<(), ClientError> {
-    let id = coordinator.key.to_string();
-    let request = |_| AddPartitionsToTxnRequest {
-        v3_and_below_transactional_id: id.clone(),
-        v3_and_below_producer_id: identity.producer_id,
-        v3_and_below_producer_epoch: identity.epoch,
-        v3_and_below_topics: vec![AddPartitionsToTxnTopic {
-            name: partition.topic.to_string(),
-            partitions: vec![partition.partition],
+    partition: &'a TopicPartition,
+) -> BoxFuture<'a, Result<(), ClientError>> {
+    Box::pin(async move {
+        let id = coordinator.key.to_string();
+        let request = |_| AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: id.clone(),
+            v3_and_below_producer_id: identity.producer_id,
+            v3_and_below_producer_epoch: identity.epoch,
+            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
+                name: partition.topic.to_string(),
+                partitions: vec![partition.partition],
+                ..Default::default()
+            }],
             ..Default::default()
-        }],
-        ..Default::default()
-    };
-    let code = |response: &AddPartitionsToTxnResponse| {
-        let topics = response.results_by_topic_v3_and_below.iter();
-        let mut partitions = topics.flat_map(|topic| &topic.results_by_partition);
-        partitions.next().map_or(0, |one| one.partition_error_code)
-    };
-    let response = coordinator
-        .call_patiently::<AddPartitionsToTxnRequest>(LAST_ADD_FOR_CLIENTS, request, code)
-        .await?;
-    let what = || format!("add {partition} to the transaction");
-    classify(what, code(&response))
+        };
+        let code = |response: &AddPartitionsToTxnResponse| {
+            let topics = response.results_by_topic_v3_and_below.iter();
+            let mut partitions = topics.flat_map(|topic| &topic.results_by_partition);
+            partitions.next().map_or(0, |one| one.partition_error_code)
+        };
+        let response = coordinator
+            .call_patiently::<AddPartitionsToTxnRequest>(LAST_ADD_FOR_CLIENTS, request, code)
+            .await?;
+        let what = || format!("add {partition} to the transaction");
+        classify(what, code(&response))
+    })
 }
 
 /// Adds a group's offsets to the transaction. Only transaction version 1 needs this.
@@ -183,51 +192,54 @@ fn topics(commit: &CommitTopics<'_>) -> Vec<TxnOffsetCommitRequestTopic> {
 }
 
 /// Commits or aborts the transaction, and returns the identity for the next one.
-pub(super) async fn end(
+#[inline(never)]
+pub(super) fn end(
     coordinator: &mut Coordinator,
     identity: Identity,
     commit: bool,
-) -> Result<Identity, ClientError> {
-    let id = coordinator.key.to_string();
-    let is_classic = identity.transactions == Some(TransactionVersion::Classic);
-    let newest = if is_classic {
-        LAST_CLASSIC_END
-    } else {
-        i16::MAX
-    };
-    let request = |_| EndTxnRequest {
-        transactional_id: id.clone(),
-        producer_id: identity.producer_id,
-        producer_epoch: identity.epoch,
-        committed: commit,
-        ..Default::default()
-    };
-    let response = coordinator
-        .call_patiently::<EndTxnRequest>(newest, request, |response| response.error_code)
-        .await?;
-    let code = ErrorCode::from_code(response.error_code);
-    let what = || format!("end the transaction of '{id}'");
-    match code {
-        ErrorCode::None if response.producer_id >= 0 => Ok(Identity {
-            producer_id: response.producer_id,
-            epoch: response.producer_epoch,
-            ..identity
-        }),
-        ErrorCode::None => Ok(identity),
-        // No part of the transaction reached the coordinator, so there is nothing to abort.
-        ErrorCode::InvalidTxnState if is_classic && !commit => Ok(identity),
-        // The coordinator may have logged the decision before it failed. The next `begin` repeats the request.
-        _ if code == ErrorCode::UnknownServerError || commit && !rules_out_commit(code) => {
-            let action = if commit { "commit" } else { "abort" };
-            let what = format!("{action} the transaction of '{id}' (outcome unknown)");
-            Err(ClientError::refused(what, response.error_code, None))
+) -> BoxFuture<'_, Result<Identity, ClientError>> {
+    Box::pin(async move {
+        let id = coordinator.key.to_string();
+        let is_classic = identity.transactions == Some(TransactionVersion::Classic);
+        let newest = if is_classic {
+            LAST_CLASSIC_END
+        } else {
+            i16::MAX
+        };
+        let request = |_| EndTxnRequest {
+            transactional_id: id.clone(),
+            producer_id: identity.producer_id,
+            producer_epoch: identity.epoch,
+            committed: commit,
+            ..Default::default()
+        };
+        let response = coordinator
+            .call_patiently::<EndTxnRequest>(newest, request, |response| response.error_code)
+            .await?;
+        let code = ErrorCode::from_code(response.error_code);
+        let what = || format!("end the transaction of '{id}'");
+        match code {
+            ErrorCode::None if response.producer_id >= 0 => Ok(Identity {
+                producer_id: response.producer_id,
+                epoch: response.producer_epoch,
+                ..identity
+            }),
+            ErrorCode::None => Ok(identity),
+            // No part of the transaction reached the coordinator, so there is nothing to abort.
+            ErrorCode::InvalidTxnState if is_classic && !commit => Ok(identity),
+            // The coordinator may have logged the decision before it failed. The next `begin` repeats the request.
+            _ if code == ErrorCode::UnknownServerError || commit && !rules_out_commit(code) => {
+                let action = if commit { "commit" } else { "abort" };
+                let what = format!("{action} the transaction of '{id}' (outcome unknown)");
+                Err(ClientError::refused(what, response.error_code, None))
+            }
+            _ if commit => classify(what, response.error_code).map(|()| identity),
+            _ => {
+                let error = ClientError::refused(what(), response.error_code, None);
+                Err(ClientError::ProducerFenced(Box::new(error)))
+            }
         }
-        _ if commit => classify(what, response.error_code).map(|()| identity),
-        _ => {
-            let error = ClientError::refused(what(), response.error_code, None);
-            Err(ClientError::ProducerFenced(Box::new(error)))
-        }
-    }
+    })
 }
 
 /// Whether an error of EndTxn shows that the coordinator did not accept the request.
