@@ -361,7 +361,7 @@ fn read_from(log: &Log, mut offset: i64) -> Result<Vec<Batch>, Box<dyn std::erro
 
 #[test]
 fn power_cuts_lose_nothing_acknowledged_of_many_partitions() {
-    for seed in 0..number("ODEON_POWER_SEEDS", 300) {
+    for seed in 0..number("ODEON_POWER_SEEDS", 100) {
         if let Err(what) = Run::new(seed).go(None) {
             panic!("seed {seed}: {what}");
         }
@@ -370,21 +370,14 @@ fn power_cuts_lose_nothing_acknowledged_of_many_partitions() {
 
 #[test]
 fn missing_syncs_are_found_in_the_log_and_in_the_checkpoints() {
-    for (bug, places) in [
-        (IgnoredSync::Files, &["log", "checkpoint"][..]),
-        (IgnoredSync::Dirs, &["log", "checkpoint"]),
-        (IgnoredSync::Renames, &["log", "checkpoint"]),
-    ] {
-        let outcomes = (0..150).map(|seed| Run::new(seed).go(Some(bug)));
-        let faults: Vec<String> = outcomes.filter_map(Result::err).collect();
-        for place in places {
-            let found = faults
-                .iter()
-                .filter(|fault| fault.starts_with(place))
-                .count();
-            eprintln!("{bug:?} is found {found} times in the {place}");
-            assert!(found > 0, "{bug:?} in the {place}: {faults:?}");
-        }
+    for bug in [IgnoredSync::Files, IgnoredSync::Dirs, IgnoredSync::Renames] {
+        let mut missing = vec!["log", "checkpoint"];
+        let mut faults = (0..150).filter_map(|seed| Run::new(seed).go(Some(bug)).err());
+        let all_found = faults.any(|fault| {
+            missing.retain(|place| !fault.starts_with(*place));
+            missing.is_empty()
+        });
+        assert!(all_found, "{bug:?} is not found in {missing:?}");
     }
 }
 

@@ -1,6 +1,5 @@
 //! Everything that happened in a run, in order, as lines that another run can be compared with.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -31,11 +30,11 @@ impl History {
     }
 }
 
-/// The same for the same bytes, in every process.
+/// A checksum that is the same in every process, and fast on megabytes in a debug build.
 pub fn digest(bytes: &[u8]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    bytes.hash(&mut hasher);
-    hasher.finish()
+    let mut crc = flate2::Crc::new();
+    crc.update(bytes);
+    crc.sum().into()
 }
 
 /// A digest of all names and bytes below `dir`.

@@ -93,6 +93,7 @@ fn find(place: &str, bug: IgnoredSync, of: fn(&str) -> bool, words: &[&str]) {
 const ALL: [IgnoredSync; 3] = [IgnoredSync::Files, IgnoredSync::Dirs, IgnoredSync::Renames];
 
 #[test]
+#[ignore = "searches many seeds: cargo xtask powercut"]
 fn missing_syncs_are_found_in_the_log() {
     for bug in ALL {
         let of = |path: &str| path.contains("/orders-") || path.contains("/short-");
@@ -101,6 +102,7 @@ fn missing_syncs_are_found_in_the_log() {
 }
 
 #[test]
+#[ignore = "searches many seeds: cargo xtask powercut"]
 fn missing_syncs_are_found_in_the_checkpoints() {
     // With intact summaries, recovery restores a lost start offset from the leader epochs.
     let checkpoints =

@@ -103,6 +103,7 @@ pub(crate) fn power(seeds: u64) -> Result<()> {
         suite("crash::power"),
         suite("sim::tests"),
     ] {
+        cargo.arg("--include-ignored");
         sh::run_tests(cargo.env("ODEON_POWER_SEEDS", seeds.to_string()))?;
     }
     Ok(())

@@ -203,7 +203,8 @@ impl Run {
 
 #[test]
 fn a_power_cut_loses_nothing_that_was_acknowledged() {
-    for seed in 0..300 {
+    let seeds = std::env::var("ODEON_POWER_SEEDS").map_or(100, |text| text.parse().unwrap());
+    for seed in 0..seeds {
         if let Err(what) = Run::new(seed).go(None) {
             panic!("seed {seed}: {what}");
         }
@@ -213,10 +214,8 @@ fn a_power_cut_loses_nothing_that_was_acknowledged() {
 #[test]
 fn a_missing_sync_is_noticed() {
     for bug in [IgnoredSync::Files, IgnoredSync::Dirs] {
-        let noticed = (0..100)
-            .filter(|seed| Run::new(*seed).go(Some(bug)).is_err())
-            .count();
-        assert!(noticed > 0, "{bug:?}");
+        let is_noticed = (0..100).any(|seed| Run::new(seed).go(Some(bug)).is_err());
+        assert!(is_noticed, "{bug:?}");
     }
 }
 

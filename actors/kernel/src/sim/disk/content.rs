@@ -143,10 +143,8 @@ impl Content {
             if survivor < versions.len() {
                 let sector = versions.swap_remove(survivor);
                 let end = len.min(start + SECTOR_BYTES);
-                match sector {
-                    Some(old) => self.bytes[start..end].copy_from_slice(&old[..end - start]),
-                    None => self.bytes[start..end].fill(0),
-                }
+                let old = sector.as_deref().unwrap_or(&[0; SECTOR_BYTES]);
+                self.bytes[start..end].copy_from_slice(&old[..end - start]);
             }
         }
     }

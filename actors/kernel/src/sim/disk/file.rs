@@ -112,10 +112,11 @@ impl DiskFile for SimFile {
             return fault.map_or(Ok(()), Err);
         }
         let offset_at = to_usize(offset)?;
-        let bytes: Vec<u8> = slices
-            .iter()
-            .flat_map(|slice| slice.iter().copied())
-            .collect();
+        // Whole slices: copying byte by byte is slow in a build without optimization.
+        let mut bytes: Vec<u8> = Vec::new();
+        for slice in slices {
+            bytes.extend_from_slice(slice);
+        }
         let (free, len) = self.room()?;
         let fits = to_usize(len.max(offset).saturating_add(free).min(1 << 40))? - offset_at;
         let (fits, result) = match fault {

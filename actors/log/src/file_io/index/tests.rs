@@ -35,7 +35,8 @@ fn every_entry_is_found_in_memory_and_in_the_file() {
     }
     let check = |index: &IndexFile<OffsetEntry>| {
         assert_eq!(index.len().unwrap(), 1000);
-        for target in 0..10_050 {
+        // Each entry's offset, and the offsets just after and just before it.
+        for target in (0..10_050).filter(|target| matches!(target % 10, 0 | 1 | 9)) {
             let found = index.last_where(|e| e.relative_offset <= target).unwrap();
             let wanted = (target / 10).min(1000);
             assert_eq!(found, (wanted > 0).then(|| entry(wanted)), "{target}");
