@@ -285,6 +285,7 @@ impl NodeProcess {
              controller.listener.names=CONTROLLER\n\
              listeners={listeners}\n\
              offsets.topic.replication.factor=1\noffsets.topic.num.partitions=4\n\
+             group.initial.rebalance.delay.ms=0\n\
              log.dirs={}\n",
             self.id,
             self.voters,

@@ -69,7 +69,7 @@ fn a_rolling_restart_fails_no_record_of_producers_at_their_defaults() {
 #[test]
 #[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
 fn a_member_of_the_load_closes_with_an_assignment_that_it_has_not_polled() {
-    let node = NodeProcess::start(&[("group.initial.rebalance.delay.ms", "0")]);
+    let node = NodeProcess::start(&[]);
     let shape = serde_json::json!({ "bootstrap": node.address().to_string() });
     let status = Load::script("late_assignment.py", &shape).ask("status");
     assert_eq!(status["faults"], serde_json::json!([]));

@@ -52,7 +52,7 @@ async fn start() -> (NodeProcess, World) {
         MEMORY_CAP_BYTES,
         &[
             ("auto.create.topics.enable", "false"),
-            ("group.initial.rebalance.delay.ms", "0"),
+            ("group.min.session.timeout.ms", "100"),
             ("offsets.topic.num.partitions", "1"),
             ("transaction.state.log.num.partitions", "1"),
             ("transaction.state.log.replication.factor", "1"),
@@ -100,6 +100,12 @@ fn table(world: &World) -> Vec<Sample> {
         [*versions.start(), *versions.end()].contains(&sample.version)
             && !["empty", "wrong"].contains(&sample.label)
     });
+    // Each JoinGroup waits until the member that the previous one added has timed out.
+    for sample in table.iter_mut().filter(|one| one.key == ApiKey::JoinGroup) {
+        let mut request = samples::join(sample.version, "joined-0");
+        request.session_timeout_ms = 100;
+        sample.frame = frame_of(1, sample.version, &request);
+    }
     table
 }
 

@@ -1,4 +1,4 @@
-//! What is about consumer groups.
+//! Sample requests for classic consumer groups and their offsets.
 
 use bytes::Bytes;
 use odeon_protocol::messages as m;
@@ -234,20 +234,21 @@ pub fn leave(version: i16, group: &str, member: &str) -> m::LeaveGroupRequest {
 
 fn members(samples: &mut Samples) {
     samples.add(|version, label| {
-        let mut request = join(version, "joined", "");
+        // One group for each version: a second member would wait for the first to rejoin.
+        let mut request = join(version, &format!("joined-{version}"), "");
         if label == "wrong" {
             request.session_timeout_ms = 1;
         }
         request
     });
-    samples.add(|version, _| sync(version, "joined", "nobody", 1));
+    samples.add(|version, _| sync(version, "joined-0", "nobody", 1));
     samples.add(|_, _| m::HeartbeatRequest {
-        group_id: "joined".to_owned(),
+        group_id: "joined-0".to_owned(),
         generation_id: 1,
         member_id: "nobody".to_owned(),
         ..Default::default()
     });
-    samples.add(|version, _| leave(version, "joined", "nobody"));
+    samples.add(|version, _| leave(version, "joined-0", "nobody"));
 }
 
 /// A commit without a member.
