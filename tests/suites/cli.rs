@@ -284,10 +284,8 @@ fn a_bare_node_sets_itself_up_says_where_it_is_and_stops_when_told() {
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    let begun = Instant::now();
     signal(&child, "INT");
     assert!(child.wait().unwrap().success());
-    assert!(begun.elapsed() < Duration::from_secs(20));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Three nodes in this process, on real time.
+//! Three nodes in this process. Tests that limit a duration use simulated time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use odeon_kernel::spawn;
 use odeon_model::ErrorCode;
 use odeon_tests::cluster::ops::Trouble;
-use odeon_tests::{ClusterClient, TestCluster};
+use odeon_tests::{ClusterBuilder, ClusterClient, TestCluster};
 
 mod committed;
 mod compaction;
@@ -160,8 +160,7 @@ fn a_node_that_is_stopped_hands_over_what_it_leads() {
 
 #[test]
 fn a_cut_off_leader_is_replaced_within_seconds_and_acknowledges_nothing_more() {
-    threads(async {
-        let cluster = TestCluster::start(3).await;
+    crate::durability::simulate(ClusterBuilder::new(3), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 3).await;
         let first = orders.produce(0, "a").await;
         let leader = orders.leader(0).await;
@@ -192,6 +191,7 @@ fn a_cut_off_leader_is_replaced_within_seconds_and_acknowledges_nothing_more() {
             if let Ok(offset) = client.produce(now, "orders", 0, batch).await {
                 break offset;
             }
+            clock.sleep(Duration::from_millis(10)).await;
         };
         assert!(end > first);
         assert!(lost.await.unwrap().is_err());
@@ -209,7 +209,6 @@ fn a_cut_off_leader_is_replaced_within_seconds_and_acknowledges_nothing_more() {
         assert!(!found.contains(&"lost".to_owned()), "{found:?}");
         let last = found.last().map(String::as_str);
         assert_eq!((&*found[0], last), ("a", Some("b")));
-        cluster.shutdown().await;
     });
 }
 

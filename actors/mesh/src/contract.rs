@@ -167,7 +167,7 @@ pub async fn a_silent_handler_costs_the_caller_its_deadline(bed: &dyn Testbed) {
     let late = bed.mesh(1).call(2, "never", Bytes::new(), SHORT).await;
     assert_eq!(late, Err(MeshError::DeadlineExceeded));
     let took = bed.clock().monotonic() - before;
-    assert!((SHORT..SHORT * 10).contains(&took), "{took:?}");
+    assert!((SHORT..LONG).contains(&took), "{took:?}");
     assert_echo(&*bed.mesh(1), 2).await;
 }
 

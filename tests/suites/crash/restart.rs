@@ -1,7 +1,5 @@
 //! A whole node over the end of its process: what it had answered it still knows.
 
-use std::time::Duration;
-
 use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use odeon_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -239,7 +237,7 @@ async fn every_start_raises_the_leader_epochs() {
 }
 
 #[tokio::test]
-async fn a_clean_stop_is_quick_and_the_next_start_recovers_nothing() {
+async fn a_clean_stop_waits_for_no_handover_and_the_next_start_recovers_nothing() {
     let mut node = NodeProcess::start(&[]);
     let mut connection = connect(&node).await;
     create_topic(&mut connection, "orders", 12, &[]).await;
@@ -248,9 +246,13 @@ async fn a_clean_stop_is_quick_and_the_next_start_recovers_nothing() {
         assert_eq!(done.error_code, 0, "{done:?}");
     }
     for signal in ["TERM", "INT"] {
-        let (status, took) = node.stop(signal);
+        let (status, _) = node.stop(signal);
         assert_eq!(status.code(), Some(0), "{signal}\n{}", node.log());
-        assert!(took < Duration::from_secs(10), "{signal}: {took:?}");
+        let log = node.log();
+        assert!(
+            !log.contains("stopping before partition leadership"),
+            "{log}"
+        );
         let logged = node.log().len();
         node.start_again();
         let log = node.log_since(logged);

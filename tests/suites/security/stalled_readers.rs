@@ -63,6 +63,8 @@ fn consume(stream: &mut dyn Stream, value: &str) {
 
 /// Each of `clients` connections sends `request`, and reads only the length of the response. Returns the node's log.
 async fn stall(uses_tls: bool, batch_bytes: usize, clients: usize, request: Vec<u8>) -> String {
+    // Together, these tests open more sockets than the usual soft limit of 1,024.
+    odeon_kernel::system::raise_descriptor_limit();
     let (pki, [port]) = (Pki::new(), free_port_pairs());
     let store = pki.write("node.pem", &pki.key_store("node", Usage::Server));
     let node = NodeProcess::start_with_memory_limit(

@@ -165,7 +165,7 @@ async fn a_peer_that_stops_is_told_lost_but_not_dead_until_it_dies() {
     two.signal("STOP").await;
     assert_eq!(events.recv().await, Some(LinkEvent::Down(2, 22)));
     let took = clock.monotonic() - before;
-    assert!(took < Duration::from_secs(10), "{took:?}");
+    assert!(took < LONG, "{took:?}");
     two.signal("CONT").await;
     assert_eq!(events.recv().await, Some(LinkEvent::Up(2, 22)));
     ping(&one, 2).await.unwrap();
