@@ -172,6 +172,7 @@ fn build(has_parquet: bool) -> Result<(PathBuf, PathBuf)> {
     let mut cargo = Command::new("cargo");
     // `--workspace` selects the same features as `cargo test --workspace`, so that their artefacts are shared.
     cargo.args(["build", "--quiet", "--workspace", "--test", "connectors"]);
+    cargo.arg("--features=odeon-connector-tests/servers");
     if given.is_none() {
         cargo.args(["--bin", "odeon"]);
         cargo.args(has_parquet.then_some("--features=odeon/parquet"));

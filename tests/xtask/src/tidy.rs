@@ -23,7 +23,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("odeon-records", &["model"]),
     ("odeon-sasl", &[]),
     ("odeon-tls", &["model"]),
-    ("odeon-kernel", &["model"]),
+    ("odeon-kernel", &[]),
     ("odeon-mesh", &["kernel", "model"]),
     ("odeon-log", &["kernel", "records", "schema", "model"]),
     ("odeon-metadata", &["schema", "model"]),
