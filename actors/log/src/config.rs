@@ -5,14 +5,14 @@ use odeon_model::config::Tiering;
 /// When an append counts as durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum SyncMode {
-    /// `flushed` follows completed syncs.
+    /// An append is durable after an fsync.
     #[default]
     Durable,
-    /// `flushed` follows the log end: the page cache and the other replicas are trusted.
+    /// An append is durable once it is written, which relies on the page cache and the other replicas.
     PageCache,
 }
 
-/// One log's settings, by the names of Kafka's topic configs; the defaults are Kafka's.
+/// The settings of one log. The names and defaults are those of Kafka's topic configs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogConfig {
     /// `segment.bytes`: a segment is closed before it grows beyond this.
@@ -20,9 +20,9 @@ pub struct LogConfig {
     /// `segment.ms`: a segment is closed once its records span this time, or its first record was written this
     /// long ago.
     pub segment_ms: i64,
-    /// `segment.jitter.ms`: at most this is taken off `segment_ms`, differently for each segment.
+    /// `segment.jitter.ms`: the maximum jitter that is subtracted from `segment_ms` for each segment.
     pub segment_jitter_ms: i64,
-    /// `index.interval.bytes`: an index entry each so many bytes.
+    /// `index.interval.bytes`: the number of bytes between two index entries.
     pub index_interval_bytes: u32,
     /// `segment.index.bytes`: a segment is closed when an index reaches this size.
     pub segment_index_bytes: u32,
@@ -33,23 +33,23 @@ pub struct LogConfig {
     pub timestamp_after_max_ms: i64,
     /// `retention.bytes`; below 0 is unlimited.
     pub retention_bytes: i64,
-    /// Whether `cleanup.policy` names `delete`; otherwise only the log start deletes segments.
+    /// Whether `cleanup.policy` includes `delete`. If not, retention deletes only segments below the log start.
     pub delete: bool,
-    /// Whether `cleanup.policy` names `compact`.
+    /// Whether `cleanup.policy` includes `compact`.
     pub compact: bool,
-    /// `min.cleanable.dirty.ratio`: more than this share must be uncleaned before a log is cleaned.
+    /// `min.cleanable.dirty.ratio`: a log is compacted once its uncompacted fraction exceeds this.
     pub min_cleanable_dirty_ratio: f64,
-    /// `min.compaction.lag.ms`: records younger than this are not cleaned.
+    /// `min.compaction.lag.ms`: records younger than this are not compacted.
     pub min_compaction_lag_ms: i64,
-    /// `max.compaction.lag.ms`: records older than this are, whatever the ratio.
+    /// `max.compaction.lag.ms`: records older than this are compacted regardless of the dirty ratio.
     pub max_compaction_lag_ms: i64,
-    /// `delete.retention.ms`: how long tombstones and markers stay once they were cleaned.
+    /// `delete.retention.ms`: how long tombstones and markers are kept after their first compaction.
     pub delete_retention_ms: i64,
     /// `file.delete.delay.ms`: how long a removed segment stays as `.deleted`.
     pub file_delete_delay_ms: i64,
     /// `producer.id.expiration.ms`: an idle producer is forgotten after this.
     pub producer_id_expiration_ms: i64,
-    /// Whether readers wait for syncs.
+    /// The durability mode.
     pub sync: SyncMode,
     /// With tiered storage, retention applies the local limits, only below the tiered end, and keeps the log start.
     pub tiering: Option<Tiering>,
@@ -82,12 +82,11 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// The entries an offset index may hold.
     pub(crate) fn max_index_entries(&self) -> u64 {
         u64::from(self.segment_index_bytes / 8).max(1)
     }
 
-    /// The entries a time index may hold; one is kept free for the segment's end.
+    /// One entry is kept free for closing the segment.
     pub(crate) fn max_time_entries(&self) -> u64 {
         u64::from(self.segment_index_bytes / 12).max(2) - 1
     }

@@ -1,4 +1,5 @@
-//! What can go wrong with a log, with the path and the partition it happened to.
+//! The errors of this crate. A lack of disk space or file descriptors is temporary; any other I/O error counts as a
+//! disk failure.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,14 +16,14 @@ use crate::lease::Lease;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
-    /// The operating system refused.
+    /// A system call failed.
     #[error("error {doing} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation.
         doing: &'static str,
-        /// On which file or directory.
+        /// The file or directory.
         path: PathBuf,
-        /// The answer.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The log directory failed earlier; nothing in it is read or written any more.
@@ -36,7 +37,7 @@ pub enum LogError {
     /// The log was closed or deleted.
     #[error("the log of {partition} is closed")]
     Closed {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
     },
     /// The offset is in the log, but only the remote store has it.
@@ -50,11 +51,11 @@ pub enum LogError {
     /// A newer lease was taken: the caller is not the writer any more.
     #[error("writer {held} of {partition} is fenced by {current}")]
     Fenced {
-        /// Whose log.
+        /// The log's partition.
         partition: TopicPartition,
-        /// What the caller holds.
+        /// The caller's lease.
         held: Lease,
-        /// What is in force.
+        /// The newest lease.
         current: Lease,
     },
     /// A producer's sequence number does not continue its last one.
@@ -63,9 +64,9 @@ pub enum LogError {
          {incoming} (incoming), {current} (last)"
     )]
     OutOfOrderSequence {
-        /// Where.
+        /// The log's partition.
         partition: TopicPartition,
-        /// Whose batch.
+        /// The batch's producer id.
         producer_id: ProducerId,
         /// The offset it would have had.
         offset: Offset,
@@ -80,9 +81,9 @@ pub enum LogError {
          than {current}"
     )]
     InvalidProducerEpoch {
-        /// Where.
+        /// The log's partition.
         partition: TopicPartition,
-        /// Whose batch.
+        /// The batch's producer id.
         producer_id: ProducerId,
         /// The offset it would have had.
         offset: Offset,
@@ -97,24 +98,24 @@ pub enum LogError {
          {current}"
     )]
     CoordinatorFenced {
-        /// Where.
+        /// The log's partition.
         partition: TopicPartition,
-        /// Whose transaction.
+        /// The marker's producer id.
         producer_id: ProducerId,
         /// The marker's epoch.
         incoming: i32,
         /// The newest epoch seen.
         current: i32,
     },
-    /// A transactional batch outside of a transaction that is open, or another within one.
+    /// A transactional batch outside an open transaction, or a non-transactional batch inside one.
     #[error(
         "a batch of producer {producer_id} at offset {offset} in {partition} is not part of its \
          transaction"
     )]
     InvalidTxnState {
-        /// Where.
+        /// The log's partition.
         partition: TopicPartition,
-        /// Whose batch.
+        /// The batch's producer id.
         producer_id: ProducerId,
         /// The offset it would have had.
         offset: Offset,
@@ -122,9 +123,9 @@ pub enum LogError {
     /// A batch does not fit a segment.
     #[error("a batch of {size_bytes} bytes exceeds the segment size of {max_bytes} in {partition}")]
     RecordListTooLarge {
-        /// Where.
+        /// The log's partition.
         partition: TopicPartition,
-        /// The batch.
+        /// The batch's size.
         size_bytes: usize,
         /// `segment.bytes`.
         max_bytes: usize,
@@ -134,7 +135,7 @@ pub enum LogError {
         "cannot append a batch at offset {base_offset} to {partition}, whose log end offset is {log_end}"
     )]
     UnexpectedOffset {
-        /// Where.
+        /// The log's partition.
         partition: TopicPartition,
         /// The batch's base offset.
         base_offset: Offset,
@@ -144,16 +145,16 @@ pub enum LogError {
     /// An offset outside the log.
     #[error("offset {offset} is outside the range {log_start} to {log_end} of {partition}")]
     OffsetOutOfRange {
-        /// Where.
+        /// The log's partition.
         partition: TopicPartition,
-        /// What was asked for.
+        /// The requested offset.
         offset: Offset,
-        /// The first offset there is.
+        /// The log start offset.
         log_start: Offset,
-        /// One past the last offset that may be asked for.
+        /// The highest offset that may be requested.
         log_end: Offset,
     },
-    /// Bytes on disk that this log cannot have written.
+    /// A file has invalid content.
     #[error("{} is corrupt: {detail}", path.display())]
     Corrupt {
         /// The file.
@@ -183,37 +184,37 @@ pub enum LogError {
         path: PathBuf,
         /// `cluster.id`, `node.id`, `directory.id` or `version`.
         key: &'static str,
-        /// What the file says.
+        /// The value in the file.
         found: String,
-        /// What was expected.
+        /// The expected value.
         wanted: String,
     },
-    /// The folder holds another topic of the same name.
+    /// The partition directory belongs to another topic of the same name.
     #[error("{} has topic id {found}, expected {wanted}", path.display())]
     WrongTopicId {
-        /// The partition's folder.
+        /// The partition directory.
         path: PathBuf,
-        /// What `partition.metadata` says.
+        /// The id in `partition.metadata`.
         found: Uuid,
-        /// What was asked for.
+        /// The requested id.
         wanted: Uuid,
     },
     /// There is no such log.
     #[error("no log exists for {partition}")]
     NoSuchLog {
-        /// Which one.
+        /// The requested partition.
         partition: TopicPartition,
     },
-    /// A file that is no part of a log.
+    /// A file's name is not that of any log file.
     #[error("{} is not a known type of log file", path.display())]
     UnknownFile {
-        /// Which one.
+        /// The file.
         path: PathBuf,
     },
-    /// There is such a log already.
+    /// The partition already has a log.
     #[error("a log for {partition} already exists")]
     Exists {
-        /// Which one.
+        /// The requested partition.
         partition: TopicPartition,
     },
     /// All log directories are offline.
@@ -222,31 +223,30 @@ pub enum LogError {
     /// Not one of `log.dirs`.
     #[error("log directory {} is not in log.dirs", dir.display())]
     NoSuchDirectory {
-        /// What was named.
+        /// The requested directory.
         dir: PathBuf,
     },
-    /// A name that no folder can have.
+    /// The topic name is invalid, or the partition index is negative.
     #[error("{partition} is not a valid partition directory name")]
     BadName {
-        /// Which one.
+        /// The requested partition.
         partition: TopicPartition,
     },
-    /// A leader epoch that is not newer than the log's last one.
+    /// A leader epoch is older than the log's latest one.
     #[error("leader epoch {epoch} of {partition} is older than {latest}")]
     StaleEpoch {
-        /// Where.
+        /// The log's partition.
         partition: TopicPartition,
-        /// What was given.
+        /// The lease's epoch.
         epoch: LeaderEpoch,
-        /// What the log has.
+        /// The log's latest epoch.
         latest: LeaderEpoch,
     },
 }
 
 impl LogError {
-    /// Whether the failure concerns the disk rather than the request. A disk without room is whole:
-    /// what was being written is taken back, and room may come. So it is when the process has too many
-    /// files open.
+    /// Returns whether this is a disk failure. A lack of disk space or file descriptors is not one, because the write
+    /// is rolled back and may succeed later.
     pub fn takes_dir_offline(&self) -> bool {
         let is_passing = self.is_out_of_room() || self.is_out_of_descriptors();
         matches!(self, Self::Io { .. } | Self::Offline { .. }) && !is_passing
@@ -257,16 +257,16 @@ impl LogError {
         matches!(self, Self::Io { source, .. } if is_out_of_space(source))
     }
 
-    /// Whether the process, or the machine, had too many files open, and none that was idle.
+    /// Whether the process or the system ran out of file descriptors, and no idle file could be closed.
     pub fn is_out_of_descriptors(&self) -> bool {
         matches!(self, Self::Io { source, .. } if is_out_of_descriptors(source))
     }
 }
 
-/// The result of everything in this crate.
+/// The result type of this crate.
 pub type Result<T, E = LogError> = std::result::Result<T, E>;
 
-/// Takes a lack of room or of descriptors for nothing done, where it does no harm to try again later.
+/// Logs a lack of disk space or file descriptors, and returns the default value. For work that is safe to postpone.
 ///
 /// # Errors
 /// Every other error.
@@ -280,7 +280,7 @@ pub fn later_if_full<T: Default>(result: Result<T>) -> Result<T> {
     }
 }
 
-/// Adds path and purpose to an [`io::Error`].
+/// Adds the operation and the path to an [`io::Error`].
 pub(crate) trait At<T> {
     fn at(self, doing: &'static str, path: &Path) -> Result<T>;
 }

@@ -1,5 +1,5 @@
-//! File names and file formats, which are Apache Kafka's except for the journal. Each module describes the layout
-//! that it reads or writes.
+//! File names and file formats: Apache Kafka's, and those of the files that Odeon adds. Each module describes the
+//! layout that it reads or writes.
 
 pub(crate) mod checkpoint;
 pub(crate) mod epoch_cache;

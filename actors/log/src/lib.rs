@@ -1,12 +1,12 @@
 //! One partition's log on disk, and the directories that hold many of them.
 //!
-//! Files, names and formats are Apache Kafka's, so that its tools read them and its folders can be
-//! taken over; each format is drawn at the head of the module that owns it.
+//! File names and formats are Apache Kafka's, so that Kafka's tools can read them and Odeon can adopt Kafka's partition
+//! directories. Each format is described at the top of its module.
 //!
 //! - [`LogManager`] opens the log directories, creates, loads and deletes [`Log`]s.
 //! - [`LogWriter`], a lease on a log, appends: stage, write, sync, publish.
-//! - [`LogReader`] reads beside it, bounded by an offset.
-//! - [`Cleaning`] compacts beside both.
+//! - [`LogReader`] reads concurrently with the writer, up to an offset.
+//! - [`Cleaning`] compacts concurrently with both.
 //!
 //! The source is in five layers. A layer uses only those listed before it, which `cargo xtask tidy` checks;
 //! every layer may use `config`, `error` and `lease`.
@@ -19,8 +19,7 @@
 //! | `directories` | the log directories: loading, creating, moving and deleting logs |
 //! | `tools` | offline inspection of log files |
 //!
-//! Everything blocks, nothing has a thread or a timer of its own. All I/O goes through
-//! [`odeon_kernel::Disk`].
+//! I/O is blocking and goes through [`odeon_kernel::Disk`]. The crate has no background threads or timers.
 
 mod config;
 mod directories;

@@ -51,19 +51,18 @@ use retiring::Dead;
 /// The configuration of a [`LogManager`].
 #[derive(Debug, Clone)]
 pub struct ManagerConfig {
-    /// `log.dirs`, in their order; the first one may hold other things beside the logs.
+    /// `log.dirs`, in order. The first directory may also contain other data.
     pub dirs: Vec<PathBuf>,
     /// The node's id.
     pub node_id: NodeId,
-    /// The cluster's id, written into new directories and checked in old ones; `None` for the one
-    /// that the directories name, which may be none before [`LogManager::join_cluster`].
+    /// The cluster id, which is written to new directories and checked in existing ones. `None` uses the id in the
+    /// directories, which may have none until [`LogManager::join_cluster`].
     pub cluster_id: Option<String>,
-    /// The settings of loaded logs until [`Log::set_config`] brings their own.
+    /// The settings of a loaded log until [`Log::set_config`] is called.
     pub defaults: LogConfig,
-    /// Files kept open at once, for all logs.
+    /// The maximum number of open files, for all logs together.
     pub max_open_files: usize,
-    /// Threads that bring the logs of a directory back, and close them; one where their order shall be
-    /// the same each time.
+    /// The number of threads that load and close a directory's logs. With 1, the order is deterministic.
     pub recovery_threads: usize,
     /// A log with this number of bytes to recover is served before they are synced, and durable acknowledgements wait
     /// for that sync. Other logs are synced together before anything is served.
@@ -73,7 +72,7 @@ pub struct ManagerConfig {
     pub journal_bytes: u64,
 }
 
-/// The cluster that the first of the directories names which names any.
+/// Returns the cluster id of the first directory that has one.
 fn named_cluster(disk: &SharedDisk, dirs: &[PathBuf]) -> Result<Option<String>> {
     for dir in dirs {
         match MetaProperties::read(disk, dir) {
@@ -105,9 +104,9 @@ pub struct LogManager {
     cluster_id: Mutex<Option<String>>,
     dirs: Vec<Dir>,
     logs: RwLock<HashMap<TopicPartition, Log>>,
-    /// One creation or deletion at a time.
+    /// Serializes the creation, deletion and move of logs, and excludes checkpoints meanwhile.
     changes: Mutex<()>,
-    /// Copies that grow in other directories.
+    /// The copies of the logs that are moving to another directory.
     futures: Mutex<BTreeMap<TopicPartition, Arc<Future>>>,
     /// The requested directories of partitions that do not exist here yet.
     preferred: Mutex<HashMap<TopicPartition, PathBuf>>,
@@ -206,8 +205,7 @@ impl LogManager {
         lock(&self.cluster_id).clone()
     }
 
-    /// The broker epoch under which the node was stopped before this start, if all directories were
-    /// closed cleanly then; -1 otherwise.
+    /// Returns the broker epoch of the last shutdown if all directories were closed cleanly, and -1 otherwise.
     pub fn previous_broker_epoch(&self) -> i64 {
         let mut epochs = self.dirs.iter().map(|dir| dir.previous_epoch);
         let first = epochs.next().unwrap_or(-1);
@@ -221,7 +219,7 @@ impl LogManager {
     /// Durably writes the cluster id to the directories that have none. One with an I/O error goes offline. Blocks.
     ///
     /// # Errors
-    /// `WrongOwner` if they belong to another one; `NoDirectory` if none is left.
+    /// `WrongOwner` if a directory belongs to another cluster; `NoDirectory` if all are offline.
     pub fn join_cluster(&self, cluster_id: &str) -> Result<()> {
         let mut known = lock(&self.cluster_id);
         for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
@@ -235,12 +233,12 @@ impl LogManager {
         Ok(())
     }
 
-    /// The directories, working or not, in the order of the configuration.
+    /// Returns the directories in the order of `log.dirs`, including offline ones.
     pub fn directories(&self) -> impl Iterator<Item = &Arc<DirState>> {
         self.dirs.iter().map(|dir| &dir.state)
     }
 
-    /// Files open now.
+    /// Returns the number of open files.
     pub fn open_files(&self) -> usize {
         self.cache.open_files()
     }
@@ -271,7 +269,7 @@ impl LogManager {
         log
     }
 
-    /// A log that is there, working or in a failed directory.
+    /// Returns a loaded log, even if its directory is offline.
     pub fn get(&self, partition: &TopicPartition) -> Option<Log> {
         read(&self.logs).get(partition).cloned()
     }
@@ -291,7 +289,7 @@ impl LogManager {
         self.disk.space_bytes(dir.path()).ok()
     }
 
-    /// Looks how much disk there is; at most a twentieth of what is free is reserved ahead of logs.
+    /// Reads each directory's free space, and limits preallocation to a twentieth of it. Blocks.
     pub fn refresh_space(&self) {
         for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
             let space = self.disk.space_bytes(dir.state.path());

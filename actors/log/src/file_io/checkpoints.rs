@@ -27,7 +27,6 @@ const ALL: [&str; 5] = [
     LOST_RECORDS,
 ];
 
-/// The checkpoint files of a directory.
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
     disk: SharedDisk,
@@ -51,7 +50,7 @@ impl Checkpoints {
         }
     }
 
-    /// Reads all; false if one that recovery relies on is damaged. It is then taken for empty.
+    /// Reads all files, and ignores corrupt ones. Returns `false` if recovery relies on a corrupt one.
     pub(crate) fn load(&self) -> Result<bool> {
         let mut sound = true;
         let mut written = lock(&self.written);
@@ -175,7 +174,7 @@ impl Checkpoints {
         Ok(())
     }
 
-    /// Notes where a log begins and up to where it is on disk.
+    /// Durably sets a log's start offset and recovery point.
     pub(crate) fn set(&self, partition: &TopicPartition, log: Range<Offset>) -> Result<()> {
         self.set_one(LOG_START, partition, log.start)?;
         self.set_one(RECOVERY_POINT, partition, log.end)

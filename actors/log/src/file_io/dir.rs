@@ -1,4 +1,5 @@
-//! A log directory's health, shared by all logs in it.
+//! The state that all logs of a directory share: its health, free space and I/O concurrency limits. A directory that
+//! goes offline stays offline until the process restarts.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,22 +17,21 @@ use crate::file_io::disk_headroom::{self, Room};
 use crate::file_io::journal::Journal;
 use crate::file_io::stalls::Stalls;
 
-/// Syncs that run on a directory beside each other: more only queue in the file system's journal.
+/// The maximum number of concurrent syncs. More would only queue in the file system's journal.
 const SYNCS_AT_ONCE: usize = 4;
-/// Threads that may wait for a disk in a write.
+/// The maximum number of threads that a stalled disk can block in writes.
 const WRITES_AT_ONCE: u64 = 4;
 
-/// Where work on a directory's disk waits for its turn. No lane waits for another.
+/// A class of disk work with its own concurrency limit. No lane waits for another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// Syncs that an acknowledgement or a topic's setting may wait for, and those of little every few minutes; a few
-    /// at once.
+    /// Syncs that an acknowledgement or a topic's flush settings require, and small periodic syncs; a few at a time.
     Prompt,
     /// Syncs that only keep the page cache from filling; one at a time, so that the disk's queue is short.
     Behind,
     /// Retention and the removal of segments; one log at a time, for the same reason.
     Upkeep,
-    /// Appends, as long as they are likely to stall; a few at once.
+    /// Appends, while they are likely to stall; a few at a time.
     Write,
     /// Saving log start offsets; one at a time, because one write saves those of all logs.
     LogStart,
@@ -64,7 +64,7 @@ pub struct DirState {
     pub(crate) journal: Journal,
     /// The logs are being closed: no compaction replaces segments any more.
     pub(crate) swaps_are_over: Mutex<bool>,
-    /// Compacted logs that closed a segment since somebody asked.
+    /// The compacted logs that may have more to compact since the last [`DirState::take_grown`].
     grown: Mutex<BTreeSet<TopicPartition>>,
 }
 
@@ -99,7 +99,7 @@ impl DirState {
         }
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -109,8 +109,8 @@ impl DirState {
         self.id
     }
 
-    /// A lane's turns: work takes 1 while it runs. Take a [`SyncJob`](crate::SyncJob) when its turn has come,
-    /// and it covers what was written meanwhile.
+    /// Returns a lane's permits. Work holds one while it runs. Take a [`SyncJob`](crate::SyncJob) only after acquiring
+    /// the permit, so that it covers the appends that arrived during the wait.
     pub fn slots(&self, lane: Lane) -> &ByteBudget {
         match lane {
             Lane::Prompt => &self.prompt,
@@ -121,12 +121,12 @@ impl DirState {
         }
     }
 
-    /// Its slow writes.
+    /// Returns the tracker of the directory's slow writes.
     pub fn stalls(&self) -> &Stalls {
         &self.stalls
     }
 
-    /// Whether no sync and no upkeep has work on the disk just now.
+    /// Returns whether no sync or log maintenance is running.
     pub(crate) fn is_quiet(&self) -> bool {
         let is_free = |lane: &ByteBudget| lane.available_bytes() == lane.capacity_bytes();
         is_free(&self.prompt) && is_free(&self.behind) && is_free(&self.upkeep)
@@ -148,7 +148,7 @@ impl DirState {
         &self.journal.file_closed
     }
 
-    /// The logs in it.
+    /// Returns the number of logs in the directory.
     pub fn logs(&self) -> usize {
         usize::try_from(self.logs.load(Ordering::Relaxed)).unwrap_or(0)
     }
@@ -158,7 +158,6 @@ impl DirState {
         lock(&self.grown).insert(partition.clone());
     }
 
-    /// What was noted since the last call.
     pub(crate) fn take_grown(&self) -> BTreeSet<TopicPartition> {
         std::mem::take(&mut lock(&self.grown))
     }
@@ -167,7 +166,7 @@ impl DirState {
         self.logs.fetch_add(change, Ordering::Relaxed);
     }
 
-    /// Why it is offline; `None` while it works.
+    /// Returns why the directory is offline, or `None` if it is online.
     pub fn offline_reason(&self) -> Option<String> {
         if self.offline.load(Ordering::Acquire) {
             lock(&self.reason).clone()
@@ -225,7 +224,7 @@ impl DirState {
         }
     }
 
-    /// Takes the directory offline if `error` is the disk's fault.
+    /// Takes the directory offline if `error` is a disk failure.
     pub(crate) fn judge(&self, error: &LogError) {
         self.note_if_full(error);
         if matches!(error, LogError::Io { .. }) && error.takes_dir_offline() {
@@ -234,7 +233,7 @@ impl DirState {
     }
 }
 
-/// Bounds what all logs of a directory reserve ahead of their ends.
+/// Limits the space that all logs of a directory preallocate.
 #[derive(Debug, Default)]
 pub(crate) struct Ahead {
     reserved: AtomicU64,
@@ -242,7 +241,7 @@ pub(crate) struct Ahead {
 }
 
 impl Ahead {
-    /// Allows a twentieth of what is free; `space` are the bytes free and in all.
+    /// Sets the limit to a twentieth of the free space. `space` has the free and total bytes.
     pub(crate) fn follow(&self, space: std::io::Result<(u64, u64)>) {
         let bytes = space.map_or(0, |(free, _)| free / 20);
         self.limit.store(bytes, Ordering::Relaxed);
@@ -258,7 +257,7 @@ impl Ahead {
         taken <= limit
     }
 
-    /// Counts `bytes` whatever the limit; all that is taken then.
+    /// Takes `bytes` regardless of the limit. Returns the new total.
     pub(crate) fn count(&self, bytes: u64) -> u64 {
         self.reserved.fetch_add(bytes, Ordering::Relaxed) + bytes
     }

@@ -95,7 +95,6 @@ struct Queue {
     last_syncer: Option<(u64, u32)>,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Journal {
     disk: SharedDisk,
@@ -140,7 +139,7 @@ impl Journal {
         self.is_in_use.load(Ordering::Relaxed)
     }
 
-    /// Records that the log with this id needs a sync, by either way.
+    /// Records that the log with this id needs a sync, with or without the journal.
     pub(crate) fn note_sync(&self, log: u64) {
         let mut queue = lock(&self.queue);
         let left = match queue.last_syncer {

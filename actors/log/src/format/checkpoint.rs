@@ -24,11 +24,10 @@ use crate::error::{At, LogError, Result};
 /// Offsets by partition, in the order of the file.
 pub(crate) type Table = BTreeMap<TopicPartition, Offset>;
 
-/// Everything before this offset is on disk, whatever happens.
+/// The segments are synced up to this offset.
 pub(crate) const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
 /// Records before this offset were deleted.
 pub(crate) const LOG_START: &str = "log-start-offset-checkpoint";
-/// The high watermarks.
 pub(crate) const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
 /// Keys were compacted up to here.
 pub(crate) const CLEANED_TO: &str = "cleaner-offset-checkpoint";
@@ -95,7 +94,7 @@ pub(crate) fn read_text(disk: &SharedDisk, path: &Path) -> Result<Option<String>
         .map_err(|_| corrupt("not UTF-8"))
 }
 
-/// Reads offsets by partition. A missing or an empty file (Kafka makes them so) has no entries.
+/// Reads offsets by partition. A missing file, or an empty one as Kafka creates it, has no entries.
 ///
 /// # Errors
 /// `Corrupt` if the text is not in the format, `Io` if it cannot be read.
@@ -168,7 +167,7 @@ pub(crate) fn write_lines(
         .at("writing", path)
 }
 
-/// Reads the topic id of a partition's folder; `None` if the file is missing.
+/// Reads the topic id of a partition directory; `None` if the file is missing.
 pub(crate) fn read_topic_id(disk: &SharedDisk, folder: &Path) -> Result<Option<Uuid>> {
     let path = folder.join(PARTITION_METADATA);
     let Some(text) = read_text(disk, &path)? else {

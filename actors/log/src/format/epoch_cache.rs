@@ -1,4 +1,4 @@
-//! Which leader epoch began at which offset.
+//! The start offset of each leader epoch of a log. Both epochs and offsets are strictly increasing.
 //!
 //! ```text
 //! leader-epoch-checkpoint     0               format version
@@ -22,12 +22,11 @@ pub struct EpochCache {
 pub struct EpochEntry {
     /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// Where it begins.
+    /// The offset at which the epoch starts.
     pub start_offset: Offset,
 }
 
 impl EpochCache {
-    /// Reads the checkpoint's text.
     pub(crate) fn parse(text: &str) -> Result<Self, Malformed> {
         let mut cache = Self::default();
         for line in checkpoint::entries(text)? {
@@ -38,7 +37,6 @@ impl EpochCache {
         Ok(cache)
     }
 
-    /// The checkpoint's text.
     pub(crate) fn render(&self) -> String {
         let lines = self
             .entries
@@ -52,8 +50,8 @@ impl EpochCache {
         crc_fast::crc32_iscsi(self.render().as_bytes())
     }
 
-    /// Notes that `epoch` begins at `start_offset`, unless it is known already. Entries that
-    /// contradict it (later ones that begin there or after) are dropped. True if it changed.
+    /// Records that `epoch` starts at `start_offset`, unless it is already known. Drops the entries whose epoch or
+    /// offset is not lower. Returns whether the cache changed.
     pub(crate) fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
         if epoch < 0 || start_offset < 0 {
             return false;
@@ -103,7 +101,7 @@ impl EpochCache {
     /// The largest epoch not above `epoch`, and where it ends: the start of the next one, or the log
     /// end. `None` if `epoch` is newer than all, or no epoch is known.
     ///
-    /// An epoch older than all answers itself and the start of the oldest one known.
+    /// For an epoch older than all known ones, returns that epoch and the start of the oldest known one.
     pub fn end_offset_for(
         &self,
         epoch: LeaderEpoch,
@@ -129,8 +127,8 @@ impl EpochCache {
         self.entries.len() != before
     }
 
-    /// Drops what lies before `start`; the epoch in force there begins at `start` from now on.
-    /// True if it changed.
+    /// Drops the epochs that end at or before `start`, and makes the epoch at `start` begin there. Returns whether the
+    /// cache changed.
     pub(crate) fn truncate_start(&mut self, start: Offset) -> bool {
         let covered = self.entries.partition_point(|e| e.start_offset <= start);
         let Some(keep) = covered.checked_sub(1) else {

@@ -6,7 +6,7 @@
 //!                      cluster.id=4L6g3nShT-eMCtK--X86sw     missing until the node has joined one
 //!                      node.id=1
 //!                      directory.id=ggqSzwxVCEP5CZ1Ldbr7wg
-//! .kafka_cleanshutdown {"version":0,"brokerEpoch":13}      there only after a clean stop
+//! .kafka_cleanshutdown {"version":0,"brokerEpoch":13}      exists only after a clean shutdown
 //! .lock                held by the process that uses the directory
 //! ```
 
@@ -167,7 +167,7 @@ impl MetaProperties {
             .at("writing", &path)
     }
 
-    /// Refuses a directory of another cluster or node.
+    /// Rejects a directory of another cluster or node.
     pub(crate) fn check(
         &self,
         dir: &Path,

@@ -1,9 +1,8 @@
-//! What each idempotent producer wrote last: the memory that makes retries harmless.
+//! The state of a log's idempotent and transactional producers, which detects retries.
 //!
-//! For each producer id: its newest epoch and its last five batches. A batch that is among them is a
-//! duplicate; one that does not continue them is out of order. A state that retention or a delete has
-//! forgotten accepts any sequence. The state is a function of the log's batches, hence the same on
-//! every replica; it is saved beside the segments (`producer_snapshot`) only to start faster.
+//! Each producer id has its latest epoch and its last five batches. A batch among those is a duplicate, and one that
+//! does not continue them is out of order. An unknown producer may start at any sequence. Every replica derives the
+//! state from the log's batches. Snapshots (`producer_snapshot`) shorten that, and keep the state of deleted segments.
 
 use std::collections::HashMap;
 
@@ -12,14 +11,11 @@ use odeon_records::{BatchHeader, ControlRecord};
 
 use crate::format::txn_index::{AbortedTxn, TxnStep};
 
-/// The batches of a producer that are remembered.
 pub(crate) const REMEMBERED_BATCHES: usize = 5;
-/// No sequence.
 pub(crate) const NO_SEQUENCE: i32 = -1;
-/// No epoch.
 pub(crate) const NO_EPOCH: ProducerEpoch = -1;
 
-/// A batch as the producer state remembers it.
+/// The metadata of one of a producer's latest batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BatchMeta {
     /// The sequence of its last record.
@@ -53,7 +49,7 @@ impl BatchMeta {
     }
 }
 
-/// What is known of one producer.
+/// The state of one producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerEntry {
     /// The newest epoch seen.
@@ -62,9 +58,9 @@ pub struct ProducerEntry {
     pub coordinator_epoch: i32,
     /// The largest timestamp of its last batch, milliseconds.
     pub last_timestamp: i64,
-    /// Where its open transaction begins.
+    /// The first offset of its open transaction.
     pub current_txn_first_offset: Option<Offset>,
-    /// When a sweep first found it silent, milliseconds; none since its last batch.
+    /// The time of the first expiry check after its last batch, in milliseconds; `None` before that check.
     idle_since: Option<i64>,
     batches: [BatchMeta; REMEMBERED_BATCHES],
     count: u8,
@@ -130,10 +126,10 @@ impl ProducerEntry {
     }
 }
 
-/// The answer to "may this batch be appended?".
+/// The result of checking a batch against its producer's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Check {
-    /// Yes.
+    /// The batch may be appended.
     Fresh,
     /// It is in the log already.
     Duplicate(BatchMeta),
@@ -145,7 +141,7 @@ pub(crate) enum Check {
     OldCoordinator(i32),
     /// It would be outside of its producer's transaction.
     NotInTransaction,
-    /// The transaction has been ended by such a marker already.
+    /// The marker is a retry of one that has already ended the transaction.
     Ended,
 }
 
@@ -156,7 +152,7 @@ pub struct ProducerStates {
 }
 
 impl ProducerStates {
-    /// The producers known.
+    /// Returns the number of producers.
     pub fn len(&self) -> usize {
         self.producers.len()
     }
@@ -166,7 +162,7 @@ impl ProducerStates {
         self.producers.is_empty()
     }
 
-    /// One producer.
+    /// Returns a producer's state.
     pub fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
         self.producers.get(&id)
     }
@@ -214,7 +210,7 @@ impl ProducerStates {
         }
     }
 
-    /// Checks a data batch against the state. `may_begin`: it may be the first one of a transaction.
+    /// Checks a data batch against the state. With `may_begin`, the batch may start a transaction.
     pub(crate) fn check(&self, header: &BatchHeader, may_begin: bool) -> Check {
         let Some(entry) = self.producers.get(&header.producer_id) else {
             return match header.is_transactional() && !may_begin {
@@ -255,8 +251,8 @@ impl ProducerStates {
         }
     }
 
-    /// Checks a transaction marker against the state. `is_bumped`: its epoch is above that of the
-    /// transaction it ends (KIP-1228), so one that is not comes late, and may end no newer transaction.
+    /// Checks a transaction marker against the state. With `is_bumped`, its epoch must be above that of the transaction
+    /// (KIP-1228). If not, it is a late retry, which must not end a newer transaction.
     pub(crate) fn check_marker(
         &self,
         header: &BatchHeader,
@@ -283,7 +279,7 @@ impl ProducerStates {
         }
     }
 
-    /// Takes a data batch into the state, unchecked. What it means to its transaction.
+    /// Applies a data batch without checking it. Returns a step if the batch starts a transaction.
     pub(crate) fn apply(&mut self, header: &BatchHeader) -> Option<TxnStep> {
         let entry = self.entry_mut(header.producer_id);
         entry.idle_since = None;
@@ -300,8 +296,7 @@ impl ProducerStates {
         Some(TxnStep::Began(header.base_offset))
     }
 
-    /// Takes a transaction marker into the state, unchecked. What it ends: `None` if nothing of the
-    /// transaction is here.
+    /// Applies a transaction marker without checking it. Returns `None` if this log has no open transaction for it.
     pub(crate) fn apply_marker(
         &mut self,
         header: &BatchHeader,
@@ -329,10 +324,11 @@ impl ProducerStates {
         })
     }
 
-    /// Forgets producers that were silent for `expiration_ms` and have no open transaction. How many.
+    /// Removes the producers that have been idle for `expiration_ms` and have no open transaction. Returns their
+    /// number.
     ///
-    /// Silence counts from the first sweep after the last batch or the log's loading, not from the
-    /// records' timestamps: those are the producer's, and may lie years back.
+    /// Idle time counts from the first call after the producer's last batch, or after the log was loaded. Record
+    /// timestamps are not used, because producers set them and they may be years old.
     pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
         let before = self.producers.len();
         self.producers.retain(|_, entry| {
@@ -342,7 +338,7 @@ impl ProducerStates {
         before - self.producers.len()
     }
 
-    /// Whether [`Self::expire`] may forget a producer, or has one to note as silent from now on.
+    /// Returns whether [`Self::expire`] may remove a producer or start to count its idle time.
     pub(crate) fn needs_expiry(&self, now_ms: i64, expiration_ms: i64) -> bool {
         let is_due = |since| now_ms.saturating_sub(since) >= expiration_ms;
         let mut entries = self.producers.values();
@@ -372,7 +368,7 @@ fn coordinator_epoch(control: &ControlRecord) -> Option<i32> {
     }
 }
 
-/// `sequence + delta` on the circle from 0 to `i32::MAX`; -1 plus 1 is 0.
+/// Returns `sequence + delta`, wrapping from `i32::MAX` to 0; -1 plus 1 is 0.
 fn wrapping_sequence(sequence: i32, delta: i64) -> i32 {
     let sum = (i64::from(sequence) + delta) & i64::from(i32::MAX);
     i32::try_from(sum).unwrap_or(0)

@@ -56,7 +56,7 @@ impl LogReader {
                 }
                 let is_before = |txn: &AbortedTxn| txn.last_offset < range.start;
                 let visit = |txn: &AbortedTxn| {
-                    // One that ended before would hide what its producer has committed since.
+                    // A transaction that ended before the range would hide its producer's later commits.
                     if !is_before(txn) && txn.first_offset < range.end {
                         found.push(*txn);
                     }

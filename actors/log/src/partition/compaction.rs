@@ -4,7 +4,7 @@
 //! 0          first dirty      known to     bound        log end
 //! |-- clean ------|---- dirty ----|--.......--|-- active --|
 //!                 learn: the newest offset of each key (`keys`)
-//! rewrite: every batch below `known to` keeps what still counts (`filter`)
+//! rewrite: drop the obsolete records below `known to` (`filter`)
 //!   segment 0 unchanged: not written      segments 10, 20, 30 become one (`target`)
 //! ```
 //!
@@ -75,18 +75,18 @@ pub enum CleaningStep {
 pub struct Cleaned {
     /// The offsets whose keys were put in the key table.
     pub offsets: Range<Offset>,
-    /// Bytes of the closed segments before.
+    /// The size of the pass's segments before it, in bytes.
     pub bytes_before: u64,
-    /// Bytes that are left of them.
+    /// Their size after the pass, in bytes.
     pub bytes_after: u64,
 }
 
-/// A closed segment, as it is cleaned.
+/// A closed segment that a pass reads.
 #[derive(Debug, Clone)]
 struct Source {
     segment: Arc<Segment>,
     size: u64,
-    /// Where the next segment begins.
+    /// The base offset of the next segment.
     end: Offset,
 }
 
@@ -167,10 +167,10 @@ pub struct Cleaning {
     filter: Filter,
     /// Whether the key table is still being built.
     is_learning: bool,
-    /// The source that is being read, and up to where.
+    /// The index of the source that is being read.
     at: usize,
     position: u64,
-    /// The transactions as they were where this source begins.
+    /// The state of the transactions at the start of that source.
     before: Transactions,
     /// The replacement segment, created at the first batch that changes.
     target: Option<Target>,
@@ -228,8 +228,7 @@ impl Cleaning {
     /// Processes one buffer. Blocks on the disk.
     ///
     /// # Errors
-    /// `Corrupt`: the log is damaged, which is noted. `Io`, which takes the directory offline unless it is
-    /// full. The cleaning is over then.
+    /// `Corrupt`; `Io`, which takes the directory offline unless it is full. Either ends the pass.
     pub fn step(&mut self) -> Result<CleaningStep> {
         let is_steady = self.is_steady();
         let done = match (is_steady, self.is_learning) {
@@ -332,7 +331,7 @@ impl Cleaning {
                 target.take(&header, batch, fate, aborted)?;
                 continue;
             }
-            // The mark that an earlier cleaning left at the end would be left again.
+            // A rewrite would only recreate the empty last batch that an earlier pass left.
             let is_mark = header.record_count == 0 && self.position == source.size;
             if fate != Fate::Stays && !(fate == Fate::Goes && is_mark) {
                 self.write_from(&source)?;
@@ -361,7 +360,7 @@ impl Cleaning {
         let next = self.sources.get(self.at + 1).cloned();
         match self.target.take() {
             None => {
-                // A large segment is not written for the sake of a small one.
+                // A large segment is not rewritten only to merge a small one into it.
                 let is_worth_it = |next: &Source| next.size >= source.size / 2;
                 let next = next.filter(is_worth_it);
                 if let Some(next) = next

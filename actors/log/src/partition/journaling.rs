@@ -1,4 +1,7 @@
-//! A log's use of its directory's [journal](crate::file_io::journal).
+//! Makes a log's small appends durable through its directory's [journal](crate::file_io::journal).
+//!
+//! An entry always continues what is already durable. A log must leave the journal before its segments are truncated or
+//! replaced.
 
 use std::io::IoSlice;
 use std::ops::Range;

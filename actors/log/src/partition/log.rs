@@ -1,7 +1,7 @@
-//! One partition's log: what its writer, its readers and its directory share.
+//! The handle of one partition's log, which grants the writer's lease and closes the log.
 //!
-//! The current [`LogWriter`] changes the log; any number of [`LogReader`]s read it beside the writer.
-//! What they share is published in [`LogView`] and in an immutable list of segments.
+//! Only the [`LogWriter`] with the newest lease appends. Any number of [`LogReader`]s read concurrently. They see the
+//! offsets in [`LogView`] and an immutable list of segments.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -26,7 +26,7 @@ use crate::partition::shared::{Core, Home, Shared, Unsynced};
 use crate::partition::tiering::HeadFile;
 use crate::partition::writer::LogWriter;
 
-/// The offsets of a log, as anyone may read them at any time.
+/// The published offsets of a log, which any thread may read.
 #[derive(Debug, Default)]
 pub struct LogView {
     pub(crate) log_start: AtomicI64,
@@ -65,7 +65,7 @@ impl LogView {
         self.flushed.load(Ordering::Acquire)
     }
 
-    /// What the partition's leader last published; checkpointed with the log.
+    /// The high watermark that the partition's leader last published. It is checkpointed.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark.load(Ordering::Acquire)
     }
@@ -141,7 +141,7 @@ impl Log {
             next_offset: recovered.log_end,
             last_snapshot: recovered.last_snapshot,
             unsynced: Unsynced {
-                // A segment that an earlier process made.
+                // An earlier process may not have synced the names of its segments.
                 folder: recovered.unsynced.folder
                     || (recovered.made && !recovered.segments.is_empty()),
                 made: recovered.made,
@@ -183,7 +183,7 @@ impl Log {
         }
     }
 
-    /// Whose log it is.
+    /// The log's partition.
     pub fn partition(&self) -> &TopicPartition {
         &self.shared.partition
     }
@@ -194,12 +194,12 @@ impl Log {
         *read(&self.shared.topic_id)
     }
 
-    /// The partition's folder.
+    /// The path of the partition directory.
     pub fn folder(&self) -> PathBuf {
         self.shared.place().folder.path()
     }
 
-    /// The log directory that holds the folder.
+    /// The log directory that contains the partition directory.
     pub fn directory(&self) -> Arc<DirState> {
         self.shared.dir()
     }
@@ -209,14 +209,14 @@ impl Log {
         &self.shared.view
     }
 
-    /// A reader. It stays valid as long as it is kept.
+    /// Returns a reader, which stays valid across changes of the writer and moves of the log.
     pub fn reader(&self) -> LogReader {
         LogReader {
             shared: self.shared.clone(),
         }
     }
 
-    /// The settings in force.
+    /// The current settings.
     pub fn config(&self) -> Arc<LogConfig> {
         self.shared.config()
     }
@@ -238,7 +238,7 @@ impl Log {
     /// writer had staged but not written is dropped, and its syncs cannot be published any more.
     ///
     /// # Errors
-    /// `Fenced` unless the lease is newer than the one in force; `Closed`; `Offline`.
+    /// `Fenced` unless the lease is newer than the current one; `Closed`; `Offline`.
     pub fn take_lease(&self, lease: Lease) -> Result<LogWriter> {
         self.shared.check_usable()?;
         if self.shared.core.is_poisoned() {
@@ -265,8 +265,7 @@ impl Log {
         Ok(LogWriter::new(self.shared.clone(), lease))
     }
 
-    /// Writes and syncs everything, saves the producer state and refuses all further work.
-    /// What is staged is dropped.
+    /// Drops staged batches, saves the producer state and syncs the log. Later operations fail with `Closed`.
     ///
     /// # Errors
     /// `Io`, which takes the directory offline unless the disk is full. The records are synced in that case too.
@@ -282,7 +281,7 @@ impl Log {
         self.shared.judge(closed)
     }
 
-    /// Writes what saves the next start from reading the log: the producer snapshot and the ends of the indexes.
+    /// Writes the producer snapshot and the ends of the indexes, so that the next start need not scan the log.
     fn write_final_state(&self, core: &Core, unsynced: &mut Unsynced) -> Result<()> {
         let shared = &self.shared;
         let end = shared.view.log_end();

@@ -1,4 +1,4 @@
-//! Reads a single batch, whole or in pieces.
+//! Reads a single batch, whole or in pieces. A short read is reported as corruption.
 
 use bytes::Bytes;
 use odeon_model::Offset;

@@ -1,7 +1,7 @@
-//! Records that a socket takes from a segment's file by itself.
+//! Finds ranges of a segment's file for zero-copy sends.
 //!
-//! Copying them into this process and out again costs up to three times as much. What has to be known of
-//! them stands in the batches' headers; nothing else is read.
+//! Copying records through this process costs up to three times as much. A part consists of whole batches, of which
+//! only the headers are parsed. They must be in the page cache, so that the send does not wait for the disk.
 
 use std::io;
 use std::ops::Range;
@@ -17,14 +17,14 @@ use crate::partition::reader::LogReader;
 
 /// The maximum size of a part.
 pub const PART_BYTES_MAX: usize = 1 << 20;
-/// Less is cheaper to read.
+/// Fewer bytes are cheaper to copy.
 const PART_BYTES_MIN: u64 = 64 << 10;
-/// Smaller batches have too many headers.
+/// Smaller batches would need too many header reads.
 const BATCH_BYTES_MIN: usize = 8 << 10;
-/// Files are read ahead, and forgotten, in pieces of about this size.
+/// The kernel reads ahead and evicts files in pieces of about this size.
 const PROBE_EVERY: usize = 128 << 10;
 
-/// Whole batches in a segment's file, which stays open for as long as this is there.
+/// Whole batches in a segment's file. Keeps the file open.
 #[derive(Debug)]
 pub struct LogPart {
     file: Arc<dyn DiskFile>,
@@ -47,7 +47,7 @@ impl LogPart {
     /// Sends as much as a non-blocking socket accepts.
     ///
     /// # Errors
-    /// The socket's; `WouldBlock` if it has no room; `UnexpectedEof` if the log was cut off meanwhile.
+    /// The socket's error, which is `WouldBlock` if its buffer is full; `UnexpectedEof` if the log was truncated.
     pub fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<()> {
         let sent = self.file.send_at(socket, self.position, self.size_bytes)?;
         if sent == 0 {
@@ -132,15 +132,15 @@ fn whole_batches(
         before = (end, next_offset);
         (end, next_offset) = (behind, header.next_offset());
     }
-    // Each header told that the batch before it is there to its end. The last one may still be on its way
-    // from the disk, and the socket would wait for it.
+    // A cached header indicates that the end of the previous batch is cached too. The last batch may still be loading
+    // from the disk, which would block the send.
     match end > places.start && file.read_cached_at(&mut [0], end - 1)?.is_none() {
         true => Ok(before),
         false => Ok((end, next_offset)),
     }
 }
 
-/// Whether it seems to be in memory, but for its beginning, which was just read.
+/// Samples whether a range is in the page cache. Skips its start, which the caller has just read.
 fn is_cached(file: &dyn DiskFile, places: Range<u64>) -> io::Result<bool> {
     for place in places.step_by(PROBE_EVERY).skip(1) {
         if file.read_cached_at(&mut [0], place)?.is_none() {

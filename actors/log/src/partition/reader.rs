@@ -20,7 +20,7 @@ use crate::partition::log::LogView;
 use crate::partition::segment::Segment;
 use crate::partition::shared::Shared;
 
-/// Reads once more if a truncation got in between, this many times.
+/// The maximum number of attempts of a read that overlaps a change of the segments.
 const RETRIES: usize = 8;
 /// From this size on, a read costs far more than the system call for a header.
 const PROBE_FROM_BYTES: usize = 64 << 10;
@@ -32,8 +32,7 @@ pub struct LogRead {
     pub records: Bytes,
     /// The offset after the last one in `records`, or the requested offset if there are none.
     pub next_offset: Offset,
-    /// Nothing was returned because the first batch, of this size, is larger than the bytes asked
-    /// for.
+    /// The size of the first batch, if nothing was returned because it exceeds `max_bytes`.
     pub too_large_bytes: Option<usize>,
 }
 
@@ -42,7 +41,7 @@ pub struct LogRead {
 pub struct SegmentInfo {
     /// The offset in its file name.
     pub base_offset: Offset,
-    /// Bytes of batches.
+    /// The size of its batches.
     pub size_bytes: u64,
 }
 
@@ -53,7 +52,7 @@ pub struct LogReader {
 }
 
 impl LogReader {
-    /// Whose log it reads.
+    /// The log's partition.
     pub fn partition(&self) -> &TopicPartition {
         &self.shared.partition
     }
@@ -63,9 +62,8 @@ impl LogReader {
         &self.shared.view
     }
 
-    /// Reads whole batches from the one that contains `offset` on, none of which reaches
-    /// `upper_bound`, up to `max_bytes` in all. With `min_one_batch` the first batch is returned
-    /// even if it is larger.
+    /// Reads up to `max_bytes` of whole batches below `upper_bound`, starting with the one that contains `offset`. With
+    /// `min_one_batch`, the first batch is returned even if it is larger.
     ///
     /// A read ends at a segment's end; it returns nothing only at the bound, or if the first batch
     /// is too large.
@@ -90,8 +88,8 @@ impl LogReader {
             .map(Option::unwrap_or_default)
     }
 
-    /// As [`LogReader::read`], but `None` if that might wait for the disk: the place of `offset` is
-    /// not known without looking into an index, or the bytes are not in the page cache.
+    /// As [`LogReader::read`], but returns `None` instead of waiting for the disk: if the position of `offset` needs an
+    /// index lookup, or the bytes are not in the page cache.
     ///
     /// # Errors
     /// As [`LogReader::read`].
@@ -176,7 +174,7 @@ impl LogReader {
     /// Returns the cached position of the first batch at or after `offset`. The inner `None` means a later segment.
     fn known_position(&self, segment: &Segment, offset: Offset) -> Option<Option<u64>> {
         let (base, position) = self.shared.positions.get(offset)?;
-        // A place at the very end is where the next batch will be.
+        // A position at the segment's end has no batch yet.
         (base == segment.base_offset).then(|| (position < segment.size()).then_some(position))
     }
 
@@ -279,7 +277,8 @@ impl LogReader {
         Ok(Some(found))
     }
 
-    /// Runs `attempt` until no truncation or removal got in between; `offset` must be in the log.
+    /// Runs `attempt`, and retries it if segments were truncated, replaced or removed meanwhile. Fails unless `offset`
+    /// is in the local log.
     pub(crate) fn steadily<T>(
         &self,
         offset: Option<Offset>,
@@ -330,7 +329,7 @@ impl LogReader {
         })
     }
 
-    /// The producers' state, copied; for DescribeProducers. Waits for a write in progress.
+    /// Returns a copy of the producer state, for DescribeProducers. Waits for a write in progress.
     pub fn producers(&self) -> ProducerStates {
         lock(&self.shared.core).producers.clone()
     }
@@ -340,7 +339,7 @@ impl LogReader {
         read(&self.shared.epochs).epoch_at(offset)
     }
 
-    /// The newest epoch and where it begins.
+    /// The newest epoch and its start offset.
     pub fn latest_epoch(&self) -> Option<EpochEntry> {
         read(&self.shared.epochs).latest()
     }
@@ -351,7 +350,7 @@ impl LogReader {
         read(&self.shared.epochs).end_offset_for(epoch, self.view().log_end())
     }
 
-    /// Bytes of all batches.
+    /// The size of all local segments, in bytes.
     pub fn size_bytes(&self) -> u64 {
         self.shared
             .segments()

@@ -48,7 +48,7 @@ use tidy::{offset_of, tidy};
 /// What the log directory's checkpoints and journal say about a log.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Known<'a> {
-    /// The directory was closed properly.
+    /// Whether the directory was closed cleanly.
     pub(crate) clean: bool,
     pub(crate) recovery_point: Option<Offset>,
     pub(crate) log_start: Option<Offset>,
@@ -67,15 +67,15 @@ pub(crate) struct Known<'a> {
 /// What recovery had to do to a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RecoveryReport {
-    /// Segments that were read as a whole.
+    /// The number of segments that were scanned, from the recovery point on.
     pub scanned_segments: usize,
-    /// Bytes that were cut off or removed.
+    /// The number of bytes that were truncated or removed.
     pub cut_bytes: u64,
     /// Records that had been synced are, or may be, missing at the end.
     pub lost_synced: bool,
 }
 
-/// A log's content, ready to be used.
+/// The state of a log after loading.
 #[derive(Debug, Default)]
 pub(crate) struct Recovered {
     pub(crate) segments: Vec<Arc<Segment>>,
@@ -89,9 +89,9 @@ pub(crate) struct Recovered {
     pub(crate) last_snapshot: Option<Offset>,
     pub(crate) undecided: Undecided,
     pub(crate) report: RecoveryReport,
-    /// The folder may not be durable yet: nothing of the log was ever synced.
+    /// Whether the partition directory may not be durable yet, because the log was never synced.
     pub(crate) made: bool,
-    /// Up to where the log is on disk for certain.
+    /// The log is known to be on disk up to this offset.
     pub(crate) flushed: Offset,
     /// The files that the next sync must cover.
     pub(crate) unsynced: Unsynced,
@@ -100,7 +100,6 @@ pub(crate) struct Recovered {
     pub(crate) head: Option<LogHead>,
 }
 
-/// Loads the log in `place`.
 pub(crate) fn load(place: &Place, config: &LogConfig, known: Known<'_>) -> Result<Recovered> {
     let mut names = tidy(place)?;
     let head = head::load_head(place, &mut names)?;
@@ -304,7 +303,7 @@ impl Loading<'_> {
         })
     }
 
-    /// Replaces everything by an empty segment.
+    /// Replaces all segments with an empty one at `offset`.
     fn start_at(&mut self, offset: Offset) -> Result<()> {
         let folder = self.place.folder.path();
         tracing::error!(

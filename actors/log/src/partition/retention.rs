@@ -1,4 +1,7 @@
-//! Shortening a log at its start: by age, by size, by request.
+//! Deletes a log's oldest records by age, by size or on request.
+//!
+//! Segments are removed oldest first and only below the high watermark. Their leader epochs and producer state are made
+//! durable first. One segment always remains, so that offsets are never reused.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,23 +27,22 @@ pub(crate) struct Deletion {
     pub(crate) due: Duration,
 }
 
-/// What [`LogWriter::apply_retention`] did.
+/// The result of [`LogWriter::apply_retention`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Retained {
-    /// Segments removed.
+    /// The number of removed segments.
     pub segments: usize,
-    /// Bytes in them.
+    /// Their size in bytes.
     pub bytes: u64,
-    /// The log start now.
+    /// The new log start offset.
     pub log_start: Offset,
 }
 
 impl LogWriter {
-    /// Removes the oldest segments that are wholly below `high_watermark` and past their time
-    /// (`retention.ms`, by their largest record timestamp), beyond `retention.bytes`, or below the log
-    /// start. The active segment is closed first if it is due too. `now` is the monotonic time from
-    /// which the delay of the files' removal counts. A tiered log applies its local limits instead, only below its
-    /// tiered end, and keeps its log start.
+    /// Removes the oldest segments that are entirely below `high_watermark` and exceed `retention.ms` (by their largest
+    /// timestamp), exceed `retention.bytes`, or are below the log start. Rolls the active segment first if it is due
+    /// too. `file.delete.delay.ms` counts from the monotonic time `now`. A tiered log applies its local limits instead,
+    /// only below its tiered end, and keeps its log start.
     ///
     /// # Errors
     /// `Fenced`, `Io`, `Corrupt`, `Closed`, `Offline`.
@@ -55,7 +57,7 @@ impl LogWriter {
         let retain = || self.retain(now_ms, now, high_watermark);
         let retained = self.shared.dir().with_reserve(retain);
         if let Err(LogError::Io { .. }) = &retained {
-            // Deleted or moved meanwhile, its files are not where they were: no disk is to blame.
+            // If the log was deleted or moved meanwhile, its missing files are not a disk failure.
             self.shared.check_usable()?;
             if !Arc::ptr_eq(&folder, &self.shared.place().folder) {
                 return Ok(Retained::default());
@@ -183,12 +185,12 @@ impl LogWriter {
                 return file.sync_data().at("syncing", &path);
             }
         }
-        // It was lost in a crash: the state at the log end will do, once the log is durable there.
+        // The snapshot was lost in a crash. One at the log end replaces it, once the log is synced up to there.
         let mut core = self.core()?;
         let end = shared.view.log_end();
         let mut producers = core.producers.clone();
         for staged in core.staged.iter().rev() {
-            // Not in the log yet.
+            // Staged batches are not in the log yet.
             if let Some((id, previous)) = &staged.undo {
                 producers.restore(*id, previous.clone());
             }
@@ -201,12 +203,12 @@ impl LogWriter {
         self.sync_now(work)
     }
 
-    /// Moves the log start: records before `offset` are not served any more, and whole segments
-    /// before it go with the next [`LogWriter::apply_retention`]. Returns the log start, which is
-    /// durable after [`LogWriter::save_log_start`].
+    /// Advances the log start to `offset`. Earlier records are no longer served, and the next
+    /// [`LogWriter::apply_retention`] removes their segments. Returns the log start, which is durable after
+    /// [`LogWriter::save_log_start`].
     ///
     /// # Errors
-    /// `OffsetOutOfRange` beyond the high watermark `high_watermark`; `Fenced`, `Closed`, `Offline`.
+    /// `OffsetOutOfRange` if `offset` is negative or above `high_watermark`; `Fenced`, `Closed`, `Offline`.
     pub fn delete_records(&mut self, offset: Offset, high_watermark: Offset) -> Result<Offset> {
         let _core = self.core()?;
         let view = &self.shared.view;
@@ -222,7 +224,7 @@ impl LogWriter {
         Ok(view.log_start())
     }
 
-    /// Removes the files of segments whose delay has passed; how many segments.
+    /// Removes the files of the deleted segments whose delay has passed. Returns the number of segments.
     ///
     /// # Errors
     /// `Fenced`, `Io`, `Closed`, `Offline`.
@@ -264,7 +266,7 @@ impl LogWriter {
     /// appends continue.
     ///
     /// # Errors
-    /// As theirs.
+    /// `Fenced`, `Io`, `Corrupt`, `Closed`, `Offline`.
     pub fn upkeep(
         &mut self,
         now_ms: i64,
@@ -305,8 +307,8 @@ impl Shared {
 }
 
 impl LogReader {
-    /// Whether its writer would find nothing to sync, expire, give back or delete now; false in doubt. It may
-    /// read an index or a segment's batch headers, and does not wait for a writer.
+    /// Returns whether the log is known to have nothing to sync, expire, trim, roll or delete now. May read an index or
+    /// a segment's batch headers, but does not wait for the writer.
     pub fn is_at_rest(&self, now_ms: i64) -> bool {
         let shared = &*self.shared;
         let expiration_ms = shared.config().producer_id_expiration_ms;
@@ -324,7 +326,7 @@ impl LogReader {
     }
 }
 
-/// How many of the oldest segments are due.
+/// Returns the number of oldest segments that retention may remove.
 fn count_due(shared: &Shared, now_ms: i64, high_watermark: Offset) -> Result<usize> {
     let config = shared.config();
     let (start, log_end) = (shared.view.local_start(), shared.view.log_end());

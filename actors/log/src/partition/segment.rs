@@ -1,4 +1,7 @@
-//! A segment: a file of batches, its indexes, and what is known about them.
+//! A segment: a file of batches with its offset, time and transaction indexes.
+//!
+//! Readers see only the bytes below the published size. The indexes are derived from the batches, and their last
+//! entries may be only in memory until the segment is sealed.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -106,7 +109,7 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// A segment whose files are there, `size` bytes long.
+    /// Returns the handle of an existing segment of `size` bytes. Does no I/O.
     pub(crate) fn open(place: &Place, base_offset: Offset, size: u64) -> Arc<Self> {
         Self::named(place, base_offset, size, "")
     }
@@ -128,7 +131,7 @@ impl Segment {
         })
     }
 
-    /// Bytes of batches that readers may see.
+    /// The number of bytes that readers may see.
     pub(crate) fn size(&self) -> u64 {
         self.size.load(Ordering::Acquire)
     }
@@ -137,7 +140,7 @@ impl Segment {
         self.size.store(size, Ordering::Release);
     }
 
-    /// Notes a batch that lies at `position`: timestamps and index entries.
+    /// Updates the timestamps and the indexes for the batch at `position`.
     pub(crate) fn note(&self, position: u64, header: &BatchHeader, interval: u32) -> Result<()> {
         self.age.note(position, header);
         let mut guard = lock(&self.times);
@@ -267,7 +270,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Headers from `position` to what readers may see.
+    /// Iterates over the batch headers from `position` to the published size.
     pub(crate) fn walk<'a>(&self, file: &'a dyn DiskFile, position: u64) -> HeaderWalk<'a> {
         HeaderWalk::new(file, self.log.path(), position, self.size())
     }
@@ -284,8 +287,7 @@ impl Segment {
         Ok(next)
     }
 
-    /// Whether the indexes look as if they belonged to this segment, which ends at the offset `end`;
-    /// the batches are not read.
+    /// Checks that the last index entries lie within this segment, which ends at offset `end`. Reads no batches.
     pub(crate) fn check_indexes(&self, end: Offset) -> Result<()> {
         let (size, last) = (
             self.size(),
@@ -333,7 +335,7 @@ impl Segment {
         self.time_index.truncate(|e| e.relative_offset < end)?;
         self.txn_index.truncate(|e| e.last_offset < offset)?;
         *lock(&self.integrity.txn_checksum) = (0, 0);
-        // The end of the time index may be missing now: look at what is left.
+        // The time index may no longer have the largest timestamp, so the remaining batches are scanned for it.
         let mut times = Times {
             max: MaxTimestamp {
                 timestamp: -1,
@@ -376,7 +378,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Writes the end of the indexes and gives back unused blocks; `sync` makes them durable.
+    /// Writes the end of the indexes and releases preallocated blocks; `sync` makes the segment durable.
     pub(crate) fn seal(&self, sync: bool) -> Result<()> {
         let file = self.log.get()?;
         let path = self.log.path();
@@ -387,7 +389,7 @@ impl Segment {
         self.finish(sync)
     }
 
-    /// Writes what of the indexes is in memory only; `sync` makes them durable.
+    /// Writes the buffered index entries; `sync` makes them durable.
     pub(crate) fn seal_indexes(&self, sync: bool) -> Result<()> {
         self.index.seal(sync)?;
         self.time_index.seal(sync)?;
@@ -416,14 +418,12 @@ impl Segment {
         Ok(())
     }
 
-    /// Removes all files.
     pub(crate) fn remove(&self) -> Result<()> {
         self.slots()
             .into_iter()
             .try_for_each(|(slot, _)| slot.remove())
     }
 
-    /// Closes all files.
     pub(crate) fn close(&self) {
         for (slot, _) in self.slots() {
             slot.close();

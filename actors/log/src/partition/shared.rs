@@ -1,4 +1,7 @@
-//! What writer, readers and directory share of one log, and the writer's own state.
+//! The state that a log's writer, readers and directory share.
+//!
+//! The writer's state is under the `core` lock. Reads of records do not take that lock: they use a snapshot of the list
+//! of segments, and retry if `generation` was odd or has changed.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
@@ -27,7 +30,7 @@ use crate::partition::retention::Deletion;
 use crate::partition::segment::{Place, Segment};
 use crate::partition::tiering::HeadFile;
 
-/// A staged batch and how to take it back.
+/// A staged batch, with the producer state to restore if it is dropped.
 #[derive(Debug)]
 pub(crate) struct StagedBatch {
     pub(crate) batch: PreparedBatch,
@@ -39,14 +42,13 @@ pub(crate) struct StagedBatch {
 /// A segment that a staged batch opens.
 #[derive(Debug)]
 pub(crate) struct Opening {
-    /// The log end there, which names the segment: no segment begins behind a gap, so that recovery
-    /// can tell a lost tail by one.
+    /// The log end before the batch. Segments have no gaps between them, so a gap shows recovery that data is lost.
     pub(crate) base_offset: Offset,
-    /// The producer state there, if there is a segment to close.
+    /// The producer snapshot at that offset, if there is a segment to close.
     pub(crate) snapshot: Option<Vec<u8>>,
 }
 
-/// What the active segment will be once everything staged is written.
+/// The state of the active segment after all staged batches are written.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Projected {
     pub(crate) exists: bool,
@@ -56,19 +58,19 @@ pub(crate) struct Projected {
     pub(crate) batches: u64,
 }
 
-/// What a sync has to cover.
+/// The files that a sync must cover.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Unsynced {
     pub(crate) segments: Vec<Arc<Segment>>,
-    /// What was appended to them.
+    /// The number of bytes that were appended to them.
     pub(crate) size_bytes: u64,
-    /// Closed segments: their indexes too.
+    /// Closed segments, whose indexes must be synced too.
     pub(crate) sealed: Vec<Arc<Segment>>,
     pub(crate) snapshots: Vec<Arc<dyn DiskFile>>,
     pub(crate) folder: bool,
-    /// The new folder itself and its `partition.metadata`; they ride along with the first sync.
+    /// Whether the partition directory and its `partition.metadata` are new. The first sync covers them.
     pub(crate) made: bool,
-    /// An earlier process may have left names in the folder unsynced. The first sync covers them.
+    /// An earlier process may have left names in the directory unsynced. The first sync covers them.
     pub(crate) inherited_names: bool,
     /// Whether the segments are written in small steps, so that commits of the journal can pass.
     pub(crate) is_paced: bool,
@@ -103,7 +105,7 @@ impl Unsynced {
     }
 }
 
-/// The writer's state; whoever holds the lock and the newest lease is the writer.
+/// The writer's state. Appending requires both its lock and the newest lease.
 #[derive(Debug, Default)]
 pub(crate) struct Core {
     pub(crate) lease: Option<Lease>,
@@ -113,7 +115,7 @@ pub(crate) struct Core {
     pub(crate) next_offset: Offset,
     pub(crate) projected: Projected,
     pub(crate) unsynced: Unsynced,
-    /// What the sync that runs now covers, and its ticket.
+    /// The ticket and the files of the sync in flight.
     pub(crate) syncing: Option<(u64, Unsynced)>,
     pub(crate) tickets: u64,
     /// The latest appends in `unsynced`, for the journal.
@@ -123,7 +125,7 @@ pub(crate) struct Core {
     pub(crate) deletions: Vec<Deletion>,
     /// The offset of the newest producer snapshot on disk.
     pub(crate) last_snapshot: Option<Offset>,
-    /// Something was appended or cut since the log was loaded.
+    /// Whether the log was recovered, appended to or truncated by this process.
     pub(crate) touched: bool,
 }
 
@@ -146,13 +148,13 @@ impl Core {
         work
     }
 
-    /// Whether it has reserved blocks that it is in no hurry to fill.
+    /// Returns whether the log grows too slowly to fill its preallocated blocks.
     pub(crate) fn reserves_in_vain(&self) -> bool {
         self.reserve.is_in_vain(&self.growth)
     }
 }
 
-/// Where a log is. It may move to another directory as a whole.
+/// A log's location, which changes when it moves to another log directory.
 #[derive(Debug, Clone)]
 pub(crate) struct Home {
     pub(crate) place: Place,
@@ -168,11 +170,11 @@ pub(crate) struct Shared {
     pub(crate) config: RwLock<Arc<LogConfig>>,
     pub(crate) segments: RwLock<Arc<Vec<Arc<Segment>>>>,
     pub(crate) epochs: RwLock<EpochCache>,
-    /// What their file says, `None` if that is not known.
+    /// The epochs in the checkpoint file; `None` if they are unknown after a failed write.
     pub(crate) stored_epochs: Mutex<Option<EpochCache>>,
     pub(crate) positions: Positions,
     pub(crate) copies: Mutex<Copies>,
-    /// Odd while segments are cut or replaced; changes with it.
+    /// Incremented before and after segments are truncated or replaced, so it is odd meanwhile.
     pub(crate) generation: AtomicU64,
     pub(crate) closed: AtomicBool,
     pub(crate) core: Mutex<Core>,
@@ -182,19 +184,17 @@ pub(crate) struct Shared {
     pub(crate) clock: SharedClock,
     /// Spreads the rolling of segments over time.
     pub(crate) jitter_seed: u64,
-    /// The first offset of what was found damaged, `i64::MAX` for none.
+    /// The first offset that is known to be damaged, or `i64::MAX`.
     pub(crate) damaged_from: AtomicI64,
     pub(crate) losses: Losses,
     pub(crate) head: HeadFile,
 }
 
 impl Shared {
-    /// Where its files are.
     pub(crate) fn place(&self) -> Place {
         read(&self.home).place.clone()
     }
 
-    /// The log directory they are in.
     pub(crate) fn dir(&self) -> Arc<DirState> {
         read(&self.home).dir.clone()
     }
@@ -214,14 +214,14 @@ impl Shared {
         *guard = Arc::new(list);
     }
 
-    /// Readers that overlap with what happens between two turns read again. The number of the turn.
+    /// Increments and returns the generation. Call it before and after a change that concurrent reads must not see.
     pub(crate) fn turn(&self) -> u64 {
         let generation = self.generation.fetch_add(1, Ordering::AcqRel) + 1;
         self.positions.clear(generation);
         generation
     }
 
-    /// Refuses work on a closed log or in a failed directory.
+    /// Fails if the log is closed or its directory is offline.
     pub(crate) fn check_usable(&self) -> Result<()> {
         read(&self.home).dir.check()?;
         if self.closed.load(Ordering::Acquire) {
@@ -232,7 +232,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Takes the directory offline if the error is the disk's fault.
+    /// Takes the directory offline if the error is a disk failure.
     pub(crate) fn judge<T>(&self, result: Result<T>) -> Result<T> {
         if let Err(error) = &result {
             self.dir().judge(error);
@@ -240,7 +240,7 @@ impl Shared {
         result
     }
 
-    /// Notes what became of a transaction by a batch that nobody can read yet.
+    /// Records the start or end of a transaction. Call it before its batch becomes visible to readers.
     pub(crate) fn note_txn(&self, active: &Segment, step: TxnStep) -> Result<()> {
         self.view.unstable.apply(step);
         match step {
@@ -263,9 +263,9 @@ impl Shared {
         write(&self.epochs).assign(epoch, start_offset);
     }
 
-    /// What the file of the epochs should say: those that have records, so that a partition nobody writes to
-    /// costs no write, whoever leads it. Of a log whose records are gone the first stays: it tells recovery that
-    /// they went on purpose.
+    /// Returns the epochs for the checkpoint file: only those with records, so that a leader change costs an idle
+    /// partition no write. If all records were deleted, the first epoch stays, which shows recovery that they were not
+    /// lost.
     pub(crate) fn epochs_to_store(&self) -> EpochCache {
         let mut epochs = read(&self.epochs).clone();
         let head = epochs
@@ -279,7 +279,7 @@ impl Shared {
         epochs
     }
 
-    /// Writes the epochs durably if their file says something else.
+    /// Durably writes the epochs if they differ from their file.
     pub(crate) fn save_epochs(&self) -> Result<()> {
         let mut stored = lock(&self.stored_epochs);
         let epochs = self.epochs_to_store();
@@ -296,7 +296,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Forgets everything staged, newest first.
+    /// Drops the staged batches and undoes their changes to the producer state.
     pub(crate) fn unstage(&self, core: &mut Core) {
         while let Some(staged) = core.staged.pop() {
             if let Some((id, previous)) = staged.undo {
@@ -307,7 +307,7 @@ impl Shared {
         self.project(core);
     }
 
-    /// Sets the projection to what is there.
+    /// Resets the projection to the active segment.
     pub(crate) fn project(&self, core: &mut Core) {
         core.projected = match self.segments().last() {
             None => Projected::default(),

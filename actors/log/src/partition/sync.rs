@@ -1,8 +1,8 @@
-//! Making appends durable, away from the writer.
+//! Makes appends durable without blocking the writer.
 //!
-//! The writer takes a [`SyncJob`], a sync thread runs it, and the writer publishes what came back.
-//! One job runs at a time, so that what is published is always a prefix of the log. A job whose
-//! writer was fenced, or whose log was truncated meanwhile, publishes nothing.
+//! The writer takes a [`SyncJob`], another thread runs it, and the writer publishes the result. One job runs at a time,
+//! so the published part is always a prefix of the log. A job publishes nothing if its writer was fenced or its log was
+//! truncated meanwhile.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,16 +16,16 @@ use crate::partition::segment::Segment;
 use crate::partition::shared::{Shared, Unsynced};
 use crate::partition::writer::LogWriter;
 
-/// What of a log no [`SyncJob`] has taken yet.
+/// The unsynced work that no [`SyncJob`] has taken yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Backlog {
-    /// Of the batches that were appended.
+    /// The size of the appended batches.
     pub size_bytes: u64,
-    /// Whether a segment was closed: on disk, no recovery reads it again.
+    /// Whether a segment was closed. Syncing it shortens the next recovery.
     pub has_closed: bool,
 }
 
-/// What one sync covers. Blocking work: run it on a thread of its own.
+/// One sync of a log. It blocks, so run it on a blocking thread.
 #[derive(Debug)]
 #[must_use = "a sync that does not run makes nothing durable, and no other can start"]
 pub struct SyncJob {
@@ -33,13 +33,13 @@ pub struct SyncJob {
     ticket: u64,
     target: Offset,
     work: Unsynced,
-    /// Whose disk it is that may fail: the log may move meanwhile.
+    /// The directory that a failure takes offline, even if the log has moved meanwhile.
     dir: Arc<DirState>,
 }
 
 /// The outcome of a [`SyncJob`] or of [`LogWriter::sync_in_journal`], for [`LogWriter::complete_sync`].
 #[derive(Debug)]
-#[must_use = "the writer must hear of it"]
+#[must_use = "pass it to `LogWriter::complete_sync`"]
 pub struct SyncDone {
     ticket: u64,
     target: Offset,
@@ -70,14 +70,14 @@ impl SyncDone {
 }
 
 impl SyncJob {
-    /// Up to where the log will be durable.
+    /// Returns the offset up to which the job makes the log durable.
     pub fn target(&self) -> Offset {
         self.target
     }
 
-    /// Syncs files and folder. A failure takes the log directory offline at once; it is never tried
-    /// again, because the kernel may have dropped the pages that could not be written. Only a lack of
-    /// descriptors is none: what was not opened was not synced, and the next writer's sync covers it.
+    /// Syncs the files and the partition directory. A failure immediately takes the log directory offline and is never
+    /// retried, because the kernel may have dropped the unwritten pages. The exception is a lack of file descriptors:
+    /// no fsync has failed then, and the next writer's sync covers the files.
     pub fn run(self) -> SyncDone {
         let result = sync_all(&self.shared, &self.dir, &self.work);
         if result.is_ok() {
@@ -91,9 +91,9 @@ impl SyncJob {
     }
 }
 
-/// Syncs `work` and what only the journal has made durable, after any other sync of the log. A failure, whatever its
-/// code, takes `dir` offline before the next sync starts,
-/// because that one would succeed without writing the pages.
+/// Syncs `work` and the records that only the journal has made durable, after any other sync of the log. A failed
+/// fsync, whatever its code, takes `dir` offline before the next one starts, because that one would succeed without
+/// writing the pages.
 pub(crate) fn sync_all(shared: &Shared, dir: &DirState, work: &Unsynced) -> Result<()> {
     let _one_at_a_time = lock(&shared.fsync);
     dir.check()?;
@@ -109,9 +109,8 @@ pub(crate) fn sync_all(shared: &Shared, dir: &DirState, work: &Unsynced) -> Resu
     result
 }
 
-/// Syncs in the order that recovery relies on: data and indexes, then the names that lead to them.
-/// Not the epochs: recovery finds those behind the recovery point in the batches, and they are
-/// written before that moves.
+/// Syncs in the order that recovery relies on: data and indexes, then their directory entries. The epochs need no sync
+/// here: they are saved before the recovery point is, and recovery reads later ones from the batches.
 fn sync_files(shared: &Shared, work: &Unsynced) -> Result<()> {
     let mut journaled = shared.journaled_segments();
     journaled.retain(|one| !work.segments.iter().any(|other| Arc::ptr_eq(one, other)));
@@ -150,7 +149,7 @@ fn sync_files(shared: &Shared, work: &Unsynced) -> Result<()> {
     Ok(())
 }
 
-/// Retention or truncation may remove a segment while it is being synced: nobody misses it.
+/// Ignores the error of a segment that retention or truncation removed during its sync.
 fn unless_removed(shared: &Shared, segment: &Arc<Segment>, result: Result<()>) -> Result<()> {
     let listed = || {
         shared
@@ -195,7 +194,7 @@ impl LogWriter {
         Ok(!self.core()?.unsynced.is_empty())
     }
 
-    /// How much that is.
+    /// Returns the unsynced work that no job has taken yet.
     ///
     /// # Errors
     /// `Fenced`, `Closed`, `Offline`.
@@ -211,16 +210,16 @@ impl LogWriter {
     /// mode.
     ///
     /// # Errors
-    /// `Fenced`: a newer writer will sync again. The job's own error; the directory is offline then, or
-    /// a newer writer must be made.
+    /// `Fenced`, in which case the newer writer syncs again. The job's own error, after which the directory is offline
+    /// or the caller must take a new lease.
     pub fn complete_sync(&mut self, done: SyncDone) -> Result<Offset> {
-        // The job's own error tells more than "offline", which follows from it.
+        // The job's own error is more specific than the `Offline` that it causes.
         let medium = done.result?;
         let mut core = self.core()?;
         let view = &self.shared.view;
         let is_it = |(ticket, _): &mut (u64, Unsynced)| *ticket == done.ticket;
         let Some((_, work)) = core.syncing.take_if(is_it) else {
-            // Truncated meanwhile: its target is meaningless.
+            // The log was truncated or moved meanwhile, so the job's target is stale.
             return Ok(view.durable_end());
         };
         let reached = match medium {

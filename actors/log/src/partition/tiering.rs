@@ -74,7 +74,7 @@ impl Log {
 }
 
 impl LogReader {
-    /// Returns the settings of tiered storage that are in force.
+    /// Returns the current settings of tiered storage.
     pub fn tiering(&self) -> Option<Tiering> {
         read(&self.shared.config).tiering
     }

@@ -1,4 +1,5 @@
-//! Finding records by their time.
+//! Looks up records by timestamp in the local segments. The time index only narrows the search: each result comes from
+//! a batch whose CRC has been checked.
 
 use odeon_model::{LeaderEpoch, Offset};
 use odeon_records::{BatchHeader, Limits, check_crc, records};
@@ -61,7 +62,7 @@ impl LogReader {
             for segment in segments.iter().filter(|s| s.base_offset < upper_bound) {
                 maxima.push((segment.max_timestamp()?.timestamp, segment));
             }
-            // Stable: of equal maxima the oldest comes first.
+            // The sort is stable, so the oldest segment comes first among equal maxima.
             maxima.sort_by_key(|(timestamp, _)| std::cmp::Reverse(*timestamp));
             for (timestamp, segment) in maxima {
                 if best.is_some_and(|best| best.timestamp >= timestamp) {
@@ -163,8 +164,7 @@ fn largest(
     first_of(segment, position, &header, (header.max_timestamp, 0))
 }
 
-/// The batch that the last entry of the time index within the bounds is about: all before it have smaller
-/// timestamps.
+/// Returns the batch of the last time index entry within the bounds. All earlier batches have smaller timestamps.
 fn largest_noted(
     segment: &Segment,
     start: Offset,

@@ -21,18 +21,17 @@ use crate::partition::segment::Segment;
 pub struct Verified {
     /// The offset after the last intact batch, or the local start once the end is reached.
     pub next: Offset,
-    /// Bytes read.
+    /// The number of bytes that were verified.
     pub bytes: usize,
-    /// Where damage begins, if some was found now.
+    /// The first corrupt offset, if this call found one.
     pub damage: Option<Offset>,
 }
 
 impl LogReader {
-    /// Checks the batches from `offset` on, some `max_bytes` of them and at least one, against their
-    /// checksums. Blocks on the disk.
+    /// Verifies about `max_bytes` of batches from `offset` on, and at least one batch. Blocks on the disk.
     ///
     /// # Errors
-    /// `OffsetOutOfRange`, `Io`, `Closed`, `Offline`. Damage is no error.
+    /// `OffsetOutOfRange`, `Tiered`, `Io`, `Closed`, `Offline`. Corruption is reported in the result instead.
     pub fn verify(&self, offset: Offset, max_bytes: usize) -> Result<Verified> {
         let mut found = Verified {
             next: offset,

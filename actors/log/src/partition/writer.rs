@@ -1,7 +1,7 @@
-//! Appending, in two steps: batches are staged one by one and written together.
+//! Appends to a log in two steps: batches are staged one by one and written together.
 //!
-//! Staging decides everything (offsets, duplicates, rolls) in memory; writing is one vectored write
-//! for each segment touched. A writer whose lease was superseded is refused at every step.
+//! Staging assigns offsets, detects duplicates and plans segment rolls in memory. Writing is one vectored write for
+//! each segment. Both steps reject a writer whose lease is not the newest.
 
 use std::sync::{Arc, MutexGuard};
 
@@ -20,15 +20,15 @@ use crate::partition::log::Log;
 use crate::partition::segment::relative;
 use crate::partition::shared::{Core, Opening, Projected, Shared, StagedBatch};
 
-/// Who wrote a batch, and so what is checked and set.
+/// The source of a batch, which determines the fields that are checked and assigned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
-    /// A producer: offsets and leader epoch are assigned, sequences checked. What is transactional must
-    /// belong to a transaction that is open here.
+    /// A producer. Offsets and the leader epoch are assigned, and sequences are checked. A transactional batch must
+    /// belong to a transaction that is open in this log.
     Client,
-    /// A producer whose transaction goes on by the word of its coordinator: it may begin here.
+    /// As `Client`, but the coordinator has verified the transaction, so the batch may start it.
     Verified,
-    /// A coordinator of this node: as a client, but neither sequences nor transactions are checked.
+    /// A coordinator on this node. As `Verified`, but sequences need not be consecutive.
     Coordinator,
     /// A transaction's coordinator that raised the producer's epoch for the marker (KIP-1228).
     BumpedMarker,
@@ -36,7 +36,7 @@ pub enum Origin {
     Replica,
 }
 
-/// Where a batch went.
+/// The result of [`LogWriter::stage`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Staged {
     /// The offset of its first record.
@@ -92,8 +92,8 @@ impl LogWriter {
         }
     }
 
-    /// Notes that the lease's leader epoch begins at the log end. Call it when leadership starts;
-    /// it reaches the disk with its first record.
+    /// Records that the lease's leader epoch starts at the log end. Call it when leadership starts. The epoch is not
+    /// stored until it has a record.
     ///
     /// # Errors
     /// `Fenced`, `StaleEpoch`, `Closed`, `Offline`.
@@ -114,12 +114,11 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Checks a batch, gives it its place and keeps it for [`LogWriter::write`].
+    /// Checks a batch, assigns its offsets and buffers it for [`LogWriter::write`].
     ///
     /// # Errors
-    /// `Fenced`; `RecordListTooLarge`; `OutOfOrderSequence`, `InvalidProducerEpoch`,
-    /// `CoordinatorFenced`, `InvalidTxnState`; `UnexpectedOffset` for a replica's batch; `Closed`;
-    /// `Offline`. The log is as it was then.
+    /// `Fenced`; `RecordListTooLarge`; `OutOfOrderSequence`, `InvalidProducerEpoch`, `CoordinatorFenced`,
+    /// `InvalidTxnState`; `UnexpectedOffset` for a replica's batch; `Closed`; `Offline`. An error stages nothing.
     pub fn stage(&mut self, mut batch: PreparedBatch, origin: Origin) -> Result<Staged> {
         let config = self.shared.config();
         let mut core = self.core()?;
@@ -216,7 +215,7 @@ impl LogWriter {
                 max_timestamp: original.timestamp,
                 duplicate: true,
             })),
-            // It was written at the latest by the batch before this.
+            // The original marker's offset is unknown, but it is at most the previous offset.
             Check::Ended => Ok(Some(Staged {
                 base_offset: offset - 1,
                 last_offset: offset - 1,
@@ -261,7 +260,7 @@ impl LogWriter {
         }
     }
 
-    /// Decides whether the batch opens a segment, and takes it into the projection.
+    /// Decides whether the batch starts a new segment, and adds it to the projection.
     fn plan(
         &self,
         core: &mut Core,
@@ -317,7 +316,7 @@ impl LogWriter {
         if projected.size + header.size_bytes() as u64 > u64::from(config.segment_bytes) {
             return Ok(true);
         }
-        // A segment that is itself only staged has no entries yet, and at most one a batch.
+        // Staged batches have no index entries yet. Each adds at most one.
         let (mut offsets, mut times) = (projected.batches, projected.batches);
         let age = config.roll_age_ms(self.shared.jitter_seed, projected.base_offset);
         let active = self.shared.segments().last().cloned();
@@ -327,7 +326,8 @@ impl LogWriter {
             if projected.first_timestamp.is_none() {
                 projected.first_timestamp = active.first_timestamp()?;
             }
-            // Timestamps that are missing, constant, decreasing or behind a first one in the future never span it.
+            // Timestamps never span `age` if they are missing, constant or decreasing, or if the first is in the
+            // future.
             if active.size() > 0 && active.age_ms(self.shared.clock.now_ms())? > age {
                 return Ok(true);
             }
@@ -339,14 +339,14 @@ impl LogWriter {
         Ok(first.is_some_and(|first| header.max_timestamp.saturating_sub(first) > age))
     }
 
-    /// Forgets producers that were silent for `producer.id.expiration.ms`. How many.
+    /// Removes the producers that have been idle for `producer.id.expiration.ms`. Returns their number.
     ///
     /// # Errors
     /// `Fenced`, `Closed`, `Offline`.
     pub fn expire_producers(&mut self, now_ms: i64) -> Result<usize> {
         let expiration_ms = self.shared.config().producer_id_expiration_ms;
         let mut core = self.core()?;
-        // What is staged could still be taken back to the state it found.
+        // Dropping a staged batch would restore its producer's earlier state.
         if core.staged.is_empty() {
             Ok(core.producers.expire(now_ms, expiration_ms))
         } else {
@@ -354,7 +354,7 @@ impl LogWriter {
         }
     }
 
-    /// The producers' state, copied; for DescribeProducers.
+    /// Returns a copy of the producer state, for DescribeProducers.
     ///
     /// # Errors
     /// `Fenced`, `Closed`, `Offline`.
@@ -375,13 +375,12 @@ fn control_record(batch: &PreparedBatch) -> Option<ControlRecord> {
     read_control(&batch.to_bytes())
 }
 
-/// The control record of a control batch.
 pub(crate) fn read_control(batch: &Bytes) -> Option<ControlRecord> {
     let record = records(batch, Limits::default()).next()?.ok()?;
     ControlRecord::parse(record.key.as_deref(), record.value.as_deref()).ok()
 }
 
-/// Takes a batch into the producers' state, unchecked. What it means to its producer's transaction.
+/// Applies a batch to the producer state without checking it. Returns a step if it starts or ends a transaction.
 pub(crate) fn apply_to_producers(
     producers: &mut ProducerStates,
     header: &BatchHeader,

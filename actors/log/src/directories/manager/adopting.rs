@@ -1,8 +1,8 @@
-//! Taking over partitions that Apache Kafka wrote.
+//! Adopts (imports) partition directories that Apache Kafka wrote.
 //!
-//! A copy grows in a folder whose name ends in `-delete`, so that one that was interrupted goes by
-//! itself; a finished one is renamed. A moved folder is renamed at once, and is a stray until its
-//! topic is there. Indexes are made anew: a killed Kafka leaves them as the page cache had them.
+//! A copy has the suffix `-delete` until it is complete, so the next start removes an interrupted one. A moved
+//! directory is renamed immediately, and is a stray until its topic exists. Indexes are always rebuilt, because Kafka
+//! may not have synced them.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -20,44 +20,42 @@ use crate::format::names::{DELETE_DIR, dir_name, is_legal_topic, retired_dir_nam
 use crate::partition::log::Log;
 use crate::partition::recovery::{Known, load, remake};
 
-/// Bytes copied at once.
 const COPY_BYTES: usize = 1 << 20;
 
-/// A partition to be taken over.
+/// A partition to adopt.
 #[derive(Debug, Clone)]
 pub struct Adoption {
-    /// Where it is now; checked, and locked by the caller.
+    /// The source directory, which the caller has checked and locked.
     pub source: LogSource,
-    /// What the check found.
+    /// The result of that check.
     pub report: SourceReport,
-    /// What it will be called.
+    /// The partition's name in this cluster.
     pub partition: TopicPartition,
-    /// The topic it will belong to.
+    /// The id of its topic in this cluster.
     pub topic_id: Uuid,
-    /// Whether the folder is moved instead of copied.
+    /// Whether the directory is moved instead of copied.
     pub moves: bool,
 }
 
-/// A partition that was taken over, and what is left to be done about its source.
+/// An adopted partition, with the state that is needed to complete or undo the adoption.
 #[derive(Debug)]
 pub struct Adopted {
-    /// Its log, loaded. It is a stray until there is a topic of its id.
+    /// The loaded log. It is a stray until a topic with its id exists.
     pub log: Log,
-    /// Where its folder was moved from, unless it was copied.
+    /// The original path, if the directory was moved.
     moved_from: Option<PathBuf>,
-    /// The source of a copy that was to be a move.
+    /// The source to remove, if a move across file systems fell back to a copy.
     leftover: Option<PathBuf>,
 }
 
 impl LogManager {
-    /// Takes a partition's folder into the working directory with the fewest partitions; everything
-    /// is durable then. `progress` hears how many bytes more are done: each byte once for the copy
-    /// and once for the check of what was copied. [`LogManager::keep`] or [`LogManager::give_back`]
-    /// must follow. Blocks.
+    /// Durably imports a partition into the online directory with the fewest partitions. `progress` receives increments
+    /// in bytes; each byte counts once when it is copied and once when it is verified. The caller must then call
+    /// [`LogManager::keep`] or [`LogManager::give_back`]. Blocks.
     ///
     /// # Errors
-    /// `BadName`; `Exists` if the partition has a log; `Corrupt` if the copy is not what the check
-    /// saw; `NoDirectory`; `Io`.
+    /// `BadName`; `Exists` if the partition has a log; `Corrupt` if the imported log ends at another offset than its
+    /// source; `NoDirectory`; `Io`.
     pub fn adopt(&self, adoption: &Adoption, progress: &mut dyn FnMut(u64)) -> Result<Adopted> {
         let partition = &adoption.partition;
         if !is_legal_topic(&partition.topic) || partition.partition < 0 {
@@ -88,10 +86,10 @@ impl LogManager {
         })
     }
 
-    /// The topic of an adopted partition is there: what is left of a moved source goes.
+    /// Completes an adoption after its topic was created. Removes the source if a move fell back to a copy.
     ///
     /// # Errors
-    /// `Io`: some of the source is still there.
+    /// `Io`; part of the source then remains.
     pub fn keep(&self, adopted: Adopted) -> Result<()> {
         match adopted.leftover {
             Some(source) => self.disk.remove_dir_all(&source).at("removing", &source),
@@ -99,10 +97,10 @@ impl LogManager {
         }
     }
 
-    /// The topic of an adopted partition could not be made: a copy goes, a moved folder goes back.
+    /// Undoes an adoption whose topic could not be created: deletes the copy, or moves the directory back.
     ///
     /// # Errors
-    /// `Io`: the folder stays where it is, and is a stray.
+    /// `Io`; the directory then remains as a stray.
     pub fn give_back(&self, adopted: Adopted) -> Result<()> {
         let partition = adopted.log.partition().clone();
         match adopted.moved_from {
@@ -114,7 +112,7 @@ impl LogManager {
         }
     }
 
-    /// A stray that moves stays in its directory.
+    /// Chooses the log directory. A source that is moved from one of this node's log directories stays in it.
     fn home_for(&self, adoption: &Adoption) -> Result<&Dir> {
         let root = adoption.source.root();
         let mut online = self.dirs.iter().filter(|dir| !dir.state.is_offline());
@@ -135,7 +133,7 @@ impl LogManager {
         Ok(())
     }
 
-    /// Renames the folder; false if it is on another file system.
+    /// Renames the directory. Returns `false` if the target is on another file system.
     fn try_move(&self, from: &Path, to: &Path) -> Result<bool> {
         match self.rename_durably(from, to) {
             Err(LogError::Io { source, .. })
@@ -169,7 +167,7 @@ impl LogManager {
             .and_then(|()| self.settle(&growing, adoption, progress))
             .and_then(|()| self.rename_durably(&growing, target));
         if copied.is_err() {
-            // What it can be told: the reason. The next start removes what is left.
+            // The caller needs the original error. The next start removes what is left.
             let _ = self.disk.remove_dir_all(&growing);
         }
         copied
@@ -206,7 +204,7 @@ impl LogManager {
         Ok(())
     }
 
-    /// Makes the folder one of this node's topic: what is torn goes, indexes are made, all is synced.
+    /// Truncates a torn tail, rebuilds the indexes, writes the new topic id and syncs the directory.
     fn settle(
         &self,
         folder: &Path,

@@ -1,4 +1,5 @@
-//! Which logs may have something to compact, and beginning with one.
+//! Finds the logs that may need compaction, and starts passes. Only segments below the checkpointed recovery point are
+//! compacted, so that recovery never scans a compacted segment.
 
 use std::collections::BTreeSet;
 
@@ -10,15 +11,14 @@ use crate::partition::compaction::{Cleaning, CleaningLimits, Dirt};
 use crate::partition::log::Log;
 
 impl LogManager {
-    /// The compacted logs that closed a segment, or got settings, since the last call.
+    /// Returns the compacted logs that have closed a segment or received settings since the last call.
     pub fn take_grown(&self) -> BTreeSet<TopicPartition> {
         let grown = self.directories().map(|dir| dir.take_grown());
         grown.flatten().collect()
     }
 
-    /// Has the checkpoints say how far these logs are on disk, where a closed segment of a compacted one
-    /// waits for that: what a recovery would read again is not cleaned, and the regular checkpoints are
-    /// a minute apart.
+    /// Writes the checkpoints now if that makes a closed segment of one of these logs eligible for compaction. It would
+    /// otherwise wait for the next periodic checkpoint.
     pub fn checkpoint_closed(&self, partitions: &[TopicPartition]) {
         let mut logs = partitions
             .iter()
@@ -28,7 +28,7 @@ impl LogManager {
         }
     }
 
-    /// Begins to clean what was found in a log.
+    /// Starts a compaction pass over the offsets that [`Log::dirt`] found.
     ///
     /// # Errors
     /// `Closed`, `Offline`.

@@ -32,8 +32,8 @@ impl LogManager {
         }
     }
 
-    /// Logs that are gone leave the checkpoints; of those that could not be loaded, what is known
-    /// stays.
+    /// Writes a directory's checkpoints. Drops the entries of deleted logs, and keeps those of logs that failed to
+    /// load.
     pub(super) fn checkpoint_dir(&self, dir: &Dir) -> Result<()> {
         let save_epochs = |logs: &[Log]| logs.iter().try_for_each(|log| log.shared.save_epochs());
         // Most are saved before the lock is taken. A failure may be that of a log that is being deleted or moved.
@@ -85,9 +85,9 @@ impl LogManager {
         write(HIGH_WATERMARK, &|_, _, log| log.view().high_watermark())
     }
 
-    /// Closes all logs and leaves the mark of a clean stop in every directory where everything went
-    /// well, so that the next start reads nothing. `broker_epoch` is noted in it, -1 for none.
-    /// Directories stay locked until the manager is dropped. How many directories are clean.
+    /// Closes all logs, and writes the clean-shutdown marker to each directory that had no error, so that the next
+    /// start skips its recovery. The marker contains `broker_epoch`, or -1 for none. Returns the number of clean
+    /// directories. They stay locked until the manager is dropped.
     pub fn shutdown(&self, broker_epoch: i64) -> usize {
         let mut clean = 0;
         for dir in &self.dirs {
@@ -144,7 +144,7 @@ impl LogManager {
         })
     }
 
-    /// Does `work` to each log; when this returns what it synced is on disk, all by a few syncs.
+    /// Runs `work` on each log, and combines its syncs into a few. They are complete on return.
     fn together(
         &self,
         dir: &Dir,

@@ -22,8 +22,8 @@ impl LogManager {
     /// fewest partitions, and becomes durable with its first sync.
     ///
     /// # Errors
-    /// `WrongTopicId` if the folder belongs to a topic of the same name; `BadName`; `NoDirectory`;
-    /// `Corrupt` if loading had failed; `Io`, which takes the directory offline.
+    /// `WrongTopicId` if the log belongs to another topic of the same name; `BadName`; `NoDirectory`; `Corrupt` if the
+    /// log failed to load; `Io`, which takes the directory offline.
     pub fn create(
         &self,
         partition: &TopicPartition,
@@ -119,7 +119,7 @@ impl LogManager {
         })
     }
 
-    /// Makes the folder of a new log, which is durable after the log's first sync.
+    /// Creates a partition directory, which becomes durable with the log's first sync.
     pub(super) fn make_folder(&self, dir: &Dir, path: &Path, topic_id: Uuid) -> Result<Recovered> {
         let held = self.disk.read_dir(path);
         if held.is_ok_and(|held| !held.iter().all(is_of_a_beginning)) {

@@ -1,4 +1,5 @@
-//! One of the manager's directories: its lock, its owner and its checkpoints.
+//! Opens a log directory. Before any of its logs is loaded, the directory is locked, its owner is checked and its
+//! clean-shutdown marker is durably removed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -106,7 +107,7 @@ pub(super) fn open_dir(
         previous_epoch = closed_in_epoch(&String::from_utf8_lossy(&text)).unwrap_or(-1);
         remove_if_there(disk, &mark)?;
     }
-    // Also without a mark: an earlier process may have failed to sync its removal, or a checkpoint's rename.
+    // Even without a marker: an earlier process may have failed to sync its removal, or a checkpoint's rename.
     disk.sync_dir(path).at("syncing", path)?;
     let state = Arc::new(DirState::new(disk.clone(), path.to_owned(), directory_id));
     // If a checkpoint is corrupt, the logs are recovered despite the marker.
@@ -124,8 +125,8 @@ fn closed_in_epoch(mark: &str) -> Option<i64> {
     digits.get(..end.unwrap_or(digits.len()))?.parse().ok()
 }
 
-/// Checks whose a directory is and gives it an id; both durable on return. Without a cluster yet,
-/// the id counts all the same: the other voters may have been told of it.
+/// Checks or durably sets a directory's owner and id, and returns the id. The id is permanent even before the node
+/// joins a cluster, because the other voters may already know it.
 ///
 /// # Errors
 /// `WrongOwner` if it belongs to another node or cluster; `Corrupt`; `Io`.
@@ -163,10 +164,10 @@ pub fn claim(
     Ok(meta.directory_id)
 }
 
-/// Writes down which cluster a directory belongs to from now on; durable on return.
+/// Durably writes the cluster id to a directory that has none.
 ///
 /// # Errors
-/// `WrongOwner` if it belongs to another one; `Corrupt`; `Io`.
+/// `WrongOwner` if the directory belongs to another cluster; `Corrupt`; `Io`.
 pub fn join(disk: &SharedDisk, path: &Path, cluster_id: &str) -> Result<()> {
     let Some(mut meta) = MetaProperties::read(disk, path)? else {
         return Ok(());

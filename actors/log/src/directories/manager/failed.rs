@@ -14,8 +14,8 @@ use crate::format::names::dir_name;
 use crate::partition::log::Log;
 
 impl LogManager {
-    /// Looks again at what could not be loaded of a partition: another topic's makes way, and what only had
-    /// another topic's in its way, or lacked disk space, is loaded now.
+    /// Retries a partition that failed to load. A log of another topic becomes a stray. A log that was displaced,
+    /// unreachable or out of disk space is loaded now.
     pub(super) fn settle_failed(
         &self,
         partition: &TopicPartition,
@@ -89,7 +89,7 @@ impl LogManager {
         })
     }
 
-    /// Keeps as strays what could not be loaded and belongs to no topic that there is.
+    /// Renames the logs that failed to load as strays, unless `is_wanted` is true for them.
     ///
     /// # Errors
     /// `Io`.

@@ -1,4 +1,5 @@
-//! The directories' journals: replay at a start, retirement of their files, and removal at a clean shutdown.
+//! Replays the directories' journals at start-up, retires their files, and removes them at a clean shutdown. A file is
+//! retired or removed only after the segments of its entries have been synced.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ impl LogManager {
             return Ok(None);
         };
         let path = dir.state.path().join(dir_name(partition));
-        // Fences already exclude the entries of an earlier log. This covers a folder that an operator has replaced.
+        // Fences already exclude an earlier log's entries. This covers a directory that an operator has replaced.
         if let Ok(Some(topic_id)) = checkpoint::read_topic_id(&self.disk, &path) {
             entries.retain(|entry| entry.topic_id == topic_id || entry.topic_id.is_zero());
         }

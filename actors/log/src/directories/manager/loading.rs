@@ -34,25 +34,25 @@ const FOREIGN: [&str; 1] = ["__cluster_metadata"];
 /// The result of [`LogManager::load_all`].
 #[derive(Debug, Default)]
 pub struct LoadSummary {
-    /// Logs that are ready.
+    /// The number of logs that were loaded.
     pub loaded: usize,
-    /// Logs that are not, and why; their files are left as they are.
+    /// The logs that failed to load, with their errors. Their files are kept.
     pub failed: Vec<(TopicPartition, LogError)>,
-    /// Directories that had not been closed properly.
+    /// The number of directories that were not closed cleanly.
     pub unclean_dirs: usize,
-    /// Logs for which a journal had entries.
+    /// The number of logs for which a journal had entries.
     pub journaled: usize,
-    /// What recovery did, for the logs where it did something.
+    /// The reports of the logs that needed recovery.
     pub recovered: Vec<(TopicPartition, RecoveryReport)>,
 }
 
 impl LogManager {
-    /// Loads every log of every working directory. A log that cannot be loaded is named in the
-    /// summary and its files stay as they are; a failing disk takes its directory offline. A log whose recovery
-    /// lacks disk space is loaded by a later [`LogManager::create`].
+    /// Loads the logs of all online directories. A log that fails to load is listed in the summary, and its files are
+    /// kept. A disk error takes its directory offline. A log whose recovery lacks disk space is loaded by a later
+    /// [`LogManager::create`].
     ///
     /// # Errors
-    /// `NoDirectory` if no directory is left; `Io` where the process may have too few files open.
+    /// `NoDirectory` if all directories are offline; `Io` if the process runs out of file descriptors.
     pub fn load_all(&self) -> Result<LoadSummary> {
         let mut summary = LoadSummary::default();
         let mut copies = Vec::new();
@@ -72,7 +72,7 @@ impl LogManager {
         Ok(summary)
     }
 
-    /// Loads a directory's logs; the copies in it that were to take the place of logs elsewhere.
+    /// Loads a directory's logs. Returns the copies that unfinished moves have left in it.
     fn load_dir(
         &self,
         dir: &Dir,

@@ -1,16 +1,15 @@
-//! Moving a log to another directory while it is written and read.
+//! Moves a log to another log directory while it is being written and read.
 //!
 //! ```text
 //! D1/orders-0                          D2/orders-0.<hex>-future
-//!   read ----------------------------->  append, batch by batch, behind the writer's back
-//!   with the writer held up, at last:    the rest is copied and everything synced
+//!   read ----------------------------->  append, concurrently with the log's writer
+//!   finally, with the writer blocked:    the rest is copied and everything synced
 //!                                        renamed to D2/orders-0
 //!   renamed to ...-delete
 //! ```
 //!
-//! Readers and the writer keep the log they have: it changes its home, not its identity. A process that
-//! is killed finds the copy and goes on with it; between the two renames it finds both, which are the
-//! same, and sets one aside.
+//! The handles of the readers and the writer stay valid. After a crash, the move resumes from the copy. A crash between
+//! the two renames leaves two equal logs, and loading renames one of them as a stray.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -35,46 +34,46 @@ mod copying;
 
 use copying::{begin_anew, copy, is_beginning_of, restart, sync};
 
-/// Bytes that are copied while the writer is held up.
+/// The maximum number of bytes that are copied while the writer is blocked.
 const HELD_UP_BYTES: usize = 1 << 20;
-/// Partitions whose directory is remembered before they are made.
+/// The maximum number of partitions that [`LogManager::prefer`] remembers.
 const PREFERRED_MAX: usize = 10_000;
 
-/// A copy that grows.
+/// The copy of a moving log, which Kafka calls a future replica.
 #[derive(Debug)]
 pub(super) struct Future {
     log: Log,
     writer: Mutex<LogWriter>,
 }
 
-/// A move under way.
+/// A move in progress.
 #[derive(Debug, Clone)]
 pub struct Move {
-    /// The log as it is.
+    /// The log that is being served.
     pub current: Log,
-    /// The copy that shall take its place.
+    /// The copy that will replace it.
     pub future: Log,
 }
 
-/// What a step of a move came to.
+/// The result of one step of a move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MoveStep {
-    /// So many bytes were copied, and there is more to do.
+    /// The step copied this number of bytes, and the move continues.
     Copied(usize),
-    /// The copy has everything, and the writer was busy: try again soon.
+    /// The copy has caught up, but the log is being written or is not whole. Retry soon.
     Waits,
     /// The log is in its new directory.
     Done,
-    /// There is nothing to move any more.
+    /// The move was cancelled, or the log was deleted.
     Gone,
 }
 
 impl LogManager {
-    /// Begins to move a log to another of the directories; false if it is there, or on its way there,
-    /// already. A move to somewhere else ends. Both changes are durable on return. Blocks.
+    /// Starts to move a log to `target`, and cancels any move to another directory. Both changes are durable on return.
+    /// Returns `false` if the log is already in `target` or moving there. Blocks.
     ///
     /// # Errors
-    /// `NoSuchDirectory`; `Offline`; `NoSuchLog`; `Exists` if the directory holds a folder of that name; `Io`,
+    /// `NoSuchDirectory`; `Offline`; `NoSuchLog`; `Exists` if `target` has a partition directory of that name; `Io`,
     /// which takes the directory offline.
     pub fn begin_move(&self, partition: &TopicPartition, target: &Path) -> Result<bool> {
         let _one_at_a_time = lock(&self.changes);
@@ -96,7 +95,7 @@ impl LogManager {
             .disk
             .exists(&dir.state.path().join(dir_name(partition)))
         {
-            // Somebody's, or a log that could not be loaded: the copy could not take its place.
+            // An unrelated directory, or a log that failed to load, would block the final rename.
             return Err(LogError::Exists {
                 partition: partition.clone(),
             });
@@ -104,7 +103,7 @@ impl LogManager {
         let name = retired_dir_name(partition, self.rng.bytes16(), FUTURE_DIR);
         let path = dir.state.path().join(name);
         let recovered = self.make_folder(dir, &path, current.topic_id())?;
-        // The copy's folder and topic id are the only record of the request.
+        // The copy's directory and topic id are the only record of the request.
         let synced = self.place(path.clone()).sync_made();
         let synced = synced.and_then(|()| self.disk.sync_dir(&path).at("syncing", &path));
         if let Err(error) = synced {
@@ -117,7 +116,7 @@ impl LogManager {
         Ok(true)
     }
 
-    /// Remembers where a partition shall be made that is not here yet.
+    /// Sets the directory in which to create a partition that does not exist on this node yet.
     ///
     /// # Errors
     /// `NoSuchDirectory`; `Offline`.
@@ -131,14 +130,14 @@ impl LogManager {
         Ok(())
     }
 
-    /// The directory that was asked for, if it works.
+    /// Takes the directory that [`LogManager::prefer`] set, and returns it if it is online.
     pub(super) fn preferred_dir(&self, partition: &TopicPartition) -> Option<&Dir> {
         let path = lock(&self.preferred).remove(partition)?;
         let mut online = self.dirs.iter().filter(|dir| !dir.state.is_offline());
         online.find(|dir| dir.state.path() == path)
     }
 
-    /// The moves under way, by topic and partition.
+    /// Returns the moves in progress, ordered by topic and partition.
     pub fn moves(&self) -> Vec<Move> {
         let futures = lock(&self.futures);
         let both = futures.iter().filter_map(|(partition, future)| {
@@ -150,23 +149,21 @@ impl LogManager {
         both.collect()
     }
 
-    /// Rings when a move begins.
+    /// Notified when a move begins.
     pub fn moves_begin(&self) -> &Signal {
         &self.moves
     }
 
-    /// Ends a move; what was copied goes. Blocks.
+    /// Cancels a move and deletes its copy. Blocks.
     pub fn cancel_move(&self, partition: &TopicPartition) {
         let _one_at_a_time = lock(&self.changes);
         self.drop_future(partition);
     }
 
-    /// Copies about so many bytes of a log that moves; with everything copied, the log changes its
-    /// directory. Blocks.
+    /// Copies about `max_bytes` of a moving log, or switches the log to the copy if that has caught up. Blocks.
     ///
     /// # Errors
-    /// `Corrupt`: the log is damaged, which is noted. `Io`, which takes one of the directories offline;
-    /// the move is over then.
+    /// `Corrupt`, which marks the log as damaged; `Io`, which ends the move if it takes a directory offline.
     pub fn advance_move(&self, partition: &TopicPartition, max_bytes: usize) -> Result<MoveStep> {
         let Some(future) = lock(&self.futures).get(partition).cloned() else {
             return Ok(MoveStep::Gone);
@@ -210,7 +207,7 @@ impl LogManager {
             0 => {}
             bytes => return Ok(MoveStep::Copied(bytes)),
         }
-        // Most of it beside the writer.
+        // Sync most of the copy before blocking the writer.
         sync(writer)?;
         match self.swap(current, future, writer)? {
             true => Ok(MoveStep::Done),
@@ -218,7 +215,7 @@ impl LogManager {
         }
     }
 
-    /// Holds the writer up, copies what is left, and has the copy take the log's place.
+    /// Blocks the writer, copies the rest and switches the log to the copy. Returns `false` if it must be retried.
     fn swap(&self, current: &Log, future: &Future, writer: &mut LogWriter) -> Result<bool> {
         let _one_at_a_time = lock(&self.changes);
         let shared = &current.shared;
@@ -263,7 +260,7 @@ impl LogManager {
                 self.bury(from.clone(), gone, delay_ms);
             }
         }
-        // Before anybody else has a turn: the copy's folder is the log's now.
+        // Still under `changes`, because a cancellation would now delete the log's own directory.
         lock(&self.futures).remove(partition);
         self.note_home(current);
         tracing::info!(
@@ -275,12 +272,12 @@ impl LogManager {
         Ok(true)
     }
 
-    /// Renames the copy to what the log is called, durably; from then on it is the log.
+    /// Durably gives the copy the name of the partition directory. This commits the move.
     fn take_place(&self, current: &Log, future: &Future) -> Result<()> {
         let (partition, view) = (current.partition(), current.view());
         let dir = future.log.directory();
         save_lost_ranges(&future.log.shared.place(), &current.lost_ranges())?;
-        // What an earlier log of that name had there is nothing of this one's.
+        // The journal entries and checkpoints of an earlier log of that name must not apply to this one.
         dir.journal.fence(partition)?;
         dir.checkpoints.lower(partition, 0)?;
         dir.checkpoints
@@ -296,7 +293,7 @@ impl LogManager {
         self.disk.sync_dir(dir.path()).at("syncing", dir.path())
     }
 
-    /// Forgets a copy; its files go. The caller holds `changes`.
+    /// Closes and deletes a partition's copy. The caller holds `changes`.
     pub(super) fn drop_future(&self, partition: &TopicPartition) {
         let Some(future) = lock(&self.futures).remove(partition) else {
             return;
@@ -310,7 +307,7 @@ impl LogManager {
         }
     }
 
-    /// Has the folder of a copy removed.
+    /// Queues a copy's directory for removal.
     fn discard(
         &self,
         dir: &Arc<crate::file_io::dir::DirState>,
@@ -328,11 +325,11 @@ impl LogManager {
         }
     }
 
-    /// Goes on with a copy that an earlier process began, if there is something left to move.
+    /// Resumes a move that an earlier process started, or discards its copy if that is obsolete or unusable.
     pub(super) fn resume_move(&self, partition: &TopicPartition, dir: &Dir, path: PathBuf) {
         let _one_at_a_time = lock(&self.changes);
         let Some(current) = self.get(partition) else {
-            // Its directory may be back the next time.
+            // Keep the copy, because the log's directory may be online at the next start.
             return;
         };
         let wanted = current.topic_id();
@@ -340,7 +337,7 @@ impl LogManager {
         let is_its = matches!(topic_id, Ok(Some(found)) if found == wanted);
         let is_elsewhere = !Arc::ptr_eq(&current.directory(), &dir.state);
         let is_first = !lock(&self.futures).contains_key(partition);
-        // The segments must share the log's place, or they would keep the copy's name after the move.
+        // The segments must share the log's `Place`, or they would keep the copy's path after the move.
         let place = self.place(path.clone());
         let resumed = match is_its && is_elsewhere && is_first {
             false => Ok(false),

@@ -78,7 +78,7 @@ impl LogManager {
         Ok(path)
     }
 
-    /// Renames a log's folder and forgets the log.
+    /// Unloads a log and durably adds `suffix` to the name of its directory.
     fn retire(&self, partition: &TopicPartition, suffix: &str) -> Result<(Arc<DirState>, PathBuf)> {
         let _one_at_a_time = lock(&self.changes);
         self.drop_future(partition);
@@ -93,7 +93,7 @@ impl LogManager {
         dir.checkpoints.drop_noted_start(partition);
         let from = log.folder();
         if dir.is_offline() {
-            // Its files are out of reach. They may be back with the next start, which sets them aside.
+            // The files are unreachable. If they are back at the next start, they become a stray.
             write(&self.logs).remove(partition);
             dir.count_log(-1);
             return Ok((dir, from));
@@ -175,7 +175,7 @@ impl LogManager {
         }
     }
 
-    /// File by file; whether nothing is left of it.
+    /// Removes a directory one file at a time, until `is_over` is true. Returns whether it is gone.
     fn remove_folder(&self, folder: &Path, is_over: &dyn Fn() -> bool) -> io::Result<bool> {
         let removed = self.disk.read_dir(folder).and_then(|entries| {
             for entry in entries.into_iter().filter(|entry| !entry.is_dir) {

@@ -1,4 +1,5 @@
-//! Group commit: one write and one fsync for all submitted entries.
+//! Group commit: one write and one fsync for all submitted entries. One commit runs at a time, and it makes a prefix of
+//! its entries durable.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -17,11 +18,11 @@ use crate::format::journal::{FILES, HEADER_BYTES, Header};
 const GROWTH_BYTES: u64 = 256 << 10;
 static ZEROS: [u8; 4096] = [0; 4096];
 
-/// The right and the duty to commit a journal's submitted entries. A journal has at most one.
+/// The pending commit of a journal's submitted entries, which its holder must run. A journal has at most one.
 #[derive(Debug)]
 #[must_use = "entries wait until the commit has run"]
 pub struct JournalCommit {
-    /// `None` once the right has been given up.
+    /// `None` once the results have been reported.
     dir: Option<Arc<DirState>>,
 }
 

@@ -1,4 +1,4 @@
-//! Reading the journal that an earlier process left, and removing it.
+//! Reads and removes the journal that an earlier process left.
 //!
 //! A journal that may lack committed entries is *damaged*. Its remaining entries are replayed unless its fences are
 //! unusable, and its files are quarantined instead of removed.
@@ -30,7 +30,7 @@ const FILE_BYTES_MAX: u64 = 512 << 20;
 const DISK_PARTS: u64 = 64;
 
 impl Journal {
-    /// Returns the valid entries of each partition, oldest first. `is_clean` tells a clean shutdown. Blocks.
+    /// Returns the valid entries of each partition, oldest first. `is_clean` is true after a clean shutdown. Blocks.
     ///
     /// # Errors
     /// `Corrupt` if a file is too large or of a later format; `Io`.

@@ -1,4 +1,5 @@
-//! The life of the journal's two files: free, active, closed, and free again after their retirement.
+//! Rotates the journal's two files through the states free, active and closed. At most one is active. Closed files are
+//! retired oldest first, and become free only after their header is durably erased.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;

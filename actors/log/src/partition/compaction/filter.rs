@@ -44,7 +44,7 @@ enum Last {
 #[derive(Debug, Clone)]
 pub(super) struct Filter {
     pub(super) keys: Keys,
-    /// The newest records of keys are known up to here.
+    /// The key table covers the offsets below this one.
     pub(super) known_to: Offset,
     pub(super) txns: Transactions,
     /// Tombstones and markers from this offset on are kept, because a copy lacks them.
@@ -89,7 +89,7 @@ impl Filter {
     /// Adds a batch's keys from the offset `from` on to the key table. Returns `false` if the table is full.
     ///
     /// # Errors
-    /// Records that cannot be read.
+    /// Fails if the records cannot be decoded.
     pub(super) fn learn(
         &mut self,
         header: &BatchHeader,
@@ -118,7 +118,7 @@ impl Filter {
     /// Returns the decision for the next batch, and its entry for the transaction index.
     ///
     /// # Errors
-    /// Records that cannot be read or written.
+    /// Fails if the records cannot be decoded or encoded.
     pub(super) fn judge(
         &mut self,
         header: &BatchHeader,
@@ -222,7 +222,7 @@ impl Filter {
 /// Returns an empty batch that replaces the removed last batch of a segment, to keep the segment's end offset.
 ///
 /// # Errors
-/// None: it has no records.
+/// Does not fail in practice, because there are no records to encode.
 pub(super) fn end_mark(header: &BatchHeader) -> Result<Vec<u8>, RecordsError> {
     // It has no producer, because it would reopen a transaction whose marker is removed.
     let mark = BatchHeader {

@@ -1,4 +1,5 @@
-//! What a cleaning reads.
+//! Reads the batches and aborted transactions for a compaction pass. Every batch is verified first, so that a rewrite
+//! never gives corrupt data a valid checksum.
 
 use bytes::Bytes;
 use odeon_model::Offset;
@@ -9,7 +10,7 @@ use crate::error::{At, LogError, Result};
 use crate::file_io::buffers::Buffer;
 
 impl Cleaning {
-    /// The transactions that were aborted in a source from `from` on.
+    /// Passes the aborted transactions of a source, from offset `from` on, to the filter.
     pub(super) fn enter(&mut self, source: &Source, from: Offset) -> Result<()> {
         let log_start = self.log.view().log_start();
         let from = source.segment.base_offset.max(from).max(log_start);
@@ -21,7 +22,8 @@ impl Cleaning {
         Ok(())
     }
 
-    /// The next batches of a source, at least one; none at its end. A damaged one is noted.
+    /// Reads the next batches of a source: at least one, unless it is at its end. A corrupt one marks the log as
+    /// damaged.
     pub(super) fn read(&self, source: &Source) -> Result<Vec<(BatchHeader, Bytes)>> {
         let left = usize::try_from(source.size - self.position).unwrap_or(usize::MAX);
         let (file, path) = (source.segment.log.get()?, source.segment.log.path());

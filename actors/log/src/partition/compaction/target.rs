@@ -1,9 +1,9 @@
 //! Writes a compacted segment and swaps it for its sources, atomically with respect to crashes.
 //!
 //! ```text
-//! 00.log.cleaned        written and synced              a crash: removed
-//! 00.log.swap           synced                          a crash: takes its place
-//! 00.log.deleted 10.log.deleted   synced                a crash: the same
+//! 00.log.cleaned        written and synced              recovery removes it
+//! 00.log.swap           synced                          recovery completes the swap
+//! 00.log.deleted 10.log.deleted   synced                recovery completes the swap
 //! 00.log                synced
 //! ```
 //!

@@ -1,4 +1,6 @@
 //! Rebuilds the producer state from snapshots and batches, and the transaction indexes that follow from it.
+//!
+//! A snapshot that is corrupt or after the log end is durably removed before the log can grow again.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -125,7 +127,7 @@ fn rebuild(
         }
     }
     if removed {
-        // One that came back later, when the log has grown past it, would be believed.
+        // A snapshot that reappeared after a power loss would be trusted once the log had grown past it.
         place.disk.sync_dir(&folder).at("syncing", &folder)?;
     }
     let remake_from = remake_from.unwrap_or(Offset::MAX);

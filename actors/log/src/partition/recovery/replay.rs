@@ -1,4 +1,4 @@
-//! Writing a log's journal entries to its segments again, before recovery reads them.
+//! Writes a log's journal entries to its segments again, before recovery reads them.
 //!
 //! An entry has the bytes that were at its position, so replay can be interrupted and repeated. It sets the file's
 //! modification time, so records without a timestamp get their full retention. If earlier bytes are lost, it leaves a

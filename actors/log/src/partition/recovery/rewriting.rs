@@ -1,4 +1,4 @@
-//! Rewriting what an earlier process may have failed to sync.
+//! Rewrites the data that an earlier process may have failed to sync.
 //!
 //! When an fsync fails, Linux reports the error once and marks the pages clean. They stay readable, so recovery
 //! finds valid data, but no later fsync writes them. The next power loss or eviction would leave a gap before
