@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use odeon_kernel::disk::{SharedDisk, SpaceReserve};
 use odeon_kernel::locks::lock;
-use odeon_model::{Offset, TopicPartition};
+use odeon_model::{Offset, TopicPartition, Uuid};
 
 use crate::error::{LogError, Result, UnlessCorrupt};
 use crate::format::checkpoint::{
@@ -80,6 +80,11 @@ impl Checkpoints {
 
     pub(crate) fn summary(&self, partition: &TopicPartition) -> Option<Summary> {
         lock(&self.summaries).get(partition).cloned()
+    }
+
+    /// Returns the topic id in a partition's summary, if it has a summary.
+    pub(crate) fn topic_id(&self, partition: &TopicPartition) -> Option<Uuid> {
+        Some(lock(&self.summaries).get(partition)?.topic_id)
     }
 
     /// Durably replaces the summaries with `new` and the old ones for which `keep` is true.
@@ -211,7 +216,7 @@ impl Checkpoints {
                 })?;
             }
         }
-        match self.summary(partition) {
+        match self.topic_id(partition) {
             Some(_) => self.set_summaries(Summaries::new(), is_there),
             None => Ok(()),
         }

@@ -69,11 +69,7 @@ impl Dir {
 
     /// Returns the topic id that the summaries or the journal have for a partition.
     pub(super) fn known_topic_id(&self, partition: &TopicPartition) -> Option<Uuid> {
-        let summary = self
-            .state
-            .checkpoints
-            .summary(partition)
-            .map(|summary| summary.topic_id);
+        let summary = self.state.checkpoints.topic_id(partition);
         let journaled = || Some(lock(&self.unreplayed).get(partition)?.last()?.topic_id);
         summary.or_else(journaled).filter(|id| !id.is_zero())
     }

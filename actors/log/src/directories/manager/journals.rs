@@ -5,27 +5,32 @@ use std::sync::Arc;
 
 use odeon_kernel::locks::lock;
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_model::{Offset, TopicPartition};
+use odeon_model::{Offset, TopicPartition, Uuid};
 
 use super::LogManager;
 use super::dir::Dir;
 use crate::error::{LogError, Result};
 use crate::file_io::dir::DirState;
 use crate::file_io::journal::{Phase, Retirement};
-use crate::format::checkpoint::{self, RECOVERY_POINT};
+use crate::format::checkpoint::RECOVERY_POINT;
 use crate::format::names::dir_name;
 use crate::partition::log::Log;
 use crate::partition::recovery::replay;
 
 impl LogManager {
     /// Replays a partition's entries, if the journal has any. Returns the offset that its log must then reach.
-    pub(super) fn replay(&self, dir: &Dir, partition: &TopicPartition) -> Result<Option<Offset>> {
+    pub(super) fn replay(
+        &self,
+        dir: &Dir,
+        partition: &TopicPartition,
+        topic_id: Option<Uuid>,
+    ) -> Result<Option<Offset>> {
         let Some(mut entries) = lock(&dir.unreplayed).get(partition).cloned() else {
             return Ok(None);
         };
         let path = dir.state.path().join(dir_name(partition));
         // Fences already exclude an earlier log's entries. This covers a directory that an operator has replaced.
-        if let Ok(Some(topic_id)) = checkpoint::read_topic_id(&self.disk, &path) {
+        if let Some(topic_id) = topic_id {
             entries.retain(|entry| entry.topic_id == topic_id || entry.topic_id.is_zero());
         }
         let recovery_point = dir.state.checkpoints.get(RECOVERY_POINT, partition);

@@ -195,17 +195,21 @@ impl LogManager {
         partition: &TopicPartition,
     ) -> Result<Option<(Log, RecoveryReport)>> {
         let path = dir.state.path().join(dir_name(partition));
-        self.restore_topic_id(dir, partition, &path)?;
-        let journaled_end = self.replay(dir, partition)?;
-        let topic_id = checkpoint::read_topic_id(&self.disk, &path);
+        let mut topic_id = checkpoint::read_topic_id(&self.disk, &path);
+        if let Some(known) = dir.known_topic_id(partition) {
+            let found = topic_id.unless_corrupt()?.flatten();
+            topic_id = Ok(Some(self.restore_topic_id(dir, &path, found, known)?));
+        }
+        let readable_id = topic_id.as_ref().ok().copied().flatten();
+        let journaled_end = self.replay(dir, partition, readable_id)?;
         let other = self.get(partition);
         if let Some(other) = &other
-            && !matches!(topic_id, Ok(Some(found)) if found == other.topic_id())
+            && readable_id != Some(other.topic_id())
         {
             let detail = format!("{} contains the same partition", other.folder().display());
             return Err(LogError::Corrupt { path, detail });
         }
-        if !matches!(topic_id, Ok(Some(_))) && !self.was_synced(dir, partition) {
+        if readable_id.is_none() && !self.was_synced(dir, partition) {
             let entries = self.disk.read_dir(&path).at("listing", &path)?;
             if entries.iter().all(is_of_a_beginning) {
                 self.disk.remove_dir_all(&path).at("removing", &path)?;
@@ -268,36 +272,30 @@ impl LogManager {
         Ok(Some((log, report)))
     }
 
-    /// Rewrites a `partition.metadata` that is missing or corrupt, if the topic id is known. A completely different
-    /// id means that an operator has replaced the directory.
-    fn restore_topic_id(&self, dir: &Dir, partition: &TopicPartition, path: &Path) -> Result<()> {
-        let Some(known) = dir.known_topic_id(partition) else {
-            return Ok(());
-        };
-        let found = checkpoint::read_topic_id(&self.disk, path)
-            .unless_corrupt()?
-            .flatten();
-        // One character of the text encodes parts of at most two bytes.
-        let is_misspelled = |found: Uuid| {
-            (1..=2).contains(
-                &found
-                    .0
-                    .iter()
-                    .zip(known.0)
-                    .filter(|(a, b)| **a != *b)
-                    .count(),
-            )
-        };
-        if found.is_none_or(is_misspelled) {
-            tracing::warn!(%partition, "partition.metadata is missing or corrupt; restoring it");
-            let file = dir
-                .state
-                .with_reserve(|| write_topic_id(&self.disk, path, known))?;
-            file.sync_data()
-                .and_then(|()| self.disk.sync_dir(path))
-                .at("syncing", path)?;
+    /// Returns a log's topic id, and writes the `known` one if `partition.metadata` is missing or corrupt. A completely
+    /// different id means that an operator has replaced the directory.
+    fn restore_topic_id(
+        &self,
+        dir: &Dir,
+        path: &Path,
+        found: Option<Uuid>,
+        known: Uuid,
+    ) -> Result<Uuid> {
+        if let Some(found) = found {
+            let differing = found.0.iter().zip(known.0).filter(|(a, b)| **a != *b);
+            // One corrupt character of the text changes at most two bytes.
+            if !(1..=2).contains(&differing.count()) {
+                return Ok(found);
+            }
         }
-        Ok(())
+        tracing::warn!(path = %path.display(), "partition.metadata is missing or corrupt; restoring it");
+        let file = dir
+            .state
+            .with_reserve(|| write_topic_id(&self.disk, path, known))?;
+        file.sync_data()
+            .and_then(|()| self.disk.sync_dir(path))
+            .at("syncing", path)?;
+        Ok(known)
     }
 
     /// Keeps the longer of the two logs that an interrupted move left, and renames the other as a stray. Returns the

@@ -110,7 +110,7 @@ impl LogManager {
                             .zip(dir.known_topic_id(partition))
                             .is_none_or(|(found, known)| found == known)
                     }
-                    false => checkpoints.summary(partition).is_none(),
+                    false => checkpoints.topic_id(partition).is_none(),
                 };
             let deleted = |name: &str| {
                 parse_retired_dir_name(name, DELETE_DIR)
