@@ -1,14 +1,15 @@
-//! BrokerActor: makes what runs on this node equal to what the metadata image wants.
+//! BrokerActor: starts and stops this node's replicas so that they match the metadata image.
 //!
-//! - **Supervised by** `Roles`; permanent. A restart starts over from the image and finds the replicas
-//!   that still run.
+//! - **Supervised by** `Roles`; permanent. A restart applies the whole image again and keeps the replicas that still
+//!   run.
 //! - **Owns** the broker's registration (incarnation, broker epoch) and the list of local replicas.
-//! - **Receives** only its own message: reconcile, because the image changed or something failed before.
-//! - **Runs** the session with the controller (`session`) beside it.
+//! - **Receives** only its own `Reconcile` message, after a change of the image or to retry a failed action.
+//! - **Runs** the session with the controller (`session`) in a background task.
 //! - **Changes** the children of `Replicas` and `Coordinators`, and the routing table.
 //!
-//! The metadata image is the wanted state, the running actors are the actual state: creation,
-//! deletion, failover and reassignment are this one comparison ([`reconcile`]).
+//! The image is the desired state, and the running actors are the actual state. Creation, deletion, failover and
+//! reassignment all result from one comparison ([`reconcile`]). A partition has at most one actor on a node: the old
+//! one is stopped before its successor starts.
 
 mod actor;
 mod directories;

@@ -1,13 +1,13 @@
-//! Cleaner: compacts the logs of topics whose `cleanup.policy` says so.
+//! Cleaner: compacts the logs of topics whose `cleanup.policy` includes `compact`.
 //!
-//! - **Supervised by** `Ground`; permanent. A restart looks at all compacted logs once.
-//! - **Owns** the cleanings that run, which go beside the logs' writers. One that is cut short leaves
-//!   its log as it was.
-//! - **Receives** only its own messages: look, and the end of a cleaning.
+//! - **Supervised by** `Ground`; permanent. A restart checks all compacted logs once.
+//! - **Owns** the running compactions, which are concurrent with the logs' writers. An interrupted compaction leaves
+//!   its log intact.
+//! - **Receives** only its own messages: its timer, and the end of a compaction.
 //!
-//! Bounded by `log.cleaner.*`: threads, memory for keys, buffers, bytes a second. A log is looked at when
-//! it has closed a segment, and when a lag is over: an idle one costs nothing. One that cannot be cleaned is
-//! left alone for an hour, and the others go on.
+//! The `log.cleaner.*` settings limit threads, key memory, buffers and I/O rate. A log is checked when it closes a
+//! segment or a compaction lag expires, so an idle log costs nothing. A failed compaction is retried after a backoff,
+//! and does not block other logs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,44 +28,44 @@ mod agenda;
 
 use agenda::Agenda;
 
-/// Until a log is tried again that could not be cleaned: it may have been repaired.
+/// The backoff after a failed compaction. The log may have been repaired by then.
 const RETRY: Duration = Duration::from_secs(60 * 60);
-/// The same where the disk was full.
+/// The backoff after a compaction failed because the disk was full.
 const ROOM_RETRY: Duration = Duration::from_secs(60);
 
 /// The actor. See the module.
 #[derive(Debug)]
 pub struct Cleaner;
 
-/// What it is started with.
+/// The actor's arguments, which are reused for each restart.
 #[derive(Debug, Clone)]
 pub struct CleanerArguments {
     /// The log directories.
     pub logs: Arc<LogManager>,
-    /// Bounds what is read and written: `log.cleaner.io.max.bytes.per.second`.
+    /// The I/O rate limit (`log.cleaner.io.max.bytes.per.second`).
     pub quota: Arc<BrokerQuota>,
-    /// Whose settings hold.
+    /// This node.
     pub node_id: NodeId,
-    /// Settings that were changed at run time.
+    /// The metadata, which has the dynamic settings.
     pub image: Watch<MetadataImage>,
-    /// The others.
+    /// The node's static settings.
     pub properties: Arc<ConfigMap>,
-    /// Where cleaning is done.
+    /// The pool for blocking I/O.
     pub blocking: Blocking,
-    /// Time.
+    /// The node's clock.
     pub clock: SharedClock,
 }
 
-/// What it understands: only its own messages.
+/// The actor's messages, which it sends to itself.
 #[derive(Debug)]
 pub enum CleanerMsg {
-    /// There may be something to clean.
+    /// Check the logs that are due.
     Look,
-    /// A cleaning is over.
+    /// A compaction has ended, with its failure if any.
     Ended(TopicPartition, Option<Trouble>),
 }
 
-/// Why a cleaning failed, and when to try again.
+/// Why a compaction failed, and the backoff before the next attempt.
 #[derive(Debug)]
 pub struct Trouble {
     why: String,
@@ -95,7 +95,7 @@ pub struct CleanerState {
 }
 
 impl CleanerArguments {
-    /// One of the settings that are numbers, as it holds now.
+    /// The current value of a numeric broker setting.
     fn number(&self, name: &str) -> f64 {
         let text = broker_setting(&self.image.get(), self.node_id, &self.properties, name);
         text.and_then(|text| text.parse().ok()).unwrap_or(0.0)
@@ -105,7 +105,7 @@ impl CleanerArguments {
         self.number("log.cleaner.threads") as usize
     }
 
-    /// What one of the threads may use.
+    /// The limits for one cleaner thread.
     fn limits(&self) -> CleaningLimits {
         let share = |name: &str| self.number(name) / self.threads().max(1) as f64;
         CleaningLimits {
@@ -120,7 +120,7 @@ impl CleanerArguments {
         Duration::from_millis(self.number("log.cleaner.backoff.ms").max(1.0) as u64)
     }
 
-    /// Goes through a log, as fast as the quota allows.
+    /// Compacts a log at the rate that the quota allows.
     async fn clean(self, mut cleaning: Cleaning) -> Result<(), LogError> {
         let partition = cleaning.partition().clone();
         loop {
@@ -153,7 +153,7 @@ impl CleanerArguments {
 }
 
 impl CleanerState {
-    /// Looks at the logs that are due, and begins to clean the dirtiest.
+    /// Checks the logs that are due, and starts compacting those with the highest dirty ratio.
     async fn look(&mut self, myself: &ActorRef<CleanerMsg>) {
         let now_ms = self.arguments.clock.now_ms();
         for partition in self.arguments.logs.take_grown() {
@@ -168,7 +168,7 @@ impl CleanerState {
             logs.checkpoint_closed(&due);
             let look = |partition: TopicPartition| {
                 let log = logs.get(&partition).filter(|log| log.config().compact);
-                // What cannot be looked at cannot be cleaned: whatever it is, others will say so.
+                // A log that cannot be inspected cannot be compacted. Its other users report the error.
                 let dirt = log.and_then(|log| log.dirt(now_ms).ok());
                 (partition, dirt)
             };
@@ -194,7 +194,7 @@ impl CleanerState {
                     Ok(cleaned) => cleaned.err().map(|error| Trouble::new(&error)),
                     Err(why) => Some(Trouble { why, retry: RETRY }),
                 },
-                // Closed or gone.
+                // The log was closed or deleted.
                 _ => None,
             };
             let _ = myself.cast(CleanerMsg::Ended(name, trouble));

@@ -1,4 +1,4 @@
-//! The cast: who does what in a node.
+//! The actors of a node, and the state that each of them owns.
 //!
 //! | module | actor | state it owns |
 //! |---|---|---|
@@ -19,7 +19,7 @@
 //! | [`client_metrics`] | - | which clients push which metrics |
 //! | [`quorum_guard`] | QuorumGuard | the Raft engine's place in the tree |
 //!
-//! Nothing here knows HTTP, a Kafka request or an API version.
+//! This crate does not parse or encode HTTP or Kafka requests.
 
 pub mod broker;
 pub mod cleaner;

@@ -1,4 +1,4 @@
-//! What the edge holds of a node: its views, its handles, its settings. Cheap to clone.
+//! The views, handles and settings through which the network layer uses a node.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The name of the topic that keeps the transactions' state.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// What the edge holds of a node.
+/// A shared handle to a node's [`NodeParts`]. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct NodeHandle(Arc<NodeParts>);
 
@@ -41,11 +41,11 @@ pub struct NodeParts {
     pub incarnation_id: Uuid,
     /// The node's settings as they were at the start.
     pub config: Arc<BrokerConfig>,
-    /// The same as text, for describing them.
+    /// The node's static settings as text.
     pub properties: Arc<ConfigMap>,
-    /// Time.
+    /// The node's clock.
     pub clock: SharedClock,
-    /// Where blocking work goes.
+    /// The pool for blocking I/O.
     pub blocking: Blocking,
     /// The newest committed metadata.
     pub image: Watch<MetadataImage>,
@@ -55,23 +55,23 @@ pub struct NodeParts {
     pub controller: ControllerHandle,
     /// The group coordinators led here.
     pub groups: Arc<GroupRouter>,
-    /// The transaction coordinators led here, and the way to the others.
+    /// Routes requests to the transaction coordinators on this and other nodes.
     pub transactions: Arc<TransactionRouter>,
     /// The log directories.
     pub logs: Arc<LogManager>,
     /// The metadata quorum.
     pub quorum: Quorum,
-    /// The way to the other nodes.
+    /// The links to the other nodes.
     pub mesh: Arc<dyn Mesh>,
     /// The producer ids that this node may hand out.
     pub producer_ids: Arc<ProducerIds>,
     /// Tiered storage, if the node has a store.
     pub tiering: Option<crate::tiering::RemoteStorage>,
-    /// Counts what happens to this node's actors.
+    /// The event counters of this node's actors.
     pub actors: Arc<Counters>,
 }
 
-/// Leaves out the parts that hold the node's properties, among which are passwords.
+/// Omits the parts that hold the node's properties, which include passwords.
 impl std::fmt::Debug for NodeParts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("NodeParts")
@@ -83,22 +83,22 @@ impl std::fmt::Debug for NodeParts {
 }
 
 impl NodeHandle {
-    /// Puts the parts together.
+    /// Creates a handle that shares `parts`.
     pub fn new(parts: NodeParts) -> Self {
         Self(Arc::new(parts))
     }
 
-    /// One of this broker's settings that are numbers, as it holds now.
+    /// The current value of a numeric broker setting.
     pub fn broker_number(&self, name: &str) -> Option<i64> {
         self.broker_text(name)?.parse().ok()
     }
 
-    /// One of this broker's settings as text, as it holds now.
+    /// The current value of a broker setting, as text.
     pub fn broker_text(&self, name: &str) -> Option<String> {
         settings::broker_setting(&self.image.get(), self.node_id, &self.properties, name)
     }
 
-    /// Every setting of a topic that has set these itself, by the cluster's defaults.
+    /// Describes all settings of a topic with these overrides, using the cluster's defaults.
     pub fn describe_topic(&self, overrides: &ConfigMap) -> Vec<DescribedConfig> {
         let dynamic_default = self
             .image
@@ -111,17 +111,17 @@ impl NodeHandle {
         describe_topic(overrides, layers)
     }
 
-    /// A topic's settings as they hold on this node now.
+    /// A topic's effective settings on this node.
     pub fn topic_config(&self, topic: &str) -> TopicConfig {
         settings::topic_config(&self.image.get(), self.node_id, &self.properties, topic)
     }
 }
 
-/// How long a creation waits for its partitions to be led, on top of their commit.
+/// How long a topic creation waits for its local leaders to start, after the metadata is committed.
 const LEAD_LIMIT: Duration = Duration::from_secs(5);
 
 impl NodeParts {
-    /// The leader to name to clients: none in place of this broker while its replica is suspended.
+    /// The leader to report to clients. It is `NO_LEADER` instead of this broker while its replica is suspended.
     pub fn leader_for_clients(&self, partition: &PartitionImage) -> NodeId {
         let own = self.node_id;
         let is_suspended = || {
@@ -135,8 +135,8 @@ impl NodeParts {
         }
     }
 
-    /// Waits until every partition of these topics that this node shall lead is led, so that whoever
-    /// created them can use them at once; gives up after a few seconds. Cancel safe.
+    /// Waits until this node's leaders for these topics have started, so that the client that created them can use them
+    /// immediately. Times out after a few seconds. Cancel safe.
     pub async fn until_led(&self, topics: &[TopicId]) {
         let shall_lead = |topic: TopicId, partition: PartitionId| {
             let image = self.image.get();
@@ -146,7 +146,7 @@ impl NodeParts {
         let waiting = async {
             let mut waiter = Waiter::new();
             waiter.register(&self.routing.added);
-            // One after the other: each wake-up looks at one, however many there are.
+            // Partitions are awaited in sequence, so that a wake-up does not check all of them again.
             for topic in topics {
                 let image = self.image.get();
                 let found = image.topic_by_id(*topic);
@@ -170,7 +170,7 @@ impl NodeParts {
         }
     }
 
-    /// How an internal topic of this name is made, if it is one that a node makes for itself.
+    /// The definition of a coordinator's internal topic, or `None` for any other name.
     pub fn internal_topic(&self, name: &str) -> Option<InternalTopic> {
         let (offsets, transactions) = (&self.config.offsets, &self.config.transactions);
         let config = |name: &str, value: &dyn ToString| (name.to_owned(), value.to_string());

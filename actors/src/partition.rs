@@ -1,5 +1,6 @@
-//! A partition's replicas on this node: leader or follower, the leader's published view, and where to
-//! find them.
+//! The partition replicas on this node: their actors, the views that they publish, and the routing table.
+//!
+//! Only a replica's actor appends to its log. Readers use the view and do not wait for the actor's mailbox.
 //!
 //! ```text
 //! Replicas (supervisor)
@@ -32,7 +33,7 @@ pub use view::PartitionView;
 use odeon_log::LogError;
 use odeon_model::ErrorCode;
 
-/// The code a client gets for a failure of a log.
+/// Maps a log error to the Kafka error code that a client receives.
 pub fn log_error_code(error: &LogError) -> ErrorCode {
     match error {
         LogError::Fenced { .. } | LogError::Closed { .. } | LogError::StaleEpoch { .. } => {
@@ -44,7 +45,6 @@ pub fn log_error_code(error: &LogError) -> ErrorCode {
         LogError::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
         LogError::RecordListTooLarge { .. } => ErrorCode::RecordListTooLarge,
         LogError::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-        // Anything else is the disk's.
         _ => ErrorCode::KafkaStorageError,
     }
 }

@@ -1,4 +1,7 @@
-//! A topic's settings, from the metadata image to what the log and the record checks want.
+//! Resolves the effective settings of topics, groups and brokers, and converts them for the log and record validation.
+//!
+//! The order of precedence is: the resource's own value, the broker's dynamic value, the cluster's dynamic default, the
+//! static value, the built-in default.
 
 use std::time::Duration;
 
@@ -27,7 +30,7 @@ pub fn config_map(configs: Option<&Configs>) -> ConfigMap {
         .collect()
 }
 
-/// What is set on a broker at run time, its own settings first, then those for all brokers.
+/// Returns a broker's own dynamic settings, and the dynamic defaults for all brokers.
 pub fn dynamic_layers(image: &MetadataImage, node: NodeId) -> (ConfigMap, ConfigMap) {
     (
         config_map(image.config(&ConfigResource::broker(node))),
@@ -35,7 +38,7 @@ pub fn dynamic_layers(image: &MetadataImage, node: NodeId) -> (ConfigMap, Config
     )
 }
 
-/// A topic's settings as they hold on `node`: its own, then the broker's, then Kafka's defaults.
+/// A topic's effective settings on `node`.
 pub fn topic_config(
     image: &MetadataImage,
     node: NodeId,
@@ -58,7 +61,7 @@ pub fn topic_overrides(image: &MetadataImage, broker: BrokerLayers<'_>, topic: &
     overrides
 }
 
-/// A group's settings as they hold on `node`: its own, then the broker's, then Kafka's defaults.
+/// A group's effective settings on `node`.
 pub fn group_config(
     image: &MetadataImage,
     node: NodeId,
@@ -75,8 +78,7 @@ pub fn group_config(
     GroupConfig::resolve(&overrides, layers)
 }
 
-/// One of the broker's settings as text, as it holds on `node` now; none if it is not set and has no
-/// default.
+/// The effective value of a broker setting on `node`, or `None` if it is not set and has no default.
 pub fn broker_setting(
     image: &MetadataImage,
     node: NodeId,
@@ -92,7 +94,7 @@ pub fn broker_setting(
     layers.value(name).map(|value| value.to_string())
 }
 
-/// What the log needs of a topic's settings.
+/// Converts a topic's settings to those of its logs.
 pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i64) -> LogConfig {
     let size = |bytes: i32| u32::try_from(bytes).unwrap_or(0);
     // A broker's default can change to `compact` after a topic was tiered.
@@ -126,7 +128,7 @@ pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i64) -> LogCon
     }
 }
 
-/// What a Produce request is checked against, but for the time and the request's version.
+/// A topic's validation rules for Produce requests. The caller sets the time and the request's version.
 pub fn validation_rules(topic: &TopicConfig) -> ValidationRules {
     let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
     ValidationRules {
@@ -161,17 +163,17 @@ fn target(compression: TopicCompression) -> TargetCompression {
     }
 }
 
-/// How brokers show that they live.
+/// The timing of broker heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Liveness {
     /// How often a broker sends a heartbeat (`broker.heartbeat.interval.ms`).
     pub heartbeat_interval: Duration,
-    /// How long a broker may be silent before it is fenced (`broker.session.timeout.ms`).
+    /// The time without a heartbeat after which a broker is fenced (`broker.session.timeout.ms`).
     pub session_timeout: Duration,
 }
 
-/// What a node's properties say; where they say nothing, a node with others has the short times of
-/// a cluster that fails over within seconds, and a lone one Kafka's.
+/// Reads the heartbeat timing from a node's properties. A cluster has short defaults, so that it fails over within
+/// seconds. A single node has Kafka's defaults.
 pub fn liveness(statics: &ConfigMap) -> Liveness {
     let voters = statics.get("controller.quorum.voters");
     let roles = statics.get("process.roles");
@@ -190,7 +192,7 @@ pub fn liveness(statics: &ConfigMap) -> Liveness {
     };
     let session_timeout = set("broker.session.timeout.ms", timeout_ms);
     Liveness {
-        // Whoever sets only the one shall not be fenced between two heartbeats.
+        // A broker with only one of the two settings must not be fenced between two heartbeats.
         heartbeat_interval: set("broker.heartbeat.interval.ms", interval_ms)
             .min(session_timeout / 4),
         session_timeout,

@@ -1,15 +1,16 @@
-//! Storage: the upkeep of a node's log directories.
+//! Storage: schedules the maintenance of a node's log directories.
 //!
-//! - **Supervised by** `Ground`; permanent, without pauses. A restart only starts the timers anew; where no log
-//!   directory works it fails again, until `Ground` gives up and the process exits with an error.
+//! - **Supervised by** `Ground`; permanent, without backoff. A restart only restarts the timers. If all log directories
+//!   have failed, the actor keeps failing until `Ground` gives up and the process exits with an error.
 //! - **Owns** nothing: the log directories belong to the [`LogManager`], a log to its writer.
-//! - **Receives** its own timers, and notifications that logs were deleted or are damaged.
+//! - **Receives** its own timers, and notifications of deleted and corrupt logs.
 //!
-//! Logs are scrubbed: read bit by bit, so that damage is found while other replicas can repair it.
-//! Retention and checkpoints run by Kafka's intervals, and the folders of deleted logs go when they are
-//! due. A closed segment asks for a checkpoint as soon as it is on disk: after a crash it is not read again.
-//! A task for each directory syncs the segments that its journal covers, and then retires the journal's file.
-//! What a leader must do to its log is a message to that leader; one with nothing to do gets none.
+//! Retention and checkpoints run at Kafka's intervals, and the directories of deleted logs are removed when they are
+//! due. A closed segment triggers a checkpoint once it is synced, so that crash recovery need not read it. Scrubbing
+//! reads the logs gradually, to find corruption while other replicas can still repair it. A task for each directory
+//! syncs the segments that its journal covers, and then retires the journal's file.
+//!
+//! Storage does not roll segments or apply retention itself. It notifies the replica's actor, and only if work is due.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,40 +35,39 @@ pub struct Storage;
 pub struct StorageArguments {
     /// The log directories.
     pub logs: Arc<LogManager>,
-    /// The leaders and followers to remind.
+    /// The leaders and followers to notify.
     pub routing: Arc<RoutingTable>,
     /// `log.retention.check.interval.ms`.
     pub retention_interval: Duration,
     /// `log.flush.offset.checkpoint.interval.ms`.
     pub checkpoint_interval: Duration,
-    /// Bytes a second that are read to compare them with their checksums; 0 for none.
+    /// The scrubbing rate in bytes per second; 0 disables scrubbing.
     pub scrub_bytes: usize,
-    /// Where blocking work goes.
+    /// The pool for blocking I/O.
     pub blocking: Blocking,
-    /// Time.
+    /// The node's clock.
     pub clock: SharedClock,
 }
 
 /// The actor's messages.
 #[derive(Debug, Clone, Copy)]
 pub enum StorageMsg {
-    /// Every log may have something to roll or to delete.
+    /// Check all logs for segments to roll or delete.
     Retain,
-    /// Recovery points and high watermarks go to disk.
+    /// Write the recovery points and high watermarks to disk.
     Checkpoint,
-    /// Folders of deleted logs may be due.
+    /// Remove the directories of deleted logs that are due.
     Delete,
-    /// A little of what is on disk is compared with its checksums.
+    /// Verify the checksums of the next part of the logs.
     Scrub,
-    /// A read has found damage in a log.
+    /// A read has found corruption in a log.
     Damaged,
 }
 
 impl ractor::Message for StorageMsg {}
 
 impl StorageArguments {
-    /// A node none of whose log directories works is of no use to anybody: it ends, as Kafka's does, and
-    /// others are told by its death.
+    /// Fails if all log directories are offline. The node then exits, as Kafka does, and the other nodes detect that.
     fn check_any_works(&self) -> Result<(), ActorProcessingErr> {
         let failed = self.logs.directories().map(|dir| dir.offline_reason());
         match failed.collect::<Option<Vec<String>>>() {
@@ -82,21 +82,20 @@ impl StorageArguments {
 pub struct StorageState {
     arguments: StorageArguments,
     scrubbing: Scrubbing,
-    /// Comes back when the next deleted log is due.
+    /// The timer for the next removal of a deleted log.
     returns: Option<TaskGuard<()>>,
     _timers: [TaskGuard<()>; 6],
     _journals: Vec<TaskGuard<()>>,
 }
 
-/// How often a little is scrubbed.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(1);
-/// Between checkpoints that closed segments ask for.
+/// The minimum interval between checkpoints that closed segments trigger.
 const CHECKPOINT_PAUSE: Duration = Duration::from_secs(1);
-/// For how long deleted files are removed at once.
+/// The time limit for one round of file deletions.
 const DELETIONS_AT_ONCE: Duration = Duration::from_millis(50);
 
 impl StorageState {
-    /// Sets aside the disk space that the log directories lack for a full disk.
+    /// Refills the space that each log directory reserves for use when its disk is full.
     async fn fill_reserves(&self) {
         if self.arguments.logs.lacks_reserve() {
             let logs = self.arguments.logs.clone();
@@ -107,7 +106,6 @@ impl StorageState {
         }
     }
 
-    /// Compares the next bytes with their checksums.
     async fn scrub(&mut self) {
         let step_bytes = self.arguments.scrub_bytes;
         if !self.scrubbing.is_due(&self.arguments.logs, step_bytes) {
@@ -120,7 +118,7 @@ impl StorageState {
         damaged.iter().for_each(|log| self.tell_of_damage(log));
     }
 
-    /// Removes the folders that are due, and arranges to come back for the next one.
+    /// Removes the directories that are due, and schedules the next round.
     async fn delete(&mut self, myself: &ActorRef<StorageMsg>) {
         let StorageArguments {
             logs,
@@ -136,7 +134,7 @@ impl StorageState {
         }
         let now = clock.monotonic();
         self.returns = logs.next_deletion().map(|due| {
-            // At least half of the time the disk is others'.
+            // Deletions use the disk at most half of the time.
             let pause = due.saturating_sub(now).max(now - began);
             let sleep = clock.sleep(pause);
             let myself = myself.clone();
@@ -147,7 +145,7 @@ impl StorageState {
         });
     }
 
-    /// Notifies the replica of a damaged log, so that a leader resigns and a follower repairs itself.
+    /// Notifies the replica of a corrupt log, so that a leader resigns and a follower repairs itself.
     fn tell_of_damage(&self, log: &Log) {
         let routing = &self.arguments.routing;
         let (topic_id, partition) = (log.topic_id(), log.partition().partition);
@@ -159,7 +157,7 @@ impl StorageState {
     }
 }
 
-/// Wakes the leaders and followers whose logs have something due. Blocks.
+/// Notifies the leaders and followers whose logs need maintenance. Blocks.
 fn remind(routing: &RoutingTable, now_ms: i64) {
     for route in routing.all() {
         if !route.view.reader.is_at_rest(now_ms) {

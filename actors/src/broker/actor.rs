@@ -31,7 +31,7 @@ use crate::quota::ReplicationQuotas;
 
 /// How many partitions change their role concurrently. Each change waits for other actors or for a disk.
 const AT_ONCE: usize = 32;
-/// How long a partition that could not be led waits for the next attempt.
+/// The backoff after a replica failed to start.
 const RETRY: Duration = Duration::from_secs(1);
 
 mod hosting;
@@ -73,7 +73,7 @@ pub struct BrokerStatus {
 #[derive(Debug)]
 pub struct BrokerActor;
 
-/// What a broker actor is started with.
+/// The actor's arguments, which are reused for each restart.
 #[derive(Debug, Clone)]
 pub struct BrokerArguments {
     /// The runtime for log I/O, so that a blocked disk does not stall heartbeats.
@@ -82,13 +82,13 @@ pub struct BrokerArguments {
     pub node_id: NodeId,
     /// The cluster it belongs to.
     pub cluster_id: Arc<str>,
-    /// This start of the process.
+    /// The id of this run of the process.
     pub incarnation_id: Uuid,
     /// Where clients reach it.
     pub endpoints: Vec<Endpoint>,
     /// The node's settings.
     pub config: Arc<BrokerConfig>,
-    /// The same as text.
+    /// The node's static settings as text.
     pub properties: Arc<ConfigMap>,
     /// The committed metadata.
     pub image: Watch<MetadataImage>,
@@ -100,38 +100,38 @@ pub struct BrokerArguments {
     pub logs: Arc<LogManager>,
     /// The remote store, if tiered storage is enabled.
     pub tiering: Option<crate::tiering::RemoteStorage>,
-    /// The routes it keeps.
+    /// The routing table, which this actor maintains.
     pub routing: Arc<RoutingTable>,
     /// The supervisor of leaders, followers and fetchers.
     pub replicas: SupervisorHandle,
-    /// Bounds what is copied for throttled replicas.
+    /// The rate limits for throttled replicas.
     pub quotas: ReplicationQuotas,
-    /// The fetchers that run.
+    /// The running replica fetchers.
     pub fetchers: Arc<Fetchers>,
     /// Sends the leaders' ISR changes to the controller.
     pub changer: IsrChanger,
-    /// Counts the leases of this node.
+    /// The node's lease counter, which makes each new lease fence the earlier ones.
     pub leases: Arc<AtomicU64>,
-    /// Names the sessions of the fetchers.
+    /// Generates the ids of replication sessions.
     pub rng: Arc<Rng>,
-    /// The coordinators it keeps.
+    /// The coordinators, which start and stop with the leaders of their partitions.
     pub coordinators: Coordinators,
     /// Set to begin a controlled shutdown.
     pub stopping: Arc<watch::Sender<bool>>,
     /// Where the broker publishes its status.
     pub status: Arc<View<BrokerStatus>>,
-    /// Where blocking work goes.
+    /// The pool for blocking I/O.
     pub blocking: Blocking,
-    /// Time.
+    /// The node's clock.
     pub clock: SharedClock,
     /// The directories whose disk does not complete writes.
     pub hung_dirs: watch::Receiver<BTreeSet<PathBuf>>,
 }
 
-/// What a broker actor understands: only its own messages.
+/// The actor's messages, which it sends to itself.
 #[derive(Debug)]
 pub enum BrokerMsg {
-    /// There is a newer image, or time to try again what failed.
+    /// Apply the latest image, and retry the actions that failed.
     Reconcile,
 }
 
@@ -230,7 +230,7 @@ impl Actor for BrokerActor {
 }
 
 impl BrokerState {
-    /// Repairs the difference between what runs and what the newest image wants.
+    /// Brings the running replicas in line with the latest image.
     async fn reconcile(&mut self) {
         let image = self.arguments.image.get();
         // Before our registration is applied, an epoch in the image may be our predecessor's.
@@ -251,7 +251,7 @@ impl BrokerState {
         let acted_on = self.acted_on.get();
         let new = actions(self.arguments.node_id, &acted_on, &image);
         self.tell_who_waits(&new);
-        // A topic's successor of the same name starts when it is gone.
+        // Deletions run first, because a new topic may have the name of a deleted one.
         let (deletions, others) = new
             .into_iter()
             .partition(|action| matches!(action, Action::Delete(_)));

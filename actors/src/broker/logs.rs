@@ -1,10 +1,10 @@
-//! A broker's logs on disk: opening those it leads, setting aside those that nobody claims.
+//! Opens a broker's logs and renames stray ones. A stray log is never deleted.
 
 use odeon_log::{Log, LogConfig, LogError, LogManager};
 use odeon_model::{TopicId, TopicPartition};
 
-/// The log of a partition, created if it is missing. A folder that a deleted topic of the same name
-/// left behind is set aside first.
+/// Returns a partition's log, and creates it if it is missing. The directory of a deleted topic with the same name is
+/// renamed first.
 pub(super) fn open(
     logs: &LogManager,
     partition: &TopicPartition,
@@ -20,7 +20,7 @@ pub(super) fn open(
     }
 }
 
-/// Renames the folder of a log that no partition of this broker claims.
+/// Renames the directory of a log that belongs to no partition of this broker.
 pub(super) fn set_aside(
     logs: &LogManager,
     partition: &TopicPartition,

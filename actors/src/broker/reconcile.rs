@@ -1,13 +1,13 @@
-//! Wanted state against actual state: what a node has to start, change and stop.
+//! Compares two metadata images and returns the replicas that a node must start, change and stop. Pure.
 //!
-//! Pure: two images in, actions out.
+//! The result has at most one action for each partition, and changes of settings come first.
 
 use std::sync::Arc;
 
 use odeon_metadata::{ConfigResourceType, MetadataDelta, MetadataImage, PartitionImage};
 use odeon_model::{NodeId, PartitionId, TopicId, TopicPartition};
 
-/// A partition by its names.
+/// Identifies a partition by both its topic's name and id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Which {
     /// The topic's name.
@@ -28,12 +28,12 @@ impl Which {
     }
 }
 
-/// One repair.
+/// One step towards the desired state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Lead a partition in its epoch; ends a leader or follower of an older one.
+    /// Lead the partition in its current epoch, replacing the actor of an older epoch.
     Lead(Which, Arc<PartitionImage>),
-    /// Follow the partition's leader in its epoch; ends a leader or follower of an older one.
+    /// Follow the partition in its current epoch, replacing the actor of an older epoch.
     Follow(Which, Arc<PartitionImage>),
     /// The replicas or the ISR of a partition led here changed within its epoch.
     SetReplicas(Which, Arc<PartitionImage>),
@@ -48,10 +48,10 @@ pub enum Action {
     Delete(Which),
 }
 
-/// What has to be done on `node` to get from `before` to `after`.
+/// Returns the actions that take `node` from `before` to `after`.
 pub fn actions(node: NodeId, before: &MetadataImage, after: &MetadataImage) -> Vec<Action> {
     let delta = MetadataDelta::between(before, after);
-    // First: a smaller ISR may have been decided with these.
+    // Settings come first, because the controller may have relied on them when it shrank an ISR.
     let mut actions = configured(&delta, after);
     for topic in &delta.deleted_topics {
         for (partition, was) in &topic.partitions {
@@ -84,7 +84,7 @@ pub fn actions(node: NodeId, before: &MetadataImage, after: &MetadataImage) -> V
     actions
 }
 
-/// What to do now about a replica that could not be started; nothing once its epoch is over.
+/// Updates a failed action from `image` for a retry. Returns `None` if its leader epoch has ended.
 pub fn renewed(action: Action, image: &MetadataImage) -> Option<Action> {
     let newest = |which: &Which, was: &PartitionImage| {
         let is = image.partition_by_id(which.topic_id, which.partition)?;
@@ -98,8 +98,8 @@ pub fn renewed(action: Action, image: &MetadataImage) -> Option<Action> {
     }
 }
 
-/// Whether a log that was found in a log directory belongs to no partition that `node` holds: its
-/// topic is gone, or there is another of that name. Logs without an id are known by their name.
+/// Whether a log belongs to no replica of `node`, for example because its topic was deleted or recreated. A log without
+/// a topic id is matched by name.
 pub fn is_stray(
     node: NodeId,
     image: &MetadataImage,
@@ -139,7 +139,7 @@ fn partition_action(
     changed.then(|| Action::SetReplicas(which, is.clone()))
 }
 
-/// Topics whose effective configuration may have changed: their own did, or the brokers' defaults.
+/// Returns a `Configure` action for each topic whose settings changed, or for all topics if a broker's did.
 fn configured(delta: &MetadataDelta, after: &MetadataImage) -> Vec<Action> {
     let action = |topic: &Arc<odeon_metadata::TopicImage>| Action::Configure {
         topic: topic.name.clone(),

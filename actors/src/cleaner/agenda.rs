@@ -1,37 +1,39 @@
-//! Which logs are looked at when, and which of them are cleaned first. Pure.
+//! Schedules the Cleaner's checks and chooses the logs to compact. Pure.
+//!
+//! A log has at most one compaction running, and new records do not shorten the backoff after a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use odeon_log::Dirt;
 use odeon_model::TopicPartition;
 
-/// A log that does not change is not on it.
+/// The Cleaner's schedule. Idle logs have no entry.
 #[derive(Debug, Default)]
 pub(super) struct Agenda {
-    /// When to look at a log, ms since 1970.
+    /// The time of each log's next check, in milliseconds since the Unix epoch.
     looks: BTreeMap<TopicPartition, i64>,
     running: BTreeSet<TopicPartition>,
-    /// Those that could not be cleaned.
+    /// The logs whose last compaction failed.
     uncleanable: BTreeSet<TopicPartition>,
 }
 
 impl Agenda {
-    /// There may be more to clean in a log.
+    /// Schedules a check of a log that may have more to compact.
     pub(super) fn note(&mut self, partition: TopicPartition, now_ms: i64) {
         if !self.uncleanable.contains(&partition) {
             self.looks.insert(partition, now_ms);
         }
     }
 
-    /// The logs to look at now.
+    /// The logs to check now.
     pub(super) fn due(&self, now_ms: i64) -> Vec<TopicPartition> {
         let due = self.looks.iter().filter(|(_, at_ms)| **at_ms <= now_ms);
         let idle = due.filter(|(partition, _)| !self.running.contains(*partition));
         idle.map(|(partition, _)| partition.clone()).collect()
     }
 
-    /// Takes in what was seen, `None` for a log that is not there to be cleaned any more. The dirtiest
-    /// are to be cleaned now, as many as may run beside each other.
+    /// Applies the results of a check, where `None` is a log that can no longer be compacted. Returns the logs to
+    /// compact, highest dirty ratio first, so that at most `max_running` compactions run.
     pub(super) fn choose(
         &mut self,
         seen: Vec<(TopicPartition, Option<Dirt>)>,
@@ -59,7 +61,7 @@ impl Agenda {
         due
     }
 
-    /// A cleaning is over. One that failed is tried again at `retry_ms`, whatever comes to the log.
+    /// Records the end of a compaction. A failed one is retried at `retry_ms`, even if the log grows earlier.
     pub(super) fn ended(&mut self, partition: TopicPartition, retry_ms: Option<i64>, now_ms: i64) {
         self.running.remove(&partition);
         match retry_ms {

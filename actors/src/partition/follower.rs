@@ -1,10 +1,9 @@
-//! PartitionFollower: keeps a partition's log equal to its leader's, for the length of one leader
-//! epoch.
+//! PartitionFollower: replicates a partition's log from its leader, for one leader epoch.
 //!
 //! - **Supervised by** `Replicas`. A restart takes a new lease on the log and reports its position again.
-//! - **Owns** the log's writer lease. What it appends is the leader's, byte for byte.
-//! - **Receives** what a [`ReplicaFetcher`](super::replication::fetcher) fetched for it, configuration
-//!   from the broker actor, upkeep from the storage timer.
+//! - **Owns** the log's writer lease. It appends the leader's batches unchanged.
+//! - **Receives** responses from a [`ReplicaFetcher`](super::replication::fetcher), settings from the BrokerActor, and
+//!   maintenance requests from Storage.
 //! - **Reports** its position after each truncation and sync. It also reports an append, unless the fetcher waits for
 //!   that append's sync.
 
@@ -23,8 +22,8 @@ use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
 pub use actor::FollowerArguments;
 pub use handle::FollowerHandle;
 
-/// The child that follows a partition, and the handle to it. Restarted with growing pauses, for as
-/// long as its disk lets it hope.
+/// Returns a follower's child specification and handle. The follower is restarted indefinitely with exponential
+/// backoff.
 pub fn child(mut arguments: FollowerArguments) -> (ChildSpec, FollowerHandle) {
     let slot = Slot::new(arguments.clock.clone());
     let handle = FollowerHandle::new(slot.clone(), arguments.settings.clone());

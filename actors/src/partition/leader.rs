@@ -1,17 +1,19 @@
-//! PartitionLeader: the one writer of a partition on this node, for the length of one leader epoch.
+//! PartitionLeader: the only writer of a partition that this node leads, for one leader epoch.
 //!
-//! - **Supervised by** `Replicas`. A restart takes a new lease on the log in the same epoch. If the log
-//!   ends before what was published, or restarts come too often, it asks the controller for another
-//!   leader; where nobody else is in sync, for a new epoch in the first case, and it goes on in the
-//!   second.
+//! - **Supervised by** `Replicas`. A restart takes a new lease on the log in the same epoch. The leader resigns if its
+//!   log ends below the published high watermark, or if it restarts too often. If no other replica is in sync, it
+//!   requests a new epoch in the first case and continues in the second.
 //! - **Owns** the log's writer lease, the pending acknowledgements and the high watermark.
-//! - **Receives** appends from connections and coordinators, record deletion from the admin handlers,
-//!   configuration from the broker actor, upkeep from the storage timer.
-//! - **Publishes** a [`super::PartitionView`]; fetches read that and never pass through here.
+//! - **Receives** appends from connections and coordinators, record deletions from the admin handlers, follower
+//!   positions from the replica server, settings from the BrokerActor, and maintenance requests from Storage.
+//! - **Publishes** a [`super::PartitionView`]. Fetches read that view and send no message to this actor.
 //!
-//! The mailbox is the batch: the first append of a group casts `Flush` to the actor itself, so the
-//! write takes all appends that were queued until then, and one sync covers every write that was
-//! made while the sync before it ran.
+//! Invariants:
+//! - An `acks=all` append is acknowledged only after the high watermark has passed it.
+//! - The high watermark never decreases, and does not advance while the ISR is below `min.insync.replicas`.
+//!
+//! Writes are batched through the mailbox: the first append sends `Flush` to the actor itself, so one write covers all
+//! appends queued until then. Likewise, one sync covers all writes made during the previous sync.
 
 mod actor;
 mod handle;
@@ -34,9 +36,8 @@ pub use message::{Acks, AppendError, Appended, LeaderStatus, Origin};
 pub use replicas::Report;
 pub use restarts::Restarts;
 
-/// The child that leads a partition, and the handle to it. It is restarted within its epoch, with
-/// growing pauses, for as long as it takes: a partition whose disk is broken must not take its
-/// neighbours along. After a few restarts in a minute it asks the controller for another leader.
+/// Returns a leader's child specification and handle. The leader is restarted indefinitely with exponential backoff, so
+/// that a partition on a broken disk does not stop the others. It resigns after several restarts in a minute.
 pub fn child(mut arguments: LeaderArguments) -> (ChildSpec, LeaderHandle) {
     let slot = Slot::new(arguments.clock.clone());
     let handle = LeaderHandle::new(

@@ -1,4 +1,6 @@
-//! Which partitions this node leads and follows right now.
+//! The routing table: the handles and views of the partitions that this node leads and follows.
+//!
+//! Removing an entry closes its view, which wakes the requests that wait on it.
 
 use std::sync::{Arc, RwLock};
 
@@ -16,9 +18,9 @@ use crate::broker::Suspension;
 /// A partition that this node leads.
 #[derive(Debug, Clone)]
 pub struct Route {
-    /// Where appends go.
+    /// The leader, which receives appends.
     pub leader: LeaderHandle,
-    /// What readers see.
+    /// The view that fetches read.
     pub view: Arc<PartitionView>,
 }
 
@@ -27,7 +29,7 @@ pub struct Route {
 pub struct Followed {
     /// The follower.
     pub follower: FollowerHandle,
-    /// What readers see, up to the high watermark that the follower knows.
+    /// The view that fetches read, up to the follower's high watermark.
     pub view: Arc<PartitionView>,
     /// The leader's node, -1 while there is none.
     pub leader: NodeId,
@@ -35,7 +37,7 @@ pub struct Followed {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// The partitions that this node leads and follows. Written by the broker actor, read by everyone.
+/// The partitions that this node leads and follows. Only the BrokerActor changes them.
 #[derive(Debug, Default)]
 pub struct RoutingTable {
     routes: DashMap<(TopicId, PartitionId), Route>,
@@ -48,7 +50,7 @@ pub struct RoutingTable {
 }
 
 impl RoutingTable {
-    /// Why routes that the metadata calls for are withheld, if any are.
+    /// The reason why this broker has stopped replicas that the metadata assigns to it, if it has.
     pub fn suspension(&self) -> Option<Suspension> {
         locks::read(&self.suspension).clone()
     }
@@ -92,7 +94,7 @@ impl RoutingTable {
         followed.is_some_and(|followed| followed.view.throttles_follower())
     }
 
-    /// All routes there are, by topic id and partition.
+    /// All routes, sorted by topic id and partition.
     pub fn all(&self) -> Vec<Route> {
         let mut all: Vec<Route> = self
             .routes
@@ -120,7 +122,7 @@ impl RoutingTable {
             .map(|followed| followed.value().clone())
     }
 
-    /// What is published of a partition that is led or followed here.
+    /// The view of a partition that this node leads or follows.
     pub(crate) fn view(
         &self,
         topic_id: TopicId,
@@ -130,7 +132,7 @@ impl RoutingTable {
         led.or_else(|| Some(self.follower(topic_id, partition)?.view))
     }
 
-    /// All followers here, by topic id and partition.
+    /// All followers, sorted by topic id and partition.
     pub fn followers(&self) -> Vec<Followed> {
         let entries = self.followed.iter();
         let mut all: Vec<_> = entries
@@ -140,7 +142,7 @@ impl RoutingTable {
         all.into_iter().map(|(_, followed)| followed).collect()
     }
 
-    /// The followers of the leaders of a node.
+    /// The followers whose leader is on the given node.
     pub(crate) fn followers_of(&self, leader: NodeId) -> Vec<FollowerHandle> {
         let all = self.followers().into_iter();
         all.filter(|followed| followed.leader == leader)

@@ -12,11 +12,11 @@ use ractor::{ActorRef, Message};
 
 use super::batching::{Batcher, Ticket};
 
-/// A `flush.ms` of more than ten years is never.
+/// A `flush.ms` of ten years or more disables the timer.
 pub(super) const NEVER_MS: i64 = 10 * 365 * 24 * 60 * 60 * 1000;
 
-/// The lane of a sync that nobody has asked for: a log has one sync at a time, so where somebody may ask
-/// meanwhile it must not wait behind those of other logs.
+/// Chooses the I/O queue for a write-behind sync. A log runs one sync at a time, so if its settings can require an
+/// urgent one, this sync must not queue after the background syncs of other logs.
 pub(super) fn lane(config: &TopicConfig) -> Lane {
     let never_flushes = config.flush_messages == i64::MAX && config.flush_ms >= NEVER_MS;
     match config.durability == Durability::PageCache && never_flushes {
@@ -25,18 +25,18 @@ pub(super) fn lane(config: &TopicConfig) -> Lane {
     }
 }
 
-/// A sync's right to run.
+/// A permit to run one sync in a log directory.
 #[derive(Debug)]
 pub(super) struct Turn(Permit);
 
-/// What becomes of an actor's log beside the actor's own work.
+/// An event that background I/O sends to the log's actor.
 #[derive(Debug)]
 pub(super) enum SyncNews {
-    /// It is the turn of the sync that waits.
+    /// The waiting sync may run now.
     Turn(Turn),
     /// The sync ended. It has a ticket if a journal commit ended those of other logs too.
     Done(SyncDone, Option<Ticket>),
-    /// The upkeep ended.
+    /// Log maintenance ended.
     Kept(Result<Retained, LogError>),
     /// Saving the log start offset ended.
     StartSaved(Result<(), LogError>),
@@ -61,7 +61,7 @@ where
     true
 }
 
-/// Begins the upkeep of a log, if it needs any; whether it does.
+/// Starts log maintenance if any is due. Returns whether it started.
 ///
 /// # Errors
 /// As [`LogWriter::needs_upkeep`].
@@ -91,7 +91,7 @@ where
     Ok(true)
 }
 
-/// Starts a sync, now or when its turn comes. Returns whether one is pending.
+/// Starts a sync, immediately or when a permit is free. Returns whether one is pending.
 ///
 /// # Errors
 /// As [`LogWriter::sync_job`].
@@ -151,7 +151,7 @@ async fn run_commits(
     }
 }
 
-/// Runs the sync whose turn it is; false if there is nothing to sync.
+/// Runs a sync that has its permit. Returns false if there is nothing to sync.
 ///
 /// # Errors
 /// As [`LogWriter::sync_job`].

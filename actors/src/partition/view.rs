@@ -1,5 +1,7 @@
-//! What a PartitionLeader publishes, and a PartitionFollower: fetches, offset look-ups and metadata read
-//! this.
+//! The state that a leader or follower publishes for fetches, offset lookups and metadata requests.
+//!
+//! A view outlives the restarts of its actor. Its published high watermark never decreases, and once closed it stays
+//! closed.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
@@ -50,7 +52,7 @@ pub struct PartitionView {
     is_short: AtomicBool,
     /// The replicas that the leader counts.
     replicas: RwLock<Vec<NodeId>>,
-    /// The replica on this node is throttled, as a leader and as a follower.
+    /// Whether this replica is throttled as a leader, and as a follower.
     throttled: [AtomicBool; 2],
     rules: RwLock<ValidationRules>,
     guards: Mutex<Guards>,
@@ -89,7 +91,7 @@ impl PartitionView {
         }
     }
 
-    /// What a batch sent now, by this version of Produce, is checked against.
+    /// The validation rules for a batch that arrives at `now_ms` in this version of Produce.
     pub fn rules(&self, now_ms: i64, api_version: i16) -> ValidationRules {
         let rules = *locks::read(&self.rules);
         ValidationRules {
@@ -99,12 +101,11 @@ impl PartitionView {
         }
     }
 
-    /// Whether a transactional batch of a producer has to be verified before it is appended: `None` if
-    /// its transaction is open here. Otherwise its coordinator must say that the transaction goes on, and
-    /// the append brings the guard back ([`Origin::Verified`](super::Origin)). Whoever asks the
-    /// coordinator again takes another guard first.
+    /// Returns a guard if a transactional batch needs verification, or `None` if its transaction is already open in
+    /// this partition. The caller verifies the transaction with its coordinator and then appends with the guard
+    /// ([`Origin::Verified`](super::Origin)). Each attempt to verify must take a guard first.
     ///
-    /// `transaction_version` 2 is that of clients whose transactions each have an epoch (KIP-890).
+    /// With `transaction_version` 2, each transaction has its own producer epoch (KIP-890).
     ///
     /// # Errors
     /// `INVALID_PRODUCER_EPOCH` if a newer epoch was seen; `NOT_LEADER_OR_FOLLOWER` while no leader runs.
@@ -123,23 +124,23 @@ impl PartitionView {
         locks::lock(&self.guards)
     }
 
-    /// The offset behind the last record that consumers may see.
+    /// The offset after the last record that consumers may read.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
             .load(Ordering::Acquire)
             .max(self.reader.view().log_start())
     }
 
-    /// The offset behind the last record that `read_committed` consumers may see: all before it is
-    /// committed or aborted. It moves with the high watermark only.
+    /// The offset after the last record that `read_committed` consumers may read. All transactions before it are
+    /// committed or aborted. It advances only with the high watermark.
     pub fn last_stable_offset(&self) -> Offset {
-        // In this order: what begins later lies behind this high watermark.
+        // The order matters: a transaction that begins between the two reads is above this high watermark.
         let high_watermark = self.high_watermark();
         let undecided = self.reader.view().first_unstable_offset();
         high_watermark.min(undecided).max(self.log_start_offset())
     }
 
-    /// The first offset that is still there.
+    /// The first offset that has not been deleted.
     pub fn log_start_offset(&self) -> Offset {
         self.reader.view().log_start()
     }
@@ -149,17 +150,16 @@ impl PartitionView {
         self.reader.view().log_end()
     }
 
-    /// Whether the leader of this epoch is gone: whoever waits must ask for the route again.
+    /// Whether the replica of this epoch has stopped. A waiting request must then look up the route again.
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// Takes over changed settings.
     pub(crate) fn configure(&self, config: &TopicConfig) {
         *locks::write(&self.rules) = validation_rules(config);
     }
 
-    /// Takes over which replicas are throttled.
+    /// Applies the topic's lists of throttled replicas.
     pub(crate) fn throttle(&self, node: NodeId, config: &TopicConfig) {
         let sides = [
             &config.leader_throttled_replicas,
@@ -171,17 +171,17 @@ impl PartitionView {
         }
     }
 
-    /// Whether what its leader here sends to followers that are not in sync counts.
+    /// Whether the leader replication quota applies to this replica.
     pub(crate) fn throttles_leader(&self) -> bool {
         self.throttled[0].load(Ordering::Relaxed)
     }
 
-    /// Whether what its follower here takes while it is not in sync counts.
+    /// Whether the follower replication quota applies to this replica.
     pub(crate) fn throttles_follower(&self) -> bool {
         self.throttled[1].load(Ordering::Relaxed)
     }
 
-    /// Moves the high watermark up and wakes whoever waits.
+    /// Advances the high watermark and wakes waiting fetches.
     pub(crate) fn publish_high_watermark(&self, offset: Offset) {
         if self.move_high_watermark(offset) {
             self.wake_readers();
@@ -199,48 +199,46 @@ impl PartitionView {
         self.followers.note_high_watermark();
     }
 
-    /// Where this epoch begins in the log. A high watermark below it is an earlier leader's, and
-    /// readers may have seen more than it says.
+    /// The offset at which this epoch begins. A high watermark below it comes from an earlier leader, and consumers may
+    /// already have read beyond it.
     pub fn epoch_start_offset(&self) -> Offset {
         self.epoch_start.load(Ordering::Acquire)
     }
 
-    /// Notes where this epoch begins, for a leader that begins or begins again; how often it had begun.
+    /// Records a start of the leader with its log end, and returns the number of earlier starts.
     pub(crate) fn begin_at(&self, offset: Offset) -> u64 {
         self.epoch_start.store(offset, Ordering::Release);
         self.beginnings.fetch_add(1, Ordering::AcqRel)
     }
 
-    /// How often a leader of this epoch has begun: another number is another actor.
+    /// The number of leader starts in this epoch, which identifies the current incarnation.
     pub(crate) fn beginnings(&self) -> u64 {
         self.beginnings.load(Ordering::Acquire)
     }
 
-    /// Takes over whom the leader counts as a replica.
     pub(crate) fn publish_replicas(&self, all: &[NodeId]) {
         let mut replicas = locks::write(&self.replicas);
         all.clone_into(&mut replicas);
     }
 
-    /// Says whether fewer replicas are in sync than `min.insync.replicas`.
     pub(crate) fn publish_short(&self, is_short: bool) {
         self.is_short.store(is_short, Ordering::Relaxed);
     }
 
-    /// Whether fewer replicas are in sync than `min.insync.replicas`: nothing is committed now.
+    /// Whether the ISR is below `min.insync.replicas`, so that no record can be committed.
     pub fn is_short(&self) -> bool {
         self.is_short.load(Ordering::Relaxed)
     }
 
-    /// Whether the leader counts a node as a replica: what others say it does not hear.
+    /// Whether the leader knows `node` as a replica. It ignores reports from other nodes.
     pub(crate) fn has_replica(&self, node: NodeId) -> bool {
         let replicas = locks::read(&self.replicas);
         replicas.contains(&node)
     }
 
-    /// Waits until consumers may see all that is written now, if no other replica has a say in it. In Kafka
-    /// they see at once what a partition's only replica has written; here it has to be on disk first, and
-    /// whoever asks for the end right after a write with `acks=1` would miss it. Cancel safe.
+    /// If this is the only replica, waits until consumers can read all records written so far. Kafka exposes them
+    /// immediately, but Odeon syncs them first, so a request for the end offset just after an `acks=1` write would
+    /// otherwise miss that write. Cancel safe.
     pub async fn until_readable(&self) {
         let end = self.log_end_offset();
         let is_alone = || {
@@ -268,12 +266,12 @@ impl PartitionView {
         self.sync_to.load(Ordering::Acquire)
     }
 
-    /// Says that the log end moved, to those who follow it.
+    /// Wakes the replication sessions after a change of the log.
     pub(crate) fn publish_log_end(&self) {
         self.followers.ring();
     }
 
-    /// Ends the view and wakes whoever waits.
+    /// Closes the view, and wakes waiting fetches and replication sessions.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::Release);
         self.signal.notify();

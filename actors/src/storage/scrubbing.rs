@@ -1,29 +1,29 @@
-//! Which bytes are compared with their checksums next: the logs one after the other, round after round.
+//! Verifies the checksums of all logs in rounds, one log after another. Each step reads a bounded amount.
 
 use std::collections::VecDeque;
 
 use odeon_log::{Log, LogManager};
 use odeon_model::Offset;
 
-/// Reads of one step, most of which may find little.
+/// The maximum number of reads in one step, which matters if there are many small logs.
 const READS_MAX: usize = 64;
-/// A round lasts at least as long as so many bytes take: a node that holds little would read all of it with
-/// every step, beside those who wait for a record.
+/// A round lasts at least as long as scrubbing this many bytes would. Otherwise a node with little data would read all
+/// of it in every step, competing with fetches.
 const ROUND_BYTES: usize = 64 << 20;
 
-/// How far a round has got.
+/// The progress of a round.
 #[derive(Debug, Default)]
 pub(super) struct Scrubbing {
     /// The logs that are still to be read.
     logs: VecDeque<Log>,
-    /// Up to where the first of them is.
+    /// The offset up to which the first log is verified.
     scrubbed_to: Offset,
     /// What is left of [`ROUND_BYTES`].
     round_bytes: usize,
 }
 
 impl Scrubbing {
-    /// The time for so many bytes has passed; whether there is something to read.
+    /// Counts one interval of `step_bytes`, and starts a new round if it is due. Returns whether a log is left to read.
     pub(super) fn is_due(&mut self, manager: &LogManager, step_bytes: usize) -> bool {
         self.round_bytes = self.round_bytes.saturating_sub(step_bytes);
         if step_bytes > 0 && self.round_bytes == 0 && self.logs.is_empty() {
@@ -34,7 +34,7 @@ impl Scrubbing {
         !self.logs.is_empty()
     }
 
-    /// Reads about so many bytes, and returns the logs in which it found damage. Blocks.
+    /// Reads about `left_bytes`, and returns the logs in which it found corruption. Blocks.
     pub(super) fn step(&mut self, mut left_bytes: usize) -> Vec<Log> {
         let mut damaged = Vec::new();
         for _ in 0..READS_MAX {
@@ -49,7 +49,7 @@ impl Scrubbing {
                     self.scrubbed_to = verified.next;
                     continue;
                 }
-                // At its end, or cut, or closed, or its directory is offline.
+                // The log is fully read, truncated or closed, or its directory is offline.
                 _ => {}
             }
             self.logs.pop_front();

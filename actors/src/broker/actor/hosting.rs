@@ -1,4 +1,7 @@
-//! Starting and stopping replicas, fetchers and logs.
+//! Starts and stops replicas and fetchers, and opens and deletes their logs.
+//!
+//! Starting a replica that already runs in the same epoch does not restart it. A leader gets its route only after it
+//! has started, and loses it before it is stopped.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,7 +42,7 @@ impl BrokerState {
         if let Some(route) = arguments.routing.get(topic_id, which.partition)
             && route.view.leader_epoch == leader_epoch
         {
-            // It runs: this is a restart of the broker actor, not of the leader.
+            // The BrokerActor has restarted, and the leader is still running.
             set_replicas(&route, partition);
             let coordinators = &arguments.coordinators;
             if coordinators.misses(&which.topic, which.partition) {
@@ -126,7 +129,7 @@ impl BrokerState {
         })
     }
 
-    /// Starts the fetchers from the nodes that will be followed and that there is none from yet.
+    /// Starts the missing fetchers for the leaders of the `Follow` actions.
     pub(super) async fn start_fetchers(&self, actions: &[Action]) {
         let sources = actions.iter().filter_map(|action| match action {
             Action::Follow(_, partition) => Some(partition.leader),
@@ -168,11 +171,11 @@ impl BrokerState {
         Ok(())
     }
 
-    /// Whether others count on a replica whose directory failed before its log was loaded. An empty log
-    /// elsewhere would be taken for it.
+    /// Whether the replica is eligible to lead, but its directory may have failed before its log was loaded. A new,
+    /// empty log in another directory would be mistaken for the complete one.
     pub(super) fn is_out_of_reach(&self, which: &Which, partition: &PartitionImage) -> bool {
         let (node, logs) = (self.arguments.node_id, &self.arguments.logs);
-        // Where a partition is may not have been noted yet. One that nobody has led is nowhere.
+        // The metadata may not have the directory yet. A partition that is also in its first epoch counts as new.
         let is_new = |home: &Uuid| *home == directory::UNASSIGNED && partition.leader_epoch == 0;
         let home = partition.directory(node);
         let Some(home) = home.filter(|home| !is_new(home)) else {
@@ -180,7 +183,7 @@ impl BrokerState {
         };
         let (failed, working): (Vec<_>, Vec<_>) =
             logs.directories().partition(|dir| dir.is_offline());
-        // One that could not even be opened has no id, and may be any that is missing.
+        // A directory that could not be opened has no id, so it may be any missing one.
         let may_be_home = |id: Uuid| id == home || id.is_zero() || home == directory::UNASSIGNED;
         failed.iter().any(|dir| may_be_home(dir.id()))
             && working.iter().all(|dir| dir.id() != home)
@@ -190,7 +193,7 @@ impl BrokerState {
                 .any(|trusted| trusted.contains(&node))
     }
 
-    /// Stops what runs of a replica, and opens its log.
+    /// Stops the replica's actor, if any, and opens its log.
     async fn open(&self, wanted: &Wanted<'_>, which: &Which) -> Result<Opened, LeadError> {
         self.stop(which).await;
         let arguments = &self.arguments;
@@ -199,7 +202,7 @@ impl BrokerState {
         let (logs, name, topic_id) = (arguments.logs.clone(), which.name(), which.topic_id);
         let known = logs.get(&name).filter(|log| log.topic_id() == topic_id);
         if let Some(log) = known {
-            // Nothing that touches the disk, so it need not wait for it.
+            // This does no I/O, so it need not wait for the blocking pool.
             log.set_config(settings);
             return Ok(Opened { log, config });
         }
@@ -257,7 +260,7 @@ impl BrokerState {
         arguments.routing.remove(topic_id, partition);
         let name = which.name().to_string();
         let _ = arguments.replicas.remove_child(&name).await;
-        // One that has failed did not say so itself, and would be fetched for until the node ends.
+        // A follower that has failed did not unregister, and the fetcher would fetch for it indefinitely.
         if let Some(followed) = known
             && let Some(fetcher) = arguments.fetchers.get(followed.leader)
         {
@@ -278,7 +281,6 @@ impl BrokerState {
     }
 }
 
-/// Tells a leader who its replicas are.
 pub(super) fn set_replicas(route: &Route, partition: &PartitionImage) {
     route.leader.set_replicas(
         partition.replicas.clone(),

@@ -1,4 +1,4 @@
-//! What a broker acts on: an image, and what the settings in it come to.
+//! The desired state of one reconciliation: a metadata image and the settings resolved from it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -11,13 +11,12 @@ use odeon_model::config::TopicConfig;
 use super::BrokerArguments;
 use crate::settings::{broker_setting, topic_config};
 
-/// The image that is acted on now.
 pub(super) struct Wanted<'a> {
     pub(super) image: &'a MetadataImage,
     /// `producer.id.expiration.ms`, which may change while the broker runs.
     pub(super) producer_id_expiration_ms: i64,
     arguments: &'a BrokerArguments,
-    /// The replicas of a topic share its settings, which are made out once for all of them.
+    /// Each topic's settings, resolved once and shared by its replicas.
     configs: Mutex<HashMap<TopicId, Arc<TopicConfig>>>,
 }
 
@@ -35,7 +34,6 @@ impl<'a> Wanted<'a> {
         }
     }
 
-    /// A topic's settings.
     pub(super) fn config(&self, topic: &str, topic_id: TopicId) -> Arc<TopicConfig> {
         let (node, statics) = (self.arguments.node_id, &self.arguments.properties);
         let mut configs = locks::lock(&self.configs);

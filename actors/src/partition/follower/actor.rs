@@ -40,7 +40,7 @@ const RETRY: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(super) struct PartitionFollower;
 
-/// What a follower is started with; the same for each restart within the epoch.
+/// The actor's arguments, which are reused for each restart.
 #[derive(Debug, Clone)]
 pub struct FollowerArguments {
     /// This node.
@@ -53,29 +53,28 @@ pub struct FollowerArguments {
     pub log: Log,
     /// The epoch to follow in.
     pub leader_epoch: LeaderEpoch,
-    /// Counts the leases of this node, so that each is newer than those before it.
+    /// The node's lease counter, which makes each new lease fence the earlier ones.
     pub leases: Arc<AtomicU64>,
     /// The fetcher for the leader's node; `None` without a leader.
     pub fetcher: Option<FetcherHandle>,
-    /// Its own handle, once there is one.
+    /// The actor's own handle, which [`child`](super::child) sets.
     pub handle: Option<FollowerHandle>,
-    /// What readers see; it outlives a restart.
+    /// The view that fetches read. It outlives a restart.
     pub view: Arc<PartitionView>,
     /// The topic's settings.
     pub config: Arc<TopicConfig>,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
-    /// Newer settings, once there are any.
+    /// The latest settings, if they have changed. A restarted actor uses them instead of the two fields above.
     pub settings: Settings,
     /// Lets the node's replicas share journal commits and responses.
     pub batcher: Batcher,
-    /// Where syncs and truncations run.
+    /// The pool for blocking I/O.
     pub blocking: Blocking,
-    /// Time.
+    /// The node's clock.
     pub clock: SharedClock,
 }
 
-/// A running follower.
 #[derive(Debug)]
 pub(super) struct Following {
     arguments: FollowerArguments,

@@ -1,4 +1,4 @@
-//! What others hold of a PartitionFollower.
+//! The handle through which other components send messages to a PartitionFollower. It outlives the actor's restarts.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::partition::newest::Settings;
 use crate::partition::replication::fetcher::{FetcherHandle, Reporting};
 use crate::partition::replication::wire::Part;
 
-/// A replaceable handle: it reaches whichever incarnation of the follower runs now. Cheap to clone.
+/// A handle to the current incarnation of a follower. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct FollowerHandle {
     slot: Slot<FollowerMsg>,
@@ -24,12 +24,12 @@ impl FollowerHandle {
         Self { slot, settings }
     }
 
-    /// An incarnation that starts has what is sent from now on in its mailbox.
+    /// Directs all further messages to a new incarnation.
     pub(super) fn leads_to(&self, follower: ActorRef<FollowerMsg>) {
         self.slot.publish(follower);
     }
 
-    /// Hands over what was fetched; false when no follower runs.
+    /// Delivers a part of a fetch response. Returns false if no follower is running.
     pub(crate) fn fetched(&self, part: Part, reporting: Reporting, ticket: Option<Ticket>) -> bool {
         let part = Box::new(part);
         self.slot
@@ -37,12 +37,12 @@ impl FollowerHandle {
             .is_ok()
     }
 
-    /// Asks it to have itself fetched for by a fetcher that has just started.
+    /// Makes the follower register with a fetcher that has just started.
     pub(crate) fn report(&self, to: FetcherHandle) {
         let _ = self.slot.cast(FollowerMsg::Report(to));
     }
 
-    /// Asks it to say where it is: something about its log has changed.
+    /// Makes the follower report its position, for example after corruption was found in its log.
     pub(crate) fn say(&self) {
         let _ = self.slot.cast(FollowerMsg::TryAgain);
     }
@@ -52,7 +52,6 @@ impl FollowerHandle {
         let _ = self.slot.cast(FollowerMsg::ReportDeferred);
     }
 
-    /// Takes over changed settings.
     pub(crate) fn configure(&self, config: Arc<TopicConfig>, producer_id_expiration_ms: i64) {
         self.settings.put(config.clone(), producer_id_expiration_ms);
         let _ = self.slot.cast(FollowerMsg::Configure {
@@ -61,7 +60,7 @@ impl FollowerHandle {
         });
     }
 
-    /// Rolls, deletes and trims what is due.
+    /// Requests log maintenance.
     pub(crate) fn maintain(&self) {
         let _ = self.slot.cast(FollowerMsg::Maintain);
     }

@@ -18,18 +18,16 @@ pub(super) enum FollowerMsg {
     Report(FetcherHandle),
     /// Report the last append now, if that report waits for a sync.
     ReportDeferred,
-    /// News of a sync.
+    /// An event from the log's background I/O.
     Sync(SyncNews),
-    /// What could not be written may be now.
+    /// Retry saving the log start offset, and report the position so that fetching resumes.
     TryAgain,
-    /// The topic's configuration changed, or the broker's.
+    /// The topic's or the broker's settings have changed.
     Configure {
-        /// The topic's settings.
         config: Arc<TopicConfig>,
-        /// `producer.id.expiration.ms`.
         producer_id_expiration_ms: i64,
     },
-    /// Roll, delete and trim what is due.
+    /// Run log maintenance: roll segments, apply retention and release preallocated space.
     Maintain,
 }
 

@@ -14,11 +14,10 @@ use crate::partition::replication::wire::{Outcome, Part};
 /// The largest batch that is put together from pieces.
 const MAX_BATCH_BYTES: usize = 1 << 30;
 
-/// What to do.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Append these, possibly none, and take over the leader's offsets. The first batch of an empty log may
-    /// begin before its end: the leader's first offset lies within that batch.
+    /// Append these batches, if any, and apply the leader's offsets. In an empty log, the first batch may begin before
+    /// the log end, because the leader's log start can be inside a batch.
     Append(Vec<PreparedBatch>),
     /// Fetch again: the response had only a piece of a batch, or does not continue this log.
     AskOn,
@@ -36,7 +35,6 @@ pub(super) enum Step {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Own {
     pub(super) log_end: Offset,
-    /// It has no records.
     pub(super) is_empty: bool,
     /// The largest epoch not above the diverging one, and where it ends here.
     pub(super) end_of_epoch: Option<(LeaderEpoch, Offset)>,
@@ -49,7 +47,7 @@ pub(super) struct FollowerState {
 }
 
 impl FollowerState {
-    /// Bytes of the batch at the log end that are here.
+    /// The number of bytes received of the incomplete batch at the log end.
     pub(super) fn has_bytes(&self) -> u32 {
         u32::try_from(self.pieces.len()).unwrap_or(u32::MAX)
     }

@@ -31,7 +31,7 @@ use crate::settings::log_config;
 #[derive(Debug)]
 pub(super) struct PartitionLeader;
 
-/// What a leader is started with; the same for each restart within the epoch.
+/// The actor's arguments, which are reused for each restart.
 #[derive(Debug, Clone)]
 pub struct LeaderArguments {
     /// The partition's log.
@@ -40,23 +40,23 @@ pub struct LeaderArguments {
     pub archived: Option<Arc<Archived>>,
     /// The epoch to lead in.
     pub leader_epoch: LeaderEpoch,
-    /// Counts the leases of this node, so that each is newer than those before it.
+    /// The node's lease counter, which makes each new lease fence the earlier ones.
     pub leases: Arc<AtomicU64>,
     /// This node.
     pub node_id: NodeId,
     /// All replicas.
     pub replicas: Vec<NodeId>,
-    /// What readers see; it outlives a restart.
+    /// The view that fetches read. It outlives a restart.
     pub view: Arc<PartitionView>,
     /// The in-sync replicas.
     pub isr: Vec<NodeId>,
-    /// The partition epoch that they belong to.
+    /// The partition epoch of `replicas` and `isr`.
     pub partition_epoch: i32,
     /// Sends ISR changes to the controller.
     pub changer: IsrChanger,
-    /// Its own handle, once there is one.
+    /// The actor's own handle, which [`child`](super::child) sets.
     pub handle: Option<LeaderHandle>,
-    /// Counts its starts in this epoch.
+    /// The recent starts in this epoch.
     pub restarts: Arc<Restarts>,
     /// `replica.lag.time.max.ms`.
     pub lag_max: Duration,
@@ -64,13 +64,13 @@ pub struct LeaderArguments {
     pub config: Arc<TopicConfig>,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
-    /// Newer settings, once there are any.
+    /// The latest settings, if they have changed. A restarted actor uses them instead of the two fields above.
     pub settings: Settings,
     /// Lets the node's replicas share journal commits and responses.
     pub batcher: Batcher,
-    /// Where syncs run.
+    /// The pool for blocking I/O.
     pub blocking: Blocking,
-    /// Time.
+    /// The node's clock.
     pub clock: SharedClock,
 }
 
@@ -84,14 +84,12 @@ struct Unwritten {
     traffic: Option<(u64, u64)>,
 }
 
-/// A pending acknowledgement.
 #[derive(Debug)]
 struct Owed {
     appended: Appended,
     reply: AppendReply,
 }
 
-/// A running leader.
 #[derive(Debug)]
 pub(super) struct Leading {
     arguments: LeaderArguments,
@@ -117,7 +115,7 @@ pub(super) struct Leading {
     isr_check_scheduled: bool,
     /// Whether the last write failed for lack of disk space.
     is_full: bool,
-    /// The newest append time that a batch was given: the next one is not older.
+    /// The latest `LogAppendTime` assigned to a batch. It never decreases.
     appended_ms: i64,
     lost: Lost,
 }

@@ -14,7 +14,7 @@ use super::replicas::Report;
 use crate::partition::batching::Batcher;
 use crate::partition::newest::Settings;
 
-/// A replaceable handle: it reaches whichever incarnation of the leader runs now. Cheap to clone.
+/// A handle to the current incarnation of a leader. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct LeaderHandle {
     slot: Slot<LeaderMsg>,
@@ -45,7 +45,7 @@ impl LeaderHandle {
         origin: Origin,
     ) -> oneshot::Receiver<Result<Appended, AppendError>> {
         let (reply, receiver) = oneshot::channel();
-        // Refused sends drop the reply, which says "unknown"; the client retries.
+        // A failed send drops the reply, which means that the outcome is unknown. The client retries.
         let _ = self.slot.cast(LeaderMsg::Append {
             ticket: self.batcher.ticket_for(batch.size_bytes()),
             batch: Box::new(batch),
@@ -109,12 +109,11 @@ impl LeaderHandle {
         let _ = self.slot.cast(LeaderMsg::TieredEnd(owner, end));
     }
 
-    /// Rolls, deletes and trims what is due.
+    /// Requests log maintenance.
     pub(crate) fn maintain(&self) {
         let _ = self.slot.cast(LeaderMsg::Maintain);
     }
 
-    /// Takes over changed settings.
     pub(crate) fn configure(&self, config: Arc<TopicConfig>, producer_id_expiration_ms: i64) {
         self.settings.put(config.clone(), producer_id_expiration_ms);
         let _ = self.slot.cast(LeaderMsg::Configure {
@@ -123,7 +122,6 @@ impl LeaderHandle {
         });
     }
 
-    /// Takes over changed replicas or a changed ISR.
     pub(crate) fn set_replicas(&self, all: Vec<NodeId>, isr: Vec<NodeId>, partition_epoch: i32) {
         let _ = self.slot.cast(LeaderMsg::SetReplicas {
             all,

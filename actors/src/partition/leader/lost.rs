@@ -1,26 +1,26 @@
-//! Batches that a leader staged and did not write, and the gaps they leave.
+//! Detects gaps in a producer's sequence numbers that the leader caused by dropping a batch. Pure.
 //!
-//! Pure. What a producer sent behind such a batch is out of sequence by the leader's fault. Told so, it
-//! would begin a new epoch (librdkafka), in which nobody recognizes what it sends again, though an
-//! earlier batch of it may be in the log: so it is told what lets it repeat everything in order.
+//! The producer's next batch then gets a retriable error, so that it resends all batches in order. On
+//! `OUT_OF_ORDER_SEQUENCE_NUMBER`, librdkafka would start a new producer epoch, in which a resent batch that is already
+//! in the log is not recognized as a duplicate.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use odeon_log::LogError;
 
-/// Requests that were on their way when the leader's predecessor ended have come by then.
+/// The time within which the requests that were in flight during a leader's restart arrive.
 const IN_FLIGHT: Duration = Duration::from_secs(30);
-/// Batches that a client pipelined while this node was becoming the leader have arrived by then.
+/// The time within which the batches that a client pipelined during an election arrive.
 const PIPELINED: Duration = Duration::from_secs(5);
-/// More producers than that are not remembered.
+/// The maximum number of producers that are tracked.
 const MAX_PRODUCERS: usize = 10_000;
 
-/// Whose batches were lost.
+/// The producers whose batches the leader has dropped.
 #[derive(Debug)]
 pub(super) struct Lost {
     producers: BTreeSet<i64>,
-    /// Until then, any producer's: a predecessor in this epoch has taken its batches along.
+    /// Until this time, any producer may have lost a batch to a restart or an election.
     anyones_until: Duration,
 }
 
@@ -41,19 +41,19 @@ impl Lost {
         }
     }
 
-    /// A batch was staged, and is not in the log.
+    /// Records that a batch of this producer was dropped.
     pub(super) fn lose(&mut self, producer_id: i64) {
         if self.producers.len() < MAX_PRODUCERS {
             self.producers.insert(producer_id);
         }
     }
 
-    /// A batch was staged: what was lost has been sent again.
+    /// Records that a batch of this producer was staged, which closes its gap.
     pub(super) fn staged(&mut self, producer_id: i64) {
         self.producers.remove(&producer_id);
     }
 
-    /// Whether a batch is refused because of what was lost.
+    /// Whether `error` is a sequence gap that a dropped batch may have caused.
     pub(super) fn explains(&self, error: &LogError, now: Duration) -> bool {
         match error {
             LogError::OutOfOrderSequence { producer_id, .. } => {

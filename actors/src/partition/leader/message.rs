@@ -1,4 +1,4 @@
-//! What a PartitionLeader understands.
+//! The PartitionLeader's messages and replies.
 
 use std::sync::Arc;
 
@@ -21,30 +21,31 @@ pub enum Acks {
     None,
     /// The leader's write (`acks=1`).
     Leader,
-    /// Every in-sync replica, durably unless the topic says otherwise (`acks=all`).
+    /// Every in-sync replica's sync, or its write in `page-cache` mode (`acks=all`).
     All,
 }
 
-/// Who appends.
+/// The source of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
-    /// A client's Produce request. What is transactional must belong to a transaction that is open here.
+    /// A client's Produce request. A transactional batch must belong to a transaction that is open in this partition.
     Client,
-    /// The same, after the transaction's coordinator has said that it goes on: it may begin here.
+    /// A Produce request whose transaction the coordinator has verified. It may open that transaction in this
+    /// partition.
     Verified(Guard),
-    /// A coordinator, to its internal topic.
+    /// A coordinator that writes to its internal topic.
     Coordinator,
     /// The schema registry. The batch gets this offset, or is rejected with `OFFSET_OUT_OF_RANGE`.
     AtOffset(Offset),
-    /// The coordinator of a transaction, with the marker that ends it. From version 2 on the marker's epoch
-    /// must be above the transaction's (KIP-1228).
+    /// A transaction coordinator's commit or abort marker. From version 2 on, the marker's epoch must be above the
+    /// transaction's (KIP-1228).
     Marker {
         /// `transaction.version` of the transaction.
         transaction_version: i8,
     },
 }
 
-/// Where a batch landed.
+/// The result of a successful append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
     /// The offset of its first record.
@@ -77,24 +78,22 @@ impl From<ErrorCode> for AppendError {
     }
 }
 
-/// A leader's own account of itself.
+/// A snapshot of a leader's state.
 #[derive(Debug, Clone)]
 pub struct LeaderStatus {
-    /// Its epoch.
+    /// The leader epoch.
     pub leader_epoch: i32,
     /// The in-sync replicas.
     pub isr: Vec<NodeId>,
-    /// Acknowledgements it owes.
+    /// The number of appends that wait for the high watermark.
     pub pending_acks: usize,
     /// Producers with state, for DescribeProducers.
     pub producers: ProducerStates,
 }
 
-/// Where an append's answer goes.
 pub(super) type AppendReply = oneshot::Sender<Result<Appended, AppendError>>;
 
-/// The vocabulary. `Flush`, `Sync`, `FlushDue`, `Altered` and `LookAtIsr` are the actor's
-/// own.
+/// The actor sends `Flush`, `Sync`, `FlushDue` and `Altered` to itself.
 #[derive(Debug)]
 pub(super) enum LeaderMsg {
     /// Append one batch.
@@ -103,57 +102,47 @@ pub(super) enum LeaderMsg {
         ticket: Option<Ticket>,
         /// The checked batch, boxed to keep the mailbox small.
         batch: Box<PreparedBatch>,
-        /// What the sender waits for.
         acks: Acks,
-        /// Who sends.
         origin: Origin,
-        /// Where the answer goes.
         reply: AppendReply,
     },
-    /// Write all that was staged.
+    /// Write all staged batches.
     Flush,
-    /// News of a sync.
+    /// An event from the log's background I/O.
     Sync(SyncNews),
-    /// What is in the page cache has been there for `flush.ms`.
+    /// The `flush.ms` timer has expired.
     FlushDue,
-    /// Move the log start offset up; -1 means the high watermark. Answers the new log start.
+    /// Advance the log start offset; -1 means the high watermark. The reply is the low watermark.
     DeleteRecords {
         /// The first offset to keep.
         before_offset: Offset,
         /// Dropped once the leader's own write has ended, after any reply that this permits.
         saving: oneshot::Sender<()>,
-        /// Where the answer goes.
         reply: oneshot::Sender<Result<Offset, ErrorCode>>,
     },
     /// Reply when all committed records are on disk on every in-sync replica.
     Barrier(oneshot::Sender<()>),
-    /// The topic's configuration changed, or the broker's.
+    /// The topic's or the broker's settings have changed.
     Configure {
-        /// The topic's settings.
         config: Arc<TopicConfig>,
-        /// `producer.id.expiration.ms`.
         producer_id_expiration_ms: i64,
     },
-    /// The replicas or the in-sync ones changed.
+    /// The replicas or the ISR have changed.
     SetReplicas {
-        /// All replicas.
         all: Vec<NodeId>,
-        /// The in-sync replicas.
         isr: Vec<NodeId>,
-        /// The partition epoch that they belong to.
         partition_epoch: i32,
     },
     /// A follower's position.
     Report(NodeId, Report, Ticket),
-    /// What became of the ISR that was asked for at that epoch of the partition.
+    /// The result of the ISR change that was requested at this partition epoch.
     Altered(i32, Altered),
-    /// Followers that are behind may have been so for too long, or an alteration failed a while ago.
+    /// Check the log for corruption, and whether the ISR should change.
     LookAtIsr,
     /// A committed manifest of this owner has the log up to this offset.
     TieredEnd(Uuid, Offset),
-    /// Roll, delete and trim what is due.
+    /// Run log maintenance: roll segments, apply retention and release preallocated space.
     Maintain,
-    /// Tell about yourself.
     Status(oneshot::Sender<LeaderStatus>),
 }
 

@@ -24,7 +24,7 @@ use odeon_model::{BrokerEpoch, ErrorCode, NodeId, Offset};
 pub struct Report {
     /// The epoch of its registration.
     pub broker_epoch: BrokerEpoch,
-    /// Its first offset, as far as that is durable.
+    /// Its durable log start offset.
     pub log_start: Offset,
     /// One past the last record it has written.
     pub log_end: Offset,
@@ -45,7 +45,6 @@ struct Follower {
 /// The inputs of an ISR check.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Look {
-    /// How positions count.
     pub(super) durability: Durability,
     /// The leader's log end.
     pub(super) log_end: Offset,
@@ -57,7 +56,7 @@ pub(super) struct Look {
     /// Monotonic time.
     pub(super) now: Duration,
     pub(super) fitness: Fitness,
-    /// `min.insync.replicas`, as far as there are replicas at all.
+    /// `min.insync.replicas`, capped at the number of replicas.
     pub(super) min_insync: usize,
 }
 
@@ -71,7 +70,7 @@ pub(super) enum Fitness {
     Damaged,
 }
 
-/// An ISR to ask the controller for.
+/// An ISR to request from the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct WantedIsr {
     /// Its members, each with the epoch of its registration, -1 if that is not known.
@@ -96,7 +95,6 @@ pub(super) struct Replicas {
     followers: BTreeMap<NodeId, Follower>,
     /// Where this leader's epoch begins.
     epoch_start: Offset,
-    /// The leader's log start offset.
     log_start: Offset,
     /// The time from which the lag of a follower without a report counts.
     since: Duration,
@@ -138,7 +136,7 @@ impl Replicas {
         self.partition_epoch
     }
 
-    /// `min.insync.replicas`, as far as there are replicas at all.
+    /// `min.insync.replicas`, capped at the number of replicas.
     pub(super) fn min_insync(&self, configured: usize) -> usize {
         configured.min(self.all.len())
     }
@@ -321,7 +319,7 @@ impl Replicas {
         lost
     }
 
-    /// The controller accepted what was asked for.
+    /// Forgets the pending ISR changes, because their outcome is known.
     pub(super) fn settled(&mut self) {
         self.asked.clear();
         (self.is_asking, self.is_unknown) = (false, false);

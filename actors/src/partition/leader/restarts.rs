@@ -1,4 +1,4 @@
-//! How often a leader was started lately: one that keeps failing had better give way.
+//! Counts a leader's recent restarts, so that one that keeps failing resigns.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -6,23 +6,22 @@ use std::time::Duration;
 
 use odeon_kernel::locks;
 
-/// Restarts within [`WINDOW`] that are taken as bad luck.
+/// The number of restarts that are tolerated within [`WINDOW`].
 const RESTARTS_MAX: usize = 3;
-/// How far back restarts are counted.
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// The starts of a leader within its epoch; it outlives them.
+/// The times of a leader's recent starts in one epoch, shared by its incarnations.
 #[derive(Debug, Default)]
 pub struct Restarts {
     starts: Mutex<VecDeque<Duration>>,
 }
 
 impl Restarts {
-    /// Notes a start; whether there were too many.
+    /// Records a start, and returns whether the restart limit is exceeded.
     pub(super) fn begins(&self, now: Duration) -> bool {
         let mut starts = locks::lock(&self.starts);
         starts.push_back(now);
-        // One more than allowed tells enough.
+        // The first start and one restart beyond the limit are enough to decide.
         while starts.len() > RESTARTS_MAX + 2
             || starts
                 .front()

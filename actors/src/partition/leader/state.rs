@@ -1,6 +1,6 @@
-//! What a leader decides: who may append, where the high watermark is, whose wait is over.
+//! Decides which appends a leader admits, when it syncs, and which acknowledgements are due. Pure.
 //!
-//! Pure: no actor, no disk, no clock.
+//! The high watermark never decreases and never exceeds the log end. Each pending acknowledgement is returned once.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,20 +15,17 @@ use super::replicas::{Fitness, Look, Replicas, Report, WantedIsr};
 /// A producer that waits until the high watermark passes its batch.
 #[derive(Debug)]
 pub(super) struct Pending<R> {
-    /// The batch's last offset.
     pub(super) last_offset: Offset,
-    /// What to answer, and to whom.
     pub(super) reply: R,
 }
 
-/// What a leader needs of its topic's settings.
+/// The topic settings that the decisions depend on.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rules {
     /// `min.insync.replicas`.
     pub(super) min_insync_replicas: usize,
-    /// When an append counts.
     pub(super) durability: Durability,
-    /// `flush.messages`: in page-cache mode fewer than so many records that count are not on disk.
+    /// `flush.messages`. In `page-cache` mode, the leader has fewer unsynced records than this below its position.
     pub(super) flush_messages: i64,
 }
 
@@ -47,7 +44,8 @@ impl From<&TopicConfig> for Rules {
 pub(super) struct LeaderState<R> {
     replicas: Replicas,
     rules: Rules,
-    /// The `min.insync.replicas` of the last decision about the ISR, until the metadata has it.
+    /// The `min.insync.replicas` that the controller used for the last ISR change, until the metadata shows that
+    /// change.
     decided_min_isr: usize,
     log_end: Offset,
     flushed: Offset,
@@ -56,19 +54,17 @@ pub(super) struct LeaderState<R> {
     sync_running: bool,
 }
 
-/// Where a leader begins.
+/// The log's offsets when a leader starts.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Beginning {
-    /// The end of its log.
     pub(super) log_end: Offset,
-    /// What of it is on disk.
+    /// The offset up to which the log is on disk.
     pub(super) flushed: Offset,
-    /// The high watermark that it knows of; readers may have seen what is below.
+    /// The last known high watermark. Consumers may have read the records below it.
     pub(super) high_watermark: Offset,
 }
 
 impl<R> LeaderState<R> {
-    /// A leader that begins.
     pub(super) fn new(replicas: Replicas, rules: Rules, begins: Beginning) -> Self {
         let mut state = Self {
             replicas,
@@ -84,37 +80,30 @@ impl<R> LeaderState<R> {
         state
     }
 
-    /// The offset behind the last record that readers may see.
     pub(super) fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// How many acknowledgements are owed.
     pub(super) fn pending_acks(&self) -> usize {
         self.pending.len()
     }
 
-    /// All replicas.
     pub(super) fn replicas(&self) -> &[NodeId] {
         self.replicas.all()
     }
 
-    /// The in-sync replicas.
     pub(super) fn isr(&self) -> &[NodeId] {
         self.replicas.isr()
     }
 
-    /// The partition epoch that the ISR belongs to.
     pub(super) fn partition_epoch(&self) -> i32 {
         self.replicas.partition_epoch()
     }
 
-    /// Takes over changed settings.
     pub(super) fn configure(&mut self, rules: Rules) {
         self.rules = rules;
     }
 
-    /// Takes over changed replicas or a changed ISR.
     pub(super) fn set_replicas(
         &mut self,
         all: Vec<NodeId>,
@@ -124,22 +113,22 @@ impl<R> LeaderState<R> {
         self.replicas.set(all, isr, partition_epoch);
     }
 
-    /// The metadata has this decision about the ISR, and the settings that it went by.
+    /// Notes that the metadata, and with it the topic's settings, has reached this partition epoch.
     pub(super) fn caught_up(&mut self, partition_epoch: i32) {
         if partition_epoch >= self.replicas.partition_epoch() {
             self.decided_min_isr = 0;
         }
     }
 
-    /// `min.insync.replicas`, as far as there are replicas at all.
+    /// `min.insync.replicas`, capped at the number of replicas.
     fn min_insync(&self) -> usize {
         let configured = self.rules.min_insync_replicas;
         self.replicas
             .min_insync(configured.max(self.decided_min_isr))
     }
 
-    /// Takes over the ISR that the controller accepted, and the `min.insync.replicas` that it went by. The
-    /// topic's settings may still be on their way: nothing is acknowledged by older ones.
+    /// Applies the ISR that the controller accepted, and the `min.insync.replicas` that it used. The topic's settings
+    /// may arrive later, and no write may be acknowledged under an older, lower minimum.
     pub(super) fn set_isr(
         &mut self,
         isr: Vec<NodeId>,
@@ -153,13 +142,13 @@ impl<R> LeaderState<R> {
         self.replicas.set(all, isr, partition_epoch);
     }
 
-    /// A follower says where it is. False if it is no replica.
+    /// Records a follower's position. Returns false if it is not a replica.
     pub(super) fn report(&mut self, id: NodeId, report: Report, now: Duration) -> bool {
         let (durability, log_end) = (self.rules.durability, self.log_end);
         self.replicas.report(id, report, durability, log_end, now)
     }
 
-    /// The ISR to ask the controller for, if it should be another.
+    /// The ISR to request from the controller, if a change is needed.
     pub(super) fn wanted_isr(
         &mut self,
         lag_max: Duration,
@@ -180,12 +169,12 @@ impl<R> LeaderState<R> {
         self.replicas.wanted_isr(&look, may_join)
     }
 
-    /// What was asked for was not accepted, or nobody knows.
+    /// The ISR change was rejected, or its outcome is unknown.
     pub(super) fn isr_failed(&mut self, code: ErrorCode) {
         self.replicas.failed(code);
     }
 
-    /// What was asked for was accepted.
+    /// The controller accepted the ISR change.
     pub(super) fn isr_settled(&mut self) {
         self.replicas.settled();
     }
@@ -221,7 +210,7 @@ impl<R> LeaderState<R> {
             .copied_to(self.position(), self.rules.durability)
     }
 
-    /// Whether an append may be staged at all.
+    /// Rejects an `acks=all` append while the ISR is below `min.insync.replicas`.
     pub(super) fn admit(&self, acks: Acks) -> Result<(), ErrorCode> {
         if acks == Acks::All && self.is_under_min_isr() {
             return Err(ErrorCode::NotEnoughReplicas);
@@ -229,12 +218,11 @@ impl<R> LeaderState<R> {
         Ok(())
     }
 
-    /// Whether fewer replicas are in sync than the topic asks for.
     pub(super) fn is_under_min_isr(&self) -> bool {
         self.replicas.isr().len() < self.min_insync()
     }
 
-    /// The write up to `log_end` is done, `now`.
+    /// Records a completed write up to `log_end`.
     pub(super) fn written(&mut self, log_end: Offset, now: Duration) {
         assert!(
             log_end >= self.log_end,
@@ -260,7 +248,6 @@ impl<R> LeaderState<R> {
         due && !self.sync_running
     }
 
-    /// Whether a sync was started and is not over.
     pub(super) fn is_syncing(&self) -> bool {
         self.sync_running
     }
@@ -270,12 +257,12 @@ impl<R> LeaderState<R> {
         self.log_end - self.flushed
     }
 
-    /// Notes whether a sync is under way, or waits for its turn.
+    /// Notes whether a sync is running or waiting for its permit.
     pub(super) fn set_syncing(&mut self, is_syncing: bool) {
         self.sync_running = is_syncing;
     }
 
-    /// The sync that was running is over; it covered everything below `flushed`.
+    /// Records a completed sync of all records below `flushed`.
     pub(super) fn synced(&mut self, flushed: Offset) {
         assert!(
             flushed <= self.log_end,
@@ -286,12 +273,12 @@ impl<R> LeaderState<R> {
         self.flushed = self.flushed.max(flushed);
     }
 
-    /// Moves the high watermark as far as it may go and returns whose wait is over, in order.
+    /// Advances the high watermark, and returns the acknowledgements that are due, in order.
     pub(super) fn advance(&mut self) -> impl Iterator<Item = R> + '_ {
         self.raise_high_watermark();
         let high_watermark = self.high_watermark;
-        // Duplicates wait for offsets below those before them, so all are looked at: the queue is
-        // as long as the requests in flight.
+        // A duplicate waits for its original's offset, so the queue is not sorted. Scanning it is cheap, because it
+        // holds only the requests in flight.
         let (done, waiting) = std::mem::take(&mut self.pending)
             .into_iter()
             .partition::<Vec<_>, _>(|pending| pending.last_offset < high_watermark);
@@ -299,13 +286,13 @@ impl<R> LeaderState<R> {
         done.into_iter().map(|pending| pending.reply)
     }
 
-    /// Takes all waits away, to refuse them.
+    /// Removes all pending acknowledgements, so that the caller can fail them.
     pub(super) fn abandon(&mut self) -> impl Iterator<Item = R> + '_ {
         self.pending.drain(..).map(|pending| pending.reply)
     }
 
-    /// Below `min.insync.replicas` the high watermark stands still: who left the ISR since then holds
-    /// all that was acknowledged, and may be elected (KIP-966).
+    /// The high watermark does not advance below `min.insync.replicas`. A replica that leaves the ISR in that state
+    /// therefore has every acknowledged record, and stays eligible to lead (KIP-966).
     fn raise_high_watermark(&mut self) {
         if self.is_under_min_isr() {
             return;
@@ -316,7 +303,7 @@ impl<R> LeaderState<R> {
         }
     }
 
-    /// Where the leader itself is, as this topic's durability counts it.
+    /// The offset up to which the leader's own log meets the topic's durability.
     fn position(&self) -> Offset {
         match self.rules.durability {
             Durability::Fsync if is_planted(Bug::EarlyAcknowledgement) => self.log_end,

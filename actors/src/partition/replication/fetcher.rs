@@ -30,12 +30,12 @@ use super::Key;
 use super::wire::Position;
 use crate::partition::follower::FollowerHandle;
 
-/// The name of the fetcher from a node.
+/// The name under which the fetcher for `source` is supervised.
 pub fn child_name(source: NodeId) -> String {
     format!("ReplicaFetcher from {source}")
 }
 
-/// The child that fetches from a node, and the handle to it.
+/// Returns a fetcher's child specification and handle.
 pub fn child(mut arguments: FetcherArguments) -> (ChildSpec, FetcherHandle) {
     let slot = Slot::new(arguments.clock.clone());
     let handle = FetcherHandle { slot: slot.clone() };
@@ -53,13 +53,12 @@ pub fn child(mut arguments: FetcherArguments) -> (ChildSpec, FetcherHandle) {
 pub struct Fetchers(Mutex<BTreeMap<NodeId, FetcherHandle>>);
 
 impl Fetchers {
-    /// The fetcher from a node, if there is one.
     pub(crate) fn get(&self, source: NodeId) -> Option<FetcherHandle> {
         let fetchers = locks::lock(&self.0);
         fetchers.get(&source).cloned()
     }
 
-    /// Forgets those that `lives` does not vouch for.
+    /// Keeps only the fetchers whose source satisfies `is_running`.
     pub(crate) fn retain(&self, lives: impl Fn(NodeId) -> bool) {
         let mut fetchers = locks::lock(&self.0);
         fetchers.retain(|source, _| lives(*source));
@@ -71,19 +70,19 @@ impl Fetchers {
     }
 }
 
-/// What followers hold of a ReplicaFetcher. Cheap to clone; it survives restarts.
+/// A handle to the current incarnation of a ReplicaFetcher. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct FetcherHandle {
     slot: Slot<FetcherMsg>,
 }
 
 impl FetcherHandle {
-    /// An incarnation that starts has what is sent from now on in its mailbox.
+    /// Directs all further messages to a new incarnation.
     fn leads_to(&self, fetcher: ActorRef<FetcherMsg>) {
         self.slot.publish(fetcher);
     }
 
-    /// Fetches for a follower from now on, from where it is.
+    /// Registers a follower and its position.
     pub(crate) fn follow(&self, key: Key, follower: FollowerHandle, at: Position) {
         // A fetcher that restarts requests all positions.
         let _ = self.slot.cast(FetcherMsg::Follow { key, follower, at });
@@ -94,7 +93,7 @@ impl FetcherHandle {
         let _ = self.slot.cast(FetcherMsg::Moved(key, at, durability));
     }
 
-    /// Fetches no more for the follower of that epoch.
+    /// Unregisters the follower of this epoch.
     pub(crate) fn unfollow(&self, key: Key, leader_epoch: LeaderEpoch) {
         let _ = self.slot.cast(FetcherMsg::Unfollow { key, leader_epoch });
     }

@@ -1,6 +1,8 @@
 //! ReplicaServer: serves the records of this node's leaders to the followers on other nodes.
 //!
 //! It is not an actor. Like a client's fetch, it reads views and logs. It passes positions to the leaders.
+//!
+//! Each node has at most one session: a new one ends the previous one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -29,10 +31,10 @@ mod sessions;
 #[cfg(test)]
 mod tests;
 
-/// The longest that a fetch waits, whatever it asks for.
+/// The upper limit for a fetch's `max_wait_ms`.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
-/// Serves the followers of other nodes. Clones are the same server.
+/// Serves the followers of other nodes. Clones share the state.
 #[derive(Debug, Clone)]
 pub struct ReplicaServer {
     inner: Arc<Inner>,
@@ -42,7 +44,7 @@ pub struct ReplicaServer {
 struct Inner {
     routing: Arc<RoutingTable>,
     image: Watch<MetadataImage>,
-    /// What goes to throttled followers.
+    /// The rate limit for records sent to throttled followers.
     quota: Arc<BrokerQuota>,
     clock: SharedClock,
     blocking: Blocking,
@@ -53,7 +55,7 @@ struct Inner {
     sessions: Mutex<HashMap<NodeId, Arc<Session>>>,
 }
 
-/// The followers of one node, for the life of its fetcher.
+/// The followers on one other node, until its fetcher starts a new session.
 #[derive(Debug)]
 struct Session {
     id: u64,
@@ -70,9 +72,9 @@ struct Entry {
     sequence: u64,
     view: Option<Arc<PartitionView>>,
     subscription: Arc<Subscription>,
-    /// What its leader was told, and which of the leaders of this epoch that was.
+    /// The leader incarnation that received the last report, and that report.
     told: Option<(u64, Report)>,
-    /// Whether it is throttled, and will be looked at when the quota allows it.
+    /// Whether a throttle timer is running for this follower.
     pauses: bool,
 }
 
@@ -112,7 +114,7 @@ impl ReplicaServer {
         }
     }
 
-    /// Answers requests that come over the mesh, in place of an earlier server.
+    /// Registers the replication services with the mesh, replacing those of an earlier server.
     pub fn serve(&self, mesh: &dyn Mesh) {
         let server = self.clone();
         mesh.register(
@@ -153,7 +155,7 @@ impl ReplicaServer {
         locks::lock(&self.inner.sessions)
     }
 
-    /// The session of a node, begun if the request begins one.
+    /// Returns the request's session, and creates it if the request starts one.
     fn session(&self, node: NodeId, progress: &Progress) -> Option<Arc<Session>> {
         let mut sessions = self.sessions();
         let known = sessions
@@ -175,7 +177,7 @@ impl ReplicaServer {
         Some(session)
     }
 
-    /// Takes positions, unless the session is not known.
+    /// Applies a progress report. Returns false if the session is unknown.
     fn progress(&self, from: NodeId, progress: Progress) -> bool {
         let session = self.session(from, &progress);
         session
@@ -208,7 +210,7 @@ impl ReplicaServer {
         }
     }
 
-    /// Looks whether the leader's log is damaged where a follower cannot take it.
+    /// Checks the leader's log for corruption at an offset where a follower rejected the records.
     fn check_leader(&self, route: &Route, offset: i64) {
         let (blocking, route) = (self.inner.blocking, route.clone());
         let reader = route.view.reader.clone();
@@ -222,7 +224,7 @@ impl ReplicaServer {
         });
     }
 
-    /// Waits until there is something for a follower of `from`, or the time is over.
+    /// Responds when there is data for a follower on node `from`, or when the maximum wait has elapsed.
     async fn fetch(&self, from: NodeId, fetch: Fetch) -> Answer {
         let unknown = Answer {
             known: false,
@@ -285,7 +287,7 @@ impl ReplicaServer {
         parts
     }
 
-    /// A partition's part of the answer; `None` if there is nothing to tell, or no room for it.
+    /// Builds a partition's part of the response. Returns `None` if it has nothing to send now, or does not fit.
     async fn part(
         &self,
         session: &Arc<Session>,
@@ -340,8 +342,8 @@ impl ReplicaServer {
         Some(part)
     }
 
-    /// Whether a throttled follower has to wait, which one in sync never does. It is looked at again
-    /// when the quota allows it.
+    /// Whether a throttled follower must wait, which an ISR member never does. If so, it is queued again when the quota
+    /// allows.
     fn is_held_back(&self, session: &Arc<Session>, key: Key) -> bool {
         let image = self.inner.image.get();
         let partition = image.partition_by_id(key.0, key.1);
@@ -361,8 +363,8 @@ impl ReplicaServer {
         true
     }
 
-    /// Records from the follower's log end on: whole batches, or a piece of one that is larger than
-    /// an answer. `None` if the first batch does not fit behind what is in the answer already.
+    /// Reads from the follower's log end: whole batches, or a piece of a batch that is larger than a response. Returns
+    /// `None` if the first batch does not fit in the rest of the response.
     async fn read(
         &self,
         view: &PartitionView,

@@ -1,4 +1,6 @@
 //! Decides what a leader's node sends to each follower on one other node. Pure.
+//!
+//! A follower gets no more records until it has processed the previous ones, and none while its log diverges.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +12,7 @@ use odeon_model::{LeaderEpoch, Offset, Uuid};
 use super::Key;
 use super::wire::{Outcome, Part, Position};
 
-/// More parts than a follower leaves unanswered.
+/// An upper bound for the parts that a follower can have left unacknowledged.
 const MANY: u32 = 1 << 16;
 
 /// How often responses with records also carry the high watermarks of other partitions.
@@ -53,9 +55,9 @@ pub(super) struct Follower {
     pub(super) at: Position,
     /// The number of the last part it was sent.
     pub(super) sent: u32,
-    /// It was sent something and has not said what came of it.
+    /// Whether it has yet to report the result of the last part.
     pub(super) is_busy: bool,
-    /// What it was last told: high watermark and log start.
+    /// The high watermark and the log start that it last received.
     pub(super) told: (Offset, Offset),
     /// The offset up to which it was last asked to sync.
     pub(super) told_sync_to: Offset,
@@ -96,14 +98,13 @@ impl Leader {
     }
 }
 
-/// What a follower is to be told.
+/// What to send to a follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Next {
-    /// Nothing.
     Nothing,
-    /// This, without records.
+    /// An outcome without records.
     Tell(Outcome),
-    /// Where the high watermark is: that can wait until there is something to send to its node.
+    /// Only a new high watermark, which can wait for the next response to that node.
     Mention,
     /// The records from its log end on.
     Send,
@@ -123,11 +124,11 @@ impl Follower {
         }
     }
 
-    /// It says where it is. What it says before it has taken in what it was sent, because a sync is
-    /// done, does not mean that it is to be sent that once more.
+    /// Records a new position. A report that predates the last part, such as one after a sync, does not cause that part
+    /// to be sent again.
     pub(super) fn moves(&mut self, at: Position) {
         self.at = at;
-        // Numbers of another life are far away.
+        // A restarted follower uses distant numbers.
         let behind = self.sent.wrapping_sub(at.heard);
         if behind > MANY {
             (self.told_sync_to, self.told_tiered) = (0, None);
@@ -137,14 +138,15 @@ impl Follower {
         }
     }
 
-    /// Whether all that it holds is the leader's too. If not, where it is says nothing: it will be cut.
+    /// Whether the follower's log is a prefix of the leader's. If not, it will be truncated, so its position must not
+    /// count.
     pub(super) fn agrees(&self, leader: &Leader) -> bool {
         self.at.leader_epoch == leader.leader_epoch
             && self.at.log_end <= leader.log_end
             && self.divergence(leader).is_none()
     }
 
-    /// What it is told now, to which an outcome or records may be added.
+    /// Returns the next part with only the leader's offsets. The caller may add an outcome or records.
     pub(super) fn part(&self, key: Key, leader: &Leader) -> Part {
         Part {
             key,
@@ -172,7 +174,7 @@ impl Follower {
             return None;
         }
         match leader.end_of_last_epoch {
-            // The leader knows nothing of that epoch: it has less, and begins where it ends.
+            // The leader does not know that epoch, so its own log end bounds the common history.
             None => Some(Outcome::Diverging(-1, leader.log_end)),
             Some((epoch, end)) if epoch < self.at.last_epoch || end < self.at.log_end => {
                 Some(Outcome::Diverging(epoch, end))
@@ -181,7 +183,6 @@ impl Follower {
         }
     }
 
-    /// What to tell it now.
     pub(super) fn next(&self, leader: &Leader) -> Next {
         if self.at.leader_epoch != leader.leader_epoch {
             return Next::Tell(Outcome::NotLeader);

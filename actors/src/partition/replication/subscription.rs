@@ -81,7 +81,7 @@ impl Subscription {
     }
 }
 
-/// The sessions that follow a partition. Without followers a ring is a fence and a load.
+/// The sessions that follow a partition. Without followers, a notification costs a fence and an atomic load.
 #[derive(Debug, Default)]
 pub(crate) struct Subscribers {
     count: AtomicUsize,

@@ -30,11 +30,11 @@ pub(super) const MAX_PARTS: usize = 1_800;
 pub(crate) struct Position {
     /// The epoch it follows in.
     pub leader_epoch: LeaderEpoch,
-    /// Its first offset.
+    /// Its durable log start offset.
     pub log_start: Offset,
     /// Its log end offset, from which it fetches.
     pub log_end: Offset,
-    /// One past what it has on disk.
+    /// The offset up to which its log is on disk.
     pub flushed: Offset,
     /// The epoch of its last record, -1 if it has none.
     pub last_epoch: LeaderEpoch,
@@ -78,7 +78,6 @@ pub(super) struct Progress {
     pub(super) forgotten: Vec<Key>,
 }
 
-/// A fetch.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Fetch {
     pub(super) progress: Progress,
@@ -95,7 +94,7 @@ pub(crate) enum Outcome {
     NotLeader,
     /// The logs diverge. Holds the leader's largest epoch not above the follower's last, and its end offset.
     Diverging(LeaderEpoch, Offset),
-    /// The follower's log end lies outside the leader's log, which ends there.
+    /// The follower's log end is outside the leader's log. Holds the leader's log end.
     OutOfRange(Offset),
     /// The leader cannot read its log.
     Failed,

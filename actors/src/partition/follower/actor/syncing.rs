@@ -1,4 +1,6 @@
-//! When a follower's log and its start offset go to disk, and the log's maintenance.
+//! Syncs a follower's log, saves its log start offset and runs its maintenance.
+//!
+//! At most one job of each kind is in flight. The follower reports its position after each sync and save.
 
 use odeon_log::{Lane, LogError, SyncDone, later_if_full};
 use odeon_model::config::Durability;
@@ -31,7 +33,7 @@ impl Following {
         Ok(())
     }
 
-    /// Starts a sync if the topic's settings or the leader ask for one, or enough has gathered.
+    /// Starts a sync if the topic's durability or the leader requires one, or enough unsynced data has accumulated.
     pub(super) fn sync(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
         let view = self.arguments.log.view();
         if (view.durable_end() + 1..=view.log_end()).contains(&self.sync_to) {

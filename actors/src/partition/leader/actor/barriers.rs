@@ -1,5 +1,5 @@
-//! Durability barriers: an administrator's change to a `page-cache` log is synced on every in-sync replica before it
-//! is acknowledged. Clients retry lost records, but nobody repeats a change that was reported as done.
+//! Durability barriers: an administrator's change to a `page-cache` log is synced on every in-sync replica before it is
+//! acknowledged. Clients retry lost records, but an administrator does not repeat a change that was reported as done.
 
 use odeon_model::Offset;
 use odeon_model::config::Durability;

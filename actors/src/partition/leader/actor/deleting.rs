@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::{LeaderMsg, Leading};
 use crate::partition::{log_error_code, syncing};
 
-/// The most deletions that wait at once.
+/// The maximum number of pending deletions.
 const MAX_WAITING: usize = 1_000;
 
 type Reply = oneshot::Sender<Result<Offset, ErrorCode>>;
@@ -92,7 +92,7 @@ impl Leading {
         Ok(())
     }
 
-    /// Answers the deletions that the replicas have made durable.
+    /// Replies to the deletions that the replicas have made durable.
     pub(super) fn answer_deletions(&mut self) {
         if self.deletions.is_empty() {
             return;

@@ -1,4 +1,6 @@
-//! Who is in sync: reports come in, the ISR is looked at, the controller is asked.
+//! Handles follower reports, checks the ISR and sends ISR changes to the controller.
+//!
+//! The leader never changes the ISR itself: it applies only the controller's responses and the metadata.
 
 use std::time::Duration;
 
@@ -11,19 +13,17 @@ use crate::controller::PartitionAlteration;
 use crate::partition::isr::Altered;
 use crate::partition::leader::replicas::{Fitness, Report};
 
-/// How long an alteration that failed waits for the next attempt.
+/// The backoff after a failed ISR change.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// What a leader that gives way does when nobody else is in sync.
+/// What a resigning leader does if no other replica is in sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Alone {
-    /// It goes on.
     GoesOn,
-    /// It cannot in this epoch.
     NeedsAnEpoch,
 }
 
-/// Asks the controller for another leader, or for a new epoch.
+/// Requests another leader, or a new epoch, from the controller.
 pub(super) fn give_way(arguments: &LeaderArguments, alone: Alone) {
     let (topic_id, partition) = (arguments.view.topic_id, arguments.view.partition);
     let known = arguments.changer.partition(topic_id, partition);
@@ -54,7 +54,7 @@ pub(super) fn give_way(arguments: &LeaderArguments, alone: Alone) {
         resigns: true,
         recovering: false,
     };
-    // A refusal leads to the next attempt by the next restart.
+    // If the request fails, the next restart repeats it.
     arguments.changer.alter(alteration, |_| ());
 }
 
@@ -72,7 +72,7 @@ impl Leading {
         }
     }
 
-    /// Asks for another ISR if this one is not right.
+    /// Requests an ISR change if one is needed.
     pub(super) fn look_at_isr(&mut self, myself: &ActorRef<LeaderMsg>) {
         let arguments = &self.arguments;
         let now = arguments.clock.monotonic();
@@ -113,7 +113,7 @@ impl Leading {
         self.arrange_look(myself);
     }
 
-    /// Takes over what the metadata says now: what a restarted leader was started with is old.
+    /// Applies the current metadata, because the arguments of a restarted leader are out of date.
     pub(super) fn take_over_metadata(&mut self) {
         let arguments = &self.arguments;
         let (topic_id, partition) = (arguments.view.topic_id, arguments.view.partition);
@@ -125,13 +125,12 @@ impl Leading {
         }
     }
 
-    /// Takes over changed replicas or a changed ISR.
     pub(super) fn set_replicas(&mut self, all: Vec<NodeId>, isr: Vec<NodeId>, epoch: i32) {
         self.decide.set_replicas(all, isr, epoch);
         self.publish_replicas();
     }
 
-    /// Says whose reports are heard from now on: others are asked to come again.
+    /// Publishes the replicas whose reports the leader accepts. Other nodes get `NotLeader` and retry.
     pub(super) fn publish_replicas(&self) {
         self.arguments.view.publish_replicas(self.decide.replicas());
     }
@@ -142,7 +141,7 @@ impl Leading {
         asked_epoch: i32,
         altered: Altered,
     ) {
-        // The metadata may have told already, and then this says nothing of the request that is under way by now.
+        // If the metadata has already shown the outcome, another request may be in flight, which this does not settle.
         let is_awaited = asked_epoch == self.decide.partition_epoch();
         match altered {
             Ok(partition) => {
@@ -157,7 +156,7 @@ impl Leading {
             Err(_) if !is_awaited => {}
             Err(code) => {
                 tracing::debug!(?code, partition = %self.arguments.log.partition(), "ISR change failed");
-                // If the metadata is ahead, the broker tells, in order with the settings that it goes by.
+                // Newer metadata comes from the BrokerActor, in order with the settings that it depends on.
                 self.decide.isr_failed(code);
                 self.publish();
                 self.look_later(myself, RETRY);
@@ -165,7 +164,7 @@ impl Leading {
         }
     }
 
-    /// Comes back as long as a follower is behind, unless that is arranged.
+    /// Schedules an ISR check if a member is behind and no check is scheduled.
     pub(super) fn arrange_look(&mut self, myself: &ActorRef<LeaderMsg>) {
         if !self.isr_check_scheduled && self.decide.is_unsettled() {
             let wait = (self.arguments.lag_max / 2).max(Duration::from_millis(10));

@@ -1,4 +1,4 @@
-//! What a leader does when its own log is not whole.
+//! Handles lost and corrupt records in the leader's own log.
 //!
 //! A corrupt leader resigns as soon as another replica is in sync (see `replicas`). It skips corrupt records only if it
 //! is the only replica, or if an operator has accepted the loss. Every loss is recorded in the log.

@@ -1,4 +1,7 @@
-//! When a leader's log goes to disk: each write's sync, and Kafka's `flush.messages` and `flush.ms`.
+//! Starts the leader's syncs: after each write in `fsync` mode, and otherwise for `flush.messages`, `flush.ms`,
+//! barriers and write-behind.
+//!
+//! At most one sync is in flight. A failed sync fails all pending acknowledgements and the actor.
 
 use std::time::Duration;
 
@@ -11,7 +14,7 @@ use super::{LeaderMsg, Leading, refusal};
 use crate::partition::syncing::{self, NEVER_MS, Turn};
 
 impl Leading {
-    /// Starts a sync if this topic's settings ask for one and none runs.
+    /// Starts a sync if the topic's settings or a barrier require one.
     pub(super) fn sync(&mut self, myself: &ActorRef<LeaderMsg>) {
         if (self.decide.wants_sync() || self.barrier_needs_sync())
             && let Err(error) = self.start_sync(myself, Lane::Prompt)
@@ -25,7 +28,7 @@ impl Leading {
         }
     }
 
-    /// Starts a sync if enough has gathered and none runs.
+    /// Starts a write-behind sync if enough unsynced data has accumulated.
     pub(super) fn sync_behind(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
         let now = self.arguments.clock.monotonic();
         if self.behind.is_due(self.writer.backlog()?, now) {
@@ -57,7 +60,7 @@ impl Leading {
         Ok(())
     }
 
-    /// Runs the sync whose turn it is.
+    /// Runs a sync that has received its permit.
     pub(super) fn run_sync(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
@@ -86,7 +89,7 @@ impl Leading {
         self.sync_behind(myself)
     }
 
-    /// Comes back in `flush.ms` if something waits in the page cache, unless that is arranged.
+    /// Starts the `flush.ms` timer if there are unsynced records and it is not running.
     pub(super) fn arrange_flush(&mut self, myself: &ActorRef<LeaderMsg>) {
         let config = &self.arguments.config;
         let wanted = config.durability == Durability::PageCache
@@ -105,7 +108,7 @@ impl Leading {
         });
     }
 
-    /// `flush.ms` is over.
+    /// Handles the expiry of the `flush.ms` timer.
     pub(super) fn flush_due(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
         self.flush_arranged = false;
         self.start_sync(myself, Lane::Prompt)

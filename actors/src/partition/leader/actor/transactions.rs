@@ -1,4 +1,6 @@
-//! Transactional batches and markers: who may begin a transaction here, and what becomes of it.
+//! Stages batches, and keeps the verification guards (KIP-890) consistent with the log.
+//!
+//! A client's batch can open a transaction in this partition only with a valid guard.
 
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_log::{LogError, Staged};
@@ -84,14 +86,14 @@ impl Leading {
         Ok(staged)
     }
 
-    /// Gives guards from now on, by what the log says.
+    /// Initializes the verification guards from the log's producer state.
     pub(super) fn begin_guards(&self) -> Result<(), LogError> {
         let known = self.writer.producers()?;
         self.arguments.view.guards().begin(&known);
         Ok(())
     }
 
-    /// The log has forgotten a producer, or taken back a batch.
+    /// Updates the guards after the log has expired a producer or discarded a staged batch.
     pub(super) fn correct_guards(&self) {
         let has_producers = !self.arguments.view.guards().is_empty();
         if has_producers && let Ok(known) = self.writer.producers() {

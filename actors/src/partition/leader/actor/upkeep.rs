@@ -1,4 +1,5 @@
-//! What a leader does to its log now and then: retention, deletions, giving reserved blocks back.
+//! The leader's periodic log maintenance: producer expiry, retention, file deletion and the release of preallocated
+//! space. At most one maintenance job runs at a time, in the background.
 
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ impl Leading {
         self.sync_behind(myself)
     }
 
-    /// The upkeep of the log ended.
+    /// Handles the result of a maintenance job.
     pub(super) fn kept(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
@@ -53,7 +54,7 @@ impl Leading {
         self.return_for_deletions(myself, self.arguments.clock.monotonic())
     }
 
-    /// Comes back when the files of removed segments are due, unless that is arranged already.
+    /// Schedules maintenance for the time when the files of removed segments can be deleted, unless it is scheduled.
     fn return_for_deletions(
         &mut self,
         myself: &ActorRef<LeaderMsg>,

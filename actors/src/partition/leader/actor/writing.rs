@@ -1,4 +1,6 @@
-//! Appends: staged as they come, written together.
+//! The leader's append path: batches are staged as they arrive, and written together.
+//!
+//! Offsets follow the order of arrival. No batch is acknowledged before it is written.
 
 use odeon_log::LogError;
 use odeon_model::Offset;
@@ -21,7 +23,7 @@ impl Leading {
         origin: Origin,
         reply: AppendReply,
     ) {
-        // A coordinator cannot take back what it has decided: that waits for replicas.
+        // A coordinator cannot undo its state change, so its batch waits for the ISR to grow instead of failing.
         let must_wait = matches!(origin, Origin::Coordinator);
         if let Err(code) = self.decide.admit(acks)
             && !must_wait
@@ -58,13 +60,13 @@ impl Leading {
             traffic: (!is_marker && !staged.duplicate).then_some(traffic),
         });
         if self.unwritten.len() == 1 {
-            // Lands behind all appends that are queued now: they become one write.
+            // `Flush` follows all appends that are queued now, so they share one write.
             let _ = myself.cast(LeaderMsg::Flush);
         }
     }
 
-    /// Whether a batch has an append time, which it was given at the edge. Here, where the order is decided, it is
-    /// set again if an earlier batch has a later one.
+    /// Returns whether the batch uses `LogAppendTime`. That time was set before the order of batches was known, so it
+    /// is raised here if an earlier batch has a later one.
     fn stamp(&mut self, batch: &mut PreparedBatch) -> bool {
         let is_stamped = batch.header().timestamp_type() == TimestampType::LogAppendTime;
         if is_stamped && batch.header().max_timestamp < self.appended_ms {
@@ -94,7 +96,7 @@ impl Leading {
         Ok(())
     }
 
-    /// The log goes up to there, with these batches.
+    /// Publishes the new log end, and acknowledges the written batches or makes them wait for the high watermark.
     fn is_written(&mut self, log_end: Offset, batches: Vec<Unwritten>) {
         let now = self.arguments.clock.monotonic();
         self.decide.written(log_end, now);
@@ -119,8 +121,8 @@ impl Leading {
         self.publish();
     }
 
-    /// A full disk refuses this write only, and somebody else had better lead; everything else ends
-    /// the actor, whose supervisor decides.
+    /// Handles a failed write. A failed directory or a fenced lease fails the actor. Any other error, such as a full
+    /// disk, rejects only the unwritten batches, and the leader resigns if enough other replicas are in sync.
     fn failed_write(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
@@ -128,12 +130,12 @@ impl Leading {
         error: LogError,
     ) -> Result<(), LogError> {
         if !self.is_full {
-            // Once, for what is told to a log may need the same disk.
+            // Logged only once, because the server's log may be on the same disk.
             tracing::error!(partition = %self.arguments.log.partition(), %error, "leader failed to write to its log");
         }
         let refusal = refusal(&error);
         let is_over = error.takes_dir_offline() || matches!(error, LogError::Fenced { .. });
-        // The first of several batches may be there; of a log that another has taken over, nobody knows.
+        // The first batches may have been written. After fencing or a directory failure, the outcome is unknown.
         let log_end = self.arguments.log.view().log_end();
         let is_written = |one: &Unwritten| !is_over && one.owed.appended.last_offset < log_end;
         let (written, refused) = unwritten.into_iter().partition(is_written);

@@ -1,4 +1,6 @@
 //! The ReplicaFetcher's shell: it makes the calls, sets the timers and passes responses to the followers.
+//!
+//! A failed call ends the session. Results from earlier sessions are ignored.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,43 +28,43 @@ const MAX_WAIT_MS: u32 = 500;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the next fetch waits for the positions of the followers that received records.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(10);
-/// Between two attempts that fail, at first and at most.
+/// The first and the longest backoff after a failed call.
 const RETRY_MIN: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// How long a partition waits that its leader does not serve yet.
+/// The backoff for a partition that its leader does not serve yet.
 const AGAIN: Duration = Duration::from_millis(20);
 
 /// The actor. See [`super`].
 #[derive(Debug)]
 pub(super) struct ReplicaFetcher;
 
-/// What a fetcher is started with.
+/// The actor's arguments, which are reused for each restart.
 #[derive(Debug, Clone)]
 pub struct FetcherArguments {
     /// This node.
     pub node_id: NodeId,
     /// The node of the leaders.
     pub source: NodeId,
-    /// The way there.
+    /// The links to the other nodes.
     pub mesh: Arc<dyn Mesh>,
-    /// Where the followers are found after a restart.
+    /// The routing table, in which a restarted fetcher finds its followers.
     pub routing: Arc<RoutingTable>,
-    /// Where the epoch of this node's registration is found.
+    /// The metadata, which has this node's broker epoch.
     pub image: Watch<MetadataImage>,
-    /// What throttled followers take.
+    /// The rate limit for throttled followers.
     pub quota: Arc<BrokerQuota>,
-    /// Its own handle, once there is one.
+    /// The actor's own handle, which [`child`](super::child) sets.
     pub handle: Option<FetcherHandle>,
-    /// Time.
+    /// The node's clock.
     pub clock: SharedClock,
-    /// Names the sessions.
+    /// Generates the ids of replication sessions.
     pub rng: Arc<Rng>,
 }
 
 /// The actor sends all but the first three to itself.
 #[derive(Debug)]
 pub(super) enum FetcherMsg {
-    /// Fetch for a follower.
+    /// Register a follower.
     Follow {
         key: Key,
         follower: FollowerHandle,
@@ -70,20 +72,20 @@ pub(super) enum FetcherMsg {
     },
     /// A follower's new position, and its topic's durability.
     Moved(Key, Position, Durability),
-    /// Fetch no more.
+    /// Unregister a follower.
     Unfollow { key: Key, leader_epoch: LeaderEpoch },
     /// A fetch ended; `None` if it failed.
     Fetched {
         session: u64,
         answer: Option<Answer>,
     },
-    /// Positions were taken, or not.
+    /// A progress report ended; `taken` is false if it failed.
     Reported { session: u64, taken: bool },
     /// The followers have not all reported in time.
     Overdue,
     /// Send the positions that have been collected.
     Flush,
-    /// Partitions that were not served may be now.
+    /// Request these partitions again, after a backoff or a throttle delay.
     Again(Vec<Key>),
     /// Begin a new session.
     Begin { failed: u64 },
@@ -91,7 +93,6 @@ pub(super) enum FetcherMsg {
 
 impl ractor::Message for FetcherMsg {}
 
-/// A running fetcher.
 #[derive(Debug)]
 pub(super) struct Fetching {
     arguments: FetcherArguments,
@@ -303,7 +304,7 @@ impl Fetching {
         }
     }
 
-    /// Gives a part to its follower; false if it is to be asked for again.
+    /// Passes a part to its follower. Returns false if the partition must be requested again.
     fn hand_out(&mut self, part: Part, reporting: Reporting) -> bool {
         let (key, epoch) = (part.key, part.leader_epoch);
         let Some(follower) = self.state.follower(key, epoch) else {
@@ -329,7 +330,7 @@ impl Fetching {
         true
     }
 
-    /// The session is over: after a while another begins.
+    /// Schedules a new session after a backoff.
     fn fail(&mut self, myself: &ActorRef<FetcherMsg>) {
         let failed = self.state.session();
         self.later(myself, self.retry, FetcherMsg::Begin { failed });

@@ -24,12 +24,11 @@ pub(crate) enum Reporting {
     Pipelined,
 }
 
-/// What is to be sent.
 #[derive(Debug)]
 pub(super) enum Send {
     /// A fetch that waits for records.
     Fetch(Progress),
-    /// Positions, beside a fetch that waits.
+    /// A report of positions while a fetch is waiting.
     Progress(Progress),
 }
 
@@ -38,17 +37,17 @@ pub(super) enum Send {
 pub(super) struct FetcherState<H> {
     session: u64,
     begins: bool,
-    /// The leaders' node has answered in this session. What arrives before the first fetch is refused there.
+    /// Whether the leaders' node has responded in this session. It rejects a report that overtakes the first fetch.
     is_known: bool,
     sequence: u64,
     broker_epoch: BrokerEpoch,
     followed: BTreeMap<Key, (H, Position)>,
-    /// Positions that the leaders' node has not been told.
+    /// The partitions whose position has not been sent yet.
     changed: BTreeSet<Key>,
     forgotten: BTreeSet<Key>,
     is_fetching: bool,
     is_reporting: bool,
-    /// The leaders' high watermarks, as far as they were told.
+    /// The last high watermark received from each leader.
     high_watermarks: BTreeMap<Key, Offset>,
     /// The followers that have not reported since they received a part of the last response.
     awaited: BTreeSet<Key>,
@@ -122,12 +121,11 @@ impl<H> FetcherState<H> {
         self.changed.remove(&key);
     }
 
-    /// Notes what a leader said of its high watermark.
     pub(super) fn saw_high_watermark(&mut self, key: Key, high_watermark: Offset) {
         self.high_watermarks.insert(key, high_watermark);
     }
 
-    /// Whether a follower lacks something that readers of its leader see.
+    /// Whether a follower's log ends below its leader's high watermark.
     pub(super) fn is_behind(&self, key: Key) -> bool {
         let (known, seen) = (self.followed.get(&key), self.high_watermarks.get(&key));
         known.is_some_and(|(_, at)| seen.is_some_and(|seen| at.log_end < *seen))
@@ -204,7 +202,7 @@ impl<H> FetcherState<H> {
         }
     }
 
-    /// A partition is to be asked for again.
+    /// Queues a partition's position to be sent again.
     pub(super) fn again(&mut self, key: Key) {
         if self.followed.contains_key(&key) {
             self.changed.insert(key);

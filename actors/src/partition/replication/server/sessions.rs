@@ -1,4 +1,6 @@
-//! What a server's sessions keep: where each follower is, and what its leader was told of it.
+//! The state of a replication session: each follower's position, and what was sent to it and to its leader.
+//!
+//! A position reaches the leader only if the follower is in the same epoch and its log does not diverge.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -30,7 +32,7 @@ impl Session {
         self.entries().clear();
     }
 
-    /// Notes where a follower is, tells its leader, and looks at it soon.
+    /// Records a follower's position, reports it to the leader, and queues the partition.
     pub(super) fn place(
         &self,
         entries: &mut BTreeMap<Key, Entry>,
@@ -39,7 +41,7 @@ impl Session {
         broker_epoch: i64,
     ) {
         let (key, at) = (change.key(), change.at);
-        // A leader that does not count the node as a replica yet would not hear it: it comes again.
+        // A leader that does not know this replica yet would ignore the report, so the follower is made to retry.
         let is_heard =
             |route: &Route| route.view.has_replica(self.node) || is_planted(Bug::UnheardReplica);
         let route = route.filter(|r| r.view.leader_epoch == at.leader_epoch && is_heard(r));
@@ -83,7 +85,7 @@ impl Session {
         }
     }
 
-    /// Tells a leader that has begun again where the follower is.
+    /// Repeats the follower's last report if the leader has restarted since.
     pub(super) fn tell_again(&self, key: Key, routing: &RoutingTable) {
         let mut entries = self.entries();
         let Some(entry) = entries.get_mut(&key) else {
@@ -99,7 +101,7 @@ impl Session {
         }
     }
 
-    /// A follower and its leader as they are now, and what is to be done.
+    /// Returns the current state of a follower and its leader, and what to send next.
     pub(super) fn look(
         &self,
         key: Key,
@@ -125,10 +127,10 @@ impl Session {
         Some((view.cloned(), follower, follower.next(&leader), leader))
     }
 
-    /// Where the high watermark is, unless that was told meanwhile, or more is to be told.
+    /// Builds the part for a deferred high watermark, unless it was sent meanwhile or more than offsets are due.
     pub(super) fn mention(&self, key: Key) -> Option<Part> {
         let (_, follower, next, leader) = self.look(key)?;
-        // Retention may have moved the start meanwhile, which wakes nobody.
+        // Retention may have moved the log start meanwhile, which does not wake the session.
         if !matches!(next, Next::Mention | Next::Tell(Outcome::Records)) {
             return None;
         }
@@ -143,14 +145,14 @@ impl Session {
         }
     }
 
-    /// Whether nobody will look at a throttled follower again yet: whoever asks has to.
+    /// Marks a follower as throttled. Returns true if the caller must start the timer.
     pub(super) fn begins_pause(&self, key: Key) -> bool {
         let mut entries = self.entries();
         let entry = entries.get_mut(&key);
         entry.is_some_and(|entry| !std::mem::replace(&mut entry.pauses, true))
     }
 
-    /// Has a throttled follower looked at again.
+    /// Queues a follower whose throttle delay has ended.
     pub(super) fn end_pause(&self, key: Key) {
         if let Some(entry) = self.entries().get_mut(&key) {
             entry.pauses = false;
@@ -158,14 +160,14 @@ impl Session {
         }
     }
 
-    /// Notes what a follower is told. It answers to all but newer offsets.
+    /// Records that a part is being sent. The follower must report back unless the part has only offsets.
     pub(super) fn told(&self, part: &Part) {
         let mut entries = self.entries();
         let Some(entry) = entries.get_mut(&part.key) else {
             return;
         };
         if entry.follower.at.leader_epoch != part.leader_epoch {
-            // It has spoken meanwhile, in another epoch, and takes this for old news.
+            // The follower has moved to another epoch meanwhile, and will ignore this part.
             return;
         }
         entry.follower.sent = part.number;
@@ -179,7 +181,7 @@ impl Session {
             Outcome::Diverging(..) | Outcome::OutOfRange(_) | Outcome::Tiered => {
                 entry.follower.is_busy = true
             }
-            // It asks again when it knows better.
+            // The fetcher sends the position again after a backoff.
             Outcome::NotLeader | Outcome::Failed => {
                 entries.remove(&part.key);
             }
@@ -187,7 +189,7 @@ impl Session {
     }
 }
 
-/// A leader's log as it is now, for a follower whose last record is of an epoch.
+/// The current state of a leader's log, for a follower whose last record is from `last_epoch`.
 fn leader(view: &PartitionView, last_epoch: LeaderEpoch) -> Leader {
     Leader {
         leader_epoch: view.leader_epoch,
