@@ -31,7 +31,7 @@ use agenda::Agenda;
 /// The backoff after a failed compaction. The log may have been repaired by then.
 const RETRY: Duration = Duration::from_secs(60 * 60);
 /// The backoff after a compaction failed because the disk was full.
-const ROOM_RETRY: Duration = Duration::from_secs(60);
+const DISK_FULL_RETRY: Duration = Duration::from_secs(60);
 
 /// The actor. See the module.
 #[derive(Debug)]
@@ -75,7 +75,7 @@ pub struct Trouble {
 impl Trouble {
     fn new(error: &LogError) -> Self {
         let retry = match error.is_out_of_room() {
-            true => ROOM_RETRY,
+            true => DISK_FULL_RETRY,
             false => RETRY,
         };
         let why = error.to_string();
@@ -154,7 +154,7 @@ impl CleanerArguments {
 
 impl CleanerState {
     /// Checks the logs that are due, and starts compacting those with the highest dirty ratio.
-    async fn look(&mut self, myself: &ActorRef<CleanerMsg>) {
+    async fn check(&mut self, myself: &ActorRef<CleanerMsg>) {
         let now_ms = self.arguments.clock.now_ms();
         for partition in self.arguments.logs.take_grown() {
             self.agenda.note(partition, now_ms);
@@ -164,17 +164,17 @@ impl CleanerState {
             return;
         }
         let logs = self.arguments.logs.clone();
-        let look = move || {
+        let check = move || {
             logs.checkpoint_closed(&due);
-            let look = |partition: TopicPartition| {
+            let check = |partition: TopicPartition| {
                 let log = logs.get(&partition).filter(|log| log.config().compact);
                 // A log that cannot be inspected cannot be compacted. Its other users report the error.
                 let dirt = log.and_then(|log| log.dirt(now_ms).ok());
                 (partition, dirt)
             };
-            due.into_iter().map(look).collect()
+            due.into_iter().map(check).collect()
         };
-        let seen = self.arguments.blocking.run(look).await;
+        let seen = self.arguments.blocking.run(check).await;
         for (partition, dirt) in self.agenda.choose(seen, self.arguments.threads()) {
             self.start(myself, partition, &dirt);
         }
@@ -251,7 +251,7 @@ impl Actor for Cleaner {
             state.running.remove(&partition);
             state.agenda.ended(partition, retry_ms, now_ms);
         }
-        state.look(&myself).await;
+        state.check(&myself).await;
         Ok(())
     }
 }

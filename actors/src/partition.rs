@@ -4,9 +4,9 @@
 //!
 //! ```text
 //! Replicas (supervisor)
-//! |- PartitionLeader TOPIC-PARTITION     one leader epoch long; restarted within it a few times
-//! |- PartitionFollower TOPIC-PARTITION   one leader epoch long
-//! `- ReplicaFetcher from NODE            for all partitions followed here that the node leads
+//! |- PartitionLeader TOPIC-PARTITION     runs for one leader epoch
+//! |- PartitionFollower TOPIC-PARTITION   runs for one leader epoch
+//! `- ReplicaFetcher from NODE            fetches for all followers whose leader is on NODE
 //! ```
 
 pub mod batching;

@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_with_others_are_missed_sooner_unless_told_otherwise() {
+    fn a_cluster_has_shorter_default_heartbeat_timeouts() {
         let of = |pairs: &[(&str, &str)]| {
             let pairs = pairs.iter();
             let statics = pairs.map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));

@@ -83,7 +83,7 @@ pub struct StorageState {
     arguments: StorageArguments,
     scrubbing: Scrubbing,
     /// The timer for the next removal of a deleted log.
-    returns: Option<TaskGuard<()>>,
+    deletion_timer: Option<TaskGuard<()>>,
     _timers: [TaskGuard<()>; 6],
     _journals: Vec<TaskGuard<()>>,
 }
@@ -92,7 +92,7 @@ const SCRUB_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum interval between checkpoints that closed segments trigger.
 const CHECKPOINT_PAUSE: Duration = Duration::from_secs(1);
 /// The time limit for one round of file deletions.
-const DELETIONS_AT_ONCE: Duration = Duration::from_millis(50);
+const DELETION_TIME_LIMIT: Duration = Duration::from_millis(50);
 
 impl StorageState {
     /// Refills the space that each log directory reserves for use when its disk is full.
@@ -115,7 +115,7 @@ impl StorageState {
         let step = move || (scrubbing.step(step_bytes), scrubbing);
         let (damaged, scrubbing) = self.arguments.blocking.run(step).await;
         self.scrubbing = scrubbing;
-        damaged.iter().for_each(|log| self.tell_of_damage(log));
+        damaged.iter().for_each(|log| self.report_corruption(log));
     }
 
     /// Removes the directories that are due, and schedules the next round.
@@ -129,11 +129,11 @@ impl StorageState {
         let began = clock.monotonic();
         if logs.next_deletion().is_some_and(|due| due <= began) {
             let logs = logs.clone();
-            let deletions = move || logs.run_some_deletions(DELETIONS_AT_ONCE);
+            let deletions = move || logs.run_some_deletions(DELETION_TIME_LIMIT);
             blocking.run(deletions).await;
         }
         let now = clock.monotonic();
-        self.returns = logs.next_deletion().map(|due| {
+        self.deletion_timer = logs.next_deletion().map(|due| {
             // Deletions use the disk at most half of the time.
             let pause = due.saturating_sub(now).max(now - began);
             let sleep = clock.sleep(pause);
@@ -146,19 +146,19 @@ impl StorageState {
     }
 
     /// Notifies the replica of a corrupt log, so that a leader resigns and a follower repairs itself.
-    fn tell_of_damage(&self, log: &Log) {
+    fn report_corruption(&self, log: &Log) {
         let routing = &self.arguments.routing;
         let (topic_id, partition) = (log.topic_id(), log.partition().partition);
         if let Some(route) = routing.get(topic_id, partition) {
-            route.leader.look_at_isr();
+            route.leader.check_isr();
         } else if let Some(followed) = routing.follower(topic_id, partition) {
-            followed.follower.say();
+            followed.follower.report_position();
         }
     }
 }
 
 /// Notifies the leaders and followers whose logs need maintenance. Blocks.
-fn remind(routing: &RoutingTable, now_ms: i64) {
+fn request_maintenance(routing: &RoutingTable, now_ms: i64) {
     for route in routing.all() {
         if !route.view.reader.is_at_rest(now_ms) {
             route.leader.maintain();
@@ -241,7 +241,7 @@ impl Actor for Storage {
             _journals: journals::start(&arguments),
             arguments,
             scrubbing: Scrubbing::default(),
-            returns: None,
+            deletion_timer: None,
             _timers: timers,
         })
     }
@@ -256,7 +256,7 @@ impl Actor for Storage {
             StorageMsg::Retain => {
                 let routing = state.arguments.routing.clone();
                 let now_ms = state.arguments.clock.now_ms();
-                let look = move || remind(&routing, now_ms);
+                let look = move || request_maintenance(&routing, now_ms);
                 state.arguments.blocking.run(look).await;
             }
             StorageMsg::Checkpoint => {
@@ -275,7 +275,7 @@ impl Actor for Storage {
             StorageMsg::Damaged => {
                 let logs = state.arguments.logs.logs();
                 let damaged = logs.iter().filter(|log| log.damage().is_some());
-                damaged.for_each(|log| state.tell_of_damage(log));
+                damaged.for_each(|log| state.report_corruption(log));
             }
             StorageMsg::Scrub => {
                 state.arguments.check_any_works()?;

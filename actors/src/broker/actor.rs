@@ -30,7 +30,7 @@ use crate::partition::{IsrChanger, RoutingTable};
 use crate::quota::ReplicationQuotas;
 
 /// How many partitions change their role concurrently. Each change waits for other actors or for a disk.
-const AT_ONCE: usize = 32;
+const CONCURRENT_ACTIONS: usize = 32;
 /// The backoff after a replica failed to start.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -43,7 +43,7 @@ use wanted::Wanted;
 
 /// Why a replica does not run.
 #[derive(Debug, thiserror::Error)]
-enum LeadError {
+enum ReplicaError {
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
@@ -146,7 +146,7 @@ pub struct BrokerState {
     /// whose topic is not created yet.
     unchecked_logs: Option<Vec<odeon_log::Log>>,
     /// Replicas that could not be started.
-    unled: Vec<Action>,
+    retries: Vec<Action>,
     manifests: manifests::Manifests,
     /// The next attempt to start them.
     retrying: Option<TaskGuard<()>>,
@@ -191,7 +191,7 @@ impl Actor for BrokerActor {
             while myself.cast(BrokerMsg::Reconcile).is_ok() && image.changed().await.is_ok() {}
         });
         let session = TaskGuard::spawn(Session::new(arguments.clone()).run());
-        let directories = TaskGuard::spawn(directories::tell(arguments.clone()));
+        let directories = TaskGuard::spawn(directories::report_directories(arguments.clone()));
         // A restart starts over: replicas that still run are found by their routes.
         let acted_on = View::new(MetadataImage::new(arguments.cluster_id.clone()));
         let log_reports = TaskGuard::spawn(log_reports::run(arguments.clone(), acted_on.watch()));
@@ -199,7 +199,7 @@ impl Actor for BrokerActor {
             arguments,
             acted_on,
             unchecked_logs,
-            unled: Vec::new(),
+            retries: Vec::new(),
             manifests,
             retrying: None,
             _watching: watching,
@@ -218,7 +218,7 @@ impl Actor for BrokerActor {
     ) -> Result<(), ActorProcessingErr> {
         state.reconcile().await;
         // This replaces a retry that is already scheduled.
-        state.retrying = (!state.unled.is_empty()).then(|| {
+        state.retrying = (!state.retries.is_empty()).then(|| {
             let clock = state.arguments.clock.clone();
             TaskGuard::spawn(async move {
                 clock.sleep(RETRY).await;
@@ -241,28 +241,28 @@ impl BrokerState {
             return;
         }
         if let Some(unchecked) = self.unchecked_logs.take() {
-            self.forget_the_dead().await;
+            self.remove_stale_routes().await;
             self.set_strays_aside(&image, unchecked).await;
         }
-        let again = std::mem::take(&mut self.unled).into_iter();
+        let again = std::mem::take(&mut self.retries).into_iter();
         let again = again.filter_map(|action| renewed(action, &image)).collect();
         let wanted = Wanted::new(&image, &self.arguments);
-        let mut unled = self.act_on_all(&wanted, again).await;
+        let mut retries = self.act_on_all(&wanted, again).await;
         let acted_on = self.acted_on.get();
         let new = actions(self.arguments.node_id, &acted_on, &image);
-        self.tell_who_waits(&new);
+        self.log_offline_replicas(&new);
         // Deletions run first, because a new topic may have the name of a deleted one.
         let (deletions, others) = new
             .into_iter()
             .partition(|action| matches!(action, Action::Delete(_)));
         for actions in [deletions, others] {
-            unled.extend(self.act_on_all(&wanted, actions).await);
+            retries.extend(self.act_on_all(&wanted, actions).await);
         }
         let suspended =
             suspension::actions(self.arguments.node_id, &self.arguments.routing, &image);
-        unled.extend(self.act_on_all(&wanted, suspended).await);
-        self.manifests.retain(&unled);
-        self.unled = unled;
+        retries.extend(self.act_on_all(&wanted, suspended).await);
+        self.manifests.retain(&retries);
+        self.retries = retries;
         self.forget_offsets(&image);
         let joins = |broker: &BrokerImage| {
             let before = acted_on.broker(broker.id);
@@ -273,7 +273,7 @@ impl BrokerState {
         if image.brokers().any(|broker| joins(broker)) {
             // Its replicas may join their ISRs now.
             let led = self.arguments.routing.all();
-            led.iter().for_each(|route| route.leader.look_at_isr());
+            led.iter().for_each(|route| route.leader.check_isr());
         }
         self.acted_on.publish_arc(image);
     }
@@ -292,7 +292,7 @@ impl BrokerState {
     }
 
     /// Removes the routes to replicas and fetchers that stopped with their supervisor, so that they are started again.
-    async fn forget_the_dead(&self) {
+    async fn remove_stale_routes(&self) {
         let arguments = &self.arguments;
         let routing = &arguments.routing;
         let living = arguments.replicas.which_children(usize::MAX).await;
@@ -355,10 +355,10 @@ impl BrokerState {
     }
 
     /// Logs each offline replica once, not with every retry.
-    fn tell_who_waits(&self, new: &[Action]) {
+    fn log_offline_replicas(&self, new: &[Action]) {
         for action in new {
             if let Action::Lead(which, partition) | Action::Follow(which, partition) = action
-                && self.is_out_of_reach(which, partition)
+                && self.is_replica_offline(which, partition)
             {
                 let partition = which.name();
                 tracing::warn!(%partition, "partition is offline on this broker: its log directory failed, and the \
@@ -372,7 +372,7 @@ impl BrokerState {
         self.start_fetchers(&actions).await;
         stream::iter(actions)
             .map(|action| self.act(wanted, action))
-            .buffer_unordered(AT_ONCE)
+            .buffer_unordered(CONCURRENT_ACTIONS)
             .filter_map(std::future::ready)
             .collect()
             .await
@@ -391,13 +391,13 @@ impl BrokerState {
                 return Some(action);
             }
             Action::Lead(which, partition) | Action::Follow(which, partition)
-                if self.is_out_of_reach(which, partition) =>
+                if self.is_replica_offline(which, partition) =>
             {
                 return Some(action);
             }
             Action::Lead(which, partition) => match self.lead(wanted, which, partition).await {
                 Ok(()) => {}
-                Err(LeadError::AwaitsManifest) => return Some(action),
+                Err(ReplicaError::AwaitsManifest) => return Some(action),
                 Err(error) => {
                     tracing::error!(partition = %which.name(), %error, "failed to become the leader of a partition");
                     return Some(action);

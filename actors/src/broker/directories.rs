@@ -17,7 +17,7 @@ const RETRY: Duration = Duration::from_millis(500);
 const LATER: Duration = Duration::from_secs(5);
 
 /// Reports new and moved logs until the metadata shows their directories.
-pub(super) async fn tell(arguments: BrokerArguments) {
+pub(super) async fn report_directories(arguments: BrokerArguments) {
     let mut waiter = Waiter::new();
     waiter.register(arguments.logs.homes_change());
     loop {
@@ -26,7 +26,7 @@ pub(super) async fn tell(arguments: BrokerArguments) {
             waiter.wait().await;
             continue;
         }
-        let pause = tell_once(&arguments, &news).await;
+        let pause = report_once(&arguments, &news).await;
         tokio::select! {
             biased;
             () = waiter.wait() => {}
@@ -36,7 +36,7 @@ pub(super) async fn tell(arguments: BrokerArguments) {
 }
 
 /// Sends one report, and returns the time until the next one.
-async fn tell_once(arguments: &BrokerArguments, news: &[(TopicPartition, Uuid)]) -> Duration {
+async fn report_once(arguments: &BrokerArguments, news: &[(TopicPartition, Uuid)]) -> Duration {
     let image = arguments.image.get();
     let node = arguments.node_id;
     let own = image.broker(node);
@@ -79,7 +79,7 @@ async fn tell_once(arguments: &BrokerArguments, news: &[(TopicPartition, Uuid)])
 
 /// Reports the replicas that lack synced records as if their directories were lost, which makes them ineligible until
 /// they have caught up. Returns false if the report has to be retried.
-pub(super) async fn tell_losses(arguments: &BrokerArguments, broker_epoch: BrokerEpoch) -> bool {
+pub(super) async fn report_losses(arguments: &BrokerArguments, broker_epoch: BrokerEpoch) -> bool {
     let losses = arguments.logs.losses();
     if losses.is_empty() {
         return true;

@@ -10,7 +10,7 @@ use odeon_log::LogManager;
 use odeon_model::{BrokerEpoch, ErrorCode, Uuid};
 
 use super::actor::{BrokerArguments, BrokerStatus};
-use super::directories::tell_losses;
+use super::directories::report_losses;
 use crate::controller::{BrokerHeartbeat, BrokerRegistration};
 use crate::settings::liveness;
 
@@ -30,7 +30,7 @@ pub(super) struct Session {
     broker_epoch: BrokerEpoch,
     stopping: watch::Receiver<bool>,
     /// When the controller last responded to a heartbeat.
-    heard_at: Duration,
+    last_response_at: Duration,
     /// When a registration that is still rejected is logged.
     warn_at: Option<Duration>,
 }
@@ -41,7 +41,7 @@ impl Session {
             stopping: arguments.stopping.subscribe(),
             arguments,
             broker_epoch: -1,
-            heard_at: Duration::ZERO,
+            last_response_at: Duration::ZERO,
             warn_at: None,
         }
     }
@@ -55,7 +55,7 @@ impl Session {
         let mut pause = first;
         loop {
             if self.broker_epoch < 0 && !self.register().await {
-                self.note_silence();
+                self.check_session_timeout();
                 clock.sleep(pause).await;
                 pause = longest.min(pause * 2);
                 continue;
@@ -107,7 +107,7 @@ impl Session {
                     ..status
                 });
                 // Before the first heartbeat, which lets this broker lead.
-                if !tell_losses(arguments, epoch).await {
+                if !report_losses(arguments, epoch).await {
                     return false;
                 }
                 self.broker_epoch = epoch;
@@ -150,7 +150,7 @@ impl Session {
         };
         match arguments.controller.broker_heartbeat(heartbeat).await {
             Ok(reply) => {
-                self.heard_at = arguments.clock.monotonic();
+                self.last_response_at = arguments.clock.monotonic();
                 let status = BrokerStatus {
                     broker_epoch: self.broker_epoch,
                     unfenced: !reply.is_fenced,
@@ -166,16 +166,19 @@ impl Session {
                 if refusal.code == ErrorCode::StaleBrokerEpoch {
                     self.broker_epoch = -1;
                 }
-                self.note_silence();
+                self.check_session_timeout();
             }
         }
     }
 
     /// Marks the broker as fenced when no controller has responded for a session timeout plus the time to elect a new
     /// controller.
-    fn note_silence(&self) {
+    fn check_session_timeout(&self) {
         let arguments = &self.arguments;
-        let silence = arguments.clock.monotonic().saturating_sub(self.heard_at);
+        let silence = arguments
+            .clock
+            .monotonic()
+            .saturating_sub(self.last_response_at);
         let status = arguments.status.get();
         let election_ms = arguments
             .config

@@ -11,7 +11,7 @@ use odeon_model::TopicPartition;
 #[derive(Debug, Default)]
 pub(super) struct Agenda {
     /// The time of each log's next check, in milliseconds since the Unix epoch.
-    looks: BTreeMap<TopicPartition, i64>,
+    next_checks: BTreeMap<TopicPartition, i64>,
     running: BTreeSet<TopicPartition>,
     /// The logs whose last compaction failed.
     uncleanable: BTreeSet<TopicPartition>,
@@ -21,13 +21,16 @@ impl Agenda {
     /// Schedules a check of a log that may have more to compact.
     pub(super) fn note(&mut self, partition: TopicPartition, now_ms: i64) {
         if !self.uncleanable.contains(&partition) {
-            self.looks.insert(partition, now_ms);
+            self.next_checks.insert(partition, now_ms);
         }
     }
 
     /// The logs to check now.
     pub(super) fn due(&self, now_ms: i64) -> Vec<TopicPartition> {
-        let due = self.looks.iter().filter(|(_, at_ms)| **at_ms <= now_ms);
+        let due = self
+            .next_checks
+            .iter()
+            .filter(|(_, at_ms)| **at_ms <= now_ms);
         let idle = due.filter(|(partition, _)| !self.running.contains(*partition));
         idle.map(|(partition, _)| partition.clone()).collect()
     }
@@ -37,7 +40,7 @@ impl Agenda {
     pub(super) fn choose(
         &mut self,
         seen: Vec<(TopicPartition, Option<Dirt>)>,
-        at_once: usize,
+        max_running: usize,
     ) -> Vec<(TopicPartition, Dirt)> {
         let mut due = Vec::new();
         for (partition, dirt) in seen {
@@ -46,16 +49,16 @@ impl Agenda {
                 Some(Dirt {
                     look_again_ms: Some(at_ms),
                     ..
-                }) => drop(self.looks.insert(partition, at_ms)),
+                }) => drop(self.next_checks.insert(partition, at_ms)),
                 _ => {
-                    self.looks.remove(&partition);
+                    self.next_checks.remove(&partition);
                     self.uncleanable.remove(&partition);
                 }
             }
         }
         let ratio = |dirt: &Dirt| dirt.dirty_bytes as f64 / dirt.total_bytes.max(1) as f64;
         due.sort_by(|(_, a), (_, b)| ratio(b).total_cmp(&ratio(a)));
-        due.truncate(at_once.saturating_sub(self.running.len()));
+        due.truncate(max_running.saturating_sub(self.running.len()));
         let chosen = due.iter().map(|(partition, _)| partition.clone());
         self.running.extend(chosen);
         due
@@ -68,7 +71,8 @@ impl Agenda {
             Some(_) => self.uncleanable.insert(partition.clone()),
             None => self.uncleanable.remove(&partition),
         };
-        self.looks.insert(partition, retry_ms.unwrap_or(now_ms));
+        self.next_checks
+            .insert(partition, retry_ms.unwrap_or(now_ms));
     }
 }
 
@@ -124,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_cannot_be_cleaned_holds_up_no_other() {
+    fn a_log_that_cannot_be_cleaned_blocks_no_other() {
         let mut agenda = Agenda::default();
         agenda.note(name(0), 0);
         agenda.note(name(1), 0);
@@ -133,14 +137,14 @@ mod tests {
         agenda.ended(name(0), Some(900), 5);
         agenda.ended(name(1), None, 5);
         agenda.note(name(0), 6);
-        assert_eq!(agenda.due(6), [name(1)], "whatever comes to it");
+        assert_eq!(
+            agenda.due(6),
+            [name(1)],
+            "new records do not end the backoff"
+        );
         assert_eq!(agenda.due(900), [name(0), name(1)]);
         agenda.choose(vec![(name(0), None)], 2);
         agenda.note(name(0), 901);
-        assert_eq!(
-            agenda.due(901).len(),
-            2,
-            "a new log of that name is another one"
-        );
+        assert_eq!(agenda.due(901).len(), 2, "a recreated log has no backoff");
     }
 }

@@ -62,7 +62,7 @@ pub fn accept(routing: &RoutingTable, log: &Log) -> Result<(), LogError> {
             .loss
             .is_accepted
             .store(log.damage().is_some(), Ordering::Release);
-        route.leader.look_at_isr();
+        route.leader.check_isr();
     } else if let Some(view) = routing.view(topic_id, partition) {
         view.loss
             .is_accepted

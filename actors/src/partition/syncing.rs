@@ -31,13 +31,13 @@ pub(super) struct Turn(Permit);
 
 /// An event that background I/O sends to the log's actor.
 #[derive(Debug)]
-pub(super) enum SyncNews {
+pub(super) enum IoEvent {
     /// The waiting sync may run now.
     Turn(Turn),
     /// The sync ended. It has a ticket if a journal commit ended those of other logs too.
     Done(SyncDone, Option<Ticket>),
     /// Log maintenance ended.
-    Kept(Result<Retained, LogError>),
+    Maintained(Result<Retained, LogError>),
     /// Saving the log start offset ended.
     StartSaved(Result<(), LogError>),
 }
@@ -45,7 +45,7 @@ pub(super) enum SyncNews {
 /// Starts saving the log start offset, unless it is durable already. Returns whether it started.
 pub(super) fn save_start<M>(writer: &LogWriter, blocking: Blocking, to: &ActorRef<M>) -> bool
 where
-    M: Message + From<SyncNews>,
+    M: Message + From<IoEvent>,
 {
     let log = writer.log();
     if log.view().durable_log_start() >= log.view().log_start() {
@@ -56,7 +56,7 @@ where
     spawn(async move {
         let _turn = slots.acquire(1).await;
         let saved = blocking.run(move || writer.save_log_start()).await;
-        let _ = to.cast(SyncNews::StartSaved(saved).into());
+        let _ = to.cast(IoEvent::StartSaved(saved).into());
     });
     true
 }
@@ -65,7 +65,7 @@ where
 ///
 /// # Errors
 /// As [`LogWriter::needs_upkeep`].
-pub(super) fn keep<M>(
+pub(super) fn start_maintenance<M>(
     writer: &mut LogWriter,
     clock: &SharedClock,
     high_watermark: Offset,
@@ -73,7 +73,7 @@ pub(super) fn keep<M>(
     to: &ActorRef<M>,
 ) -> Result<bool, LogError>
 where
-    M: Message + From<SyncNews>,
+    M: Message + From<IoEvent>,
 {
     let (now_ms, now) = (clock.now_ms(), clock.monotonic());
     if !writer.needs_upkeep(now_ms, now, high_watermark)? {
@@ -86,7 +86,7 @@ where
         let (now_ms, now) = (clock.now_ms(), clock.monotonic());
         let upkeep = move || writer.upkeep(now_ms, now, high_watermark);
         let kept = blocking.run(upkeep).await;
-        let _ = to.cast(SyncNews::Kept(kept).into());
+        let _ = to.cast(IoEvent::Maintained(kept).into());
     });
     Ok(true)
 }
@@ -104,10 +104,10 @@ pub(super) fn begin<M>(
     to: &ActorRef<M>,
 ) -> Result<bool, LogError>
 where
-    M: Message + From<SyncNews>,
+    M: Message + From<IoEvent>,
 {
     let (actor, tickets) = (to.clone(), batcher.clone());
-    let on_done = move |done| drop(actor.cast(SyncNews::Done(done, Some(tickets.ticket())).into()));
+    let on_done = move |done| drop(actor.cast(IoEvent::Done(done, Some(tickets.ticket())).into()));
     match writer.sync_in_journal(on_done)? {
         Journaled::No => {}
         Journaled::Queued => return Ok(true),
@@ -129,7 +129,7 @@ where
     spawn(async move {
         let slot = slots.acquire(1).await;
         // If the actor has stopped, dropping the message releases the slot.
-        let _ = to.cast(SyncNews::Turn(Turn(slot)).into());
+        let _ = to.cast(IoEvent::Turn(Turn(slot)).into());
     });
     Ok(true)
 }
@@ -162,7 +162,7 @@ pub(super) fn run<M>(
     to: &ActorRef<M>,
 ) -> Result<bool, LogError>
 where
-    M: Message + From<SyncNews>,
+    M: Message + From<IoEvent>,
 {
     let Some(job) = writer.sync_job()? else {
         return Ok(false);
@@ -175,7 +175,7 @@ where
     };
     spawn(async move {
         let done = blocking.run(work).await;
-        let _ = to.cast(SyncNews::Done(done, None).into());
+        let _ = to.cast(IoEvent::Done(done, None).into());
     });
     Ok(true)
 }

@@ -44,7 +44,7 @@ pub struct PartitionView {
     pub(crate) loss: PendingLoss,
     /// Where the leader's epoch begins.
     epoch_start: AtomicI64,
-    beginnings: AtomicU64,
+    leader_starts: AtomicU64,
     high_watermark: AtomicI64,
     /// Followers sync up to this offset even in `page-cache` mode.
     sync_to: AtomicI64,
@@ -79,7 +79,7 @@ impl PartitionView {
             followers: Subscribers::default(),
             loss: PendingLoss::default(),
             epoch_start: AtomicI64::new(0),
-            beginnings: AtomicU64::new(0),
+            leader_starts: AtomicU64::new(0),
             high_watermark: AtomicI64::new(0),
             sync_to: AtomicI64::new(0),
             closed: AtomicBool::new(false),
@@ -114,7 +114,7 @@ impl PartitionView {
         batch: &BatchHeader,
         transaction_version: i8,
     ) -> Result<Option<Guard>, ErrorCode> {
-        if self.beginnings() == 0 || self.is_closed() {
+        if self.leader_starts() == 0 || self.is_closed() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         self.guards().give(batch, transaction_version)
@@ -206,14 +206,14 @@ impl PartitionView {
     }
 
     /// Records a start of the leader with its log end, and returns the number of earlier starts.
-    pub(crate) fn begin_at(&self, offset: Offset) -> u64 {
+    pub(crate) fn record_leader_start(&self, offset: Offset) -> u64 {
         self.epoch_start.store(offset, Ordering::Release);
-        self.beginnings.fetch_add(1, Ordering::AcqRel)
+        self.leader_starts.fetch_add(1, Ordering::AcqRel)
     }
 
     /// The number of leader starts in this epoch, which identifies the current incarnation.
-    pub(crate) fn beginnings(&self) -> u64 {
-        self.beginnings.load(Ordering::Acquire)
+    pub(crate) fn leader_starts(&self) -> u64 {
+        self.leader_starts.load(Ordering::Acquire)
     }
 
     pub(crate) fn publish_replicas(&self, all: &[NodeId]) {
@@ -221,7 +221,7 @@ impl PartitionView {
         all.clone_into(&mut replicas);
     }
 
-    pub(crate) fn publish_short(&self, is_short: bool) {
+    pub(crate) fn publish_under_min_isr(&self, is_short: bool) {
         self.is_short.store(is_short, Ordering::Relaxed);
     }
 
@@ -258,7 +258,7 @@ impl PartitionView {
     /// Asks the followers to sync their logs up to `offset`.
     pub(crate) fn request_sync(&self, offset: Offset) {
         self.sync_to.fetch_max(offset, Ordering::AcqRel);
-        self.followers.ring();
+        self.followers.wake();
     }
 
     /// The offset up to which the followers were asked to sync.
@@ -268,13 +268,13 @@ impl PartitionView {
 
     /// Wakes the replication sessions after a change of the log.
     pub(crate) fn publish_log_end(&self) {
-        self.followers.ring();
+        self.followers.wake();
     }
 
     /// Closes the view, and wakes waiting fetches and replication sessions.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::Release);
         self.signal.notify();
-        self.followers.ring();
+        self.followers.wake();
     }
 }

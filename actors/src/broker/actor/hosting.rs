@@ -14,7 +14,7 @@ use odeon_model::config::TopicConfig;
 use odeon_model::{LeaderEpoch, NodeId, TopicPartition, Uuid};
 
 use super::wanted::Wanted;
-use super::{Action, BrokerState, LeadError};
+use super::{Action, BrokerState, ReplicaError};
 use crate::broker::logs::open;
 use crate::broker::reconcile::Which;
 use crate::partition::follower::{self, FollowerArguments};
@@ -36,7 +36,7 @@ impl BrokerState {
         wanted: &Wanted<'_>,
         which: &Which,
         partition: &PartitionImage,
-    ) -> Result<(), LeadError> {
+    ) -> Result<(), ReplicaError> {
         let arguments = &self.arguments;
         let (topic_id, leader_epoch) = (which.topic_id, partition.leader_epoch);
         if let Some(route) = arguments.routing.get(topic_id, which.partition)
@@ -88,7 +88,7 @@ impl BrokerState {
         wanted: &Wanted<'_>,
         which: &Which,
         partition: &PartitionImage,
-    ) -> Result<(), LeadError> {
+    ) -> Result<(), ReplicaError> {
         let arguments = &self.arguments;
         let (topic_id, leader_epoch) = (which.topic_id, partition.leader_epoch);
         let known = arguments.routing.follower(topic_id, which.partition);
@@ -145,15 +145,15 @@ impl BrokerState {
         }
     }
 
-    fn fetcher(&self, source: NodeId) -> Result<Option<FetcherHandle>, LeadError> {
+    fn fetcher(&self, source: NodeId) -> Result<Option<FetcherHandle>, ReplicaError> {
         let fetcher = self.arguments.fetchers.get(source);
         match source == NO_LEADER || fetcher.is_some() {
             true => Ok(fetcher),
-            false => Err(LeadError::NoFetcher(source)),
+            false => Err(ReplicaError::NoFetcher(source)),
         }
     }
 
-    async fn start_fetcher(&self, source: NodeId) -> Result<(), LeadError> {
+    async fn start_fetcher(&self, source: NodeId) -> Result<(), ReplicaError> {
         let arguments = &self.arguments;
         let (spec, handle) = fetcher::child(FetcherArguments {
             node_id: arguments.node_id,
@@ -173,7 +173,7 @@ impl BrokerState {
 
     /// Whether the replica is eligible to lead, but its directory may have failed before its log was loaded. A new,
     /// empty log in another directory would be mistaken for the complete one.
-    pub(super) fn is_out_of_reach(&self, which: &Which, partition: &PartitionImage) -> bool {
+    pub(super) fn is_replica_offline(&self, which: &Which, partition: &PartitionImage) -> bool {
         let (node, logs) = (self.arguments.node_id, &self.arguments.logs);
         // The metadata may not have the directory yet. A partition that is also in its first epoch counts as new.
         let is_new = |home: &Uuid| *home == directory::UNASSIGNED && partition.leader_epoch == 0;
@@ -194,7 +194,7 @@ impl BrokerState {
     }
 
     /// Stops the replica's actor, if any, and opens its log.
-    async fn open(&self, wanted: &Wanted<'_>, which: &Which) -> Result<Opened, LeadError> {
+    async fn open(&self, wanted: &Wanted<'_>, which: &Which) -> Result<Opened, ReplicaError> {
         self.stop(which).await;
         let arguments = &self.arguments;
         let config = wanted.config(&which.topic, which.topic_id);
@@ -235,7 +235,7 @@ impl BrokerState {
         Arc::new(view)
     }
 
-    async fn start(&self, which: &Which, spec: ChildSpec) -> Result<(), LeadError> {
+    async fn start(&self, which: &Which, spec: ChildSpec) -> Result<(), ReplicaError> {
         let replicas = &self.arguments.replicas;
         if let Err(error) = replicas.add_child(spec).await {
             let _ = replicas.remove_child(&which.name().to_string()).await;

@@ -10,12 +10,13 @@ use std::time::Duration;
 use odeon_kernel::TaskGuard;
 use odeon_kernel::budget::ByteBudget;
 use odeon_kernel::locks::lock;
+use odeon_kernel::supervisor::Backoff;
 use odeon_log::Log;
 use odeon_metadata::{LeaderRecoveryState, PartitionImage};
 use odeon_model::{LeaderEpoch, PartitionId, TopicId, Uuid};
 use ractor::ActorRef;
 
-use super::{Action, BrokerArguments, BrokerMsg, LeadError, Which};
+use super::{Action, BrokerArguments, BrokerMsg, ReplicaError, Which};
 use crate::partition::Archived;
 
 const CONCURRENT_LOADS: u64 = 8;
@@ -56,7 +57,7 @@ impl Manifests {
         which: &Which,
         partition: &PartitionImage,
         log: &Log,
-    ) -> Result<Option<Arc<Archived>>, LeadError> {
+    ) -> Result<Option<Arc<Archived>>, ReplicaError> {
         let Some(tiering) = log
             .config()
             .tiering
@@ -75,9 +76,9 @@ impl Manifests {
                 .get()
                 .cloned()
                 .map(Some)
-                .ok_or(LeadError::AwaitsManifest);
+                .ok_or(ReplicaError::AwaitsManifest);
         }
-        let storage = arguments.tiering.clone().ok_or(LeadError::NoStore)?;
+        let storage = arguments.tiering.clone().ok_or(ReplicaError::NoStore)?;
         let (clock, slots, broker) = (
             arguments.clock.clone(),
             self.slots.clone(),
@@ -86,13 +87,16 @@ impl Manifests {
         let result = Arc::new(OnceLock::new());
         let (loaded, name) = (result.clone(), which.name());
         let _task = TaskGuard::spawn(async move {
-            let mut backoff = FIRST_BACKOFF;
+            let backoff = Backoff::new(FIRST_BACKOFF, MAX_BACKOFF);
+            let mut attempt = 0u32;
             let archived = loop {
+                attempt = attempt.saturating_add(1);
+                let delay = backoff.delay(attempt);
                 let slot = slots.acquire(1).await;
                 match storage.fence(key.0, key.1, writer.0, writer.1).await {
                     Ok(archived) => break archived,
                     // The store is still being checked right after a start.
-                    Err(error) if backoff < MAX_BACKOFF / 10 => {
+                    Err(error) if delay < MAX_BACKOFF / 10 => {
                         tracing::debug!(partition = %name, %error, "failed to load a manifest; retrying");
                     }
                     Err(error) => tracing::error!(
@@ -102,8 +106,7 @@ impl Manifests {
                     ),
                 }
                 drop(slot);
-                clock.sleep(backoff).await;
-                backoff = (backoff * 2).min(MAX_BACKOFF);
+                clock.sleep(delay).await;
             };
             let _ = loaded.set(Arc::new(archived));
             let _ = broker.cast(BrokerMsg::Reconcile);
@@ -116,7 +119,7 @@ impl Manifests {
                 _task,
             },
         );
-        Err(LeadError::AwaitsManifest)
+        Err(ReplicaError::AwaitsManifest)
     }
 
     /// Cancels the loads for which none of the `pending` actions waits.

@@ -17,13 +17,13 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::handle::FollowerHandle;
 use super::message::FollowerMsg;
-use super::state::{FollowerState, Own, Step};
+use super::state::{FollowerState, LocalLog, Step};
 use crate::partition::batching::Batcher;
 use crate::partition::newest::Settings;
 use crate::partition::replication::Key;
 use crate::partition::replication::fetcher::{FetcherHandle, Reporting};
 use crate::partition::replication::wire::{Outcome, Part, Position};
-use crate::partition::syncing::SyncNews;
+use crate::partition::syncing::IoEvent;
 use crate::partition::view::PartitionView;
 use crate::partition::write_behind::WriteBehind;
 use crate::partition::writing::write;
@@ -90,7 +90,7 @@ pub(super) struct Following {
     /// Whether the log start offset is being saved.
     is_saving_start: bool,
     maintenance_running: bool,
-    behind: WriteBehind,
+    write_behind: WriteBehind,
     /// The sequence number of the last response.
     heard: u32,
     /// Whether the last response had an invalid batch.
@@ -109,7 +109,7 @@ impl Actor for PartitionFollower {
         mut arguments: FollowerArguments,
     ) -> Result<Following, ActorProcessingErr> {
         if let Some(handle) = &arguments.handle {
-            handle.leads_to(myself.clone());
+            handle.attach(myself.clone());
         }
         if let Some((config, producer_id_expiration_ms)) = arguments.settings.get() {
             arguments.config = config;
@@ -133,7 +133,7 @@ impl Actor for PartitionFollower {
             tiered: None,
             is_saving_start: false,
             maintenance_running: false,
-            behind: WriteBehind::new(now),
+            write_behind: WriteBehind::new(now),
             // Far from the numbers of earlier incarnations.
             heard: (lease.incarnation as u32).wrapping_mul(0x9e37_79b9),
             refuses: false,
@@ -147,7 +147,7 @@ impl Actor for PartitionFollower {
         }
         following.sync(&myself)?;
         following.save_start(&myself);
-        following.introduce();
+        following.register();
         Ok(following)
     }
 
@@ -161,25 +161,25 @@ impl Actor for PartitionFollower {
             FollowerMsg::Fetched(part, reporting, _ticket) => {
                 following.fetched(&myself, *part, reporting).await?
             }
-            FollowerMsg::Report(fetcher) => following.introduce_to(&fetcher),
-            FollowerMsg::Sync(SyncNews::Turn(turn)) => following.run_sync(&myself, turn)?,
-            FollowerMsg::Sync(SyncNews::Done(done, _ticket)) => following.synced(&myself, done)?,
-            FollowerMsg::Sync(SyncNews::Kept(kept)) => {
+            FollowerMsg::Report(fetcher) => following.register_with(&fetcher),
+            FollowerMsg::Sync(IoEvent::Turn(turn)) => following.run_sync(&myself, turn)?,
+            FollowerMsg::Sync(IoEvent::Done(done, _ticket)) => following.synced(&myself, done)?,
+            FollowerMsg::Sync(IoEvent::Maintained(maintained)) => {
                 following.maintenance_running = false;
                 following.arguments.view.signal.notify();
-                kept?;
+                maintained?;
             }
-            FollowerMsg::Sync(SyncNews::StartSaved(saved)) => {
+            FollowerMsg::Sync(IoEvent::StartSaved(saved)) => {
                 following.start_saved(&myself, saved)?
             }
             FollowerMsg::ReportDeferred => {
                 if std::mem::take(&mut following.is_report_deferred) {
-                    following.say();
+                    following.report_position();
                 }
             }
             FollowerMsg::TryAgain => {
                 following.save_start(&myself);
-                following.say();
+                following.report_position();
             }
             FollowerMsg::Configure {
                 config,
@@ -233,20 +233,20 @@ impl Following {
     }
 
     /// Registers with the fetcher.
-    fn introduce(&self) {
+    fn register(&self) {
         if let Some(fetcher) = &self.arguments.fetcher {
-            self.introduce_to(fetcher);
+            self.register_with(fetcher);
         }
     }
 
-    fn introduce_to(&self, fetcher: &FetcherHandle) {
+    fn register_with(&self, fetcher: &FetcherHandle) {
         if let Some(handle) = &self.arguments.handle {
             fetcher.follow(self.arguments.key, handle.clone(), self.position());
         }
     }
 
     /// Reports the position to the leader.
-    fn say(&self) {
+    fn report_position(&self) {
         if let Some(fetcher) = &self.arguments.fetcher {
             fetcher.moved(
                 self.arguments.key,
@@ -256,7 +256,7 @@ impl Following {
         }
     }
 
-    fn say_later(&self, myself: &ActorRef<FollowerMsg>) {
+    fn retry_later(&self, myself: &ActorRef<FollowerMsg>) {
         let sleep = self.arguments.clock.sleep(RETRY);
         let myself = myself.clone();
         spawn(async move {
@@ -284,7 +284,7 @@ impl Following {
             return Ok(());
         }
         let reader = self.arguments.log.reader();
-        let own = Own {
+        let own = LocalLog {
             log_end: self.arguments.log.view().log_end(),
             is_empty: reader.size_bytes() == 0,
             end_of_epoch: match part.outcome {
@@ -296,26 +296,26 @@ impl Following {
             Step::Append(batches) if batches.is_empty() => {
                 self.follow_leader(myself, &part)?;
                 if !part.records.is_empty() {
-                    self.say();
+                    self.report_position();
                 }
                 if part.sync_to > 0 {
                     self.sync(myself)?;
                 }
             }
             Step::Append(batches) => self.append(myself, batches, &part, reporting).await?,
-            Step::AskOn => self.say(),
+            Step::FetchAgain => self.report_position(),
             Step::Truncate(offset) => self.diverged(myself, &part, offset).await?,
             Step::StartAt(offset) => {
                 self.start_at(offset).await?;
                 self.save_start(myself);
-                self.say();
+                self.report_position();
             }
             Step::Install(head) => self.install(myself, head).await?,
-            Step::Refuse(error) => {
+            Step::Reject(error) => {
                 let partition = self.arguments.log.partition();
                 tracing::warn!(%partition, %error, "follower failed to append records from the leader");
                 self.refuses = true;
-                self.say_later(myself);
+                self.retry_later(myself);
             }
         }
         if part.outcome == Outcome::Records {
@@ -345,7 +345,7 @@ impl Following {
                 return Err(error);
             }
             // The disk is full; retry later.
-            self.say_later(myself);
+            self.retry_later(myself);
             return Ok(());
         }
         self.follow_leader(myself, part)?;
@@ -354,7 +354,7 @@ impl Following {
             && self.is_syncing
             && self.arguments.config.durability == Durability::Fsync;
         if !self.is_report_deferred {
-            self.say();
+            self.report_position();
         }
         Ok(())
     }

@@ -25,7 +25,7 @@ impl FollowerHandle {
     }
 
     /// Directs all further messages to a new incarnation.
-    pub(super) fn leads_to(&self, follower: ActorRef<FollowerMsg>) {
+    pub(super) fn attach(&self, follower: ActorRef<FollowerMsg>) {
         self.slot.publish(follower);
     }
 
@@ -43,7 +43,7 @@ impl FollowerHandle {
     }
 
     /// Makes the follower report its position, for example after corruption was found in its log.
-    pub(crate) fn say(&self) {
+    pub(crate) fn report_position(&self) {
         let _ = self.slot.cast(FollowerMsg::TryAgain);
     }
 

@@ -7,7 +7,7 @@ use odeon_model::config::TopicConfig;
 use crate::partition::batching::Ticket;
 use crate::partition::replication::fetcher::{FetcherHandle, Reporting};
 use crate::partition::replication::wire::Part;
-use crate::partition::syncing::SyncNews;
+use crate::partition::syncing::IoEvent;
 
 /// The actor sends `Sync` and `TryAgain` to itself.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(super) enum FollowerMsg {
     /// Report the last append now, if that report waits for a sync.
     ReportDeferred,
     /// An event from the log's background I/O.
-    Sync(SyncNews),
+    Sync(IoEvent),
     /// Retry saving the log start offset, and report the position so that fetching resumes.
     TryAgain,
     /// The topic's or the broker's settings have changed.
@@ -33,8 +33,8 @@ pub(super) enum FollowerMsg {
 
 impl ractor::Message for FollowerMsg {}
 
-impl From<SyncNews> for FollowerMsg {
-    fn from(news: SyncNews) -> Self {
+impl From<IoEvent> for FollowerMsg {
+    fn from(news: IoEvent) -> Self {
         Self::Sync(news)
     }
 }

@@ -20,7 +20,7 @@ pub(super) enum Step {
     /// the log end, because the leader's log start can be inside a batch.
     Append(Vec<PreparedBatch>),
     /// Fetch again: the response had only a piece of a batch, or does not continue this log.
-    AskOn,
+    FetchAgain,
     /// Truncate the log at this offset and fetch again.
     Truncate(Offset),
     /// Discard the log and restart it at this offset.
@@ -28,12 +28,12 @@ pub(super) enum Step {
     /// Discard the log and continue after this head.
     Install(LogHead),
     /// The response is invalid: fetch again after a backoff.
-    Refuse(RecordsError),
+    Reject(RecordsError),
 }
 
 /// The state of the follower's own log.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Own {
+pub(super) struct LocalLog {
     pub(super) log_end: Offset,
     pub(super) is_empty: bool,
     /// The largest epoch not above the diverging one, and where it ends here.
@@ -52,7 +52,7 @@ impl FollowerState {
         u32::try_from(self.pieces.len()).unwrap_or(u32::MAX)
     }
 
-    pub(super) fn step(&mut self, part: &Part, own: Own) -> Step {
+    pub(super) fn step(&mut self, part: &Part, own: LocalLog) -> Step {
         match part.outcome {
             Outcome::Records | Outcome::Tiered => self.records(part, own),
             Outcome::Diverging(epoch, end) => {
@@ -67,26 +67,26 @@ impl FollowerState {
                     Step::Truncate(leader_end)
                 }
             }
-            Outcome::NotLeader | Outcome::Failed => Step::AskOn,
+            Outcome::NotLeader | Outcome::Failed => Step::FetchAgain,
         }
     }
 
-    fn records(&mut self, part: &Part, own: Own) -> Step {
+    fn records(&mut self, part: &Part, own: LocalLog) -> Step {
         let (offset, bytes) = part.after;
         if bytes == 0 {
             // The batch starts, or is being sent again.
             self.pieces.clear();
         } else if (offset, bytes) != (own.log_end, self.has_bytes()) {
-            return Step::AskOn;
+            return Step::FetchAgain;
         }
         if part.is_piece || !self.pieces.is_empty() {
             if self.pieces.len() + part.records.len() > MAX_BATCH_BYTES {
                 self.pieces.clear();
-                return Step::Refuse(RecordsError::Corrupt("a batch without an end"));
+                return Step::Reject(RecordsError::Corrupt("a batch is larger than 1 GiB"));
             }
             self.pieces.extend_from_slice(&part.records);
             if part.is_piece {
-                return Step::AskOn;
+                return Step::FetchAgain;
             }
         }
         let records = match self.pieces.is_empty() {
@@ -96,19 +96,19 @@ impl FollowerState {
         if part.outcome == Outcome::Tiered {
             return match LogHead::decode(&records) {
                 Some(head) if head.local_start > own.log_end => Step::Install(head),
-                Some(_) => Step::AskOn,
-                None => Step::Refuse(RecordsError::Corrupt("an invalid log head")),
+                Some(_) => Step::FetchAgain,
+                None => Step::Reject(RecordsError::Corrupt("an invalid log head")),
             };
         }
         match batches(records, own) {
             Ok(batches) => Step::Append(batches),
-            Err(error) => Step::Refuse(error),
+            Err(error) => Step::Reject(error),
         }
     }
 }
 
 /// The batches from `log_end` on, each whole and with its own checksum.
-fn batches(records: Bytes, own: Own) -> Result<Vec<PreparedBatch>, RecordsError> {
+fn batches(records: Bytes, own: LocalLog) -> Result<Vec<PreparedBatch>, RecordsError> {
     let mut batches = Vec::new();
     let mut next = own.log_end;
     for batch in split_batches(records) {
@@ -143,7 +143,7 @@ pub(super) fn lost_by_truncation(
 }
 
 /// An upper bound for the end of the common history. If this log lacks the leader's epoch, the next response lowers it.
-fn truncation(epoch: LeaderEpoch, end: Offset, own: Own) -> Offset {
+fn truncation(epoch: LeaderEpoch, end: Offset, own: LocalLog) -> Offset {
     let common = match own.end_of_epoch {
         Some((same, own_end)) if same == epoch => own_end.min(end),
         Some((_, own_end)) => own_end,

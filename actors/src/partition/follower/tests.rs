@@ -3,7 +3,7 @@ use odeon_model::Uuid;
 use odeon_records::BatchBuilder;
 use proptest::prelude::*;
 
-use super::state::{FollowerState, Own, Step, lost_by_truncation};
+use super::state::{FollowerState, LocalLog, Step, lost_by_truncation};
 use crate::partition::replication::wire::{Outcome, Part};
 
 fn part(outcome: Outcome, records: impl Into<Bytes>, is_piece: bool) -> Part {
@@ -24,8 +24,8 @@ fn part(outcome: Outcome, records: impl Into<Bytes>, is_piece: bool) -> Part {
     }
 }
 
-fn own(log_end: i64, end_of_epoch: Option<(i32, i64)>) -> Own {
-    Own {
+fn own(log_end: i64, end_of_epoch: Option<(i32, i64)>) -> LocalLog {
+    LocalLog {
         log_end,
         is_empty: false,
         end_of_epoch,
@@ -73,7 +73,7 @@ fn batches_are_appended_from_the_log_end_on() {
 #[test]
 fn an_empty_log_may_begin_with_a_batch_that_the_leaders_first_offset_lies_within() {
     let records = [batch(2, 3), batch(5, 2)].concat();
-    let empty = Own {
+    let empty = LocalLog {
         is_empty: true,
         ..own(4, None)
     };
@@ -81,17 +81,17 @@ fn an_empty_log_may_begin_with_a_batch_that_the_leaders_first_offset_lies_within
     let step = FollowerState::default().step(&part, empty);
     assert_eq!(offsets(step), [(2, 4), (5, 6)]);
     let step = FollowerState::default().step(&part, own(4, None));
-    assert!(matches!(step, Step::Refuse(_)), "{step:?}");
+    assert!(matches!(step, Step::Reject(_)), "{step:?}");
 }
 
 #[test]
-fn damage_and_overlaps_are_refused() {
+fn corrupt_and_overlapping_batches_are_rejected() {
     let mut state = FollowerState::default();
     let mut damaged = batch(5, 2);
     *damaged.last_mut().unwrap() ^= 1;
     for records in [damaged, batch(4, 3), batch(5, 2)[..40].to_vec()] {
         let step = state.step(&part(Outcome::Records, records, false), own(5, None));
-        assert!(matches!(step, Step::Refuse(_)), "{step:?}");
+        assert!(matches!(step, Step::Reject(_)), "{step:?}");
     }
 }
 
@@ -105,7 +105,7 @@ fn a_batch_in_pieces_is_appended_when_its_last_piece_is_there() {
         after: (5, after),
         ..part(Outcome::Records, records.to_vec(), is_piece)
     };
-    // A piece that comes twice, or out of turn, changes nothing.
+    // A piece that comes twice, or out of order, changes nothing.
     for (records, after, has) in [
         (first, 0, 30),
         (first, 0, 30),
@@ -113,23 +113,23 @@ fn a_batch_in_pieces_is_appended_when_its_last_piece_is_there() {
         (second, 30, 80),
     ] {
         let step = state.step(&piece(records, after, true), own(5, None));
-        assert!(matches!(step, Step::AskOn), "{step:?}");
+        assert!(matches!(step, Step::FetchAgain), "{step:?}");
         assert_eq!(state.has_bytes(), has);
     }
     let step = state.step(&piece(third, 79, false), own(5, None));
-    assert!(matches!(step, Step::AskOn), "{step:?}");
+    assert!(matches!(step, Step::FetchAgain), "{step:?}");
     let step = state.step(&piece(third, 80, false), own(5, None));
     assert_eq!(offsets(step), [(5, 13)]);
     assert_eq!(state.has_bytes(), 0);
 }
 
 #[test]
-fn a_log_is_cut_where_the_histories_part() {
+fn a_log_is_truncated_where_the_histories_diverge() {
     let cases = [
-        // The leader's end of the epoch, ours, and where to cut a log that ends at 20.
+        // The leader's end of the epoch, ours, and where to truncate a log that ends at 20.
         ((4, 12), Some((4, 15)), 12),
         ((4, 15), Some((4, 12)), 12),
-        // We have no epoch 4: ours before it ends at 8, and the next answer tells more.
+        // We have no epoch 4: ours before it ends at 8, and the next response narrows it down.
         ((4, 12), Some((3, 8)), 8),
         ((-1, 6), None, 6),
         ((4, 12), None, 12),
@@ -145,7 +145,7 @@ fn a_log_is_cut_where_the_histories_part() {
 }
 
 #[test]
-fn a_log_that_ends_before_the_leaders_starts_begins_anew_there() {
+fn a_log_that_ends_before_the_leaders_starts_restarts_there() {
     let outcome = Outcome::OutOfRange(40);
     let step = FollowerState::default().step(&part(outcome, "", false), own(2, None));
     assert!(matches!(step, Step::StartAt(3)), "{step:?}");
@@ -170,8 +170,8 @@ impl History {
 }
 
 proptest! {
-    /// Whatever two logs of ascending epochs hold, cutting ends at a common history, after as many
-    /// rounds as there are epochs at most, and never cuts below it.
+    /// Whatever two logs of ascending epochs hold, truncation ends at a common history, after as many
+    /// rounds as there are epochs at most, and never goes below it.
     #[test]
     fn cutting_ends_at_the_common_history(
         common in prop::collection::vec(0..3i32, 0..10),
@@ -219,13 +219,13 @@ fn a_head_is_installed_from_its_pieces_unless_it_is_invalid_or_behind_the_log() 
         after: (5, 10),
         ..part(Outcome::Tiered, bytes.slice(from..), false)
     };
-    assert!(matches!(state.step(&first, own(5, None)), Step::AskOn));
+    assert!(matches!(state.step(&first, own(5, None)), Step::FetchAgain));
     assert!(matches!(
         state.step(&rest(11), own(5, None)),
-        Step::Refuse(_)
+        Step::Reject(_)
     ));
     state.step(&first, own(5, None));
     assert!(matches!(state.step(&rest(10), own(5, None)), Step::Install(found) if found == head));
     let whole = part(Outcome::Tiered, bytes.clone(), false);
-    assert!(matches!(state.step(&whole, own(9, None)), Step::AskOn));
+    assert!(matches!(state.step(&whole, own(9, None)), Step::FetchAgain));
 }

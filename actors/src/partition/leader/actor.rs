@@ -14,15 +14,15 @@ use odeon_model::{ErrorCode, LeaderEpoch, NodeId};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::handle::LeaderHandle;
-use super::lost::Lost;
+use super::lost::DroppedBatches;
 use super::message::{Acks, AppendReply, Appended, LeaderMsg, LeaderStatus};
 use super::replicas::Replicas;
 use super::restarts::Restarts;
-use super::state::{Beginning, LeaderState, Rules};
+use super::state::{InitialOffsets, LeaderState, Rules};
 use crate::partition::batching::{Batcher, Ticket};
 use crate::partition::isr::IsrChanger;
 use crate::partition::newest::Settings;
-use crate::partition::syncing::SyncNews;
+use crate::partition::syncing::IoEvent;
 use crate::partition::view::PartitionView;
 use crate::partition::write_behind::WriteBehind;
 use crate::settings::log_config;
@@ -79,13 +79,13 @@ pub struct LeaderArguments {
 struct Unwritten {
     producer_id: i64,
     acks: Acks,
-    owed: Owed,
+    ack: PendingAck,
     /// Its bytes and records; `None` for a duplicate or a transaction marker.
     traffic: Option<(u64, u64)>,
 }
 
 #[derive(Debug)]
-struct Owed {
+struct PendingAck {
     appended: Appended,
     reply: AppendReply,
 }
@@ -94,18 +94,18 @@ struct Owed {
 pub(super) struct Leading {
     arguments: LeaderArguments,
     writer: LogWriter,
-    decide: LeaderState<Owed>,
+    decide: LeaderState<PendingAck>,
     unwritten: Vec<Unwritten>,
     /// The oldest ticket of the unwritten batches.
     ticket: Option<Ticket>,
     /// An acknowledgement that is sent after a waiting fetch has had its turn. See [`Leading::publish`].
-    behind_reader: Option<Owed>,
-    behind: WriteBehind,
+    deferred_ack: Option<PendingAck>,
+    write_behind: WriteBehind,
     maintenance_running: bool,
     /// When the log maintenance that this actor has scheduled is due.
-    returns_at: Option<Duration>,
+    maintenance_due_at: Option<Duration>,
     /// Whether the `flush.ms` timer is running.
-    flush_arranged: bool,
+    flush_scheduled: bool,
     /// Deletions that wait for the replicas.
     deletions: Vec<deleting::Deletion>,
     /// Whether the log start offset is being saved.
@@ -117,7 +117,7 @@ pub(super) struct Leading {
     is_full: bool,
     /// The latest `LogAppendTime` assigned to a batch. It never decreases.
     appended_ms: i64,
-    lost: Lost,
+    lost: DroppedBatches,
 }
 
 mod barriers;
@@ -130,7 +130,7 @@ mod transactions;
 mod upkeep;
 mod writing;
 
-use insync::{Alone, give_way};
+use insync::{IfAlone, resign};
 pub use tiering::Archived;
 use writing::refusal;
 
@@ -147,7 +147,7 @@ impl Actor for PartitionLeader {
     ) -> Result<Leading, ActorProcessingErr> {
         // Messages arrive from here on. Earlier changes are read below or requested again.
         if let Some(handle) = &arguments.handle {
-            handle.leads_to(myself.clone());
+            handle.attach(myself.clone());
         }
         if let Some((config, producer_id_expiration_ms)) = arguments.settings.get() {
             arguments.config = config;
@@ -155,7 +155,7 @@ impl Actor for PartitionLeader {
         }
         let now = arguments.clock.monotonic();
         if arguments.restarts.begins(now) {
-            give_way(&arguments, Alone::GoesOn);
+            resign(&arguments, IfAlone::Continue);
         }
         let incarnation = arguments.leases.fetch_add(1, Ordering::AcqRel);
         let lease = Lease {
@@ -182,10 +182,10 @@ impl Actor for PartitionLeader {
         writer.continue_from(odeon_log::Provenance::default())?;
         tiering::end_transactions(&arguments, &mut writer)?;
         let offsets = log.view();
-        let is_restart = arguments.view.begin_at(offsets.log_end()) > 0 || has_led;
+        let is_restart = arguments.view.record_leader_start(offsets.log_end()) > 0 || has_led;
         if offsets.log_end() < arguments.view.high_watermark() {
             // Consumers can detect the truncation only in a new leader epoch.
-            give_way(&arguments, Alone::NeedsAnEpoch);
+            resign(&arguments, IfAlone::RequestNewEpoch);
             return Err("the log ends below its published high watermark".into());
         }
         let mut replicas = Replicas::new(
@@ -198,21 +198,21 @@ impl Actor for PartitionLeader {
         );
         if is_restart {
             // The previous incarnation's ISR changes may still be applied.
-            replicas.doubt();
+            replicas.assume_unknown_isr();
             // This makes the followers report their positions again.
             arguments.view.publish_log_end();
             // Its predecessor may have moved the log start and not reported it.
             arguments.view.signal.notify();
         }
-        let begins = Beginning {
+        let begins = InitialOffsets {
             log_end: offsets.log_end(),
             flushed: offsets.durable_end(),
             high_watermark: offsets.high_watermark(),
         };
         let decide = LeaderState::new(replicas, Rules::from(&*arguments.config), begins);
         let lost = match !is_restart && arguments.leader_epoch > 0 && arguments.replicas.len() > 1 {
-            true => Lost::after_election(now),
-            false => Lost::new(is_restart, now),
+            true => DroppedBatches::after_election(now),
+            false => DroppedBatches::new(is_restart, now),
         };
         let mut leading = Leading {
             arguments,
@@ -220,11 +220,11 @@ impl Actor for PartitionLeader {
             decide,
             unwritten: Vec::new(),
             ticket: None,
-            behind_reader: None,
-            behind: WriteBehind::new(now),
+            deferred_ack: None,
+            write_behind: WriteBehind::new(now),
             maintenance_running: false,
-            returns_at: None,
-            flush_arranged: false,
+            maintenance_due_at: None,
+            flush_scheduled: false,
             deletions: Vec::new(),
             is_saving_start: false,
             barriers: Vec::new(),
@@ -234,13 +234,13 @@ impl Actor for PartitionLeader {
             lost,
         };
         leading.begin_guards()?;
-        leading.take_over_metadata();
+        leading.apply_current_metadata();
         leading.publish_replicas();
         leading.publish();
         // Recovery may have left records to sync.
         leading.sync_behind(&myself)?;
         leading.sync(&myself);
-        leading.look_at_isr(&myself);
+        leading.check_isr(&myself);
         Ok(leading)
     }
 
@@ -267,10 +267,12 @@ impl Actor for PartitionLeader {
                 let _ticket = state.ticket.take();
                 state.flush(&myself).await?;
             }
-            LeaderMsg::Sync(SyncNews::Turn(turn)) => state.run_sync(&myself, turn)?,
-            LeaderMsg::Sync(SyncNews::Done(done, _ticket)) => state.synced(&myself, done)?,
-            LeaderMsg::Sync(SyncNews::Kept(kept)) => state.kept(&myself, kept)?,
-            LeaderMsg::Sync(SyncNews::StartSaved(saved)) => state.start_saved(&myself, saved)?,
+            LeaderMsg::Sync(IoEvent::Turn(turn)) => state.run_sync(&myself, turn)?,
+            LeaderMsg::Sync(IoEvent::Done(done, _ticket)) => state.synced(&myself, done)?,
+            LeaderMsg::Sync(IoEvent::Maintained(maintained)) => {
+                state.maintained(&myself, maintained)?
+            }
+            LeaderMsg::Sync(IoEvent::StartSaved(saved)) => state.start_saved(&myself, saved)?,
             LeaderMsg::Barrier(reply) => state.add_barrier(&myself, reply),
             LeaderMsg::FlushDue => state.flush_due(&myself)?,
             LeaderMsg::DeleteRecords {
@@ -295,14 +297,14 @@ impl Actor for PartitionLeader {
                 state.set_replicas(all, isr, partition_epoch);
                 state.decide.caught_up(partition_epoch);
                 state.publish();
-                state.look_at_isr(&myself);
+                state.check_isr(&myself);
             }
             LeaderMsg::Report(follower, report, _ticket) => state.report(&myself, follower, report),
             LeaderMsg::Altered(epoch, altered) => state.altered(&myself, epoch, altered),
-            LeaderMsg::LookAtIsr => {
+            LeaderMsg::CheckIsr => {
                 state.isr_check_scheduled = false;
                 state.skip_corruption(&myself).await?;
-                state.look_at_isr(&myself);
+                state.check_isr(&myself);
             }
             LeaderMsg::TieredEnd(owner, end) => state.set_tiered_end(&myself, owner, end).await?,
             LeaderMsg::Maintain => state.maintain(&myself)?,
@@ -310,7 +312,7 @@ impl Actor for PartitionLeader {
                 let _ = reply.send(state.status());
             }
         }
-        if let Some(Owed { appended, reply }) = state.behind_reader.take() {
+        if let Some(PendingAck { appended, reply }) = state.deferred_ack.take() {
             tokio::task::yield_now().await;
             let _ = reply.send(Ok(appended));
         }
@@ -326,7 +328,7 @@ impl Leading {
     /// one consumer and no followers, the two responses are sent in sequence.
     fn publish(&mut self) {
         // A replica that these wait for may have advanced or left the ISR.
-        self.answer_deletions();
+        self.complete_deletions();
         self.release_barriers();
         let mut done: Vec<_> = self.decide.advance().collect();
         let high_watermark = self.decide.high_watermark();
@@ -334,12 +336,12 @@ impl Leading {
         self.arguments.log.view().set_high_watermark(high_watermark);
         let has_moved = self.arguments.view.move_high_watermark(high_watermark);
         let is_short = self.decide.is_under_min_isr();
-        self.arguments.view.publish_short(is_short);
+        self.arguments.view.publish_under_min_isr(is_short);
         let is_pair = done.len() == 1 && self.arguments.view.signal.registered() == 1;
-        if is_pair && !is_short && self.decide.isr().len() == 1 && self.behind_reader.is_none() {
-            self.behind_reader = done.pop();
+        if is_pair && !is_short && self.decide.isr().len() == 1 && self.deferred_ack.is_none() {
+            self.deferred_ack = done.pop();
         }
-        for Owed { appended, reply } in done {
+        for PendingAck { appended, reply } in done {
             let outcome = match is_short {
                 true => Err(ErrorCode::NotEnoughReplicasAfterAppend.into()),
                 false => Ok(appended),
@@ -367,7 +369,7 @@ impl Leading {
         self.arguments.config = config;
         self.publish();
         self.sync(myself);
-        self.arrange_flush(myself);
+        self.schedule_flush(myself);
     }
 
     fn status(&self) -> LeaderStatus {

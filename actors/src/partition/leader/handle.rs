@@ -32,7 +32,7 @@ impl LeaderHandle {
     }
 
     /// Directs all further messages to a new incarnation.
-    pub(super) fn leads_to(&self, leader: ActorRef<LeaderMsg>) {
+    pub(super) fn attach(&self, leader: ActorRef<LeaderMsg>) {
         self.slot.publish(leader);
     }
 
@@ -131,8 +131,8 @@ impl LeaderHandle {
     }
 
     /// Makes the leader check whether its ISR should change.
-    pub(crate) fn look_at_isr(&self) {
-        let _ = self.slot.cast(LeaderMsg::LookAtIsr);
+    pub(crate) fn check_isr(&self) {
+        let _ = self.slot.cast(LeaderMsg::CheckIsr);
     }
 
     /// Reports a follower's position.

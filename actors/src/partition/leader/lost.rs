@@ -18,17 +18,17 @@ const MAX_PRODUCERS: usize = 10_000;
 
 /// The producers whose batches the leader has dropped.
 #[derive(Debug)]
-pub(super) struct Lost {
+pub(super) struct DroppedBatches {
     producers: BTreeSet<i64>,
     /// Until this time, any producer may have lost a batch to a restart or an election.
-    anyones_until: Duration,
+    any_producer_until: Duration,
 }
 
-impl Lost {
+impl DroppedBatches {
     pub(super) fn new(is_restart: bool, now: Duration) -> Self {
         Self {
             producers: BTreeSet::new(),
-            anyones_until: if is_restart { now + IN_FLIGHT } else { now },
+            any_producer_until: if is_restart { now + IN_FLIGHT } else { now },
         }
     }
 
@@ -37,7 +37,7 @@ impl Lost {
     pub(super) fn after_election(now: Duration) -> Self {
         Self {
             producers: BTreeSet::new(),
-            anyones_until: now + PIPELINED,
+            any_producer_until: now + PIPELINED,
         }
     }
 
@@ -57,7 +57,7 @@ impl Lost {
     pub(super) fn explains(&self, error: &LogError, now: Duration) -> bool {
         match error {
             LogError::OutOfOrderSequence { producer_id, .. } => {
-                now < self.anyones_until || self.producers.contains(producer_id)
+                now < self.any_producer_until || self.producers.contains(producer_id)
             }
             _ => false,
         }

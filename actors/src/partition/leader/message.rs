@@ -12,7 +12,7 @@ use super::replicas::Report;
 use crate::partition::batching::Ticket;
 use crate::partition::guards::Guard;
 use crate::partition::isr::Altered;
-use crate::partition::syncing::SyncNews;
+use crate::partition::syncing::IoEvent;
 
 /// What a producer waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,7 +109,7 @@ pub(super) enum LeaderMsg {
     /// Write all staged batches.
     Flush,
     /// An event from the log's background I/O.
-    Sync(SyncNews),
+    Sync(IoEvent),
     /// The `flush.ms` timer has expired.
     FlushDue,
     /// Advance the log start offset; -1 means the high watermark. The reply is the low watermark.
@@ -138,7 +138,7 @@ pub(super) enum LeaderMsg {
     /// The result of the ISR change that was requested at this partition epoch.
     Altered(i32, Altered),
     /// Check the log for corruption, and whether the ISR should change.
-    LookAtIsr,
+    CheckIsr,
     /// A committed manifest of this owner has the log up to this offset.
     TieredEnd(Uuid, Offset),
     /// Run log maintenance: roll segments, apply retention and release preallocated space.
@@ -148,8 +148,8 @@ pub(super) enum LeaderMsg {
 
 impl ractor::Message for LeaderMsg {}
 
-impl From<SyncNews> for LeaderMsg {
-    fn from(news: SyncNews) -> Self {
+impl From<IoEvent> for LeaderMsg {
+    fn from(news: IoEvent) -> Self {
         Self::Sync(news)
     }
 }

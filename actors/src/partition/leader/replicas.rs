@@ -44,7 +44,7 @@ struct Follower {
 
 /// The inputs of an ISR check.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Look {
+pub(super) struct IsrCheck {
     pub(super) durability: Durability,
     /// The leader's log end.
     pub(super) log_end: Offset,
@@ -55,19 +55,19 @@ pub(super) struct Look {
     pub(super) lag_max: Duration,
     /// Monotonic time.
     pub(super) now: Duration,
-    pub(super) fitness: Fitness,
+    pub(super) health: LogHealth,
     /// `min.insync.replicas`, capped at the number of replicas.
     pub(super) min_insync: usize,
 }
 
 /// The state of the leader's own log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fitness {
-    Sound,
+pub(super) enum LogHealth {
+    Healthy,
     /// Its disk is full.
     Full,
     /// It is corrupt.
-    Damaged,
+    Corrupt,
 }
 
 /// An ISR to request from the controller.
@@ -89,7 +89,7 @@ pub(super) struct Replicas {
     /// The members of requested ISRs whose outcome is not known yet.
     asked: Vec<NodeId>,
     /// An ISR change is in flight.
-    is_asking: bool,
+    is_change_in_flight: bool,
     /// An ISR change got no response, and may still be applied.
     is_unknown: bool,
     followers: BTreeMap<NodeId, Follower>,
@@ -115,7 +115,7 @@ impl Replicas {
             isr,
             partition_epoch,
             asked: Vec::new(),
-            is_asking: false,
+            is_change_in_flight: false,
             is_unknown: false,
             followers: BTreeMap::new(),
             epoch_start,
@@ -236,21 +236,21 @@ impl Replicas {
     /// The ISR to request, if it differs. `may_join` says whether a broker is active in a broker epoch.
     pub(super) fn wanted_isr(
         &mut self,
-        look: &Look,
+        check: &IsrCheck,
         may_join: impl Fn(NodeId, BrokerEpoch) -> bool,
     ) -> Option<WantedIsr> {
-        if self.is_asking {
+        if self.is_change_in_flight {
             return None;
         }
-        let Look {
+        let IsrCheck {
             durability,
             log_end,
             high_watermark,
             lag_max,
             now,
             ..
-        } = *look;
-        let lost = self.lost(look);
+        } = *check;
+        let lost = self.lost(check);
         let in_sync = |id: &NodeId| {
             let is_member = self.isr.contains(id);
             let Some(follower) = self.followers.get(id) else {
@@ -258,7 +258,7 @@ impl Replicas {
             };
             let position = position(&follower.report, durability);
             let keeps_up = position >= log_end
-                || is_member && position >= look.own_position
+                || is_member && position >= check.own_position
                 || now.saturating_sub(follower.caught_up_at) <= lag_max;
             // A lagging follower does not join, or the ISR would change with each of its reports.
             let joins = || {
@@ -289,7 +289,7 @@ impl Replicas {
                 self.asked.push(*id);
             }
         }
-        self.is_asking = true;
+        self.is_change_in_flight = true;
         let epoch = |id: &NodeId| {
             let follower = self.followers.get(id);
             follower.map_or(-1, |follower| follower.report.broker_epoch)
@@ -300,20 +300,20 @@ impl Replicas {
 
     /// The ISR members that report less than the high watermark. A corrupt leader is included if another member can
     /// lead, and one with a full disk if the others still meet `min.insync.replicas`.
-    fn lost(&self, look: &Look) -> Vec<NodeId> {
+    fn lost(&self, check: &IsrCheck) -> Vec<NodeId> {
         let lacks = |id: &NodeId| {
             let follower = self.followers.get(id);
-            follower.is_some_and(|known| known.report.log_end < look.high_watermark)
+            follower.is_some_and(|known| known.report.log_end < check.high_watermark)
         };
         let members = self.isr.iter().copied();
         let mut lost: Vec<NodeId> = members.filter(lacks).collect();
         let others = self.isr.len().saturating_sub(lost.len() + 1);
-        let gives_way = match look.fitness {
-            Fitness::Sound => false,
-            Fitness::Full => others >= look.min_insync.max(1),
-            Fitness::Damaged => others > 0,
+        let must_resign = match check.health {
+            LogHealth::Healthy => false,
+            LogHealth::Full => others >= check.min_insync.max(1),
+            LogHealth::Corrupt => others > 0,
         };
-        if gives_way {
+        if must_resign {
             lost.push(self.own);
         }
         lost
@@ -322,13 +322,13 @@ impl Replicas {
     /// Forgets the pending ISR changes, because their outcome is known.
     pub(super) fn settled(&mut self) {
         self.asked.clear();
-        (self.is_asking, self.is_unknown) = (false, false);
+        (self.is_change_in_flight, self.is_unknown) = (false, false);
     }
 
     /// An ISR change failed. Only `INELIGIBLE_REPLICA` proves that it was not applied; after any other error, both ISRs
     /// count until the metadata shows the outcome. Kafka: `handleAlterPartitionError`.
     pub(super) fn failed(&mut self, code: ErrorCode) {
-        self.is_asking = false;
+        self.is_change_in_flight = false;
         match code {
             ErrorCode::NewLeaderElected if is_planted(Bug::RevertedIsr) => self.asked.clear(),
             ErrorCode::IneligibleReplica if self.is_unknown => {}
@@ -338,13 +338,13 @@ impl Replicas {
     }
 
     /// Counts all replicas, because an earlier incarnation may have requested any ISR.
-    pub(super) fn doubt(&mut self) {
+    pub(super) fn assume_unknown_isr(&mut self) {
         self.asked = self.all.clone();
         self.is_unknown = true;
     }
 
     /// Whether an ISR member is behind, so that its lag has to be checked again.
-    pub(super) fn is_unsettled(&self, durability: Durability, log_end: Offset) -> bool {
+    pub(super) fn has_lagging_member(&self, durability: Durability, log_end: Offset) -> bool {
         let lags = |id: &NodeId| {
             *id != self.own
                 && self

@@ -10,7 +10,7 @@ use odeon_model::config::{Durability, TopicConfig};
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, Offset};
 
 use super::message::Acks;
-use super::replicas::{Fitness, Look, Replicas, Report, WantedIsr};
+use super::replicas::{IsrCheck, LogHealth, Replicas, Report, WantedIsr};
 
 /// A producer that waits until the high watermark passes its batch.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub(super) struct LeaderState<R> {
 
 /// The log's offsets when a leader starts.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Beginning {
+pub(super) struct InitialOffsets {
     pub(super) log_end: Offset,
     /// The offset up to which the log is on disk.
     pub(super) flushed: Offset,
@@ -65,7 +65,7 @@ pub(super) struct Beginning {
 }
 
 impl<R> LeaderState<R> {
-    pub(super) fn new(replicas: Replicas, rules: Rules, begins: Beginning) -> Self {
+    pub(super) fn new(replicas: Replicas, rules: Rules, begins: InitialOffsets) -> Self {
         let mut state = Self {
             replicas,
             rules,
@@ -153,20 +153,20 @@ impl<R> LeaderState<R> {
         &mut self,
         lag_max: Duration,
         now: Duration,
-        fitness: Fitness,
+        health: LogHealth,
         may_join: impl Fn(NodeId, BrokerEpoch) -> bool,
     ) -> Option<WantedIsr> {
-        let look = Look {
+        let check = IsrCheck {
             durability: self.rules.durability,
             log_end: self.log_end,
             own_position: self.position(),
             high_watermark: self.high_watermark,
             lag_max,
             now,
-            fitness,
+            health,
             min_insync: self.min_insync(),
         };
-        self.replicas.wanted_isr(&look, may_join)
+        self.replicas.wanted_isr(&check, may_join)
     }
 
     /// The ISR change was rejected, or its outcome is unknown.
@@ -180,9 +180,9 @@ impl<R> LeaderState<R> {
     }
 
     /// Whether a follower in the ISR is behind, so that its lag has to be watched.
-    pub(super) fn is_unsettled(&self) -> bool {
+    pub(super) fn has_lagging_member(&self) -> bool {
         self.replicas
-            .is_unsettled(self.rules.durability, self.log_end)
+            .has_lagging_member(self.rules.durability, self.log_end)
     }
 
     /// The least log start of the replicas that are live or could be elected; `own` is the leader's. Below
@@ -266,7 +266,7 @@ impl<R> LeaderState<R> {
     pub(super) fn synced(&mut self, flushed: Offset) {
         assert!(
             flushed <= self.log_end,
-            "synced {flushed} behind the log end {}",
+            "synced {flushed} beyond the log end {}",
             self.log_end
         );
         self.sync_running = false;

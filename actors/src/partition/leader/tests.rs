@@ -5,10 +5,10 @@ use odeon_model::config::Durability;
 use odeon_model::{ErrorCode, TopicPartition};
 use proptest::prelude::*;
 
-use super::lost::Lost;
+use super::lost::DroppedBatches;
 use super::message::Acks;
-use super::replicas::{Fitness, Replicas, Report};
-use super::state::{Beginning, LeaderState, Rules};
+use super::replicas::{LogHealth, Replicas, Report};
+use super::state::{InitialOffsets, LeaderState, Rules};
 
 fn leader(durability: Durability, log_end: i64, flushed: i64) -> LeaderState<i64> {
     LeaderState::new(
@@ -25,8 +25,8 @@ fn replicas(all: &[i32], isr: &[i32]) -> Replicas {
     Replicas::new(1, all.to_vec(), isr.to_vec(), 0, 0, NOW)
 }
 
-fn begins(log_end: i64, flushed: i64, high_watermark: i64) -> Beginning {
-    Beginning {
+fn begins(log_end: i64, flushed: i64, high_watermark: i64) -> InitialOffsets {
+    InitialOffsets {
         log_end,
         flushed,
         high_watermark,
@@ -71,7 +71,7 @@ fn a_durable_write_is_acknowledged_by_its_sync_and_not_before() {
 }
 
 #[test]
-fn a_page_cache_write_is_acknowledged_at_once_and_asks_for_no_sync() {
+fn a_page_cache_write_is_acknowledged_without_a_sync() {
     let mut state = leader(Durability::PageCache, 0, 0);
     state.written(10, NOW);
     state.wait(9, 9);
@@ -113,7 +113,7 @@ fn a_restarted_leader_serves_only_what_was_synced() {
 }
 
 #[test]
-fn a_duplicate_waits_for_its_original_even_behind_later_batches() {
+fn a_duplicate_waits_for_its_original_even_after_later_batches() {
     let mut state = leader(Durability::Fsync, 0, 0);
     state.written(20, NOW);
     state.wait(19, 19);
@@ -140,7 +140,7 @@ fn too_few_in_sync_replicas_refuse_only_acks_all() {
 }
 
 #[test]
-fn a_topic_that_turns_to_page_cache_releases_those_who_wait() {
+fn a_topic_that_turns_to_page_cache_releases_pending_acks() {
     let mut state = leader(Durability::Fsync, 0, 0);
     state.written(5, NOW);
     state.wait(4, 4);
@@ -215,7 +215,7 @@ fn wanted(
     now: Duration,
     may_join: impl Fn(i32, i64) -> bool,
 ) -> Option<Vec<(i32, i64)>> {
-    let wanted = state.wanted_isr(LAG, now, Fitness::Sound, may_join)?;
+    let wanted = state.wanted_isr(LAG, now, LogHealth::Healthy, may_join)?;
     assert!(wanted.lost.is_empty(), "{wanted:?}");
     Some(wanted.isr)
 }
@@ -235,7 +235,7 @@ fn a_durable_write_is_acknowledged_by_the_slowest_in_sync_disk() {
     state.wait(9, 9);
     state.set_syncing(true);
     state.synced(10);
-    assert!(answered(&mut state).is_empty(), "nobody was heard");
+    assert!(answered(&mut state).is_empty(), "no follower has reported");
     assert!(state.report(2, at(10, 10), NOW));
     assert!(answered(&mut state).is_empty(), "3 was not heard");
     assert!(state.report(3, at(10, 4), NOW));
@@ -247,7 +247,7 @@ fn a_durable_write_is_acknowledged_by_the_slowest_in_sync_disk() {
 }
 
 #[test]
-fn a_lagging_follower_is_asked_out_and_holds_the_watermark_until_it_is() {
+fn a_lagging_follower_holds_the_watermark_until_its_removal_is_accepted() {
     let mut state = three(Durability::PageCache, &[1, 2, 3]);
     let nobody = |_, _| false;
     state.report(2, at(0, 0), NOW);
@@ -256,7 +256,7 @@ fn a_lagging_follower_is_asked_out_and_holds_the_watermark_until_it_is() {
     state.wait(9, 9);
     state.report(2, at(10, 10), NOW);
     assert_eq!(wanted(&mut state, NOW + LAG, nobody), None);
-    assert!(state.is_unsettled());
+    assert!(state.has_lagging_member());
     let late = NOW + LAG + Duration::from_millis(1);
     assert_eq!(
         wanted(&mut state, late, nobody),
@@ -276,7 +276,7 @@ fn a_lagging_follower_is_asked_out_and_holds_the_watermark_until_it_is() {
 }
 
 #[test]
-fn a_follower_joins_once_it_has_what_readers_may_see_and_counts_from_when_it_was_asked_for() {
+fn a_follower_joins_at_the_high_watermark_and_counts_from_the_isr_request() {
     let mut state = three(Durability::PageCache, &[1, 2]);
     state.written(10, NOW);
     state.report(2, at(10, 10), NOW);
@@ -297,9 +297,9 @@ fn a_follower_joins_once_it_has_what_readers_may_see_and_counts_from_when_it_was
 }
 
 #[test]
-fn an_alteration_by_which_another_may_lead_counts_until_the_metadata_tells() {
+fn an_isr_change_with_an_unknown_outcome_counts_until_the_metadata_shows_it() {
     for code in [
-        // It completed a move, and the leader is none of the new replicas.
+        // It completed a reassignment, and the leader is not one of the new replicas.
         ErrorCode::NewLeaderElected,
         ErrorCode::FencedLeaderEpoch,
         ErrorCode::InvalidUpdateVersion,
@@ -323,7 +323,7 @@ fn an_alteration_by_which_another_may_lead_counts_until_the_metadata_tells() {
 }
 
 #[test]
-fn a_gap_is_the_leaders_until_its_producer_is_back_or_requests_of_a_predecessor_have_come() {
+fn a_sequence_gap_is_retriable_after_a_dropped_batch_or_a_recent_restart() {
     let gap = |producer_id| LogError::OutOfOrderSequence {
         partition: TopicPartition::new("orders", 0),
         producer_id,
@@ -331,28 +331,28 @@ fn a_gap_is_the_leaders_until_its_producer_is_back_or_requests_of_a_predecessor_
         incoming: 9,
         current: 5,
     };
-    let mut lost = Lost::new(false, NOW);
+    let mut lost = DroppedBatches::new(false, NOW);
     assert!(!lost.explains(&gap(1), NOW));
     lost.lose(1);
     assert!(lost.explains(&gap(1), NOW));
     assert!(!lost.explains(&gap(2), NOW), "it lost nothing");
     lost.staged(1);
     assert!(!lost.explains(&gap(1), NOW));
-    let restarted = Lost::new(true, NOW);
+    let restarted = DroppedBatches::new(true, NOW);
     assert!(restarted.explains(&gap(2), NOW));
     assert!(!restarted.explains(&gap(2), NOW + Duration::from_secs(30)));
-    let elected = Lost::after_election(Duration::ZERO);
+    let elected = DroppedBatches::after_election(Duration::ZERO);
     assert!(elected.explains(&gap(1), Duration::from_secs(4)));
     assert!(!elected.explains(&gap(1), Duration::from_secs(5)));
 }
 
 #[test]
-fn a_follower_that_would_leave_at_once_does_not_join() {
+fn a_follower_that_would_leave_immediately_does_not_join() {
     let mut state = three(Durability::Fsync, &[1, 2, 3]);
     state.set_replicas(vec![1, 2, 3], vec![1, 2], 1);
     state.written(10, NOW);
     let late = NOW + LAG + Duration::from_millis(1);
-    // The watermark stands still, so that this follower has reached it; its disk has not got on.
+    // The watermark stands still, so that this follower has reached it; its syncs have not advanced.
     state.report(2, at(10, 10), late);
     state.report(3, at(10, 4), late);
     assert_eq!(wanted(&mut state, late, |_, _| true), None);
@@ -390,7 +390,7 @@ fn the_watermark_stands_still_below_min_insync_replicas() {
 }
 
 #[test]
-fn a_new_leader_keeps_the_watermark_it_knew_until_its_followers_are_heard() {
+fn a_new_leader_keeps_the_watermark_it_knew_until_its_followers_report() {
     let rule = rules(2, Durability::Fsync);
     let mut state = LeaderState::<i64>::new(replicas(&[1, 2], &[1, 2]), rule, begins(10, 10, 6));
     assert_eq!(state.high_watermark(), 6);
@@ -400,9 +400,9 @@ fn a_new_leader_keeps_the_watermark_it_knew_until_its_followers_are_heard() {
 }
 
 #[test]
-fn a_leader_that_begins_again_counts_all_replicas_until_earlier_alterations_are_settled() {
+fn a_restarted_leader_counts_all_replicas_until_earlier_alterations_are_settled() {
     let mut replicas = replicas(&[1, 2, 3], &[1, 2]);
-    replicas.doubt();
+    replicas.assume_unknown_isr();
     let mut state: LeaderState<i64> =
         LeaderState::new(replicas, rules(2, Durability::Fsync), begins(0, 0, 0));
     state.written(10, NOW);
@@ -412,30 +412,30 @@ fn a_leader_that_begins_again_counts_all_replicas_until_earlier_alterations_are_
     state.report(2, at(10, 10), NOW);
     assert!(answered(&mut state).is_empty(), "3 may be in sync");
     let nobody = |_, _| false;
-    let asked = state.wanted_isr(LAG, NOW, Fitness::Sound, nobody);
-    let asked = asked.expect("it asks for what there is");
+    let asked = state.wanted_isr(LAG, NOW, LogHealth::Healthy, nobody);
+    let asked = asked.expect("it requests the current ISR");
     assert_eq!((asked.isr, asked.lost), (vec![(1, -1), (2, 7)], vec![]));
     state.isr_settled();
     assert_eq!(answered(&mut state), [9]);
-    assert_eq!(state.wanted_isr(LAG, NOW, Fitness::Sound, nobody), None);
+    assert_eq!(state.wanted_isr(LAG, NOW, LogHealth::Healthy, nobody), None);
 }
 
 #[test]
-fn a_leader_without_room_gives_way_to_those_who_can_go_on_without_it() {
+fn a_leader_with_a_full_disk_resigns_if_enough_others_are_in_sync() {
     let mut state = three(Durability::Fsync, &[1, 2, 3]);
     state.report(2, at(0, 0), NOW);
     state.report(3, at(0, 0), NOW);
-    let asked = state.wanted_isr(LAG, NOW, Fitness::Full, |_, _| true);
+    let asked = state.wanted_isr(LAG, NOW, LogHealth::Full, |_, _| true);
     let asked = asked.expect("others are in sync");
     assert_eq!((asked.isr, asked.lost), (vec![(2, 7), (3, 7)], vec![1]));
     state.set_replicas(vec![1, 2, 3], vec![1, 2], 1);
     let nobody = |_, _| false;
-    let asked = state.wanted_isr(LAG, NOW, Fitness::Full, nobody);
+    let asked = state.wanted_isr(LAG, NOW, LogHealth::Full, nobody);
     assert_eq!(asked, None, "one alone is below min.insync.replicas");
 }
 
 #[test]
-fn a_replica_that_lacks_what_readers_saw_is_lost_and_a_damaged_leader_gives_way() {
+fn a_replica_that_lacks_committed_records_is_lost_and_a_corrupt_leader_resigns() {
     let mut state = three(Durability::Fsync, &[1, 2, 3]);
     state.written(10, NOW);
     state.set_syncing(true);
@@ -446,20 +446,20 @@ fn a_replica_that_lacks_what_readers_saw_is_lost_and_a_damaged_leader_gives_way(
     assert_eq!(state.high_watermark(), 10);
     state.report(3, at(4, 4), NOW);
     let asked = state
-        .wanted_isr(LAG, NOW, Fitness::Sound, |_, _| true)
+        .wanted_isr(LAG, NOW, LogHealth::Healthy, |_, _| true)
         .unwrap();
     assert_eq!((asked.isr, asked.lost), (vec![(1, -1), (2, 7)], vec![3]));
     state.set_replicas(vec![1, 2, 3], vec![1, 2], 1);
     assert_eq!(
-        state.wanted_isr(LAG, NOW, Fitness::Sound, |_, _| true),
+        state.wanted_isr(LAG, NOW, LogHealth::Healthy, |_, _| true),
         None
     );
     let asked = state
-        .wanted_isr(LAG, NOW, Fitness::Damaged, |_, _| true)
+        .wanted_isr(LAG, NOW, LogHealth::Corrupt, |_, _| true)
         .unwrap();
     assert_eq!((asked.isr, asked.lost), (vec![(2, 7)], vec![1]));
     state.set_replicas(vec![1, 2, 3], vec![1], 2);
     let nobody = |_, _| false;
-    let asked = state.wanted_isr(LAG, NOW, Fitness::Damaged, nobody);
-    assert_eq!(asked, None, "nobody else can lead");
+    let asked = state.wanted_isr(LAG, NOW, LogHealth::Corrupt, nobody);
+    assert_eq!(asked, None, "no other replica can lead");
 }

@@ -59,9 +59,9 @@ impl Fetchers {
     }
 
     /// Keeps only the fetchers whose source satisfies `is_running`.
-    pub(crate) fn retain(&self, lives: impl Fn(NodeId) -> bool) {
+    pub(crate) fn retain(&self, is_running: impl Fn(NodeId) -> bool) {
         let mut fetchers = locks::lock(&self.0);
-        fetchers.retain(|source, _| lives(*source));
+        fetchers.retain(|source, _| is_running(*source));
     }
 
     pub(crate) fn insert(&self, source: NodeId, fetcher: FetcherHandle) {
@@ -78,7 +78,7 @@ pub struct FetcherHandle {
 
 impl FetcherHandle {
     /// Directs all further messages to a new incarnation.
-    fn leads_to(&self, fetcher: ActorRef<FetcherMsg>) {
+    fn attach(&self, fetcher: ActorRef<FetcherMsg>) {
         self.slot.publish(fetcher);
     }
 

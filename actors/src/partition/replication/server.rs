@@ -20,7 +20,8 @@ use super::Key;
 use super::session::{DeferredWatermarks, Follower, Next};
 use super::subscription::{Queue, Subscription};
 use super::wire::{
-    Answer, FETCH, Fetch, MAX_HEAD_BYTES, MAX_PARTS, Outcome, PROGRESS, Part, Progress, REPLY_BYTES,
+    FETCH, Fetch, FetchResponse, MAX_HEAD_BYTES, MAX_PARTS, Outcome, PROGRESS, Part, Progress,
+    REPLY_BYTES,
 };
 use crate::partition::leader::Report;
 use crate::partition::view::PartitionView;
@@ -75,7 +76,7 @@ struct Entry {
     /// The leader incarnation that received the last report, and that report.
     told: Option<(u64, Report)>,
     /// Whether a throttle timer is running for this follower.
-    pauses: bool,
+    has_throttle_timer: bool,
 }
 
 impl Drop for Entry {
@@ -124,12 +125,12 @@ impl ReplicaServer {
                 async move {
                     let fetch: Fetch = parse(&request)?;
                     let data = server.inner.data.clone();
-                    let answering = data.spawn(async move {
-                        let answer = server.fetch(from, fetch).await;
-                        answer.to_bytes().map_err(|error| error.to_string())
+                    let responding = data.spawn(async move {
+                        let response = server.fetch(from, fetch).await;
+                        response.to_bytes().map_err(|error| error.to_string())
                     });
-                    let answer = answering.await;
-                    answer.unwrap_or_else(|error| Err(error.to_string()))
+                    let response = responding.await;
+                    response.unwrap_or_else(|error| Err(error.to_string()))
                 }
             }),
         );
@@ -202,7 +203,7 @@ impl ReplicaServer {
                 if let (true, Some(route)) = (change.at.refuses, &route) {
                     self.check_leader(route, change.at.log_end);
                 }
-                session.place(&mut entries, change, route, progress.broker_epoch);
+                session.record_position(&mut entries, change, route, progress.broker_epoch);
                 if let Some(entry) = entries.get_mut(&key) {
                     entry.sequence = sequence;
                 }
@@ -219,14 +220,14 @@ impl ReplicaServer {
                 .run(move || reader.verify(offset, REPLY_BYTES))
                 .await;
             if verified.is_ok_and(|verified| verified.damage.is_some()) {
-                route.leader.look_at_isr();
+                route.leader.check_isr();
             }
         });
     }
 
     /// Responds when there is data for a follower on node `from`, or when the maximum wait has elapsed.
-    async fn fetch(&self, from: NodeId, fetch: Fetch) -> Answer {
-        let unknown = Answer {
+    async fn fetch(&self, from: NodeId, fetch: Fetch) -> FetchResponse {
+        let unknown = FetchResponse {
             known: false,
             parts: Vec::new(),
         };
@@ -259,11 +260,11 @@ impl ReplicaServer {
             .take_due(clock.monotonic(), parts.is_empty());
         for key in due {
             match parts.len() < MAX_PARTS {
-                true => parts.extend(session.mention(key)),
-                false => session.ring(key),
+                true => parts.extend(session.watermark_part(key)),
+                false => session.wake(key),
             }
         }
-        Answer { known: true, parts }
+        FetchResponse { known: true, parts }
     }
 
     /// Returns the parts of the changed partitions, as many as fit. Those with only a new high watermark are deferred.
@@ -295,20 +296,20 @@ impl ReplicaServer {
         left: usize,
         first: bool,
     ) -> Option<Part> {
-        session.tell_again(key, &self.inner.routing);
-        let (view, follower, next, leader) = session.look(key)?;
+        session.repeat_report(key, &self.inner.routing);
+        let (view, follower, next, leader) = session.plan(key)?;
         let view = view.as_deref();
         let mut part = follower.part(key, &leader);
         let is_throttled = view.is_some_and(PartitionView::throttles_leader);
         match next {
             Next::Nothing => return None,
-            Next::Mention if self.inner.has_readers => {}
-            Next::Mention => {
+            Next::SendWatermark if self.inner.has_readers => {}
+            Next::SendWatermark => {
                 session.watermarks().defer(key);
                 return None;
             }
             Next::Send if is_throttled && self.is_held_back(session, key) => return None,
-            Next::Tell(outcome) => part.outcome = outcome,
+            Next::SendOutcome(outcome) => part.outcome = outcome,
             Next::SendHead(owner, start) => {
                 let reader = view?.reader.clone();
                 let head = self
@@ -323,13 +324,13 @@ impl ReplicaServer {
                 }
                 // The batch does not fit, or compaction replaced a segment during the read.
                 Ok(_) => {
-                    session.ring(key);
+                    session.wake(key);
                     return None;
                 }
                 Err(error) => {
                     tracing::warn!(partition = ?key, %error, "failed to read records for a follower");
                     if let Some(route) = self.inner.routing.get(key.0, key.1) {
-                        route.leader.look_at_isr();
+                        route.leader.check_isr();
                     }
                     part.outcome = Outcome::Failed;
                 }
@@ -353,11 +354,11 @@ impl ReplicaServer {
         let Some(wait) = self.inner.quota.wait() else {
             return false;
         };
-        if session.begins_pause(key) {
+        if session.start_throttle(key) {
             let (sleep, session) = (self.inner.clock.sleep(wait), session.clone());
             spawn(async move {
                 sleep.await;
-                session.end_pause(key);
+                session.end_throttle(key);
             });
         }
         true

@@ -13,7 +13,7 @@ use super::Key;
 use super::wire::{Outcome, Part, Position};
 
 /// An upper bound for the parts that a follower can have left unacknowledged.
-const MANY: u32 = 1 << 16;
+const MAX_UNACKNOWLEDGED: u32 = 1 << 16;
 
 /// How often responses with records also carry the high watermarks of other partitions.
 const WATERMARK_INTERVAL: Duration = Duration::from_millis(100);
@@ -60,9 +60,9 @@ pub(super) struct Follower {
     /// The high watermark and the log start that it last received.
     pub(super) told: (Offset, Offset),
     /// The offset up to which it was last asked to sync.
-    pub(super) told_sync_to: Offset,
+    pub(super) sent_sync_to: Offset,
     /// The owner and the tiered end that it last received.
-    pub(super) told_tiered: Option<(Uuid, Offset)>,
+    pub(super) sent_tiered: Option<(Uuid, Offset)>,
 }
 
 /// A leader's log, as a follower may see it.
@@ -103,9 +103,9 @@ impl Leader {
 pub(super) enum Next {
     Nothing,
     /// An outcome without records.
-    Tell(Outcome),
+    SendOutcome(Outcome),
     /// Only a new high watermark, which can wait for the next response to that node.
-    Mention,
+    SendWatermark,
     /// The records from its log end on.
     Send,
     /// The head of a log with this owner and local start.
@@ -119,8 +119,8 @@ impl Follower {
             sent: at.heard,
             is_busy: false,
             told: (-1, -1),
-            told_sync_to: 0,
-            told_tiered: None,
+            sent_sync_to: 0,
+            sent_tiered: None,
         }
     }
 
@@ -130,10 +130,10 @@ impl Follower {
         self.at = at;
         // A restarted follower uses distant numbers.
         let behind = self.sent.wrapping_sub(at.heard);
-        if behind > MANY {
-            (self.told_sync_to, self.told_tiered) = (0, None);
+        if behind > MAX_UNACKNOWLEDGED {
+            (self.sent_sync_to, self.sent_tiered) = (0, None);
         }
-        if behind == 0 || behind > MANY {
+        if behind == 0 || behind > MAX_UNACKNOWLEDGED {
             (self.sent, self.is_busy) = (at.heard, false);
         }
     }
@@ -185,13 +185,13 @@ impl Follower {
 
     pub(super) fn next(&self, leader: &Leader) -> Next {
         if self.at.leader_epoch != leader.leader_epoch {
-            return Next::Tell(Outcome::NotLeader);
+            return Next::SendOutcome(Outcome::NotLeader);
         }
         if self.is_busy {
             return Next::Nothing;
         }
         if let Some(diverging) = self.divergence(leader) {
-            return Next::Tell(diverging);
+            return Next::SendOutcome(diverging);
         }
         if let Some(tiers) = leader.tiers
             && let Some(start) = tiers.tail_start.filter(|start| self.at.log_end < *start)
@@ -200,19 +200,19 @@ impl Follower {
             return Next::SendHead(tiers.owner, start);
         }
         if self.at.log_end < leader.log_start || self.at.log_end > leader.log_end {
-            return Next::Tell(Outcome::OutOfRange(leader.log_end));
+            return Next::SendOutcome(Outcome::OutOfRange(leader.log_end));
         }
         if self.at.log_end < leader.log_end {
             return Next::Send;
         }
-        if leader.sync_to > self.told_sync_to.max(self.at.flushed)
-            || leader.tiered() != self.told_tiered
+        if leader.sync_to > self.sent_sync_to.max(self.at.flushed)
+            || leader.tiered() != self.sent_tiered
         {
-            return Next::Tell(Outcome::Records);
+            return Next::SendOutcome(Outcome::Records);
         }
         match self.told {
-            (_, log_start) if log_start != leader.log_start => Next::Tell(Outcome::Records),
-            (high_watermark, _) if high_watermark != leader.high_watermark => Next::Mention,
+            (_, log_start) if log_start != leader.log_start => Next::SendOutcome(Outcome::Records),
+            (high_watermark, _) if high_watermark != leader.high_watermark => Next::SendWatermark,
             _ => Next::Nothing,
         }
     }

@@ -69,7 +69,7 @@ impl Subscription {
     }
 
     /// Queues the partition and wakes the session.
-    pub(crate) fn ring(self: &Arc<Self>) {
+    pub(crate) fn wake(self: &Arc<Self>) {
         self.enqueue();
         self.queue.signal.notify();
     }
@@ -103,14 +103,14 @@ impl Subscribers {
     }
 
     /// Wakes all sessions. The change must be visible before the call.
-    pub(crate) fn ring(&self) {
-        self.for_each(Subscription::ring);
+    pub(crate) fn wake(&self) {
+        self.for_each(Subscription::wake);
     }
 
-    /// As [`Self::ring`] for a new high watermark, which can wait for the next response unless followers have readers.
+    /// As [`Self::wake`] for a new high watermark, which can wait for the next response unless followers have readers.
     pub(crate) fn note_high_watermark(&self) {
         self.for_each(|subscription| match subscription.queue.has_readers {
-            true => subscription.ring(),
+            true => subscription.wake(),
             false => subscription.enqueue(),
         });
     }

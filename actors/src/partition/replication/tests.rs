@@ -1,7 +1,7 @@
 use odeon_model::Uuid;
 
 use super::session::{DeferredWatermarks, Follower, Leader, Next};
-use super::wire::{Answer, Outcome, Part, Position};
+use super::wire::{FetchResponse, Outcome, Part, Position};
 
 /// A follower in epoch 5 that has all it has on disk.
 pub(super) fn at(log_end: i64, last_epoch: i32) -> Position {
@@ -34,21 +34,29 @@ fn leader(end_of_last_epoch: Option<(i32, i64)>) -> Leader {
 #[test]
 fn a_follower_is_sent_what_it_lacks_and_told_when_histories_differ() {
     let cases = [
-        (at(20, 5), Some((5, 20)), Next::Tell(Outcome::Records)),
+        (
+            at(20, 5),
+            Some((5, 20)),
+            Next::SendOutcome(Outcome::Records),
+        ),
         (at(12, 5), Some((5, 20)), Next::Send),
         (at(12, 4), Some((4, 12)), Next::Send),
         (
             at(14, 4),
             Some((4, 12)),
-            Next::Tell(Outcome::Diverging(4, 12)),
+            Next::SendOutcome(Outcome::Diverging(4, 12)),
         ),
         (
             at(14, 4),
             Some((3, 11)),
-            Next::Tell(Outcome::Diverging(3, 11)),
+            Next::SendOutcome(Outcome::Diverging(3, 11)),
         ),
-        (at(14, 4), None, Next::Tell(Outcome::Diverging(-1, 20))),
-        (at(0, -1), None, Next::Tell(Outcome::OutOfRange(20))),
+        (
+            at(14, 4),
+            None,
+            Next::SendOutcome(Outcome::Diverging(-1, 20)),
+        ),
+        (at(0, -1), None, Next::SendOutcome(Outcome::OutOfRange(20))),
         (at(10, -1), None, Next::Send),
     ];
     for (position, end, expected) in cases {
@@ -64,7 +72,7 @@ fn a_follower_is_sent_what_it_lacks_and_told_when_histories_differ() {
     };
     assert_eq!(
         Follower::new(old).next(&leader(None)),
-        Next::Tell(Outcome::NotLeader)
+        Next::SendOutcome(Outcome::NotLeader)
     );
 }
 
@@ -77,16 +85,16 @@ fn a_follower_is_sent_nothing_while_it_works_and_told_offsets_once() {
     follower.told = (15, 10);
     assert_eq!(follower.next(&leader(Some((5, 20)))), Next::Nothing);
     follower.told = (14, 10);
-    assert_eq!(follower.next(&leader(Some((5, 20)))), Next::Mention);
+    assert_eq!(follower.next(&leader(Some((5, 20)))), Next::SendWatermark);
     follower.told = (15, 9);
     assert_eq!(
         follower.next(&leader(Some((5, 20)))),
-        Next::Tell(Outcome::Records)
+        Next::SendOutcome(Outcome::Records)
     );
 }
 
 #[test]
-fn a_follower_with_another_history_counts_for_nothing_until_it_is_cut() {
+fn a_follower_with_a_divergent_log_does_not_count_until_it_truncates() {
     // It has more of epoch 4 than the leader, who begins epoch 5 at 12.
     assert!(!Follower::new(at(16, 4)).agrees(&leader(Some((4, 12)))));
     assert!(Follower::new(at(12, 4)).agrees(&leader(Some((4, 12)))));
@@ -102,7 +110,7 @@ fn a_follower_with_another_history_counts_for_nothing_until_it_is_cut() {
 }
 
 #[test]
-fn a_follower_that_speaks_before_it_has_heard_is_not_sent_the_same_again() {
+fn a_report_that_predates_a_part_does_not_resend_it() {
     let mut follower = Follower::new(at(12, 5));
     (follower.sent, follower.is_busy) = (8, true);
     follower.moves(Position {
@@ -116,7 +124,7 @@ fn a_follower_that_speaks_before_it_has_heard_is_not_sent_the_same_again() {
     };
     follower.moves(heard);
     assert_eq!(follower.next(&leader(Some((5, 20)))), Next::Send);
-    // One that begins again has heard nothing of this.
+    // A restarted follower has not received this part.
     (follower.sent, follower.is_busy) = (9, true);
     follower.moves(Position {
         heard: 0x9e37_79b9,
@@ -127,7 +135,7 @@ fn a_follower_that_speaks_before_it_has_heard_is_not_sent_the_same_again() {
 }
 
 #[test]
-fn an_answer_survives_its_bytes_and_short_ones_are_refused() {
+fn a_response_round_trips_and_truncated_ones_are_rejected() {
     let part = |partition, records: &'static str| Part {
         key: (Uuid([7; 16]), partition),
         leader_epoch: 5,
@@ -143,14 +151,14 @@ fn an_answer_survives_its_bytes_and_short_ones_are_refused() {
         records: records.into(),
         is_piece: partition == 1,
     };
-    let answer = Answer {
+    let response = FetchResponse {
         known: true,
         parts: vec![part(0, "one"), part(1, ""), part(2, "three")],
     };
-    let bytes = answer.to_bytes().unwrap();
-    assert_eq!(Answer::parse(bytes.clone()).unwrap(), answer);
+    let bytes = response.to_bytes().unwrap();
+    assert_eq!(FetchResponse::parse(bytes.clone()).unwrap(), response);
     for len in 0..bytes.len() {
-        assert!(Answer::parse(bytes.slice(..len)).is_err(), "{len}");
+        assert!(FetchResponse::parse(bytes.slice(..len)).is_err(), "{len}");
     }
 }
 
@@ -176,11 +184,14 @@ fn the_largest_response_head_fits_its_limit() {
         records: bytes::Bytes::new(),
         is_piece: false,
     };
-    let answer = Answer {
+    let response = FetchResponse {
         known: true,
         parts: vec![part; super::wire::MAX_PARTS],
     };
-    assert_eq!(Answer::parse(answer.to_bytes().unwrap()).unwrap(), answer);
+    assert_eq!(
+        FetchResponse::parse(response.to_bytes().unwrap()).unwrap(),
+        response
+    );
 }
 
 #[test]

@@ -176,12 +176,12 @@ struct Heads {
 
 /// The response to a fetch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Answer {
+pub(super) struct FetchResponse {
     pub(super) known: bool,
     pub(super) parts: Vec<Part>,
 }
 
-impl Answer {
+impl FetchResponse {
     pub(super) fn to_bytes(&self) -> Result<Bytes, CodecError> {
         let parts = self.parts.iter().map(|part| Head {
             topic_id: part.key.0,

@@ -18,7 +18,7 @@ impl Following {
         let (log, source) = (&self.arguments.log, part.provenance);
         if part.after.0 > log.view().log_end() {
             // The response is for the log before a truncation, and would leave a gap.
-            self.say();
+            self.report_position();
             return Ok(false);
         }
         log.set_copied_to(part.copied_to);
@@ -29,7 +29,7 @@ impl Following {
                 let save = move || writer.continue_from(source);
                 let is_saved = later_if_full(self.arguments.blocking.run(save).await)?;
                 if !is_saved {
-                    self.say_later(myself);
+                    self.retry_later(myself);
                 }
                 Ok(is_saved)
             }
@@ -45,7 +45,7 @@ impl Following {
         let image = self.arguments.image.get();
         let partition = image.partition_by_id(part.key.0, part.key.1);
         if partition.is_none_or(|partition| partition.isr.contains(&self.arguments.node_id)) {
-            self.say_later(myself);
+            self.retry_later(myself);
             return Ok(());
         }
         tracing::warn!(
@@ -57,7 +57,7 @@ impl Following {
         self.state = Default::default();
         self.start_at(part.log_start).await?;
         self.save_start(myself);
-        self.say();
+        self.report_position();
         Ok(())
     }
 }

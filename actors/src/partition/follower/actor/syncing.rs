@@ -25,10 +25,10 @@ impl Following {
     ) -> Result<(), LogError> {
         self.is_saving_start = false;
         if later_if_full(saved.map(|()| true))? {
-            self.say();
+            self.report_position();
             self.save_start(myself);
         } else {
-            self.say_later(myself);
+            self.retry_later(myself);
         }
         Ok(())
     }
@@ -41,7 +41,7 @@ impl Following {
         }
         let is_durable = self.arguments.config.durability == Durability::Fsync;
         let now = self.arguments.clock.monotonic();
-        match is_durable || self.behind.is_due(self.writer.backlog()?, now) {
+        match is_durable || self.write_behind.is_due(self.writer.backlog()?, now) {
             true => self.start_sync(myself, syncing::lane(&self.arguments.config)),
             false => Ok(()),
         }
@@ -53,7 +53,7 @@ impl Following {
             return Ok(());
         }
         let arguments = &self.arguments;
-        self.behind.sync_begins(arguments.clock.monotonic());
+        self.write_behind.sync_begins(arguments.clock.monotonic());
         self.is_syncing = syncing::begin(
             &mut self.writer,
             lane,
@@ -73,7 +73,7 @@ impl Following {
         self.is_syncing = syncing::run(&mut self.writer, turn, self.arguments.blocking, myself)?;
         if !self.is_syncing {
             // The report of an append may have waited for this sync.
-            self.say();
+            self.report_position();
         }
         Ok(())
     }
@@ -86,7 +86,7 @@ impl Following {
         self.is_syncing = false;
         self.is_report_deferred = false;
         self.writer.complete_sync(done)?;
-        self.say();
+        self.report_position();
         self.sync(myself)
     }
 
@@ -97,11 +97,16 @@ impl Following {
         self.writer.expire_producers(now_ms)?;
         if !self.maintenance_running {
             let blocking = self.arguments.blocking;
-            self.maintenance_running =
-                syncing::keep(&mut self.writer, &clock, high_watermark, blocking, myself)?;
+            self.maintenance_running = syncing::start_maintenance(
+                &mut self.writer,
+                &clock,
+                high_watermark,
+                blocking,
+                myself,
+            )?;
         }
-        let is_lazy = self.arguments.config.durability == Durability::PageCache;
-        if is_lazy && self.behind.is_overdue(now) {
+        let is_page_cache = self.arguments.config.durability == Durability::PageCache;
+        if is_page_cache && self.write_behind.is_overdue(now) {
             self.start_sync(myself, Lane::Prompt)?;
         }
         self.sync(myself)

@@ -56,7 +56,7 @@ impl Following {
                     );
                 }
                 pending.set_conflict(Some(lost));
-                self.say_later(myself);
+                self.retry_later(myself);
                 return Ok(());
             }
             self.arguments
@@ -103,7 +103,7 @@ impl Following {
         };
         self.arguments.blocking.run(cut).await?;
         self.truncated();
-        self.say();
+        self.report_position();
         Ok(())
     }
 
@@ -118,7 +118,7 @@ impl Following {
             .metadata()
             .is_none_or(|partition| partition.is_eligible(own))
         {
-            self.say_later(myself);
+            self.retry_later(myself);
             return Ok(());
         }
         let log = &self.arguments.log;
@@ -140,7 +140,7 @@ impl Following {
         };
         self.arguments.blocking.run(cut).await?;
         self.truncated();
-        self.say();
+        self.report_position();
         Ok(())
     }
 
@@ -157,7 +157,7 @@ impl Following {
         head: LogHead,
     ) -> Result<(), LogError> {
         if self.arguments.config.tiering.map(|tiering| tiering.owner) != Some(head.owner) {
-            self.say_later(myself);
+            self.retry_later(myself);
             return Ok(());
         }
         tracing::info!(
@@ -171,7 +171,7 @@ impl Following {
             .run(move || writer.install_head(&head))
             .await?;
         self.truncated();
-        self.say();
+        self.report_position();
         Ok(())
     }
 

@@ -42,7 +42,7 @@ impl Leading {
                     });
                 }
                 self.save_start(myself);
-                self.answer_deletions();
+                self.complete_deletions();
             }
             Err(code) => {
                 let _ = reply.send(Err(code));
@@ -87,13 +87,13 @@ impl Leading {
             }
             return odeon_log::later_if_full(Err(error));
         }
-        self.answer_deletions();
+        self.complete_deletions();
         self.save_start(myself);
         Ok(())
     }
 
     /// Replies to the deletions that the replicas have made durable.
-    pub(super) fn answer_deletions(&mut self) {
+    pub(super) fn complete_deletions(&mut self) {
         if self.deletions.is_empty() {
             return;
         }

@@ -11,20 +11,20 @@ use ractor::ActorRef;
 use super::{LeaderArguments, LeaderMsg, Leading};
 use crate::controller::PartitionAlteration;
 use crate::partition::isr::Altered;
-use crate::partition::leader::replicas::{Fitness, Report};
+use crate::partition::leader::replicas::{LogHealth, Report};
 
 /// The backoff after a failed ISR change.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// What a resigning leader does if no other replica is in sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Alone {
-    GoesOn,
-    NeedsAnEpoch,
+pub(super) enum IfAlone {
+    Continue,
+    RequestNewEpoch,
 }
 
 /// Requests another leader, or a new epoch, from the controller.
-pub(super) fn give_way(arguments: &LeaderArguments, alone: Alone) {
+pub(super) fn resign(arguments: &LeaderArguments, alone: IfAlone) {
     let (topic_id, partition) = (arguments.view.topic_id, arguments.view.partition);
     let known = arguments.changer.partition(topic_id, partition);
     let Some(known) = known.filter(|known| known.leader_epoch == arguments.leader_epoch) else {
@@ -32,7 +32,7 @@ pub(super) fn give_way(arguments: &LeaderArguments, alone: Alone) {
     };
     let others = known.isr.iter().filter(|id| **id != arguments.node_id);
     let mut isr: Vec<NodeId> = others.copied().collect();
-    if isr.is_empty() && alone == Alone::GoesOn {
+    if isr.is_empty() && alone == IfAlone::Continue {
         return;
     }
     if isr.is_empty() {
@@ -68,24 +68,24 @@ impl Leading {
         let now = self.arguments.clock.monotonic();
         if self.decide.report(follower, report, now) {
             self.publish();
-            self.look_at_isr(myself);
+            self.check_isr(myself);
         }
     }
 
     /// Requests an ISR change if one is needed.
-    pub(super) fn look_at_isr(&mut self, myself: &ActorRef<LeaderMsg>) {
+    pub(super) fn check_isr(&mut self, myself: &ActorRef<LeaderMsg>) {
         let arguments = &self.arguments;
         let now = arguments.clock.monotonic();
         let changer = &arguments.changer;
         let may_join = |id, epoch| changer.may_join(id, epoch);
-        let fitness = match (arguments.log.damage(), self.is_full) {
-            (Some(_), _) => Fitness::Damaged,
-            (None, true) => Fitness::Full,
-            (None, false) => Fitness::Sound,
+        let health = match (arguments.log.damage(), self.is_full) {
+            (Some(_), _) => LogHealth::Corrupt,
+            (None, true) => LogHealth::Full,
+            (None, false) => LogHealth::Healthy,
         };
         let lag_max = arguments.lag_max;
         self.decide.set_log_start(arguments.log.view().log_start());
-        if let Some(wanted) = self.decide.wanted_isr(lag_max, now, fitness, may_join) {
+        if let Some(wanted) = self.decide.wanted_isr(lag_max, now, health, may_join) {
             tracing::info!(
                 topic = &*arguments.view.topic,
                 partition = arguments.view.partition,
@@ -110,11 +110,11 @@ impl Leading {
                 let _ = myself.cast(LeaderMsg::Altered(asked_epoch, altered));
             });
         }
-        self.arrange_look(myself);
+        self.schedule_lag_check(myself);
     }
 
     /// Applies the current metadata, because the arguments of a restarted leader are out of date.
-    pub(super) fn take_over_metadata(&mut self) {
+    pub(super) fn apply_current_metadata(&mut self) {
         let arguments = &self.arguments;
         let (topic_id, partition) = (arguments.view.topic_id, arguments.view.partition);
         if let Some(now) = arguments.changer.partition(topic_id, partition)
@@ -151,7 +151,7 @@ impl Leading {
                 let (epoch, min_isr) = (partition.partition_epoch, partition.min_isr);
                 self.decide.set_isr(partition.isr, epoch, min_isr);
                 self.publish();
-                self.look_at_isr(myself);
+                self.check_isr(myself);
             }
             Err(_) if !is_awaited => {}
             Err(code) => {
@@ -159,26 +159,26 @@ impl Leading {
                 // Newer metadata comes from the BrokerActor, in order with the settings that it depends on.
                 self.decide.isr_failed(code);
                 self.publish();
-                self.look_later(myself, RETRY);
+                self.schedule_isr_check(myself, RETRY);
             }
         }
     }
 
     /// Schedules an ISR check if a member is behind and no check is scheduled.
-    pub(super) fn arrange_look(&mut self, myself: &ActorRef<LeaderMsg>) {
-        if !self.isr_check_scheduled && self.decide.is_unsettled() {
+    pub(super) fn schedule_lag_check(&mut self, myself: &ActorRef<LeaderMsg>) {
+        if !self.isr_check_scheduled && self.decide.has_lagging_member() {
             let wait = (self.arguments.lag_max / 2).max(Duration::from_millis(10));
-            self.look_later(myself, wait);
+            self.schedule_isr_check(myself, wait);
         }
     }
 
-    fn look_later(&mut self, myself: &ActorRef<LeaderMsg>, wait: Duration) {
+    fn schedule_isr_check(&mut self, myself: &ActorRef<LeaderMsg>, wait: Duration) {
         self.isr_check_scheduled = true;
         let sleep = self.arguments.clock.sleep(wait);
         let myself = myself.clone();
         spawn(async move {
             sleep.await;
-            let _ = myself.cast(LeaderMsg::LookAtIsr);
+            let _ = myself.cast(LeaderMsg::CheckIsr);
         });
     }
 }

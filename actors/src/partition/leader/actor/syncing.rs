@@ -24,14 +24,14 @@ impl Leading {
                 partition = %self.arguments.log.partition(),
                 "failed to start an fsync; stopping the partition leader"
             );
-            myself.stop(Some("its log failed".into()));
+            myself.stop(Some("failed to start an fsync".into()));
         }
     }
 
     /// Starts a write-behind sync if enough unsynced data has accumulated.
     pub(super) fn sync_behind(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
         let now = self.arguments.clock.monotonic();
-        if self.behind.is_due(self.writer.backlog()?, now) {
+        if self.write_behind.is_due(self.writer.backlog()?, now) {
             self.start_sync(myself, syncing::lane(&self.arguments.config))?;
         }
         Ok(())
@@ -47,8 +47,8 @@ impl Leading {
             return Ok(());
         }
         let arguments = &self.arguments;
-        self.behind.sync_begins(arguments.clock.monotonic());
-        let is_under_way = syncing::begin(
+        self.write_behind.sync_begins(arguments.clock.monotonic());
+        let is_pending = syncing::begin(
             &mut self.writer,
             lane,
             arguments.blocking,
@@ -56,7 +56,7 @@ impl Leading {
             &arguments.clock,
             myself,
         )?;
-        self.decide.set_syncing(is_under_way);
+        self.decide.set_syncing(is_pending);
         Ok(())
     }
 
@@ -79,26 +79,26 @@ impl Leading {
         match self.writer.complete_sync(done) {
             Ok(flushed) => self.decide.synced(flushed),
             Err(error) => {
-                self.refuse_all(&refusal(&error));
+                self.fail_pending_acks(&refusal(&error));
                 return Err(error);
             }
         }
         self.publish();
         self.sync(myself);
-        self.arrange_flush(myself);
+        self.schedule_flush(myself);
         self.sync_behind(myself)
     }
 
     /// Starts the `flush.ms` timer if there are unsynced records and it is not running.
-    pub(super) fn arrange_flush(&mut self, myself: &ActorRef<LeaderMsg>) {
+    pub(super) fn schedule_flush(&mut self, myself: &ActorRef<LeaderMsg>) {
         let config = &self.arguments.config;
         let wanted = config.durability == Durability::PageCache
             && config.flush_ms < NEVER_MS
             && self.decide.unflushed() > 0;
-        if !wanted || self.flush_arranged {
+        if !wanted || self.flush_scheduled {
             return;
         }
-        self.flush_arranged = true;
+        self.flush_scheduled = true;
         let wait = Duration::from_millis(config.flush_ms.max(0).unsigned_abs());
         let sleep = self.arguments.clock.sleep(wait);
         let myself = myself.clone();
@@ -110,7 +110,7 @@ impl Leading {
 
     /// Handles the expiry of the `flush.ms` timer.
     pub(super) fn flush_due(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
-        self.flush_arranged = false;
+        self.flush_scheduled = false;
         self.start_sync(myself, Lane::Prompt)
     }
 }

@@ -61,7 +61,7 @@ impl Leading {
         origin: Origin,
     ) -> Result<Staged, AppendError> {
         let header = *batch.header();
-        let origin_there = match origin {
+        let log_origin = match origin {
             Origin::Verified(guard) => match self.arguments.view.guards().judge(guard, &header) {
                 Worth::Valid => odeon_log::Origin::Verified,
                 Worth::Void => odeon_log::Origin::Client,
@@ -69,7 +69,7 @@ impl Leading {
             },
             origin => origin.into(),
         };
-        let staged = self.stage_as(batch, origin_there)?;
+        let staged = self.stage_as(batch, log_origin)?;
         if !staged.duplicate {
             let version = match origin {
                 Origin::Marker {

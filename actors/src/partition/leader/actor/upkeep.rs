@@ -21,18 +21,23 @@ impl Leading {
         if !self.maintenance_running {
             let (high_watermark, blocking) =
                 (self.decide.high_watermark(), self.arguments.blocking);
-            self.maintenance_running =
-                syncing::keep(&mut self.writer, &clock, high_watermark, blocking, myself)?;
+            self.maintenance_running = syncing::start_maintenance(
+                &mut self.writer,
+                &clock,
+                high_watermark,
+                blocking,
+                myself,
+            )?;
         }
-        let is_lazy = self.arguments.config.durability == Durability::PageCache;
-        if is_lazy && self.behind.is_overdue(now) {
+        let is_page_cache = self.arguments.config.durability == Durability::PageCache;
+        if is_page_cache && self.write_behind.is_overdue(now) {
             self.start_sync(myself, Lane::Prompt)?;
         }
         self.sync_behind(myself)
     }
 
     /// Handles the result of a maintenance job.
-    pub(super) fn kept(
+    pub(super) fn maintained(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
         retained: Result<Retained, LogError>,
@@ -51,11 +56,11 @@ impl Leading {
                 "retention removed segments"
             );
         }
-        self.return_for_deletions(myself, self.arguments.clock.monotonic())
+        self.schedule_file_deletion(myself, self.arguments.clock.monotonic())
     }
 
     /// Schedules maintenance for the time when the files of removed segments can be deleted, unless it is scheduled.
-    fn return_for_deletions(
+    fn schedule_file_deletion(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
         now: Duration,
@@ -63,10 +68,10 @@ impl Leading {
         let Some(due) = self.writer.next_deletion()? else {
             return Ok(());
         };
-        if self.returns_at.is_some_and(|at| at > now) {
+        if self.maintenance_due_at.is_some_and(|at| at > now) {
             return Ok(());
         }
-        self.returns_at = Some(due);
+        self.maintenance_due_at = Some(due);
         let sleep = self.arguments.clock.sleep(due.saturating_sub(now));
         let myself = myself.clone();
         spawn(async move {

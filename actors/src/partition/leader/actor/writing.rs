@@ -7,7 +7,7 @@ use odeon_model::Offset;
 use odeon_records::{PreparedBatch, TimestampType};
 use ractor::ActorRef;
 
-use super::{Leading, Owed, Unwritten};
+use super::{Leading, PendingAck, Unwritten};
 use crate::partition::leader::message::{
     Acks, AppendError, AppendReply, Appended, LeaderMsg, Origin,
 };
@@ -56,7 +56,7 @@ impl Leading {
         self.unwritten.push(Unwritten {
             producer_id,
             acks,
-            owed: Owed { appended, reply },
+            ack: PendingAck { appended, reply },
             traffic: (!is_marker && !staged.duplicate).then_some(traffic),
         });
         if self.unwritten.len() == 1 {
@@ -88,33 +88,30 @@ impl Leading {
         if std::mem::take(&mut self.is_full) {
             tracing::info!(partition = %self.arguments.log.partition(), "partition accepts writes again");
         }
-        self.is_written(written.log_end, unwritten);
+        self.complete_write(written.log_end, unwritten);
         self.sync_behind(myself)?;
         self.sync(myself);
-        self.arrange_flush(myself);
-        self.arrange_look(myself);
+        self.schedule_flush(myself);
+        self.schedule_lag_check(myself);
         Ok(())
     }
 
     /// Publishes the new log end, and acknowledges the written batches or makes them wait for the high watermark.
-    fn is_written(&mut self, log_end: Offset, batches: Vec<Unwritten>) {
+    fn complete_write(&mut self, log_end: Offset, batches: Vec<Unwritten>) {
         let now = self.arguments.clock.monotonic();
         self.decide.written(log_end, now);
         self.arguments.view.publish_log_end();
         for Unwritten {
-            acks,
-            owed,
-            traffic,
-            ..
+            acks, ack, traffic, ..
         } in batches
         {
             if let Some((bytes, records)) = traffic {
                 self.arguments.view.traffic.written(bytes, records);
             }
             match acks {
-                Acks::All => self.decide.wait(owed.appended.last_offset, owed),
+                Acks::All => self.decide.wait(ack.appended.last_offset, ack),
                 Acks::None | Acks::Leader => {
-                    let _ = owed.reply.send(Ok(owed.appended));
+                    let _ = ack.reply.send(Ok(ack.appended));
                 }
             }
         }
@@ -134,33 +131,33 @@ impl Leading {
             tracing::error!(partition = %self.arguments.log.partition(), %error, "leader failed to write to its log");
         }
         let refusal = refusal(&error);
-        let is_over = error.takes_dir_offline() || matches!(error, LogError::Fenced { .. });
+        let is_fatal = error.takes_dir_offline() || matches!(error, LogError::Fenced { .. });
         // The first batches may have been written. After fencing or a directory failure, the outcome is unknown.
         let log_end = self.arguments.log.view().log_end();
-        let is_written = |one: &Unwritten| !is_over && one.owed.appended.last_offset < log_end;
+        let is_written = |one: &Unwritten| !is_fatal && one.ack.appended.last_offset < log_end;
         let (written, refused) = unwritten.into_iter().partition(is_written);
         for Unwritten {
-            producer_id, owed, ..
+            producer_id, ack, ..
         } in refused
         {
             self.lost.lose(producer_id);
-            let _ = owed.reply.send(Err(refusal.clone()));
+            let _ = ack.reply.send(Err(refusal.clone()));
         }
-        if is_over {
-            self.refuse_all(&refusal);
+        if is_fatal {
+            self.fail_pending_acks(&refusal);
             return Err(error);
         }
         self.correct_guards();
-        self.is_written(log_end, written);
+        self.complete_write(log_end, written);
         self.sync(myself);
         self.is_full = true;
-        self.look_at_isr(myself);
+        self.check_isr(myself);
         Ok(())
     }
 
-    pub(super) fn refuse_all(&mut self, refusal: &AppendError) {
-        for owed in self.decide.abandon() {
-            let _ = owed.reply.send(Err(refusal.clone()));
+    pub(super) fn fail_pending_acks(&mut self, refusal: &AppendError) {
+        for ack in self.decide.abandon() {
+            let _ = ack.reply.send(Err(refusal.clone()));
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::partition::RoutingTable;
 use crate::partition::follower::FollowerHandle;
 use crate::partition::replication::Key;
 use crate::partition::replication::wire::{
-    Answer, FETCH, Fetch, MAX_HEAD_BYTES, Outcome, PROGRESS, Part, Position, Progress,
+    FETCH, Fetch, FetchResponse, MAX_HEAD_BYTES, Outcome, PROGRESS, Part, Position, Progress,
 };
 use crate::quota::BrokerQuota;
 
@@ -32,7 +32,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_millis(10);
 const RETRY_MIN: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 /// The backoff for a partition that its leader does not serve yet.
-const AGAIN: Duration = Duration::from_millis(20);
+const PARTITION_RETRY: Duration = Duration::from_millis(20);
 
 /// The actor. See [`super`].
 #[derive(Debug)]
@@ -77,7 +77,7 @@ pub(super) enum FetcherMsg {
     /// A fetch ended; `None` if it failed.
     Fetched {
         session: u64,
-        answer: Option<Answer>,
+        response: Option<FetchResponse>,
     },
     /// A progress report ended; `taken` is false if it failed.
     Reported { session: u64, taken: bool },
@@ -116,7 +116,7 @@ impl Actor for ReplicaFetcher {
     ) -> Result<Fetching, ActorProcessingErr> {
         // Positions arrive from here on, and earlier ones are requested again.
         if let Some(handle) = &arguments.handle {
-            handle.leads_to(myself);
+            handle.attach(myself);
             for follower in arguments.routing.followers_of(arguments.source) {
                 follower.report(handle.clone());
             }
@@ -149,13 +149,13 @@ impl Actor for ReplicaFetcher {
                         FollowerHandle::report_deferred,
                     );
                 }
-                fetching.hold_back(&myself, key);
+                fetching.throttle(&myself, key);
                 fetching.collect_positions(&myself).await;
             }
             FetcherMsg::Flush => fetching.is_flush_queued = false,
             FetcherMsg::Unfollow { key, leader_epoch } => state.unfollow(key, leader_epoch),
-            FetcherMsg::Fetched { session, answer } if session == current => {
-                fetching.fetched(&myself, answer);
+            FetcherMsg::Fetched { session, response } if session == current => {
+                fetching.fetched(&myself, response);
             }
             FetcherMsg::Reported { session, taken } if session == current => {
                 state.reported();
@@ -170,7 +170,7 @@ impl Actor for ReplicaFetcher {
             FetcherMsg::Again(keys) => {
                 for key in keys {
                     fetching.state.again(key);
-                    fetching.hold_back(&myself, key);
+                    fetching.throttle(&myself, key);
                 }
             }
             FetcherMsg::Begin { failed } if failed == current => {
@@ -188,7 +188,7 @@ impl Actor for ReplicaFetcher {
 impl Fetching {
     /// Withholds a throttled follower's position until the quota allows more records. A follower that has reached the
     /// high watermark is exempt, because producers may be waiting for it.
-    fn hold_back(&mut self, myself: &ActorRef<FetcherMsg>, key: Key) {
+    fn throttle(&mut self, myself: &ActorRef<FetcherMsg>, key: Key) {
         if !self.state.is_behind(key) || !self.is_throttled(key) {
             return;
         }
@@ -246,15 +246,15 @@ impl Fetching {
         });
         let (myself, source) = (myself.clone(), self.arguments.source);
         spawn(async move {
-            let answer = match call {
+            let response = match call {
                 Ok(call) => call.await.map_err(|error| error.to_string()),
                 Err(error) => Err(error.to_string()),
             };
-            let answer = answer
-                .and_then(|bytes| Answer::parse(bytes).map_err(|error| error.to_string()))
+            let response = response
+                .and_then(|bytes| FetchResponse::parse(bytes).map_err(|error| error.to_string()))
                 .inspect_err(|error| tracing::debug!(source, error, "a replica fetch failed"))
                 .ok();
-            let _ = myself.cast(FetcherMsg::Fetched { session, answer });
+            let _ = myself.cast(FetcherMsg::Fetched { session, response });
         });
     }
 
@@ -274,26 +274,26 @@ impl Fetching {
         });
     }
 
-    fn fetched(&mut self, myself: &ActorRef<FetcherMsg>, answer: Option<Answer>) {
-        let Some(answer) = answer.filter(|answer| answer.known) else {
+    fn fetched(&mut self, myself: &ActorRef<FetcherMsg>, response: Option<FetchResponse>) {
+        let Some(response) = response.filter(|response| response.known) else {
             return self.fail(myself);
         };
         self.retry = RETRY_MIN;
         self.state.fetched();
-        let size_bytes = answer.parts.iter().map(|part| part.records.len()).sum();
+        let size_bytes = response.parts.iter().map(|part| part.records.len()).sum();
         let reporting = self
             .state
             .reporting(size_bytes, self.arguments.clock.monotonic());
         let _sending = self.arguments.routing.batcher().ticket();
         let mut again = Vec::new();
-        for part in answer.parts {
+        for part in response.parts {
             let key = part.key;
-            if !self.hand_out(part, reporting) {
+            if !self.deliver(part, reporting) {
                 again.push(key);
             }
         }
         if !again.is_empty() {
-            self.later(myself, AGAIN, FetcherMsg::Again(again));
+            self.later(myself, PARTITION_RETRY, FetcherMsg::Again(again));
         }
         if self.state.is_awaiting() {
             let (sleep, myself) = (self.arguments.clock.sleep(REPORT_TIMEOUT), myself.clone());
@@ -305,12 +305,12 @@ impl Fetching {
     }
 
     /// Passes a part to its follower. Returns false if the partition must be requested again.
-    fn hand_out(&mut self, part: Part, reporting: Reporting) -> bool {
+    fn deliver(&mut self, part: Part, reporting: Reporting) -> bool {
         let (key, epoch) = (part.key, part.leader_epoch);
         let Some(follower) = self.state.follower(key, epoch) else {
             return true;
         };
-        let is_answered = match part.outcome {
+        let needs_report = match part.outcome {
             Outcome::NotLeader | Outcome::Failed => return false,
             Outcome::Records => !part.records.is_empty(),
             Outcome::Diverging(..) | Outcome::OutOfRange(_) | Outcome::Tiered => true,
@@ -324,7 +324,7 @@ impl Fetching {
         if bytes > 0 && self.is_throttled(key) {
             self.arguments.quota.spend(bytes);
         }
-        if is_answered {
+        if needs_report {
             self.state.awaits(key);
         }
         true

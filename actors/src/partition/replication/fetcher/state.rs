@@ -215,8 +215,8 @@ impl<H> FetcherState<H> {
             self.is_fetching = true;
             return Some(Send::Fetch(self.progress()));
         }
-        let has_news = !self.changed.is_empty() || !self.forgotten.is_empty();
-        if self.is_fetching && self.is_known && !self.is_reporting && has_news {
+        let has_changes = !self.changed.is_empty() || !self.forgotten.is_empty();
+        if self.is_fetching && self.is_known && !self.is_reporting && has_changes {
             self.is_reporting = true;
             return Some(Send::Progress(self.progress()));
         }

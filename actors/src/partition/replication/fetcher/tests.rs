@@ -32,7 +32,7 @@ fn report(state: &mut FetcherState<()>) -> Progress {
 }
 
 #[test]
-fn only_what_changed_is_said_and_beside_a_waiting_fetch() {
+fn only_changed_positions_are_reported_while_a_fetch_waits() {
     let mut state = FetcherState::new(1);
     assert!(state.next().is_none(), "nothing is followed");
     state.follow(ONE, (), at(0, -1));
@@ -57,7 +57,7 @@ fn only_what_changed_is_said_and_beside_a_waiting_fetch() {
 }
 
 #[test]
-fn the_next_fetch_waits_for_those_who_append_but_not_for_ever() {
+fn the_next_fetch_waits_for_appending_followers_until_a_timeout() {
     let mut state = FetcherState::new(1);
     state.follow(ONE, (), at(0, -1));
     state.follow(TWO, (), at(0, -1));
@@ -78,7 +78,7 @@ fn the_next_fetch_waits_for_those_who_append_but_not_for_ever() {
 }
 
 #[test]
-fn a_new_session_says_everything_again_in_bounded_pieces() {
+fn a_new_session_resends_all_positions_in_bounded_pieces() {
     let mut state = FetcherState::new(1);
     let count = MAX_CHANGES as i32 + 7;
     for partition in 0..count {
@@ -94,7 +94,7 @@ fn a_new_session_says_everything_again_in_bounded_pieces() {
 }
 
 #[test]
-fn who_is_followed_again_is_not_forgotten_afterwards() {
+fn a_partition_that_is_followed_again_is_not_forgotten_afterwards() {
     let mut state = FetcherState::new(1);
     let count = MAX_CHANGES as i32 + 1;
     let last = (Uuid::ONE, count - 1);
@@ -111,7 +111,7 @@ fn who_is_followed_again_is_not_forgotten_afterwards() {
     assert_eq!(first.forgotten.len(), MAX_CHANGES);
     assert!(!first.forgotten.contains(&last));
     state.reported();
-    assert!(state.next().is_none(), "nobody else is forgotten");
+    assert!(state.next().is_none(), "no other partition is forgotten");
 }
 
 #[test]
@@ -137,10 +137,10 @@ fn positions_of_an_older_epoch_change_nothing() {
 }
 
 #[test]
-fn a_follower_that_is_held_back_says_where_it_is_when_it_is_asked_for_again() {
+fn a_throttled_followers_position_is_sent_after_its_delay() {
     let mut state = FetcherState::new(1);
     state.follow(ONE, (), at(0, -1));
-    assert!(!state.is_behind(ONE), "nobody knows yet");
+    assert!(!state.is_behind(ONE), "the high watermark is not known yet");
     first_fetch(&mut state);
     state.saw_high_watermark(ONE, 9);
     state.moved(ONE, at(3, 5));

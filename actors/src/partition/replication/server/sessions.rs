@@ -33,7 +33,7 @@ impl Session {
     }
 
     /// Records a follower's position, reports it to the leader, and queues the partition.
-    pub(super) fn place(
+    pub(super) fn record_position(
         &self,
         entries: &mut BTreeMap<Key, Entry>,
         change: Change,
@@ -42,9 +42,9 @@ impl Session {
     ) {
         let (key, at) = (change.key(), change.at);
         // A leader that does not know this replica yet would ignore the report, so the follower is made to retry.
-        let is_heard =
+        let is_replica =
             |route: &Route| route.view.has_replica(self.node) || is_planted(Bug::UnheardReplica);
-        let route = route.filter(|r| r.view.leader_epoch == at.leader_epoch && is_heard(r));
+        let route = route.filter(|r| r.view.leader_epoch == at.leader_epoch && is_replica(r));
         let view = route.as_ref().map(|route| route.view.clone());
         let is_same = entries.get(&key).is_some_and(|entry| {
             let same = |a: &Arc<PartitionView>, b: &Arc<PartitionView>| Arc::ptr_eq(a, b);
@@ -62,7 +62,7 @@ impl Session {
                 view,
                 subscription,
                 told: None,
-                pauses: false,
+                has_throttle_timer: false,
             };
             entries.insert(key, entry);
         }
@@ -70,7 +70,7 @@ impl Session {
             return;
         };
         entry.follower.moves(at);
-        entry.subscription.ring();
+        entry.subscription.wake();
         if let Some(route) = route
             && entry.follower.agrees(&leader(&route.view, at.last_epoch))
         {
@@ -80,29 +80,29 @@ impl Session {
                 log_end: at.log_end,
                 flushed: at.flushed,
             };
-            entry.told = Some((route.view.beginnings(), report));
+            entry.told = Some((route.view.leader_starts(), report));
             route.leader.report(self.node, report);
         }
     }
 
     /// Repeats the follower's last report if the leader has restarted since.
-    pub(super) fn tell_again(&self, key: Key, routing: &RoutingTable) {
+    pub(super) fn repeat_report(&self, key: Key, routing: &RoutingTable) {
         let mut entries = self.entries();
         let Some(entry) = entries.get_mut(&key) else {
             return;
         };
         if let (Some(view), Some((leader, report))) = (&entry.view, &mut entry.told)
-            && *leader != view.beginnings()
+            && *leader != view.leader_starts()
             && let Some(route) = routing.get(key.0, key.1)
             && route.view.leader_epoch == view.leader_epoch
         {
-            *leader = view.beginnings();
+            *leader = view.leader_starts();
             route.leader.report(self.node, *report);
         }
     }
 
     /// Returns the current state of a follower and its leader, and what to send next.
-    pub(super) fn look(
+    pub(super) fn plan(
         &self,
         key: Key,
     ) -> Option<(Option<Arc<PartitionView>>, Follower, Next, Leader)> {
@@ -128,10 +128,13 @@ impl Session {
     }
 
     /// Builds the part for a deferred high watermark, unless it was sent meanwhile or more than offsets are due.
-    pub(super) fn mention(&self, key: Key) -> Option<Part> {
-        let (_, follower, next, leader) = self.look(key)?;
+    pub(super) fn watermark_part(&self, key: Key) -> Option<Part> {
+        let (_, follower, next, leader) = self.plan(key)?;
         // Retention may have moved the log start meanwhile, which does not wake the session.
-        if !matches!(next, Next::Mention | Next::Tell(Outcome::Records)) {
+        if !matches!(
+            next,
+            Next::SendWatermark | Next::SendOutcome(Outcome::Records)
+        ) {
             return None;
         }
         let part = follower.part(key, &leader);
@@ -139,24 +142,24 @@ impl Session {
         Some(part)
     }
 
-    pub(super) fn ring(&self, key: Key) {
+    pub(super) fn wake(&self, key: Key) {
         if let Some(entry) = self.entries().get(&key) {
-            entry.subscription.ring();
+            entry.subscription.wake();
         }
     }
 
     /// Marks a follower as throttled. Returns true if the caller must start the timer.
-    pub(super) fn begins_pause(&self, key: Key) -> bool {
+    pub(super) fn start_throttle(&self, key: Key) -> bool {
         let mut entries = self.entries();
         let entry = entries.get_mut(&key);
-        entry.is_some_and(|entry| !std::mem::replace(&mut entry.pauses, true))
+        entry.is_some_and(|entry| !std::mem::replace(&mut entry.has_throttle_timer, true))
     }
 
     /// Queues a follower whose throttle delay has ended.
-    pub(super) fn end_pause(&self, key: Key) {
+    pub(super) fn end_throttle(&self, key: Key) {
         if let Some(entry) = self.entries().get_mut(&key) {
-            entry.pauses = false;
-            entry.subscription.ring();
+            entry.has_throttle_timer = false;
+            entry.subscription.wake();
         }
     }
 
@@ -174,8 +177,8 @@ impl Session {
         match part.outcome {
             Outcome::Records => {
                 entry.follower.told = (part.high_watermark, part.log_start);
-                entry.follower.told_sync_to = part.sync_to;
-                entry.follower.told_tiered = part.tiered;
+                entry.follower.sent_sync_to = part.sync_to;
+                entry.follower.sent_tiered = part.tiered;
                 entry.follower.is_busy = !part.records.is_empty();
             }
             Outcome::Diverging(..) | Outcome::OutOfRange(_) | Outcome::Tiered => {

@@ -9,7 +9,7 @@ use crate::partition::replication::tests::at;
 use crate::partition::replication::wire::{Change, Outcome, Part, Position};
 
 #[test]
-fn what_a_follower_is_told_in_an_older_epoch_does_not_touch_where_it_is_now() {
+fn a_response_from_an_older_epoch_does_not_change_the_followers_entry() {
     let session = Session {
         id: 1,
         node: 2,
@@ -18,7 +18,7 @@ fn what_a_follower_is_told_in_an_older_epoch_does_not_touch_where_it_is_now() {
         watermarks: Mutex::default(),
     };
     let key = (Uuid::ONE, 0);
-    let place = |leader_epoch| {
+    let record_position = |leader_epoch| {
         let change = Change {
             topic_id: key.0,
             partition: key.1,
@@ -27,7 +27,7 @@ fn what_a_follower_is_told_in_an_older_epoch_does_not_touch_where_it_is_now() {
                 ..at(3, 1)
             },
         };
-        session.place(&mut session.entries(), change, None, 1);
+        session.record_position(&mut session.entries(), change, None, 1);
     };
     let part = |leader_epoch, outcome| Part {
         key,
@@ -44,14 +44,17 @@ fn what_a_follower_is_told_in_an_older_epoch_does_not_touch_where_it_is_now() {
         records: Bytes::from_static(b"records"),
         is_piece: false,
     };
-    place(4);
-    place(5);
+    record_position(4);
+    record_position(5);
     for outcome in [Outcome::NotLeader, Outcome::Failed, Outcome::Records] {
         session.told(&part(4, outcome));
-        let (_, follower, next, _) = session.look(key).expect("it is known");
+        let (_, follower, next, _) = session.plan(key).expect("it is known");
         assert_eq!((follower.sent, follower.is_busy), (7, false), "{outcome:?}");
-        assert_eq!(next, Next::Tell(Outcome::NotLeader));
+        assert_eq!(next, Next::SendOutcome(Outcome::NotLeader));
     }
     session.told(&part(5, Outcome::NotLeader));
-    assert!(session.look(key).is_none(), "it comes again");
+    assert!(
+        session.plan(key).is_none(),
+        "the follower must register again"
+    );
 }
