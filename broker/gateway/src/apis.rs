@@ -7,8 +7,9 @@ use std::ops::RangeInclusive;
 
 use odeon_protocol::{ApiKey, messages as m};
 
-use crate::dispatch::{Outcome, Request, Running, run};
+use crate::dispatch::{Handling, Outcome, Request, Running, run};
 use crate::handlers;
+use crate::response::Response;
 
 /// Whether a listener serves a node's broker or its controller (KIP-919).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,8 +45,13 @@ macro_rules! apis {
         /// Starts the handler of a request.
         pub(crate) fn route(request: Request) -> Running {
             match request.api {
-                $(ApiKey::$key => run::<m::$request, _, _>(request, |context, body| async move {
-                    handlers::$module::handle(&context, body).await
+                $(ApiKey::$key => run(request, |context, body, limits| {
+                    let body: m::$request = body.read(limits, context.api_version)?;
+                    let handling: Handling<'_> = Box::pin(async move {
+                        let response = handlers::$module::handle(context, body).await;
+                        Box::new(response) as Box<dyn Response>
+                    });
+                    Ok(handling)
                 }),)*
                 // `parse` lets only served APIs through.
                 _ => Box::pin(async { Outcome::Close }),

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, FutureExt};
 use odeon_kernel::budget::Permit;
 use odeon_log::LogPart;
 use odeon_protocol::{ApiKey, EncodeError, RequestHeader, messages as m};
-use odeon_schema::{Decoder, Message};
+use odeon_schema::{Allowance, DecodeError, Decoder, Message};
 use tokio::sync::oneshot;
 
 use crate::apis::route;
@@ -25,6 +25,7 @@ use crate::handlers;
 use crate::local::{Body, Value};
 use crate::metrics::Answered;
 use crate::quotas::Usage;
+use crate::request_limits::max_request;
 use crate::response::{ErrorCodes, Response};
 use crate::response_budget::Account;
 use crate::response_writer::memory_bytes;
@@ -156,13 +157,19 @@ async fn start_handler(request: Request) -> Started {
             overlaps: false,
             is_last: false,
             outcome: Box::pin(async move {
-                let answer = handlers::api_versions::unsupported();
+                let mut answer = handlers::api_versions::unsupported();
                 let context = RequestContext {
                     api_version: 0,
                     ..context
                 };
                 let queue = since_arrival(&context);
-                finish(&context, ApiKey::ApiVersions, queue, Some(answer), None)
+                finish(
+                    &context,
+                    ApiKey::ApiVersions,
+                    queue,
+                    Some(&mut answer),
+                    None,
+                )
             }),
         };
     }
@@ -237,16 +244,14 @@ fn begun(mut running: Running) -> Started {
     }
 }
 
+/// Decodes a request within the limits, and returns its handler's future. Only this part is compiled for each API.
+pub(crate) type Handler =
+    for<'a> fn(&'a RequestContext, Body, Allowance) -> Result<Handling<'a>, DecodeError>;
+
+pub(crate) type Handling<'a> = BoxFuture<'a, Box<dyn Response>>;
+
 /// Decodes the body, runs the handler, and encodes its response.
-pub(crate) fn run<Q, A, F>(
-    request: Request,
-    handler: impl FnOnce(RequestContext, Q) -> F + Send + 'static,
-) -> Running
-where
-    Q: Message,
-    A: Response + 'static,
-    F: Future<Output = A> + Send,
-{
+pub(crate) fn run(request: Request, handler: Handler) -> Running {
     Box::pin(async move {
         let Request {
             api,
@@ -258,7 +263,7 @@ where
         } = request;
         let queue = since_arrival(&context);
         let large = &context.gateway.large_requests;
-        let (decoded, _large) = match large.decode::<Q>(api, context.api_version, body).await {
+        let (handling, _large) = match large.decode(api, &context, body, handler).await {
             Ok(decoded) => decoded,
             Err(error) => return undecodable(api, &context, &error),
         };
@@ -268,17 +273,13 @@ where
             ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup
         );
         let permit = (!may_wait).then_some(permit);
-        let answer = handler(context.clone(), decoded).await;
+        let mut answer = handling.await;
         drop(permit);
-        finish(&context, api, queue, Some(answer), to)
+        finish(&context, api, queue, Some(&mut *answer), to)
     })
 }
 
-fn undecodable(
-    api: ApiKey,
-    context: &RequestContext,
-    error: &odeon_schema::DecodeError,
-) -> Outcome {
+fn undecodable(api: ApiKey, context: &RequestContext, error: &DecodeError) -> Outcome {
     crate::request_limits::warn_if_exceeded(context, api, error);
     broken(api, context, error)
 }
@@ -295,39 +296,40 @@ fn since_arrival(context: &RequestContext) -> Duration {
 
 /// Applies quotas, counts and logs the request, and encodes the response or passes it to `to`. `queue` is how long the
 /// request waited for its handler.
-fn finish<A: Response + 'static>(
+fn finish(
     context: &RequestContext,
     api: ApiKey,
     queue: Duration,
-    answer: Option<A>,
+    answer: Option<&mut dyn Response>,
     to: Option<oneshot::Sender<Value>>,
 ) -> Outcome {
     let (gateway, node) = (&context.gateway, context.node());
     let now = node.clock.monotonic();
     let total = now.saturating_sub(context.arrived);
-    let waits = |answer: &A| handlers::mutations::waits(api, context.api_version, answer);
+    let waits =
+        |answer: &dyn Response| handlers::mutations::waits(api, context.api_version, answer);
     let throttle = context.throttle(Usage {
         api,
-        record_bytes: answer.as_ref().map_or(0, Response::record_bytes),
-        waits_for_mutations: answer.as_ref().is_some_and(waits),
+        record_bytes: answer.as_deref().map_or(0, Response::record_bytes),
+        waits_for_mutations: answer.as_deref().is_some_and(waits),
     });
     let mut error = false;
     let outcome = match answer {
         None => Outcome::Nothing { throttle },
-        Some(mut answer) => {
+        Some(answer) => {
             error = gateway.metrics.record_errors(api, answer.errors());
             if !throttle.is_zero() {
                 answer
                     .set_throttle_time_ms(i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX));
             }
             match to {
-                None => encode(context, api, &answer, throttle),
+                None => encode(context, api, answer, throttle),
                 Some(to) => {
                     context
                         .memory
                         .sent(answer.record_bytes() as usize, Duration::ZERO);
                     // The client may have stopped waiting.
-                    let _ = to.send(Box::new(answer));
+                    let _ = to.send(answer.take_value());
                     Outcome::Answer {
                         segments: Vec::new(),
                         parts: Vec::new(),
@@ -363,14 +365,14 @@ fn finish<A: Response + 'static>(
     outcome
 }
 
-fn encode<A: Response>(
+fn encode(
     context: &RequestContext,
     api: ApiKey,
-    answer: &A,
+    answer: &dyn Response,
     throttle: Duration,
 ) -> Outcome {
     let version = context.api_version;
-    match odeon_protocol::encode_response(context.correlation_id, api, version, answer) {
+    match answer.to_frame(context.correlation_id, api, version) {
         Ok(segments) => Outcome::Answer {
             segments,
             parts: context.parts.as_ref().map_or_else(Vec::new, |p| p.take()),
@@ -397,7 +399,7 @@ async fn produce(request: Request) -> Started {
         ..
     } = request;
     let queue = since_arrival(&context);
-    let decoded = match body.read::<m::ProduceRequest>(api, context.api_version) {
+    let decoded = match body.read::<m::ProduceRequest>(max_request(api), context.api_version) {
         Ok(decoded) => decoded,
         Err(error) => {
             let outcome = undecodable(api, &context, &error);
@@ -418,17 +420,17 @@ async fn produce(request: Request) -> Started {
     let is_last = pending.has_timed_out;
     let overlaps = pending.is_appended() && !pending.is_inflated;
     let outcome = Box::pin(async move {
-        let answer = pending.answer(&context).await;
+        let mut answer = pending.answer(&context).await;
         drop(permit);
         match (acks, handlers::produce::failed(&answer)) {
             // With acks=0, closing the connection is the only way to report a failure.
             (0, true) => {
                 context.gateway.metrics.record_errors(api, answer.errors());
-                finish::<m::ProduceResponse>(&context, api, queue, None, None);
+                finish(&context, api, queue, None, None);
                 Outcome::Close
             }
-            (0, false) => finish::<m::ProduceResponse>(&context, api, queue, None, None),
-            _ => finish(&context, api, queue, Some(answer), to),
+            (0, false) => finish(&context, api, queue, None, None),
+            _ => finish(&context, api, queue, Some(&mut answer), to),
         }
     });
     Started {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::stream;
 use odeon_kernel::budget::Permit;
 use odeon_protocol::ApiKey;
-use odeon_schema::{DecodeError, Decoder, Message};
+use odeon_schema::{Allowance, DecodeError, Decoder, Message};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::connection::{ConnectionLimits, serve_arrivals};
@@ -98,14 +98,18 @@ pub(crate) enum Body {
 }
 
 impl Body {
-    /// The request itself.
+    /// Returns the request. `limits` apply to an encoded one.
     ///
     /// # Panics
     /// A value is not of its API's type.
-    pub(crate) fn read<Q: Message>(self, api: ApiKey, version: i16) -> Result<Q, DecodeError> {
+    pub(crate) fn read<Q: Message>(
+        self,
+        limits: Allowance,
+        version: i16,
+    ) -> Result<Q, DecodeError> {
         match self {
             Self::Encoded(mut body) => {
-                body.limit(crate::request_limits::max_request(api));
+                body.limit(limits);
                 Q::decode(&mut body, version)
             }
             Self::Value(body) => Ok(*body.downcast::<Q>().expect("the request of its API")),

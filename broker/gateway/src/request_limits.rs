@@ -8,10 +8,11 @@
 //! | State that a response includes for each element | Handlers drop repeated elements, so it is included once |
 
 use odeon_protocol::ApiKey;
-use odeon_schema::{Allowance, DecodeError, Message};
+use odeon_schema::{Allowance, DecodeError};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::context::RequestContext;
+use crate::dispatch::{Handler, Handling};
 use crate::local::Body;
 
 /// The most that one request of an API may contain.
@@ -49,13 +50,14 @@ impl Default for LargeRequests {
 }
 
 impl LargeRequests {
-    /// Decodes a request, after waiting for a permit if it is large. Cancel safe.
-    pub(crate) async fn decode<Q: Message>(
+    /// Decodes a request for its handler, after waiting for a permit if it is large. Cancel safe.
+    pub(crate) async fn decode<'a>(
         &self,
         api: ApiKey,
-        version: i16,
+        context: &'a RequestContext,
         body: Body,
-    ) -> Result<(Q, Option<SemaphorePermit<'_>>), DecodeError> {
+        handler: Handler,
+    ) -> Result<(Handling<'a>, Option<SemaphorePermit<'_>>), DecodeError> {
         // The first four wait for as long as the client likes, commits must keep their order, and a late heartbeat
         // costs a consumer its membership.
         let never_queues = matches!(
@@ -70,15 +72,13 @@ impl LargeRequests {
         );
         let mut permit = None;
         if !never_queues && let Body::Encoded(encoded) = &body {
-            let mut small = encoded.clone();
-            small.limit(SMALL_REQUEST);
-            match Q::decode(&mut small, version) {
+            match handler(context, Body::Encoded(encoded.clone()), SMALL_REQUEST) {
                 Err(DecodeError::ElementLimit | DecodeError::TextLimit) => {}
                 decoded => return Ok((decoded?, None)),
             }
             permit = self.requests.acquire().await.ok();
         }
-        Ok((body.read(api, version)?, permit))
+        Ok((handler(context, body, max_request(api))?, permit))
     }
 
     /// Waits for the permit to describe the configs of many resources, where a small request has a large response.

@@ -1,16 +1,20 @@
-//! What quotas and counters need of every response.
+//! The operations that all responses have, so that the code that sends them is not generic.
 
-use odeon_protocol::messages as m;
-use odeon_schema::Message;
+use std::any::Any;
+
+use bytes::Bytes;
+use odeon_protocol::{ApiKey, EncodeError, encode_response, messages as m};
+
+use crate::local::Value;
 
 pub(crate) mod errors;
 
 pub use errors::{ErrorCodes, ErrorSet};
 
-/// The bytes of a message at most. A string of the protocol holds 32,767.
+/// The length limit of an error message. A string of the protocol holds at most 32,767 bytes.
 const MESSAGE_BYTES: usize = 1_024;
 
-/// A message for people, cut off where it repeats too much of what the client sent.
+/// Truncates an error message, which may quote long input from the client.
 pub fn brief(mut message: String) -> String {
     if message.len() > MESSAGE_BYTES {
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES));
@@ -19,13 +23,26 @@ pub fn brief(mut message: String) -> String {
     message
 }
 
-/// A response as quotas and counters see it.
-pub trait Response: Message + ErrorCodes {
-    /// Tells the client how long it must wait. A response without that field says nothing; its
-    /// connection is muted all the same.
+/// The response of any API.
+pub trait Response: ErrorCodes + Any + Send {
+    /// Sets how long the client must wait, if the response has that field. The connection is muted in either case.
     fn set_throttle_time_ms(&mut self, throttle_time_ms: i32);
 
-    /// Bytes of the records that it carries.
+    /// Encodes the response's frame, as segments to write in order.
+    ///
+    /// # Errors
+    /// The version cannot carry the response.
+    fn to_frame(
+        &self,
+        correlation_id: i32,
+        api: ApiKey,
+        version: i16,
+    ) -> Result<Vec<Bytes>, EncodeError>;
+
+    /// Moves the response out for a client in this process, and leaves an empty one.
+    fn take_value(&mut self) -> Value;
+
+    /// The size of the records in the response.
     fn record_bytes(&self) -> u64;
 }
 
@@ -35,6 +52,14 @@ macro_rules! responses {
             fn set_throttle_time_ms(&mut self, throttle_time_ms: i32) {
                 let _ = throttle_time_ms;
                 $(responses!(set $field self throttle_time_ms);)*
+            }
+
+            fn to_frame(&self, correlation_id: i32, api: ApiKey, version: i16) -> Result<Vec<Bytes>, EncodeError> {
+                encode_response(correlation_id, api, version, self)
+            }
+
+            fn take_value(&mut self) -> Value {
+                Box::new(std::mem::take(self))
             }
 
             fn record_bytes(&self) -> u64 {
