@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use odeon_actors::broker::BrokerStatus;
 use odeon_actors::node::NodeHandle;
 use odeon_actors::partition::RoutingTable;
@@ -173,10 +174,25 @@ impl Node {
         options: NodeOptions,
         connect: ConnectOptions,
     ) -> Result<Self, NodeError> {
-        Box::pin(Self::start_with_check(options, connect, None, Vec::new())).await
+        Self::start_with_check(options, connect, None, Vec::new()).await
     }
 
-    async fn start_with_check(
+    /// Boxed, so that a program that embeds a node does not compile its start again.
+    fn start_with_check(
+        options: NodeOptions,
+        connect: ConnectOptions,
+        password_check: Option<PasswordCheck>,
+        actors: Vec<application::Definition>,
+    ) -> BoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(Self::bind_and_start(
+            options,
+            connect,
+            password_check,
+            actors,
+        ))
+    }
+
+    async fn bind_and_start(
         options: NodeOptions,
         connect: ConnectOptions,
         password_check: Option<PasswordCheck>,

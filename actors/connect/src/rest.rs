@@ -11,6 +11,7 @@ use odeon_client::ClientError;
 use odeon_kernel::clock;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value as Json, json};
+use tokio::task::JoinHandle;
 
 use crate::authorization::User;
 use crate::control::{ConnectorRecord, Target, Versioned};
@@ -196,10 +197,14 @@ fn empty(status: u16) -> Outcome {
 impl Worker {
     /// Serves a request of Kafka Connect's REST API. Dropping the future does not cancel a change.
     pub async fn request(&self, request: Request) -> Response {
-        let serving = self.runtime.spawn(serve(Arc::clone(&self.shared), request));
-        serving.await.unwrap_or_else(|_| {
+        self.spawn_request(request).await.unwrap_or_else(|_| {
             Response::error(500, "the request ended unexpectedly; see the worker's log")
         })
+    }
+
+    /// Not async, so that the routes are compiled only in this crate.
+    fn spawn_request(&self, request: Request) -> JoinHandle<Response> {
+        self.runtime.spawn(serve(Arc::clone(&self.shared), request))
     }
 }
 

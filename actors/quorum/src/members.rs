@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use odeon_kernel::clock::{SharedClock, timeout};
 use odeon_kernel::locks::lock;
 use odeon_kernel::watch;
@@ -155,9 +156,13 @@ impl Members {
         status
     }
 
-    /// Has a question answered by whoever leads: this node, the leader it knows, or the one that
-    /// others point to.
-    pub(crate) async fn ask(&self, question: Question) -> Answer {
+    /// Sends a request to the leader: this node, the leader that it knows, or the one that other nodes name.
+    pub(crate) fn ask(&self, question: Question) -> BoxFuture<'_, Answer> {
+        // Boxed, so that Raft's membership changes are compiled only in this crate.
+        Box::pin(self.ask_leader(question))
+    }
+
+    async fn ask_leader(&self, question: Question) -> Answer {
         if self.leads() {
             return self.answer(question).await;
         }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use odeon_kernel::clock::timeout;
 use odeon_kernel::{Rng, SharedClock, Slot, SlotError, Watch, watch};
 use odeon_mesh::{CodecError, MAX_MESSAGE_BYTES, Mesh, MeshError, decode, encode, handler};
@@ -93,7 +94,12 @@ impl Courier {
     }
 
     /// Has a command decided by whoever is the active controller.
-    pub(super) async fn deliver(&self, command: Command) -> Result<Outcome, Refusal> {
+    pub(super) fn deliver(&self, command: Command) -> BoxFuture<'_, Result<Outcome, Refusal>> {
+        // Boxed, so that the codecs of all commands are compiled only in this crate.
+        Box::pin(self.deliver_with_retries(command))
+    }
+
+    async fn deliver_with_retries(&self, command: Command) -> Result<Outcome, Refusal> {
         let started = self.link.clock.monotonic();
         let heartbeat = matches!(command, Command::BrokerHeartbeat(_));
         let patience = match heartbeat {
@@ -111,7 +117,7 @@ impl Courier {
                     return Ok(decided.outcome);
                 }
                 Attempt::Refused(refusal) => return Err(refusal),
-                Attempt::TooLarge => return Box::pin(self.deliver_halves(command)).await,
+                Attempt::TooLarge => return self.deliver_halves(command).await,
                 Attempt::Perhaps if !command.is_repeatable() => return Err(perhaps()),
                 Attempt::Perhaps => unsure = true,
                 Attempt::NotDone => {}

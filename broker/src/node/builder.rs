@@ -287,13 +287,7 @@ impl NodeBuilder {
                 "a node in a cluster of processes cannot keep its data in memory; call NodeBuilder::data".to_owned(),
             ));
         }
-        Box::pin(Node::start_with_check(
-            options,
-            self.connect,
-            self.password_check,
-            self.actors,
-        ))
-        .await
+        Node::start_with_check(options, self.connect, self.password_check, self.actors).await
     }
 
     /// Starts a cluster of `nodes` nodes, numbered from 1, each of which is both broker and controller. The
@@ -347,12 +341,12 @@ impl NodeBuilder {
             }
             let mesh = MeshSource::Local(network.clone());
             let options = one.options(properties, &format!("node-{id}"), mesh)?;
-            starting.push(TaskGuard::spawn(Box::pin(Node::start_with_check(
+            starting.push(TaskGuard::spawn(Node::start_with_check(
                 options,
                 one.connect,
                 one.password_check,
                 one.actors,
-            ))));
+            )));
         }
         // Concurrently, so that a failure is reported while the other nodes wait for the failed one.
         try_join_all(starting.iter_mut().map(|node| async move {
