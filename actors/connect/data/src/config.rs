@@ -26,6 +26,7 @@ mod field;
 mod key;
 mod password;
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -90,11 +91,7 @@ impl std::error::Error for ConfigError {}
 
 /// Returns the keys of a configuration struct.
 pub fn definition<C: Config>() -> Vec<ConfigKey> {
-    Definition::of::<C>()
-        .fields
-        .into_iter()
-        .map(|field| field.key)
-        .collect()
+    Definition::of::<C>().into_keys()
 }
 
 /// Validates properties by the definitions of their keys alone. Unknown keys are ignored.
@@ -110,12 +107,29 @@ pub fn check(keys: &[ConfigKey], properties: &Properties) -> Vec<ConfigError> {
 /// # Errors
 /// Every key that is missing or invalid.
 pub fn parse<C: Config>(properties: &Properties) -> Result<C, Vec<ConfigError>> {
-    let definition = Definition::of::<C>();
+    let config = parse_any(&Definition::of::<C>(), properties, deserialize_boxed::<C>)?;
+    Ok(*config
+        .downcast::<C>()
+        .expect("it was deserialized as this type"))
+}
+
+type Deserialized = serde_json::Result<Box<dyn Any>>;
+
+fn deserialize_boxed<C: Config>(entries: &mut Entries<'_>) -> Deserialized {
+    Ok(Box::new(C::deserialize(entries)?))
+}
+
+/// The part of [`parse`] that is compiled only once.
+fn parse_any(
+    definition: &Definition,
+    properties: &Properties,
+    deserialize: fn(&mut Entries<'_>) -> Deserialized,
+) -> Result<Box<dyn Any>, Vec<ConfigError>> {
     let mut errors = Vec::new();
     let mut given = Vec::new();
     let error_of = |name: &str, value: Json| {
         let mut entries = Entries::new(vec![(name, value)]);
-        let error = C::deserialize(&mut entries).err();
+        let error = deserialize(&mut entries).err();
         error.filter(|_| entries.value_rejected)
     };
     for field in &definition.fields {
@@ -145,7 +159,7 @@ pub fn parse<C: Config>(properties: &Properties) -> Result<C, Vec<ConfigError>> 
                 .filter(|(name, _)| !definition.fields.iter().any(|f| f.key.is_named(name)));
             entries.extend(others.map(|(name, value)| (&**name, Json::from(&**value))));
         }
-        match C::deserialize(&mut Entries::new(entries)) {
+        match deserialize(&mut Entries::new(entries)) {
             Ok(config) => return Ok(config),
             Err(error) => whole = Some(error),
         }

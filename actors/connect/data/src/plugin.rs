@@ -80,16 +80,8 @@ impl<T: ?Sized> Factory<T> {
         documentation: &'static str,
         create: impl Fn(C) -> Result<Box<T>, Vec<ConfigError>> + Send + Sync + 'static,
     ) -> Self {
-        let class = class.into();
-        let simple = class.rsplit('.').next().unwrap_or(&class);
-        let pruned = ["Converter", "Transformation", "Predicate"]
-            .iter()
-            .find_map(|suffix| simple.strip_suffix(suffix));
-        let aliases = [Some(simple), pruned].into_iter().flatten();
-        let aliases = aliases
-            .filter(|alias| !alias.is_empty() && *alias != class)
-            .map(String::from)
-            .collect();
+        let class: String = class.into();
+        let aliases = default_aliases(&class);
         Self {
             class,
             aliases,
@@ -138,6 +130,18 @@ impl<T: ?Sized> Factory<T> {
     pub fn create(&self, properties: &Properties) -> Result<Box<T>, Vec<ConfigError>> {
         (self.create)(properties)
     }
+}
+
+fn default_aliases(class: &str) -> Vec<String> {
+    let simple = class.rsplit('.').next().unwrap_or(class);
+    let pruned = ["Converter", "Transformation", "Predicate"]
+        .iter()
+        .find_map(|suffix| simple.strip_suffix(suffix));
+    let aliases = [Some(simple), pruned].into_iter().flatten();
+    aliases
+        .filter(|alias| !alias.is_empty() && *alias != class)
+        .map(String::from)
+        .collect()
 }
 
 impl<T: ?Sized> Clone for Factory<T> {

@@ -4,6 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use schemars::generate::SchemaSettings;
+use schemars::{Schema, SchemaGenerator};
 use serde::de::value::{Error, StrDeserializer};
 use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -21,15 +22,17 @@ pub(super) struct Definition {
 
 impl Definition {
     pub(super) fn of<C: Config>() -> Self {
-        let settings = SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
-        let schema = settings
-            .into_generator()
-            .into_root_schema_for::<C>()
-            .to_value();
-        Self::new(&schema, &serde_names::<C>())
+        let names = serde_names(|probe| drop(C::deserialize(probe)));
+        Self::new(SchemaGenerator::into_root_schema_for::<C>, &names)
     }
 
-    fn new(schema: &Json, names: &[(&str, u64)]) -> Self {
+    pub(super) fn into_keys(self) -> Vec<ConfigKey> {
+        self.fields.into_iter().map(|field| field.key).collect()
+    }
+
+    fn new(generate: fn(SchemaGenerator) -> Schema, names: &[(&str, u64)]) -> Self {
+        let settings = SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
+        let schema = generate(settings.into_generator()).to_value();
         let position = |name: &str| names.iter().position(|(known, _)| *known == name);
         let mut fields = Vec::new();
         for (name, property) in schema["properties"].as_object().into_iter().flatten() {
@@ -157,15 +160,15 @@ fn text(value: &Json) -> Option<String> {
 ///
 /// JSON Schema has neither aliases nor the order of fields. Serde's derived code lists all names, and deserializes
 /// each to a variant of a private enum; names with the same variant are aliases of one field.
-fn serde_names<C: Config>() -> Vec<(&'static str, u64)> {
+fn serde_names(deserialize: fn(&mut Probe)) -> Vec<(&'static str, u64)> {
     let mut probe = Probe::default();
-    let _ = C::deserialize(&mut probe);
+    deserialize(&mut probe);
     let identify = |name: &&'static str| {
         let mut probe = Probe {
             name,
             ..Probe::default()
         };
-        let _ = C::deserialize(&mut probe);
+        deserialize(&mut probe);
         Some((*name, probe.field?))
     };
     probe.names.iter().filter_map(identify).collect()
