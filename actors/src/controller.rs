@@ -44,6 +44,7 @@ pub use message::{
     TopicResult, UpdateType,
 };
 pub use recovery::recovered_image;
+pub(crate) use state::owner_of;
 pub use state::{
     AlterConfigPolicy, ControllerSettings, CreateTopicPolicy, MAX_PARTITIONS_PER_REQUEST,
     PRODUCER_ID_BLOCK, check_topic_name, remote_deletions, topic_name_problem,

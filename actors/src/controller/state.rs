@@ -67,6 +67,7 @@ mod topics;
 
 pub use cluster::PRODUCER_ID_BLOCK;
 pub use names::{check_topic_name, topic_name_problem};
+pub(crate) use tiering::owner_of;
 pub use tiering::remote_deletions;
 pub use topics::MAX_PARTITIONS_PER_REQUEST;
 

@@ -15,8 +15,8 @@ use odeon_model::PartitionId;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::group_offsets::GroupOffsets;
-use super::restore::owner_of;
 use super::{SharedStore, TieringError, envelope};
+use crate::controller::owner_of;
 use crate::group::GroupProgress;
 use crate::lag::read_groups;
 use crate::node::NodeHandle;
@@ -61,6 +61,11 @@ impl OffsetArchiver {
             self.node.clock.sleep(interval).await;
             let coordinators = self.node.groups.all();
             written.retain(|known, _| coordinators.iter().any(|(partition, _)| partition == known));
+            // Objects that were written for the last tiered topic must still be deleted.
+            if written.values().all(Written::is_empty) && !has_tiered_topic(&self.node.image.get())
+            {
+                continue;
+            }
             for (partition, coordinator) in coordinators {
                 // Taken first, so that a deleted topic's offsets are not stored for a new topic of the same name.
                 let image = self.node.image.get();
@@ -100,6 +105,12 @@ impl OffsetArchiver {
         }
         Ok(())
     }
+}
+
+fn has_tiered_topic(image: &MetadataImage) -> bool {
+    image
+        .topics()
+        .any(|topic| owner_of(image, &topic.name).is_some())
 }
 
 /// Returns a coordinator's objects by key: one for each tiered topic in which it has offsets.

@@ -18,7 +18,7 @@ use super::group_offsets::{GroupOffsets, Offsets};
 use super::{
     Manifest, RemotePartition, RemoteSegment, SharedStore, TieringError, TopicFile, envelope,
 };
-use crate::controller::{NewTopic, TopicOrigin};
+use crate::controller::{NewTopic, TopicOrigin, owner_of};
 use crate::node::NodeHandle;
 
 mod configs;
@@ -40,12 +40,6 @@ fn store_of(node: &NodeHandle) -> Result<&SharedStore> {
     store.ok_or_else(|| {
         other("the broker has no tiered storage; start it with the settings of the store")
     })
-}
-
-/// Returns the owner of a topic that is tiered.
-pub(super) fn owner_of(image: &MetadataImage, topic: &str) -> Option<Uuid> {
-    let owner = image.config_value(&ConfigResource::topic(topic), REMOTE_OWNER)?;
-    owner.parse().ok()
 }
 
 /// Makes `count` requests, a few at a time, and returns their results in order.

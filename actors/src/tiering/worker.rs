@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use odeon_kernel::clock::timeout;
+use odeon_kernel::supervisor::Backoff;
 use odeon_kernel::task::catch_panic;
 use odeon_log::ClosedSegment;
 use odeon_model::{ErrorCode, Offset, Uuid};
@@ -69,14 +70,14 @@ impl Worker {
         let setting = |name: &str| {
             Duration::from_millis(node.broker_number(name).unwrap_or(1).unsigned_abs())
         };
-        let mut backoff = Duration::ZERO;
+        let mut failures = 0_u32;
         while is_current(&self.route.view, self.owner) {
             let result = catch_panic(self.round())
                 .await
                 .unwrap_or_else(|panic| Err(TieringError::Other(panic)));
             self.report(result.as_ref().err());
             if let Ok(has_worked) = result {
-                backoff = Duration::ZERO;
+                failures = 0;
                 if !has_worked {
                     let _ = timeout(
                         &*node.clock,
@@ -93,10 +94,10 @@ impl Worker {
                 Some(_) => setting("remote.log.manager.task.retry.backoff.max.ms"),
                 None => LOAD_BACKOFF_MAX,
             };
-            backoff = (backoff * 2)
-                .max(setting("remote.log.manager.task.retry.backoff.ms"))
-                .min(longest);
-            node.clock.sleep(backoff).await;
+            let backoff =
+                Backoff::new(setting("remote.log.manager.task.retry.backoff.ms"), longest);
+            failures = failures.saturating_add(1);
+            node.clock.sleep(backoff.delay(failures)).await;
         }
         for _ in 0..DISCARD_ATTEMPTS {
             if self.discard().await {

@@ -21,10 +21,10 @@ pub fn remote_deletions(image: &MetadataImage) -> Vec<(TopicId, Uuid)> {
     pending.into_iter().filter_map(parse).collect()
 }
 
-fn owner_of(image: &MetadataImage, topic: &str) -> Option<String> {
-    image
-        .config_value(&ConfigResource::topic(topic), REMOTE_OWNER)
-        .map(|owner| owner.to_string())
+/// Returns a topic's owner, or `None` if it is not tiered. The controller stores only valid ids.
+pub(crate) fn owner_of(image: &MetadataImage, topic: &str) -> Option<Uuid> {
+    let owner = image.config_value(&ConfigResource::topic(topic), REMOTE_OWNER)?;
+    owner.parse().ok()
 }
 
 fn set_deletion(draft: &mut Draft, topic_id: TopicId, owner: Option<String>) {
@@ -41,7 +41,7 @@ fn set_deletion(draft: &mut Draft, topic_id: TopicId, owner: Option<String>) {
 pub(super) fn delete_objects(draft: &mut Draft, topic: &str) {
     let topic_id = draft.image.topic(topic).map(|topic| topic.id);
     if let Some((topic_id, owner)) = topic_id.zip(owner_of(&draft.image, topic)) {
-        set_deletion(draft, topic_id, Some(owner));
+        set_deletion(draft, topic_id, Some(owner.to_string()));
     }
 }
 
