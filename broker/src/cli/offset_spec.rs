@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use odeon_client::{OffsetSpec, OffsetTarget};
+use odeon_connect::data::{civil_date, epoch_day};
 
 use super::units::parse_duration;
 
@@ -92,8 +93,8 @@ fn parse_time(text: &str) -> Option<i64> {
     if !(1..=12).contains(&month) || !(1..=31).contains(&day) || !(1970..=9999).contains(&year) {
         return None;
     }
-    let days = days_since_1970(year, month, day);
-    if days >= days_since_1970(year + month / 12, month % 12 + 1, 1) {
+    let days = epoch_day(year as i32, month as u32, day as u32);
+    if civil_date(days) != (year, month as u32, day as u32) {
         return None;
     }
     let (clock, zone) = match rest.find(['Z', '+', '-']) {
@@ -132,16 +133,6 @@ fn numbers<const N: usize>(text: &str, by: char) -> Option<[i64; N]> {
         *number = part.parse().ok().filter(|_| is_number)?;
     }
     parts.next().is_none().then_some(numbers)
-}
-
-/// Days between 1970-01-01 and a date of the Gregorian calendar.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    // The year begins in March here, so that the leap day is its last.
-    let year = if month <= 2 { year - 1 } else { year };
-    let month = (month + 9) % 12;
-    let leap_days = year / 4 - year / 100 + year / 400;
-    let days_to_month = (153 * month + 2) / 5;
-    year * 365 + leap_days + days_to_month + day - 1 - 719_468
 }
 
 #[cfg(test)]

@@ -6,5 +6,6 @@ mod regex;
 pub(crate) mod text;
 
 pub(crate) use calendar::DAY_MS;
+pub use calendar::{civil_date, epoch_day};
 pub(crate) use date_pattern::DatePattern;
 pub use regex::{JavaRegex, Replacement};

@@ -27,7 +27,7 @@ pub use config::{Config, ConfigError, ConfigKey, KeyType, Password, Properties};
 pub use converter::converters;
 pub use decimal::Decimal;
 pub use error::DataError;
-pub use java::{JavaRegex, Replacement};
+pub use java::{JavaRegex, Replacement, civil_date, epoch_day};
 pub use json::MAX_DEPTH;
 pub use plugin::{Converter, Factory, Predicate, Transform, unsupported};
 pub use predicate::predicates;

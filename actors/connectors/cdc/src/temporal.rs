@@ -1,9 +1,10 @@
 //! Dates, times and timestamps under `time.precision.mode`, in the proleptic Gregorian calendar.
 //!
-//! The calendar is computed here because PostgreSQL's years reach far beyond the 9999 of date libraries.
+//! No date library is used, because PostgreSQL's years reach far beyond 9999.
 
 use std::fmt::Write;
 
+pub use odeon_connect::data::{civil_date, epoch_day};
 use odeon_connect::{Schema, Value};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -145,26 +146,6 @@ impl TimeFormat {
             Self::Iso => Some(iso_timestamp(seconds, micros, 0).into()),
         }
     }
-}
-
-/// The days since 1970-01-01. The year before 1 is 0; months and days count from 1.
-pub fn epoch_day(year: i32, month: u32, day: u32) -> i64 {
-    // A year that starts in March has its leap day last.
-    let months = i64::from(year) * 12 + i64::from(month) - 3;
-    let (year, month) = (months.div_euclid(12), months.rem_euclid(12));
-    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    year * 365 + leap_days + (153 * month + 2) / 5 + i64::from(day) - 719_469
-}
-
-/// The year, month and day of [`epoch_day`].
-pub fn civil_date(epoch_day: i64) -> (i64, u32, u32) {
-    let days = epoch_day + 719_468;
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = (day - (365 * year + year / 4 - year / 100)) as u32;
-    let month = (5 * day + 2) / 153;
-    let year = era * 400 + year + i64::from(month >= 10);
-    (year, (month + 2) % 12 + 1, day - (153 * month + 2) / 5 + 1)
 }
 
 /// Writes an instant such as `2024-02-29T01:02:03.4Z`, with at least `min_digits` fraction digits.

@@ -13,16 +13,26 @@ pub(super) fn first_of_month(year: i64, month: i64) -> i64 {
 
 /// Returns the year, the month from 0, and the day of the month from 1.
 pub(super) fn civil(day: i64) -> (i64, i64, i64) {
-    // 400 years have 4,800 months and 146,097 days; the estimate is at most one month off.
-    let estimate = (day * 4800).div_euclid(146_097);
-    let month = (estimate - 1..=estimate + 1)
-        .rfind(|month| first_of_month(1970, *month) <= day)
-        .unwrap_or(estimate);
-    (
-        1970 + month.div_euclid(12),
-        month.rem_euclid(12),
-        day - first_of_month(1970, month) + 1,
-    )
+    let (year, month, day) = civil_date(day);
+    (year, i64::from(month) - 1, i64::from(day))
+}
+
+/// The days since 1970-01-01 in the proleptic Gregorian calendar. The year before 1 is 0; months and days count from 1.
+#[inline]
+pub fn epoch_day(year: i32, month: u32, day: u32) -> i64 {
+    first_of_month(i64::from(year), i64::from(month) - 1) + i64::from(day) - 1
+}
+
+/// The year, month and day of [`epoch_day`].
+#[inline]
+pub fn civil_date(epoch_day: i64) -> (i64, u32, u32) {
+    let days = epoch_day + 719_468;
+    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
+    let day = (day - (365 * year + year / 4 - year / 100)) as u32;
+    let month = (5 * day + 2) / 153;
+    let year = era * 400 + year + i64::from(month >= 10);
+    (year, (month + 2) % 12 + 1, day - (153 * month + 2) / 5 + 1)
 }
 
 /// Returns the day of the week; Sunday is 0.
