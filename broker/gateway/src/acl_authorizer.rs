@@ -1,6 +1,6 @@
 //! The built-in authorizer, which applies the cluster's ACLs. Kafka: `StandardAuthorizer`.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -85,10 +85,7 @@ impl AclAuthorizer {
         ];
         let mut out = String::new();
         for (name, help, value) in gauges {
-            let _ = writeln!(
-                out,
-                "# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}"
-            );
+            out.push_str(&crate::metrics::single(name, "gauge", help, &value));
         }
         out
     }

@@ -3,7 +3,6 @@
 //! Recording an event only adds it to a bounded queue in memory, so a slow disk delays no request. The
 //! [`AuditWriter`] drains the queue. Without `odeon.audit.log.file`, only denials are recorded, in the node's log.
 
-use std::fmt::Write as _;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -105,10 +104,7 @@ impl AuditLog {
         let mut out = String::new();
         for (name, help, value) in counters {
             let value = value.load(Ordering::Relaxed);
-            let _ = writeln!(
-                out,
-                "# HELP {name} {help}\n# TYPE {name} counter\n{name} {value}"
-            );
+            out.push_str(&crate::metrics::single(name, "counter", help, &value));
         }
         out
     }

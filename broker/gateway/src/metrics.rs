@@ -1,6 +1,6 @@
 //! What is counted of requests, connections and writes, in Prometheus' text format.
 
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -232,7 +232,7 @@ impl RequestMetrics {
             ),
         ];
         for (name, help, scale, column) in columns {
-            let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} counter");
+            out.push_str(&header(name, "counter", help));
             for (key, row) in self.apis.iter().enumerate() {
                 if row.requests() == 0 {
                     continue;
@@ -245,10 +245,7 @@ impl RequestMetrics {
         }
         let mut gauge = |name: &str, kind: &str, help: &str, value: &AtomicU64| {
             let value = value.load(Ordering::Relaxed);
-            let _ = writeln!(
-                out,
-                "# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}"
-            );
+            out.push_str(&single(name, kind, help, &value));
         };
         gauge(
             "odeon_connections",
@@ -283,5 +280,15 @@ pub fn of_logs(logs: &LogManager) -> String {
     let name = "odeon_log_slow_writes_total";
     let help = "Writes to the page cache that took more than 5 ms.";
     let count: u64 = logs.directories().map(|dir| dir.stalls().count()).sum();
-    format!("# HELP {name} {help}\n# TYPE {name} counter\n{name} {count}\n")
+    single(name, "counter", help, &count)
+}
+
+/// The lines that precede a metric's samples in the Prometheus text format.
+pub(crate) fn header(name: &str, kind: &str, help: &str) -> String {
+    format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")
+}
+
+/// A metric without labels in the Prometheus text format.
+pub(crate) fn single(name: &str, kind: &str, help: &str, value: &dyn Display) -> String {
+    format!("{}{name} {value}\n", header(name, kind, help))
 }

@@ -167,7 +167,7 @@ impl TlsListeners {
         let mut out = String::new();
         let mut family =
             |name: &str, kind: &str, help: &str, value: fn(&ListenerTls) -> Option<i64>| {
-                let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
+                out.push_str(&crate::metrics::header(name, kind, help));
                 for (listener, tls) in &self.listeners {
                     if let Some(value) = value(tls) {
                         let _ = writeln!(out, "{name}{{listener={listener:?}}} {value}");
@@ -189,10 +189,7 @@ impl TlsListeners {
         let name = "odeon_tls_handshake_failures_total";
         let help = "TLS handshakes that failed because of a certificate or a protocol mismatch.";
         let count = self.failures.count.load(Ordering::Relaxed);
-        let _ = writeln!(
-            out,
-            "# HELP {name} {help}\n# TYPE {name} counter\n{name} {count}"
-        );
+        out.push_str(&crate::metrics::single(name, "counter", help, &count));
         out
     }
 }

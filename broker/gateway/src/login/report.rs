@@ -1,7 +1,6 @@
 //! Counts and logs logins.
 
 use std::collections::HashMap;
-use std::fmt::Write as _;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -146,10 +145,7 @@ impl Report {
         ];
         let mut out = String::new();
         for (name, kind, help, value) in rows {
-            let _ = writeln!(
-                out,
-                "# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}"
-            );
+            out.push_str(&crate::metrics::single(name, kind, help, &value));
         }
         out
     }
