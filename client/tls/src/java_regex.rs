@@ -88,7 +88,24 @@ impl Substitution {
 }
 
 fn compile(pattern: &str) -> Result<Regex, String> {
+    if let Some(construct) = misread_construct(pattern) {
+        return Err(format!(
+            "has an unsupported pattern: {construct} is not supported"
+        ));
+    }
     Regex::new(&from_java(pattern)).map_err(|error| format!("has an unsupported pattern: {error}"))
+}
+
+/// Finds what `regex-lite` accepts with another meaning than Java, and could thus map a principal to another user.
+fn misread_construct(pattern: &str) -> Option<&'static str> {
+    // The first two alternatives skip escapes and character classes.
+    const TOKENS: &str =
+        r"\\(?:x\{\w*\}|.)|\[\^?\]?(?:\\.|[^\]\\])*\]|((?:[*+?]|\{[\d,]+\})\+)|(\(\?[a-z]*U)";
+    let tokens = Regex::new(TOKENS).expect("the pattern is valid");
+    tokens.captures_iter(pattern).find_map(|token| {
+        let possessive = token.get(1).map(|_| "a possessive quantifier");
+        possessive.or(token.get(2).map(|_| "the flag U"))
+    })
 }
 
 /// `\<` and `\>` are literals in Java and word boundaries in Rust.
@@ -145,4 +162,25 @@ fn reference(characters: &mut Peekable<Chars<'_>>, pattern: &Regex) -> Option<Pi
     }
     // Kafka keeps a reference to a group that does not exist as text.
     Some(group.map_or(Piece::Literal('$'), Piece::Group))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn constructs_that_java_reads_differently_are_rejected() {
+        for pattern in ["CN=(.*+),.*", "[a]++", "a?+", "a{1,2}+", r"\\++", "(?iU)a*"] {
+            let error = WholeMatch::new(pattern).unwrap_err();
+            assert!(error.ends_with("is not supported"), "{pattern}: {error}");
+        }
+        for (pattern, text) in [
+            (r"\++", "++"),
+            (r"[\]*+]+", "]*"),
+            (r"\x{41}+", "AA"),
+            ("(?i:U)+?", "u"),
+        ] {
+            assert!(WholeMatch::new(pattern).unwrap().matches(text), "{pattern}");
+        }
+    }
 }
