@@ -21,7 +21,6 @@ use odeon_kernel::{Blocking, MemoryDisk, Rng, Seams, SharedDisk, TaskGuard, Watc
 use odeon_model::Uuid;
 use odeon_model::config::BrokerConfig;
 
-mod acls;
 mod address;
 mod adopt;
 mod application;
@@ -32,24 +31,20 @@ mod disk_watchdog;
 mod error;
 mod find;
 mod health;
-mod http;
-mod links;
 mod local;
 mod locate;
 mod mesh;
 mod metrics;
 mod open;
-mod private;
 mod probes;
 mod ready;
 pub(crate) mod registry;
 mod runtime;
-mod sasl;
+mod security;
 mod start;
 mod stop;
 mod supported;
 pub(crate) mod tiering;
-mod tls;
 mod tree;
 
 pub use adopt::{AdoptError, AdoptedTopic, TopicAdoption};
@@ -61,7 +56,8 @@ pub(crate) use directories::recovery::Survivor;
 pub use error::NodeError;
 pub use mesh::MeshSource;
 use runtime::SystemRuntime;
-pub(crate) use sasl::FIRST_USERS;
+pub(crate) use security::sasl::FIRST_USERS;
+use security::{acls, http, links, permissions, sasl, tls};
 
 /// Longer than any node runs.
 const NEVER: Duration = Duration::from_secs(365 * 86_400);

@@ -287,7 +287,7 @@ async fn quorum(parts: QuorumParts) -> Result<Opened, NodeError> {
         })
     };
     parts.blocking.run(join).await?;
-    super::private::restrict_metadata(&parts.disk, &dir, parts.blocking).await?;
+    super::permissions::restrict_metadata(&parts.disk, &dir, parts.blocking).await?;
     let (machine, image) = ImageStateMachine::new(cluster_id.clone());
     let mut quorum = QuorumConfig::new(
         config.node_id,

@@ -32,9 +32,9 @@ use odeon_protocol::messages::fetch_response::{
 };
 use odeon_protocol::messages::{FetchRequest, FetchResponse};
 
+use super::fetch_reader::{Part, Reading};
 use super::lookup;
 use super::read::{Read, carried, limits};
-use super::reading::{Part, Reading};
 use super::repeats::drop_fetch_repeats;
 use crate::context::RequestContext;
 use crate::session::{SessionRequest, Told, TopicRef, Wanted};

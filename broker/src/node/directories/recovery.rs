@@ -170,7 +170,7 @@ impl<'a> Survivor<'a> {
         if disk.exists(&temporary) {
             disk.remove_dir_all(&temporary)?;
         }
-        crate::node::private::create_restricted(disk, &temporary)?;
+        crate::node::permissions::create_restricted(disk, &temporary)?;
         let own = Voter {
             node_id: self.config.node_id,
             directory_id: identity(disk, parent)?.directory_id,

@@ -16,14 +16,14 @@ use odeon_security::sasl::delegation::DelegationSettings;
 use odeon_security::sasl::settings::{Sources, check_classes};
 use odeon_security::sasl::{Mechanism, SaslSettings, first_users};
 
-use super::NodeError;
+use crate::node::NodeError;
 
 mod fetch;
 #[cfg(feature = "gssapi")]
 mod kerberos;
 mod refresher;
 
-pub(super) use refresher::KeySetRefresher;
+pub(in crate::node) use refresher::KeySetRefresher;
 
 const JAAS_FILE: &str = "odeon.sasl.jaas.file";
 /// The setting behind `--add-scram`.
@@ -31,16 +31,16 @@ pub(crate) const FIRST_USERS: &str = "odeon.sasl.add.scram";
 
 /// What a node needs for logins.
 #[derive(Debug)]
-pub(super) struct Prepared {
-    pub(super) logins: LoginConfig,
+pub(in crate::node) struct Prepared {
+    pub(in crate::node) logins: LoginConfig,
     /// The credentials that this node writes if it becomes the first controller of a new cluster.
-    pub(super) first_users: Vec<UserScramCredentialRecord>,
+    pub(in crate::node) first_users: Vec<UserScramCredentialRecord>,
     /// One for each listener that has a key set.
-    pub(super) refreshers: Vec<KeySetRefresher>,
+    pub(in crate::node) refreshers: Vec<KeySetRefresher>,
 }
 
 /// Reads and checks all SASL settings, and fetches the key sets.
-pub(super) async fn prepare(
+pub(in crate::node) async fn prepare(
     config: &BrokerConfig,
     password_check: Option<PasswordCheck>,
     blocking: Blocking,
@@ -152,7 +152,7 @@ fn read(
 }
 
 /// Reads the JAAS file that `odeon.sasl.jaas.file` names. Without that key, the result has no sections.
-pub(super) fn jaas_file(config: &BrokerConfig) -> Result<JaasFile, ConfigError> {
+pub(in crate::node) fn jaas_file(config: &BrokerConfig) -> Result<JaasFile, ConfigError> {
     let Some(path) = text(config, JAAS_FILE) else {
         return Ok(JaasFile::new());
     };
@@ -169,7 +169,10 @@ pub(super) fn jaas_file(config: &BrokerConfig) -> Result<JaasFile, ConfigError> 
 }
 
 /// Reports what became of `--add-scram`, once the node has the cluster's metadata.
-pub(super) fn report_first_users(first_users: &[UserScramCredentialRecord], image: &MetadataImage) {
+pub(in crate::node) fn report_first_users(
+    first_users: &[UserScramCredentialRecord],
+    image: &MetadataImage,
+) {
     for record in first_users {
         let user = &record.name;
         match image.scram_credential(record.mechanism, user) {

@@ -6,7 +6,7 @@ use odeon_kernel::{Blocking, SharedDisk};
 use odeon_quorum::StartError;
 
 /// Creates the metadata log's directory if it is missing, and restricts it to its owner.
-pub(super) async fn restrict_metadata(
+pub(in crate::node) async fn restrict_metadata(
     disk: &SharedDisk,
     dir: &Path,
     blocking: Blocking,
@@ -16,7 +16,7 @@ pub(super) async fn restrict_metadata(
 }
 
 /// The blocking form of [`restrict_metadata`].
-pub(super) fn create_restricted(disk: &SharedDisk, dir: &Path) -> std::io::Result<()> {
+pub(in crate::node) fn create_restricted(disk: &SharedDisk, dir: &Path) -> std::io::Result<()> {
     disk.create_dir_all(dir)?;
     // Some volumes have no permissions, or belong to another user. Such a node started before, and still does.
     if let Err(error) = disk.make_private(dir) {

@@ -10,10 +10,10 @@ use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
 use odeon_kernel::{Blocking, SharedClock, Slot};
 use odeon_model::config::{BrokerConfig, SecurityInUse};
 
-use super::NodeError;
+use crate::node::NodeError;
 
 /// Loads the stores that the node's own properties name.
-pub(super) async fn load(
+pub(in crate::node) async fn load(
     config: &BrokerConfig,
     clock: &SharedClock,
     audit: &Arc<AuditLog>,
@@ -36,7 +36,7 @@ pub(super) async fn load(
 }
 
 /// Applies the TLS settings that were changed at run time, which a node knows only once it has the metadata.
-pub(super) async fn apply_stored(gateway: &GatewayState) -> Result<(), NodeError> {
+pub(in crate::node) async fn apply_stored(gateway: &GatewayState) -> Result<(), NodeError> {
     let applied = gateway.tls.refresh(&gateway.node).await;
     applied.map_err(|error| {
         NodeError::Unsupported(format!(
@@ -46,7 +46,7 @@ pub(super) async fn apply_stored(gateway: &GatewayState) -> Result<(), NodeError
 }
 
 /// Returns the actor that reloads the stores, if a listener uses TLS.
-pub(super) fn reloader(gateway: &Arc<GatewayState>) -> Option<ChildSpec> {
+pub(in crate::node) fn reloader(gateway: &Arc<GatewayState>) -> Option<ChildSpec> {
     if gateway.tls.is_empty() {
         return None;
     }

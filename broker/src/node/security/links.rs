@@ -25,13 +25,13 @@ use odeon_model::config::{BrokerConfig, SecurityProtocol};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
-use super::NodeError;
-use super::open::Bound;
+use crate::node::NodeError;
+use crate::node::open::Bound;
 
 mod credentials;
 
 use credentials::{Credentials, Rules};
-pub(super) use credentials::{SECRET, SECRET_FILE};
+pub(in crate::node) use credentials::{SECRET, SECRET_FILE};
 
 const ALLOW_PLAINTEXT: &str = "odeon.cluster.allow.plaintext";
 /// How long TLS is tried before a plaintext connection. A node of release 0.1.0 that is starting does not respond.
@@ -50,7 +50,7 @@ struct Route {
 
 /// The security of a node's links.
 #[derive(Debug)]
-pub(super) struct Links {
+pub(in crate::node) struct Links {
     to_controllers: Arc<Route>,
     to_brokers: Arc<Route>,
     /// The listeners of this node that accept links.
@@ -61,7 +61,7 @@ pub(super) struct Links {
 
 impl Links {
     /// Decides how links are secured. Blocks while it reads the secret and the JAAS file.
-    pub(super) fn new(entry: &super::mesh::Entry<'_>) -> Result<Self, NodeError> {
+    pub(in crate::node) fn new(entry: &crate::node::mesh::Entry<'_>) -> Result<Self, NodeError> {
         let (config, tls) = (entry.config, entry.tls);
         let network = &config.network;
         let mut addresses = entry
@@ -117,7 +117,11 @@ impl Links {
     }
 
     /// Lets other nodes connect to the controller listeners and the inter-broker listener.
-    pub(super) fn share(&self, mesh: &ClusterMesh, bound: &mut [Bound]) -> Result<(), NodeError> {
+    pub(in crate::node) fn share(
+        &self,
+        mesh: &ClusterMesh,
+        bound: &mut [Bound],
+    ) -> Result<(), NodeError> {
         for Bound {
             listener,
             listening,
@@ -162,7 +166,7 @@ impl Links {
     }
 }
 
-pub(super) fn has_secured_controller_listener(config: &BrokerConfig) -> bool {
+pub(in crate::node) fn has_secured_controller_listener(config: &BrokerConfig) -> bool {
     let name = config.network.controller_listener_names.first();
     name.is_some_and(|name| credentials::protocol(config, name) != SecurityProtocol::Plaintext)
 }

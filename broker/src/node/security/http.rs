@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use odeon_gateway::http::HttpSettings;
 use odeon_model::config::BrokerConfig;
 
-use super::Node;
+use crate::node::Node;
 
 /// Warns of a console that requires a login but cannot accept one.
-pub(super) fn warn_of_closed_console(config: &BrokerConfig, address: SocketAddr) {
+pub(in crate::node) fn warn_of_closed_console(config: &BrokerConfig, address: SocketAddr) {
     if HttpSettings::read(config).lacks_tls(address.ip()) {
         tracing::warn!(
             %address,

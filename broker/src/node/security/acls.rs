@@ -14,12 +14,12 @@ use odeon_model::config::{BrokerConfig, Value};
 use odeon_model::{NodeId, Uuid};
 use odeon_security::acl::AclPolicy;
 
-use super::{NodeError, NodeOptions};
+use crate::node::{NodeError, NodeOptions};
 
 /// The value of `authorizer.class.name` that selects the built-in authorizer.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 /// The default principal of clients in the node's process. No login can yield it, because its type is not `User`.
-pub(super) const LOCAL_SUPER_USER: &str = "Odeon:local";
+pub(in crate::node) const LOCAL_SUPER_USER: &str = "Odeon:local";
 const ANONYMOUS: &str = "User:ANONYMOUS";
 const LOCAL_PRINCIPAL_KEY: &str = "odeon.acl.local.principal";
 const AUDIT_FILE_KEY: &str = "odeon.audit.log.file";
@@ -32,7 +32,7 @@ pub(crate) fn is_enabled(config: &BrokerConfig) -> bool {
 }
 
 /// The principal of clients in the node's process.
-pub(super) fn local_principal(config: &BrokerConfig) -> &str {
+pub(in crate::node) fn local_principal(config: &BrokerConfig) -> &str {
     match is_enabled(config) {
         true => text(config, LOCAL_PRINCIPAL_KEY).unwrap_or(LOCAL_SUPER_USER),
         false => ANONYMOUS,
@@ -40,7 +40,7 @@ pub(super) fn local_principal(config: &BrokerConfig) -> &str {
 }
 
 /// The principal of the node's Connect worker on this node. The worker checks its connectors' rights itself.
-pub(super) fn worker_principal(config: &BrokerConfig) -> &'static str {
+pub(in crate::node) fn worker_principal(config: &BrokerConfig) -> &'static str {
     match is_enabled(config) {
         true => LOCAL_SUPER_USER,
         false => ANONYMOUS,
@@ -49,16 +49,19 @@ pub(super) fn worker_principal(config: &BrokerConfig) -> &'static str {
 
 /// A node's authorizer and audit log.
 #[derive(Debug, Clone)]
-pub(super) struct Authorization {
-    pub(super) authorizer: Arc<dyn Authorizer>,
+pub(in crate::node) struct Authorization {
+    pub(in crate::node) authorizer: Arc<dyn Authorizer>,
     /// The same authorizer, if it is the built-in one.
-    pub(super) acls: Option<Arc<AclAuthorizer>>,
-    pub(super) audit: Arc<AuditLog>,
+    pub(in crate::node) acls: Option<Arc<AclAuthorizer>>,
+    pub(in crate::node) audit: Arc<AuditLog>,
 }
 
 impl Authorization {
     /// Validates the settings, and creates the audit log's file.
-    pub(super) fn new(options: &NodeOptions, clock: &SharedClock) -> Result<Self, NodeError> {
+    pub(in crate::node) fn new(
+        options: &NodeOptions,
+        clock: &SharedClock,
+    ) -> Result<Self, NodeError> {
         let config = &options.config;
         let acls = built_in(options)?.map(Arc::new);
         let sink = match text(config, AUDIT_FILE_KEY) {
@@ -78,7 +81,11 @@ impl Authorization {
 
     /// Keeps the ACLs as new as the metadata image. A broker's ACLs count as loaded once the image has the
     /// registration of this process, which follows every change that was made before the start.
-    pub(super) fn observer(&self, node_id: NodeId, incarnation_id: Uuid) -> Option<ImageObserver> {
+    pub(in crate::node) fn observer(
+        &self,
+        node_id: NodeId,
+        incarnation_id: Uuid,
+    ) -> Option<ImageObserver> {
         let acls = self.acls.clone()?;
         Some(Box::new(
             move |before: &MetadataImage, image: &MetadataImage| {
@@ -95,7 +102,10 @@ impl Authorization {
 /// A node that is only a controller does not register, and a broker's registration can be late. So ACLs and users also
 /// count as loaded once the node has applied everything that the active controller had committed. The task ends with
 /// `life`.
-pub(super) fn load_after_catching_up(gateway: &Arc<GatewayState>, mut life: watch::Receiver<()>) {
+pub(in crate::node) fn load_after_catching_up(
+    gateway: &Arc<GatewayState>,
+    mut life: watch::Receiver<()>,
+) {
     let lacks_acls = gateway.acls.is_some() && !gateway.node.config.roles.broker;
     if !lacks_acls && !gateway.logins.uses_sasl() {
         return;
@@ -126,7 +136,7 @@ async fn catch_up(node: &NodeHandle) -> Option<()> {
 }
 
 /// The actor that writes the audit log, if the node has one.
-pub(super) fn audit_writer(gateway: &GatewayState) -> Option<ChildSpec> {
+pub(in crate::node) fn audit_writer(gateway: &GatewayState) -> Option<ChildSpec> {
     let arguments = (gateway.audit.clone(), gateway.node.blocking);
     let slot = Slot::new(gateway.node.clock.clone());
     let make = move || (AuditWriter, arguments.clone());
