@@ -1,15 +1,14 @@
-//! ClusterController: decides what the cluster's metadata becomes.
+//! ClusterController: decides all changes to the cluster's metadata.
 //!
-//! - **Supervised by** `Roles`, on every controller-eligible node; permanent. It is active on the
-//!   leader of the metadata quorum only; elsewhere it answers `NOT_CONTROLLER`.
-//! - **Owns** the proposed image (what the metadata will be once everything it wrote is committed)
-//!   and the heartbeat sessions of the brokers.
-//! - **Receives** one message per public method of [`ControllerHandle`], from anyone on this node,
-//!   and from brokers elsewhere through `link`.
-//! - **Changes** the metadata log, through [`odeon_quorum::Quorum::propose`]. Decisions are taken in
-//!   `state` without I/O; the actor only writes and answers.
-//! - **A restart**, or a lost leadership, forgets the proposed image: callers get "perhaps", and it
-//!   begins again from what is committed, after an entry of its own has been.
+//! - **Supervised by** `Roles`, on every controller-eligible node; permanent. It is active only on the leader of the
+//!   metadata quorum, and replies `NOT_CONTROLLER` elsewhere.
+//! - **Owns** the proposed image (the committed metadata plus this controller's uncommitted records) and the brokers'
+//!   heartbeat sessions.
+//! - **Receives** commands through [`ControllerHandle`], from this node or, through `link`, from other nodes.
+//! - **Changes** the metadata log, through [`odeon_quorum::Quorum::propose`]. `state` makes the decisions without I/O;
+//!   the actor writes their records and replies once those are committed.
+//! - **A restart** or a loss of leadership discards the proposed image, and the outcome of pending commands is unknown.
+//!   The next active controller commits an entry of its own, then starts from the committed image.
 
 mod acls;
 mod actor;

@@ -13,17 +13,17 @@ pub(crate) const FIRST_RANGE_START: ProducerId = 1 << 40;
 /// One incarnation of a producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Producer {
-    /// Its id.
+    /// The producer id.
     pub id: ProducerId,
-    /// Its epoch: a newer one fences it.
+    /// The producer epoch. A higher epoch fences this incarnation.
     pub epoch: ProducerEpoch,
 }
 
 impl Producer {
-    /// No producer.
+    /// The value that stands for no producer in Kafka's protocol.
     pub const NONE: Self = Self { id: -1, epoch: -1 };
 
-    /// A producer by its id and epoch.
+    /// Combines an id and an epoch.
     pub const fn new(id: ProducerId, epoch: ProducerEpoch) -> Self {
         Self { id, epoch }
     }

@@ -1,13 +1,16 @@
-//! The effects of a ClusterController: becoming active, writing what was decided, answering.
+//! The controller's I/O shell: it follows the quorum's leadership, writes metadata records and sends replies.
 //!
 //! ```text
-//! role: ready in term t  -> Activating: an empty entry of ours, applied = we know everything
-//!                        -> Active: a shell around the newest image; first the activation records
-//! Decide                 -> draft on the proposed image, stage, cast(Flush)
-//! Flush                  -> everything staged becomes one change, in order behind those before it
-//! Written(index)         -> replies go out; an error ends the activation
-//! role: anything else    -> Standby: replies that wait are told "perhaps"
+//! RoleChanged(ready) -> Activating: propose an empty entry and queue commands
+//! CaughtUp           -> Active: start from the committed image and stage the activation records
+//! Decide             -> decide on the proposed image, stage the records, queue a Flush
+//! Flush              -> propose all staged records as one change, after the earlier ones
+//! Written            -> send the replies, or go on standby if the write failed
+//! RoleChanged(other) -> Standby: pending replies report an unknown outcome
 //! ```
+//!
+//! No command is decided until all entries of earlier controllers are applied. A decision is returned to the caller
+//! only after its own records and all earlier ones are committed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,7 +27,9 @@ use odeon_quorum::{ProposeError, Proposed, Proposer, Quorum, QuorumRole};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::deaths;
-use super::dispatch::{Answer, decide, later, not_controller, overloaded, perhaps, refuse};
+use super::dispatch::{
+    PendingReply, decide, defer_reply, not_controller, overloaded, refuse, unknown_outcome,
+};
 use super::handle::ControllerHandle;
 use super::message::Refusal;
 use super::state::{ControllerSettings, Decisions, Draft};
@@ -32,54 +37,54 @@ use super::vocabulary::{Command, ControllerMsg, Message, Now, Reply};
 use super::voters;
 use crate::shell::{Shell, Ticket};
 
-/// How often silent brokers are looked for.
+/// The interval between checks of broker sessions, leader balance and token expiry.
 const TICK: Duration = Duration::from_millis(100);
-/// A look that comes later than this was kept from coming.
+/// A longer gap between two ticks means that the controller itself was stalled.
 const STALL: Duration = Duration::from_millis(150);
-/// How long after a failed activation the next is tried.
+/// The backoff before the controller reactivates after a failed write.
 const RETRY: Duration = Duration::from_millis(100);
-/// The most commands that wait for an activation, and the most answers that wait for a commit.
+/// The limit on commands that wait for activation, and on replies that wait for a commit.
 const MAX_WAITING: usize = 10_000;
 
-/// The actor. See [`super`].
+/// The actor that decides metadata changes. See [`super`].
 #[derive(Debug)]
 pub struct ClusterController;
 
-/// What a controller is started with; the same for each restart.
+/// A controller's dependencies, reused for each restart.
 #[derive(Debug, Clone)]
 pub struct ControllerArguments {
-    /// The log that it writes.
+    /// The quorum that replicates the metadata log.
     pub quorum: Quorum,
-    /// The way to the other nodes.
+    /// The transport to other nodes.
     pub mesh: Arc<dyn Mesh>,
-    /// Whoever is the active controller.
+    /// A handle to the active controller, which may run on another node.
     pub controller: ControllerHandle,
-    /// What is committed, from [`ImageStateMachine::new`](super::ImageStateMachine::new).
+    /// The committed metadata, from [`ImageStateMachine::new`](super::ImageStateMachine::new).
     pub image: Watch<MetadataImage>,
     /// The node's settings.
     pub config: Arc<BrokerConfig>,
-    /// Time.
+    /// The clock for broker sessions, timers and token expiry.
     pub clock: SharedClock,
-    /// Chooses topic ids and where placement begins.
+    /// The source of randomness for topic ids, replica placement and the range of producer ids.
     pub rng: Arc<Rng>,
     /// The SCRAM credentials that a new cluster starts with.
     pub first_users: Vec<odeon_schema::metadata::UserScramCredentialRecord>,
 }
 
-/// A running controller.
+/// The state of a running [`ClusterController`].
 #[derive(Debug)]
 pub struct ControllerState {
     arguments: ControllerArguments,
     settings: ControllerSettings,
     role: QuorumRole,
     phase: Phase,
-    /// When silent brokers were last looked for.
+    /// Monotonic time, used to detect stalls.
     last_tick: Duration,
-    /// Counts activations, so that late news of an older one is recognised.
-    session: u64,
+    /// Identifies the current activation, so that write results from earlier ones are ignored.
+    activation: u64,
     _watching: TaskGuard<()>,
     _ticking: TaskGuard<()>,
-    _mourning: TaskGuard<()>,
+    _exit_reporter: TaskGuard<()>,
     _registering: Option<TaskGuard<()>>,
 }
 
@@ -97,7 +102,7 @@ enum Phase {
 struct Active {
     proposer: Proposer,
     decisions: Decisions,
-    shell: Shell<MetadataImage, Answer>,
+    shell: Shell<MetadataImage, PendingReply>,
     flush_queued: bool,
 }
 
@@ -124,7 +129,7 @@ impl Actor for ClusterController {
                 }
             }
         });
-        let mourning = deaths::tell(&arguments);
+        let exit_reporter = deaths::tell(&arguments);
         let clock = arguments.clock.clone();
         let last_tick = clock.monotonic();
         let ticking = TaskGuard::spawn(async move {
@@ -144,10 +149,10 @@ impl Actor for ClusterController {
             role: QuorumRole::default(),
             phase: Phase::Standby,
             last_tick,
-            session: 0,
+            activation: 0,
             _watching: watching,
             _ticking: ticking,
-            _mourning: mourning,
+            _exit_reporter: exit_reporter,
         })
     }
 
@@ -158,22 +163,25 @@ impl Actor for ClusterController {
         state: &mut ControllerState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            Message::Decide(command, reply) => state.take(&myself, command, reply),
+            Message::Decide(command, reply) => state.handle_command(&myself, command, reply),
             Message::RoleChanged(role) => state.follow_role(&myself, role),
-            Message::CaughtUp { session, outcome } if session == state.session => {
+            Message::CaughtUp {
+                activation,
+                outcome,
+            } if activation == state.activation => {
                 state.activate(&myself, outcome);
             }
             Message::Flush => state.flush(&myself),
             Message::Written {
-                session,
+                activation,
                 ticket,
                 outcome,
-            } if session == state.session => {
+            } if activation == state.activation => {
                 state.written(&myself, ticket, outcome);
             }
             Message::Tick => state.tick(&myself),
             Message::Reactivate => state.follow_role(&myself, state.role),
-            // News of an activation that is over: its callers were told.
+            // That activation has ended, and its callers have already received an error.
             Message::CaughtUp { .. } | Message::Written { .. } => {}
         }
         Ok(())
@@ -200,7 +208,7 @@ impl ControllerState {
             return;
         }
         if serving.is_some() {
-            self.stand_by(perhaps());
+            self.stand_by(unknown_outcome());
         }
         if wanted.is_some() {
             self.begin_activation(myself);
@@ -208,8 +216,8 @@ impl ControllerState {
     }
 
     fn begin_activation(&mut self, myself: &ActorRef<ControllerMsg>) {
-        self.session += 1;
-        let (session, to) = (self.session, myself.clone());
+        self.activation += 1;
+        let (activation, to) = (self.activation, myself.clone());
         let proposer = self.arguments.quorum.proposer(self.role.term);
         self.phase = Phase::Activating {
             proposer: proposer.clone(),
@@ -218,9 +226,12 @@ impl ControllerState {
         if is_planted(Bug::EagerLeader) {
             return self.activate(myself, Ok(0));
         }
-        // An entry of an earlier activation may still be on its way; ours lands behind it.
+        // Entries of an earlier activation may still be in flight. Once this one is applied, the image is complete.
         proposer.propose(Bytes::new(), move |outcome| {
-            let _ = to.cast(ControllerMsg(Message::CaughtUp { session, outcome }));
+            let _ = to.cast(ControllerMsg(Message::CaughtUp {
+                activation,
+                outcome,
+            }));
         });
     }
 
@@ -240,8 +251,8 @@ impl ControllerState {
             odeon_metadata::LATEST_METADATA_VERSION,
         );
         if version != 0 && !(oldest..=newest).contains(&version) {
-            // The state machine would have stopped at a record it does not know; a version in
-            // between is refused here, before anything is written that others cannot read.
+            // The state machine stops at an unknown record, but an unsupported version need not contain one. Stay on
+            // standby rather than write records that other nodes cannot read.
             tracing::error!(
                 version,
                 oldest,
@@ -254,7 +265,7 @@ impl ControllerState {
         let rng = Rng::from_seed(self.arguments.rng.next_u64());
         let mut decisions = Decisions::new(self.settings.clone(), &image, rng, self.now());
         if let Some((predecessor, heard)) = self.arguments.quorum.leader_last_heard() {
-            decisions.succeeds(predecessor, heard, self.now());
+            decisions.backdate_session(predecessor, heard, self.now());
         }
         records.extend(decisions.claim_producer_ids(&image));
         let shell = Shell::new(image);
@@ -268,11 +279,11 @@ impl ControllerState {
         self.phase = Phase::Active(Box::new(active));
         self.stage(myself, records, Box::new(|_| {}));
         for (command, reply) in waiting {
-            self.take(myself, command, reply);
+            self.handle_command(myself, command, reply);
         }
     }
 
-    /// Forgets everything proposed; callers that wait are refused.
+    /// Discards the proposed image. Decided commands fail with `refusal`, and queued ones with `NOT_CONTROLLER`.
     fn stand_by(&mut self, refusal: Refusal) {
         match std::mem::replace(&mut self.phase, Phase::Standby) {
             Phase::Standby => {}
@@ -283,8 +294,8 @@ impl ControllerState {
             }
             Phase::Active(active) => {
                 tracing::info!("this node is no longer the active controller");
-                for answer in active.shell.into_replies() {
-                    answer(Err(refusal.clone()));
+                for pending in active.shell.into_replies() {
+                    pending(Err(refusal.clone()));
                 }
             }
         }
@@ -293,11 +304,11 @@ impl ControllerState {
     fn fail(&mut self, myself: &ActorRef<ControllerMsg>, error: &ProposeError) {
         tracing::warn!(%error, "the controller failed to write to the metadata log and is going on standby");
         self.stand_by(match error {
-            ProposeError::Unknown => perhaps(),
-            // Nothing was written, so the client may simply try again, here or elsewhere.
+            ProposeError::Unknown => unknown_outcome(),
+            // Nothing was written, so the caller can safely retry.
             _ => not_controller(),
         });
-        self.session += 1;
+        self.activation += 1;
         let (clock, to) = (self.arguments.clock.clone(), myself.clone());
         spawn(async move {
             clock.sleep(RETRY).await;
@@ -305,7 +316,7 @@ impl ControllerState {
         });
     }
 
-    fn take(&mut self, myself: &ActorRef<ControllerMsg>, command: Command, reply: Reply) {
+    fn handle_command(&mut self, myself: &ActorRef<ControllerMsg>, command: Command, reply: Reply) {
         let now = self.now();
         match &mut self.phase {
             Phase::Standby => refuse(reply, not_controller()),
@@ -320,7 +331,7 @@ impl ControllerState {
                 let mut draft = Draft::new(active.shell.state());
                 let voters = || voters::others(&self.arguments);
                 let decided = decide(&mut active.decisions, &mut draft, now, command, voters);
-                self.stage(myself, draft.records, later(reply, decided));
+                self.stage(myself, draft.records, defer_reply(reply, decided));
             }
         }
     }
@@ -329,7 +340,7 @@ impl ControllerState {
         &mut self,
         myself: &ActorRef<ControllerMsg>,
         records: Vec<odeon_metadata::MetadataRecord>,
-        answer: Answer,
+        pending: PendingReply,
     ) {
         let committed_index = self.arguments.image.get().position().index;
         let Phase::Active(active) = &mut self.phase else {
@@ -337,10 +348,10 @@ impl ControllerState {
         };
         let elections = self.arguments.controller.elections();
         elections.count(&records, active.shell.state());
-        if let Some(answer) = active.shell.stage(records, answer) {
-            answer(Ok(committed_index));
+        if let Some(pending) = active.shell.stage(records, pending) {
+            pending(Ok(committed_index));
         }
-        // Flush lands behind everything that is queued now, and takes it along.
+        // Flush is queued after the commands already in the mailbox, so their records join this batch.
         if active.shell.ledger().has_staged() && !active.flush_queued {
             active.flush_queued = myself.cast(ControllerMsg(Message::Flush)).is_ok();
         }
@@ -357,8 +368,8 @@ impl ControllerState {
         let mut entries = match entry::encode(&batch.records) {
             Ok(entries) => entries,
             Err(error) => {
-                // Every command bounds its records, so this is a bug. The proposed image holds
-                // what cannot be written: begin again from what is committed.
+                // Every command limits the size of its records, so this is a bug. The proposed image now includes
+                // records that cannot be written, so restart from the committed image.
                 tracing::error!(
                     %error,
                     "the controller failed to encode metadata records and is going on standby; this is a bug"
@@ -370,15 +381,15 @@ impl ControllerState {
         };
         let last = entries.pop();
         for entry in entries {
-            // A failure breaks the proposer, and shows in the last entry's outcome.
+            // After a failure the proposer rejects all later entries, so the last entry's outcome covers this one.
             active.proposer.propose(entry, |_| {});
         }
-        let (session, ticket, to) = (self.session, batch.ticket, myself.clone());
+        let (activation, ticket, to) = (self.activation, batch.ticket, myself.clone());
         active
             .proposer
             .propose(last.unwrap_or_default(), move |outcome| {
                 let _ = to.cast(ControllerMsg(Message::Written {
-                    session,
+                    activation,
                     ticket,
                     outcome,
                 }));
@@ -394,8 +405,8 @@ impl ControllerState {
             return;
         };
         active.shell.appended(ticket, index);
-        for answer in active.shell.committed(index).replies {
-            answer(Ok(index));
+        for pending in active.shell.committed(index).replies {
+            pending(Ok(index));
         }
     }
 

@@ -1,4 +1,6 @@
-//! From a command to its decision, and from the decision to the answer that waits.
+//! Routes each command to the method that decides it, and builds its reply.
+//!
+//! A rejection waits for the commit like any other decision, because it may depend on uncommitted records.
 
 use odeon_model::{ErrorCode, NodeId};
 
@@ -6,10 +8,10 @@ use super::message::Refusal;
 use super::state::{Decisions, Draft};
 use super::vocabulary::{Command, Decided, Now, Outcome, Reply};
 
-/// An answer that waits: called once, with where its records lie, or what became of them.
-pub(super) type Answer = Box<dyn FnOnce(Result<u64, Refusal>) + Send>;
+/// A deferred reply. It is called once, with the committed log index or with the error of the write.
+pub(super) type PendingReply = Box<dyn FnOnce(Result<u64, Refusal>) + Send>;
 
-pub(super) fn perhaps() -> Refusal {
+pub(super) fn unknown_outcome() -> Refusal {
     let message = "The controller changed; it is not known whether the request was executed";
     Refusal::new(ErrorCode::RequestTimedOut, message)
 }
@@ -28,19 +30,19 @@ pub(super) fn overloaded() -> Refusal {
     )
 }
 
-/// Keeps a decision until its records are committed.
-pub(super) fn later(reply: Reply, decided: Result<Outcome, Refusal>) -> Answer {
+/// Holds back a decision's reply until its records are committed.
+pub(super) fn defer_reply(reply: Reply, decided: Result<Outcome, Refusal>) -> PendingReply {
     Box::new(move |written| {
         let answer = written.and_then(|index| {
             let outcome = decided?;
             Ok(Decided { outcome, index })
         });
-        // A caller that no longer waits is none of our business.
+        // The caller may have timed out.
         let _ = reply.send(answer);
     })
 }
 
-/// Answers without doing anything.
+/// Rejects a command immediately, without deciding it.
 pub(super) fn refuse(reply: Reply, refusal: Refusal) {
     let _ = reply.send(Err(refusal));
 }

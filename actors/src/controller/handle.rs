@@ -1,4 +1,4 @@
-//! What others hold of the controller.
+//! The typed interface to the active controller. Each request becomes a command, which `link` delivers and retries.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use odeon_model::{BrokerEpoch, ErrorCode, NodeId, PartitionId, ProducerId, Uuid}
 
 use super::acls::{AclChange, PackedAcl, PackedFilter, SizeLimit};
 use super::credentials::{ScramChange, TokenCommand};
-use super::link::{ControllerLink, Courier};
+use super::link::{ControllerClient, ControllerLink};
 use super::message::{
     AlterConfigs, AlterPartition, AlteredPartition, AssignDirectories, BrokerHeartbeat,
     BrokerRegistration, ConfigResult, Election, ElectionResult, FeatureUpdate, HeartbeatReply,
@@ -18,37 +18,34 @@ use super::message::{
 use super::vocabulary::{Command, ControllerMsg, Outcome};
 use crate::producer_ids::FIRST_RANGE_START;
 
-/// Takes the outcome of a kind out of what was decided.
+/// Sends a command and extracts the expected variant of its outcome.
 macro_rules! expect {
     ($self:ident, $command:expr, $kind:path) => {
-        match $self.courier.deliver($command).await? {
+        match $self.client.deliver($command).await? {
             $kind(answer) => Ok(answer),
             other => Err(unexpected(&other)),
         }
     };
 }
 
-/// A handle to the cluster's controller, wherever it is. Cheap to clone; it survives the actor's
-/// restarts and its moves to other nodes.
+/// A handle to the active controller, on any node. It is cheap to clone, and stays valid across restarts and failovers.
 ///
-/// All methods: an answer comes when what it says is committed and applied on this node (a node
-/// that lags behind for seconds is not waited for). They are cancel safe in that the command goes
-/// on. While there is no controller they look for one for a while. Besides what the command itself
-/// may be refused for, they fail with
-/// - [`ErrorCode::NotController`]: there is none; nothing was done;
-/// - [`ErrorCode::RequestTimedOut`]: it is not known whether it was done.
+/// A method returns once its change is committed and, except for heartbeats, applied on this node. It stops waiting for
+/// a node that lags by several seconds. All methods are cancel safe: a command that was sent still takes effect.
+/// Without an active controller, they retry until a timeout. In addition to its own errors, each can fail with:
+/// - [`ErrorCode::NotController`]: there is no active controller, and the command was not executed;
+/// - [`ErrorCode::RequestTimedOut`]: the outcome is unknown.
 #[derive(Debug, Clone)]
 pub struct ControllerHandle {
-    courier: Courier,
+    client: ControllerClient,
     elections: std::sync::Arc<super::ElectionCounts>,
 }
 
 impl ControllerHandle {
-    /// A handle to the active controller: the one that the slot holds while this node leads the
-    /// quorum, and otherwise the leader's.
+    /// Creates a handle that uses the controller in `slot` while this node leads the quorum, and `link` otherwise.
     pub fn new(slot: Slot<ControllerMsg>, link: ControllerLink) -> Self {
         Self {
-            courier: Courier::new(slot, link),
+            client: ControllerClient::new(slot, link),
             elections: Default::default(),
         }
     }
@@ -58,21 +55,21 @@ impl ControllerHandle {
         &self.elections
     }
 
-    /// The same handle, but one that looks for a controller for so long only.
+    /// Returns a copy of this handle that stops retrying after the given time.
     #[must_use]
-    pub fn patient_for(&self, patience: Duration) -> Self {
+    pub fn patient_for(&self, retry_timeout: Duration) -> Self {
         let mut handle = self.clone();
-        handle.courier.patience = patience;
+        handle.client.retry_timeout = retry_timeout;
         handle
     }
 
-    /// Where this node's controller publishes its incarnations.
+    /// The slot that holds the current incarnation of this node's controller.
     pub fn slot(&self) -> &Slot<ControllerMsg> {
-        &self.courier.slot
+        &self.client.slot
     }
 
-    /// Creates topics. The answers are in the order of the request. A controller that dies meanwhile
-    /// is outlived: its successor is asked for the same topics, under the same ids.
+    /// Creates topics. The results are in request order. After a controller failover the request is retried with the
+    /// same topic ids, so each topic is created once.
     ///
     /// # Errors
     /// See [`ControllerHandle`].
@@ -81,13 +78,13 @@ impl ControllerHandle {
         mut topics: Vec<NewTopic>,
         validate_only: bool,
     ) -> Result<Vec<TopicCreation>, Refusal> {
-        // The controller would not see this if the command reached it in several parts.
+        // The controller cannot enforce this limit on a command that is split in transit.
         if topics.len() > super::MAX_PARTITIONS_PER_REQUEST {
             let message = "Too many topics in one request: at most 10000 can be created at once.";
             return Err(Refusal::new(ErrorCode::PolicyViolation, message));
         }
         for topic in &mut topics {
-            topic.topic_id = Some(Uuid::from_random(self.courier.link.rng.bytes16()));
+            topic.topic_id = Some(Uuid::from_random(self.client.link.rng.bytes16()));
         }
         let command = Command::CreateTopics {
             topics,
@@ -96,7 +93,7 @@ impl ControllerHandle {
         expect!(self, command, Outcome::Created)
     }
 
-    /// Deletes topics. The answers are in the order of the request.
+    /// Deletes topics. The results are in request order.
     ///
     /// # Errors
     /// See [`ControllerHandle`].
@@ -104,7 +101,7 @@ impl ControllerHandle {
         expect!(self, Command::DeleteTopics { topics }, Outcome::Topics)
     }
 
-    /// Adds partitions to topics. The answers are in the order of the request.
+    /// Adds partitions to topics. The results are in request order.
     ///
     /// # Errors
     /// See [`ControllerHandle`].
@@ -120,7 +117,7 @@ impl ControllerHandle {
         expect!(self, command, Outcome::Topics)
     }
 
-    /// Changes configurations. The answers are in the order of the request.
+    /// Changes configurations. The results are in request order.
     ///
     /// # Errors
     /// See [`ControllerHandle`].
@@ -128,7 +125,7 @@ impl ControllerHandle {
         expect!(self, Command::AlterConfigs(request), Outcome::Configs)
     }
 
-    /// Changes client quotas. The answers are in the order of the request.
+    /// Changes client quotas. The results are in request order.
     ///
     /// # Errors
     /// See [`ControllerHandle`].
@@ -154,7 +151,7 @@ impl ControllerHandle {
             limit.count([&acl.name, &acl.principal, &acl.host])?;
         }
         let change = AclChange::Create(acls.into_iter().map(PackedAcl::pack).collect());
-        self.courier.deliver(Command::Acls(change)).await.map(drop)
+        self.client.deliver(Command::Acls(change)).await.map(drop)
     }
 
     /// Deletes the ACLs that the filters select, all or none, and returns them for each filter.
@@ -185,11 +182,11 @@ impl ControllerHandle {
         Ok(expect!(self, no_change, Outcome::Acls)?.committed_index)
     }
 
-    /// Registers a broker and answers its epoch. The same incarnation may ask again.
+    /// Registers a broker and returns its epoch. A retry by the same incarnation returns the same epoch.
     ///
     /// # Errors
     /// See [`ControllerHandle`]; and [`ErrorCode::DuplicateBrokerRegistration`] while another
-    /// process with that id lives, [`ErrorCode::InconsistentClusterId`],
+    /// process with that id is running, [`ErrorCode::InconsistentClusterId`],
     /// [`ErrorCode::UnsupportedVersion`] and [`ErrorCode::InvalidRegistration`].
     pub async fn register_broker(
         &self,
@@ -199,7 +196,7 @@ impl ControllerHandle {
         expect!(self, command, Outcome::Registered)
     }
 
-    /// Says that a broker lives, and what it wants.
+    /// Renews a broker's session, and passes on its request to be fenced, unfenced or shut down.
     ///
     /// # Errors
     /// See [`ControllerHandle`]; and [`ErrorCode::StaleBrokerEpoch`]: register again.
@@ -229,8 +226,8 @@ impl ControllerHandle {
         expect!(self, Command::ChangeToken(command), Outcome::TokenExpiry)
     }
 
-    /// Tells that a broker's process is proved to be gone. It is fenced at once, unless another
-    /// incarnation has registered since. Answers whether it was unfenced.
+    /// Reports the confirmed exit of a broker's process. The broker is fenced immediately, unless another incarnation
+    /// has registered since. Returns whether this call fenced it.
     ///
     /// # Errors
     /// See [`ControllerHandle`].
@@ -239,17 +236,16 @@ impl ControllerHandle {
         expect!(self, command, Outcome::Died)
     }
 
-    /// Forgets a broker for good.
+    /// Removes a broker's registration permanently.
     ///
     /// # Errors
     /// See [`ControllerHandle`]; and [`ErrorCode::BrokerIdNotRegistered`].
     pub async fn unregister_broker(&self, id: NodeId) -> Result<(), Refusal> {
         let command = Command::UnregisterBroker { id };
-        self.courier.deliver(command).await.map(drop)
+        self.client.deliver(command).await.map(drop)
     }
 
-    /// Changes the ISR of partitions that a broker leads. The answers are in the order of the
-    /// request.
+    /// Changes the ISRs of partitions that a broker leads. The results are in request order.
     ///
     /// # Errors
     /// See [`ControllerHandle`]; and [`ErrorCode::StaleBrokerEpoch`].
@@ -260,16 +256,16 @@ impl ControllerHandle {
         expect!(self, Command::AlterPartition(request), Outcome::Partitions)
     }
 
-    /// Notes in which log directories a broker's replicas are.
+    /// Records the log directories of a broker's replicas, and the reported state of their logs.
     ///
     /// # Errors
     /// See [`ControllerHandle`]; and [`ErrorCode::StaleBrokerEpoch`].
     pub async fn assign_directories(&self, request: AssignDirectories) -> Result<(), Refusal> {
         let command = Command::AssignDirectories(request);
-        self.courier.deliver(command).await.map(drop)
+        self.client.deliver(command).await.map(drop)
     }
 
-    /// Elects leaders; with `None` for all partitions that need it, and the answers are those.
+    /// Elects leaders. `None` selects all partitions, and omits the results of those that need no election.
     ///
     /// # Errors
     /// See [`ControllerHandle`].
@@ -285,8 +281,8 @@ impl ControllerHandle {
         expect!(self, command, Outcome::Elections)
     }
 
-    /// Moves replicas, or takes moves back. The answers are in the order of the request; a move is
-    /// complete when the image says so.
+    /// Starts or cancels reassignments. The results are in request order. The call does not wait for a reassignment to
+    /// complete; the metadata image shows its progress.
     ///
     /// # Errors
     /// See [`ControllerHandle`].
@@ -302,12 +298,12 @@ impl ControllerHandle {
         expect!(self, command, Outcome::Reassignments)
     }
 
-    /// Gives this node's own broker a block of producer ids that nobody else ever gets.
+    /// Allocates a block of unused producer ids to this node's broker.
     ///
     /// # Errors
     /// See [`ControllerHandle`]; and [`ErrorCode::StaleBrokerEpoch`] before it has registered.
     pub async fn allocate_producer_ids(&self) -> Result<ProducerIdBlock, Refusal> {
-        let link = &self.courier.link;
+        let link = &self.client.link;
         let broker_id = link.mesh.node_id();
         let broker_epoch = link
             .image
@@ -323,7 +319,7 @@ impl ControllerHandle {
 
     /// Returns the lowest producer id that may still be given to a producer.
     pub(crate) fn min_producer_id(&self) -> ProducerId {
-        let next = self.courier.link.image.get().next_producer_id();
+        let next = self.client.link.image.get().next_producer_id();
         if next < FIRST_RANGE_START {
             0
         } else {
@@ -334,10 +330,10 @@ impl ControllerHandle {
     /// Registers the feature levels that this node's controller supports.
     pub(super) async fn register_controller(&self) -> Result<(), Refusal> {
         let command = Command::RegisterController {
-            id: self.courier.link.mesh.node_id(),
+            id: self.client.link.mesh.node_id(),
             features: odeon_metadata::supported_features(),
         };
-        self.courier.deliver(command).await.map(drop)
+        self.client.deliver(command).await.map(drop)
     }
 
     /// Removes an entry of [`remote_deletions`](super::remote_deletions) after its objects were deleted.
@@ -346,14 +342,13 @@ impl ControllerHandle {
     /// No active controller responded.
     pub async fn finish_remote_deletion(&self, topic_id: Uuid, owner: Uuid) -> Result<(), Refusal> {
         let command = Command::FinishRemoteDeletion { topic_id, owner };
-        self.courier.deliver(command).await.map(drop)
+        self.client.deliver(command).await.map(drop)
     }
 
     /// Sets feature levels, all or none.
     ///
     /// # Errors
-    /// See [`ControllerHandle`]; and [`ErrorCode::InvalidUpdateVersion`] if somebody does not support
-    /// a level.
+    /// See [`ControllerHandle`]; and [`ErrorCode::InvalidUpdateVersion`] if a node does not support a level.
     pub async fn update_features(
         &self,
         updates: Vec<FeatureUpdate>,
@@ -363,7 +358,7 @@ impl ControllerHandle {
             updates,
             validate_only,
         };
-        self.courier.deliver(command).await.map(drop)
+        self.client.deliver(command).await.map(drop)
     }
 }
 

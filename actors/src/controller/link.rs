@@ -1,12 +1,8 @@
-//! The way to the active controller, wherever in the cluster it is.
+//! Delivers commands to the active controller: directly if this node leads the quorum, otherwise over the mesh.
 //!
-//! ```text
-//! command -> who leads the quorum? -> this node: its controller's mailbox
-//!                                  -> another:   the mesh, service "controller", to its mailbox
-//!         <- decided, and where in the metadata log: wait until this node has applied that
-//!         <- nobody leads, or not that one: certainly not done, so look again
-//!         <- no answer: perhaps done; only what may be done twice is sent again
-//! ```
+//! A command that was certainly not executed is retried until a timeout. A command whose outcome is unknown is retried
+//! only if it is safe to repeat. Except for heartbeats, a successful call also waits, for a limited time, until this
+//! node has applied the change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,79 +17,79 @@ use odeon_model::{ErrorCode, NodeId};
 use odeon_quorum::QuorumRole;
 use tokio::sync::Semaphore;
 
-use super::dispatch::{not_controller, overloaded, perhaps};
+use super::dispatch::{not_controller, overloaded, unknown_outcome};
 use super::message::Refusal;
 use super::vocabulary::{Command, ControllerMsg, Decided, Message, Outcome};
 
 /// The service's name in the mesh.
 const SERVICE: &str = "controller";
-/// The largest command that travels in one piece; answers may be several times as large.
+/// Larger commands are split. A response may be several times as large as its command.
 const MAX_COMMAND_BYTES: usize = 64 << 10;
-/// The most elements that travel in one piece.
+/// Commands with more elements are split.
 const MAX_ELEMENTS: usize = 1_000;
-/// Commands of other nodes that are worked on at once, those that keep nodes alive aside.
+/// The limit on concurrent commands from other nodes. Commands about broker liveness are exempt.
 const MAX_IN_FLIGHT: usize = 1_024;
-/// How long an answer is waited for.
+/// The response timeout of a command that is not safe to repeat.
 const DEADLINE: Duration = Duration::from_secs(30);
-/// How long the answer to what may be repeated is waited for before it is.
+/// The response timeout of one attempt at a repeatable command.
 const ATTEMPT: Duration = Duration::from_secs(2);
-/// How long a heartbeat's answer is waited for: the next one shall not be late.
+/// The response timeout of a heartbeat. It is short so that the next heartbeat is not delayed.
 const HEARTBEAT: Duration = Duration::from_millis(500);
-/// How long a controller is looked for, unless told otherwise.
-const PATIENCE: Duration = Duration::from_secs(15);
-/// How long this node may take to apply what was decided elsewhere.
+/// The default time after which a command is no longer retried.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
+/// The maximum wait for this node to apply a committed change.
 const APPLY_LIMIT: Duration = Duration::from_secs(5);
-/// How often a controller is looked for when nothing is heard of a new one.
-const PAUSE: Duration = Duration::from_millis(25);
+/// The backoff between attempts, unless the quorum's leader changes first.
+const BACKOFF: Duration = Duration::from_millis(25);
 
-/// What it takes to find the active controller.
+/// The dependencies for reaching the active controller.
 #[derive(Debug, Clone)]
 pub struct ControllerLink {
-    /// The way to other nodes.
+    /// The transport to other nodes.
     pub mesh: Arc<dyn Mesh>,
-    /// Who leads the quorum.
+    /// This node's view of the quorum, including its leader.
     pub role: watch::Receiver<QuorumRole>,
-    /// What this node has applied.
+    /// The metadata that this node has applied.
     pub image: Watch<MetadataImage>,
-    /// Time.
+    /// The clock for timeouts and backoff.
     pub clock: SharedClock,
-    /// For the ids of new topics.
+    /// Generates the ids of new topics.
     pub rng: Arc<Rng>,
 }
 
-/// What became of one attempt.
+/// The result of sending a command once.
 enum Attempt {
-    /// It is decided and committed.
+    /// The decision is committed.
     Decided(Decided),
-    /// It is refused, for good.
+    /// The command was rejected and is not retried.
     Refused(Refusal),
-    /// It was certainly not done, and may be somewhere else.
+    /// The command was certainly not executed, so it can be retried.
     NotDone,
-    /// Nobody knows.
-    Perhaps,
-    /// It does not travel in one piece.
+    /// The command may have been executed.
+    Unknown,
+    /// The command must be split.
     TooLarge,
 }
 
-/// A link in use: with the controller of this node, if it has one.
+/// The RPC client. `slot` holds this node's own controller, if it runs one.
 #[derive(Debug, Clone)]
-pub(super) struct Courier {
+pub(super) struct ControllerClient {
     pub(super) link: ControllerLink,
     pub(super) slot: Slot<ControllerMsg>,
-    pub(super) patience: Duration,
+    pub(super) retry_timeout: Duration,
 }
 
-impl Courier {
+impl ControllerClient {
     pub(super) fn new(slot: Slot<ControllerMsg>, link: ControllerLink) -> Self {
-        let patience = PATIENCE;
+        let retry_timeout = RETRY_TIMEOUT;
         Self {
             link,
             slot,
-            patience,
+            retry_timeout,
         }
     }
 
-    /// Has a command decided by whoever is the active controller.
+    /// Sends a command to the active controller, with retries, and returns its outcome.
     pub(super) fn deliver(&self, command: Command) -> BoxFuture<'_, Result<Outcome, Refusal>> {
         // Boxed, so that the codecs of all commands are compiled only in this crate.
         Box::pin(self.deliver_with_retries(command))
@@ -102,9 +98,9 @@ impl Courier {
     async fn deliver_with_retries(&self, command: Command) -> Result<Outcome, Refusal> {
         let started = self.link.clock.monotonic();
         let heartbeat = matches!(command, Command::BrokerHeartbeat(_));
-        let patience = match heartbeat {
-            true => self.patience.min(HEARTBEAT),
-            false => self.patience,
+        let retry_timeout = match heartbeat {
+            true => self.retry_timeout.min(HEARTBEAT),
+            false => self.retry_timeout,
         };
         let (mut unsure, mut role) = (false, self.link.role.clone());
         loop {
@@ -118,30 +114,34 @@ impl Courier {
                 }
                 Attempt::Refused(refusal) => return Err(refusal),
                 Attempt::TooLarge => return self.deliver_halves(command).await,
-                Attempt::Perhaps if !command.is_repeatable() => return Err(perhaps()),
-                Attempt::Perhaps => unsure = true,
+                Attempt::Unknown if !command.is_repeatable() => return Err(unknown_outcome()),
+                Attempt::Unknown => unsure = true,
                 Attempt::NotDone => {}
             }
-            if self.link.clock.monotonic().saturating_sub(started) >= patience {
-                return Err(if unsure { perhaps() } else { no_controller() });
+            if self.link.clock.monotonic().saturating_sub(started) >= retry_timeout {
+                return Err(if unsure {
+                    unknown_outcome()
+                } else {
+                    no_controller()
+                });
             }
             tokio::select! {
                 biased;
                 changed = role.changed() => if changed.is_err() { return Err(not_controller()) },
-                () = self.link.clock.sleep(PAUSE) => {}
+                () = self.link.clock.sleep(BACKOFF) => {}
             }
         }
     }
 
-    /// As two commands, one after the other.
+    /// Splits a command and sends the halves in order.
     async fn deliver_halves(&self, mut first: Command) -> Result<Outcome, Refusal> {
         let Some(second) = first.split() else {
             let message = format!("A controller request must not exceed {MAX_COMMAND_BYTES} bytes");
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         };
         let mut outcome = self.deliver(first).await?;
-        // The first half is done: that the second certainly is not says nothing of the whole.
-        let rest = self.deliver(second).await.map_err(|_| perhaps())?;
+        // The first half was executed, so the error must not imply that nothing changed.
+        let rest = self.deliver(second).await.map_err(|_| unknown_outcome())?;
         outcome.join(rest);
         Ok(outcome)
     }
@@ -155,15 +155,15 @@ impl Courier {
         match leader {
             None => Attempt::NotDone,
             Some(id) if id == self.link.mesh.node_id() => {
-                decide_here(&self.slot, command.clone(), deadline)
+                call_local(&self.slot, command.clone(), deadline)
                     .await
                     .into()
             }
-            Some(id) => self.attempt_there(id, command, deadline).await,
+            Some(id) => self.attempt_remote(id, command, deadline).await,
         }
     }
 
-    async fn attempt_there(&self, id: NodeId, command: &Command, deadline: Duration) -> Attempt {
+    async fn attempt_remote(&self, id: NodeId, command: &Command, deadline: Duration) -> Attempt {
         if command.len() > MAX_ELEMENTS {
             return Attempt::TooLarge;
         }
@@ -174,9 +174,9 @@ impl Courier {
         };
         let answer = match self.link.mesh.call(id, SERVICE, request, deadline).await {
             Ok(answer) => answer,
-            // The request was small enough, so it was the answer that was not.
-            Err(MeshError::TooLarge { .. }) => return Attempt::Perhaps,
-            Err(error) if error.may_have_acted() => return Attempt::Perhaps,
+            // The request's size was checked above, so the response was too large.
+            Err(MeshError::TooLarge { .. }) => return Attempt::Unknown,
+            Err(error) if error.may_have_acted() => return Attempt::Unknown,
             Err(error) => {
                 tracing::debug!(%error, controller = id, "failed to send a request to the controller");
                 return Attempt::NotDone;
@@ -188,12 +188,12 @@ impl Courier {
             Ok(answer) => answer.into(),
             Err(error) => {
                 tracing::warn!(%error, controller = id, "failed to decode a response from the controller");
-                Attempt::Perhaps
+                Attempt::Unknown
             }
         }
     }
 
-    /// An answer comes when what it says is seen on this node, or soon will be.
+    /// Waits until this node has applied the entry, so that the caller can read its own change.
     async fn until_applied(&self, index: u64) {
         let mut image = self.link.image.clone();
         let applied = image.wait_for(|image| image.position().index >= index);
@@ -215,7 +215,7 @@ impl From<Result<Decided, Refusal>> for Attempt {
             Ok(decided) => Self::Decided(decided),
             Err(refusal) => match refusal.code {
                 ErrorCode::NotController => Self::NotDone,
-                ErrorCode::RequestTimedOut => Self::Perhaps,
+                ErrorCode::RequestTimedOut => Self::Unknown,
                 _ => Self::Refused(refusal),
             },
         }
@@ -230,8 +230,8 @@ fn max_bytes(command: &Command) -> usize {
     }
 }
 
-/// Asks this node's controller.
-async fn decide_here(
+/// Sends a command to this node's controller.
+async fn call_local(
     slot: &Slot<ControllerMsg>,
     command: Command,
     deadline: Duration,
@@ -240,11 +240,11 @@ async fn decide_here(
     match slot.call(message, deadline).await {
         Ok(answer) => answer,
         Err(SlotError::Unavailable) => Err(not_controller()),
-        Err(SlotError::NoReply | SlotError::DeadlineExceeded) => Err(perhaps()),
+        Err(SlotError::NoReply | SlotError::DeadlineExceeded) => Err(unknown_outcome()),
     }
 }
 
-/// Lets other nodes ask the controller that the slot holds. They speak for themselves only.
+/// Serves other nodes' commands with the controller in `slot`. A node cannot act on behalf of another broker.
 pub fn serve(mesh: &dyn Mesh, slot: Slot<ControllerMsg>) {
     let permits = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
     let answer = handler(move |from, request: Bytes| {
@@ -254,9 +254,9 @@ pub fn serve(mesh: &dyn Mesh, slot: Slot<ControllerMsg>) {
                 decode(&request, MAX_MESSAGE_BYTES).map_err(|error| error.to_string())?;
             let answer = answer(&slot, &permits, from, command).await;
             let encoded = encode(&answer, MAX_MESSAGE_BYTES);
-            // A refusal would say that nothing was done.
+            // Any other error would imply that the command was not executed.
             encoded
-                .or_else(|_| encode(&Err::<Decided, _>(perhaps()), MAX_MESSAGE_BYTES))
+                .or_else(|_| encode(&Err::<Decided, _>(unknown_outcome()), MAX_MESSAGE_BYTES))
                 .map_err(|error| error.to_string())
         }
     });
@@ -269,11 +269,11 @@ async fn answer(
     from: NodeId,
     command: Command,
 ) -> Result<Decided, Refusal> {
-    if let Some(speaker) = command.speaker().filter(|speaker| *speaker != from) {
-        let message = format!("Node {from} cannot send a request on behalf of node {speaker}");
+    if let Some(sender) = command.sender().filter(|sender| *sender != from) {
+        let message = format!("Node {from} cannot send a request on behalf of node {sender}");
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
-    // Who is kept waiting with its heartbeat is taken for dead.
+    // Liveness commands bypass the limit, because a broker whose heartbeats are rejected would be fenced.
     let _permit = match command {
         Command::BrokerHeartbeat(_) | Command::RegisterBroker(_) | Command::BrokerDied { .. } => {
             None
@@ -284,7 +284,7 @@ async fn answer(
         true => ATTEMPT,
         false => DEADLINE,
     };
-    decide_here(slot, command, deadline).await
+    call_local(slot, command, deadline).await
 }
 
 fn no_controller() -> Refusal {

@@ -1,7 +1,7 @@
-//! What the controller is asked, and what it answers.
+//! The controller's requests and results, independent of Kafka API versions.
 //!
-//! Commands are lists, because Kafka's requests are; each element has its own answer, in the order
-//! of the request.
+//! Most commands are lists, like Kafka's requests. Each element has its own result, in request order. These types are
+//! sent between nodes, so their serialized form must stay compatible with older releases.
 
 use odeon_metadata::{ConfigResource, Endpoint, FeatureRange, QuotaEntity};
 use odeon_model::config::{AlterOp, ConfigMap};
@@ -10,18 +10,18 @@ use odeon_model::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Why something was refused: Kafka's code, and a sentence for people.
+/// The error for a rejected request: a Kafka error code and an optional message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[error("{}: {}", .code.name(), .message.as_deref().unwrap_or(.code.message()))]
 pub struct Refusal {
     /// Kafka's error code.
     pub code: ErrorCode,
-    /// What is wrong, if more can be said than the code says.
+    /// Details of the error, if any.
     pub message: Option<String>,
 }
 
 impl Refusal {
-    /// A refusal that says what is wrong.
+    /// Creates an error with a message.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -42,47 +42,45 @@ impl From<ErrorCode> for Refusal {
 /// A topic to create.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// How many partitions; -1 for the default, or with `assignments`.
+    /// The partition count; -1 for the default, or if `assignments` is set.
     pub num_partitions: i32,
-    /// How many replicas; -1 for the default, or with `assignments`.
+    /// The replicas per partition; -1 for the default, or if `assignments` is set.
     pub replication_factor: i16,
     /// The brokers of each partition, the preferred leader first; empty to let the controller
     /// choose.
     pub assignments: Vec<(PartitionId, Vec<NodeId>)>,
-    /// Its configuration.
+    /// The topic's config overrides.
     pub configs: Vec<(String, Option<String>)>,
-    /// What its partitions bring with them, if their logs are there already.
+    /// Set if the topic is created for existing logs.
     pub origin: Option<TopicOrigin>,
-    /// The id it shall have, if it brings none: to ask twice under one id makes one topic.
+    /// The id to use unless `origin` is set. A retry with the same id returns the topic that was already created.
     pub topic_id: Option<TopicId>,
 }
 
-/// What the partitions of an adopted topic were elsewhere.
+/// The identity and leader epochs of an adopted topic's existing logs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicOrigin {
-    /// The id that their folders say.
+    /// The topic id stored in the partition directories.
     pub topic_id: TopicId,
-    /// The newest leader epoch in each partition's log, -1 for none; the first of a new leader is
-    /// the one after it.
+    /// The latest leader epoch in each partition's log, or -1 for none. The first leader starts at the next epoch.
     pub latest_epochs: Vec<LeaderEpoch>,
 }
 
-/// How a topic that a node needs for itself is made.
+/// The settings with which an internal topic is created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InternalTopic {
-    /// How many partitions.
+    /// The partition count.
     pub num_partitions: i32,
-    /// How many replicas.
+    /// The replicas per partition.
     pub replication_factor: i16,
-    /// Its configuration.
+    /// The topic's config overrides.
     pub configs: Vec<(String, String)>,
 }
 
 impl NewTopic {
-    /// A topic that comes to be because somebody asked for it: with the cluster's defaults, or as
-    /// an internal topic wants it.
+    /// Describes an auto-created topic, with the settings of `internal` or else the cluster's defaults.
     pub fn automatic(name: &str, internal: Option<InternalTopic>) -> Self {
         let mut topic = Self {
             name: name.to_owned(),
@@ -103,26 +101,26 @@ impl NewTopic {
     }
 }
 
-/// What became of a [`NewTopic`].
+/// The result of creating a [`NewTopic`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicCreation {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// Its id; zero if it was not created. With `validate_only`, an id that is not kept.
+    /// The topic's id, or zero on error. With `validate_only`, the id is not stored.
     pub topic_id: TopicId,
-    /// [`ErrorCode::None`], or why not.
+    /// The error code; [`ErrorCode::None`] on success.
     pub error: ErrorCode,
-    /// What is wrong.
+    /// Details of the error, if any.
     pub message: Option<String>,
-    /// How many partitions it has; -1 if it was not created.
+    /// The partition count, or -1 on error.
     pub num_partitions: i32,
-    /// How many replicas the first partition has; -1 if it was not created.
+    /// The replica count of the first partition, or -1 on error.
     pub replication_factor: i16,
-    /// What is set on it itself; empty if it was not created.
+    /// The topic's config overrides; empty on error.
     pub configs: ConfigMap,
 }
 
-/// Which topic is meant.
+/// Identifies a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TopicRef {
     /// By name.
@@ -131,25 +129,25 @@ pub enum TopicRef {
     Id(TopicId),
 }
 
-/// What became of one topic in a request.
+/// The result for one topic of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicResult {
-    /// Its name, if it is known.
+    /// The topic's name, if known.
     pub name: Option<String>,
-    /// Its id; zero if it is not known.
+    /// The topic's id, or zero if unknown.
     pub topic_id: TopicId,
-    /// [`ErrorCode::None`], or why not.
+    /// The error code; [`ErrorCode::None`] on success.
     pub error: ErrorCode,
-    /// What is wrong.
+    /// Details of the error, if any.
     pub message: Option<String>,
 }
 
-/// More partitions for a topic.
+/// A request to add partitions to a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewPartitions {
     /// The topic's name.
     pub name: String,
-    /// How many partitions it shall have in all.
+    /// The new total number of partitions.
     pub count: i32,
     /// The brokers of each additional partition; `None` to let the controller choose.
     pub assignments: Option<Vec<Vec<NodeId>>>,
@@ -158,11 +156,11 @@ pub struct NewPartitions {
 /// One operation on one key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigOperation {
-    /// What to do.
+    /// How the value changes.
     pub op: AlterOp,
-    /// With which key.
+    /// The config key.
     pub name: String,
-    /// With which value; a deletion has none.
+    /// The operand; `None` for a deletion.
     pub value: Option<String>,
 }
 
@@ -176,113 +174,113 @@ impl std::fmt::Debug for ConfigOperation {
 /// Operations on one resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigAlteration {
-    /// Whose configuration.
+    /// The resource that the configs belong to.
     pub resource: ConfigResource,
-    /// What to do; all or nothing.
+    /// The operations, which are applied atomically.
     pub operations: Vec<ConfigOperation>,
 }
 
 /// A change of configurations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlterConfigs {
-    /// What to do with which resource.
+    /// The changes for each resource.
     pub resources: Vec<ConfigAlteration>,
-    /// Whether the keys that are not named go back to their defaults (Kafka's older AlterConfigs).
+    /// Whether omitted keys revert to their defaults, as in Kafka's non-incremental AlterConfigs.
     pub replace_all: bool,
-    /// Whether only to say what would happen.
+    /// Whether to validate the request without applying it.
     pub validate_only: bool,
 }
 
-/// What became of the alteration of one resource.
+/// The result of changing one resource's configs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigResult {
-    /// Whose configuration.
+    /// The resource that the configs belong to.
     pub resource: ConfigResource,
-    /// [`ErrorCode::None`], or why not.
+    /// The error code; [`ErrorCode::None`] on success.
     pub error: ErrorCode,
-    /// What is wrong.
+    /// Details of the error, if any.
     pub message: Option<String>,
 }
 
-/// A change of what one entity may use.
+/// A change to one entity's client quotas.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct QuotaAlteration {
-    /// Whose quotas.
+    /// The entity that the quotas apply to.
     pub entity: QuotaEntity,
     /// The new value of each key, or `None` to remove it; all or nothing.
     pub quotas: Vec<(String, Option<f64>)>,
 }
 
-/// A broker introduces itself.
+/// A broker's request to join the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerRegistration {
-    /// Its node id.
+    /// The broker's node id.
     pub broker_id: NodeId,
-    /// The cluster that it believes to belong to.
+    /// The broker's cluster id, which must match the controller's.
     pub cluster_id: String,
-    /// Which start of the process it is.
+    /// Identifies this run of the broker's process.
     pub incarnation_id: Uuid,
-    /// Where it listens.
+    /// The broker's listeners.
     pub endpoints: Vec<Endpoint>,
-    /// What it supports.
+    /// The feature levels that the broker supports.
     pub features: Vec<FeatureRange>,
-    /// Where it stands.
+    /// The broker's rack (`broker.rack`).
     pub rack: Option<String>,
-    /// Its log directories.
+    /// The ids of the broker's log directories.
     pub log_dirs: Vec<Uuid>,
-    /// The epoch under which it last stopped cleanly; -1 if it did not.
+    /// The broker epoch recorded by a clean shutdown, or -1 after an unclean one.
     pub previous_broker_epoch: BrokerEpoch,
 }
 
-/// A broker says that it lives.
+/// A request that renews a broker's session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerHeartbeat {
-    /// Its node id.
+    /// The broker's node id.
     pub broker_id: NodeId,
     /// The epoch of its registration.
     pub broker_epoch: BrokerEpoch,
-    /// The index of the last metadata entry that it applied.
+    /// The index of the last metadata entry that the broker applied.
     pub metadata_index: u64,
-    /// Whether it wants to be, or stay, fenced.
+    /// Whether the broker requests to be fenced, or to stay fenced.
     pub want_fence: bool,
     /// Whether `want_fence` is due to a hanging disk. The broker then keeps partitions that no other replica can lead.
     #[serde(default)]
     pub disk_hung: bool,
-    /// Whether it wants to stop once its leaders have moved.
+    /// Whether the broker requests a controlled shutdown.
     pub want_shutdown: bool,
-    /// Its log directories that failed.
+    /// The ids of the broker's failed log directories.
     pub offline_log_dirs: Vec<Uuid>,
 }
 
-/// The answer to a heartbeat.
+/// The reply to a [`BrokerHeartbeat`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HeartbeatReply {
-    /// Whether it has applied its own registration.
+    /// Whether the broker has applied its own registration.
     pub is_caught_up: bool,
-    /// Whether it is fenced.
+    /// Whether the broker is fenced.
     pub is_fenced: bool,
-    /// Whether it may stop now.
+    /// Whether the controlled shutdown is complete, so that the broker may stop.
     pub should_shut_down: bool,
 }
 
-/// A leader asks for another ISR.
+/// A leader's request to change one partition's ISR.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionAlteration {
     /// The topic.
     pub topic_id: TopicId,
     /// The partition.
     pub partition: PartitionId,
-    /// The epoch that it leads in.
+    /// The sender's leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The partition epoch that the request starts from.
+    /// The partition epoch that the change is based on.
     pub partition_epoch: i32,
-    /// The ISR it wants: brokers with the epoch under which they fetch, -1 if that is not known.
+    /// The proposed ISR, with the broker epoch from each replica's fetches, or -1 if unknown.
     pub new_isr: Vec<(NodeId, BrokerEpoch)>,
-    /// Replicas that lost what they had, the leader itself perhaps: they are not eligible to lead.
+    /// Replicas that lost records and are no longer eligible to lead. This may include the leader.
     #[serde(default)]
     pub lost: Vec<NodeId>,
-    /// The leader cannot go on in this epoch: a member of the new ISR shall lead, or the leader itself in
-    /// a new epoch if it is one.
+    /// Whether the leader gives up this leader epoch. If it is in the new ISR, it leads in a new epoch; otherwise a
+    /// member of the new ISR takes over.
     #[serde(default)]
     pub resigns: bool,
     /// Whether an uncleanly elected leader is still recovering.
@@ -296,7 +294,7 @@ pub struct AlterPartition {
     pub broker_id: NodeId,
     /// The epoch of its registration.
     pub broker_epoch: BrokerEpoch,
-    /// What it asks for.
+    /// The requested changes.
     pub partitions: Vec<PartitionAlteration>,
 }
 
@@ -307,19 +305,19 @@ pub struct AssignDirectories {
     pub broker_id: NodeId,
     /// The epoch of its registration.
     pub broker_epoch: BrokerEpoch,
-    /// Which replica is in which directory.
+    /// The log directory of each replica.
     pub replicas: Vec<(TopicId, PartitionId, Uuid)>,
     /// The state of logs that an election may depend on. Controllers of older releases skip this field.
     #[serde(default)]
     pub logs: Vec<super::LogReport>,
 }
 
-/// A partition as it is after an accepted alteration.
+/// A partition's state after an accepted ISR change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlteredPartition {
     /// The leader.
     pub leader_id: NodeId,
-    /// Its epoch.
+    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The ISR.
     pub isr: Vec<NodeId>,
@@ -327,18 +325,19 @@ pub struct AlteredPartition {
     pub partition_epoch: i32,
     /// Whether the leader is still recovering.
     pub recovering: bool,
-    /// The `min.insync.replicas` that this was decided by, where it matters who left the ISR.
+    /// The `min.insync.replicas` that the controller used to compute the eligible leader replicas; `None` if that
+    /// feature is disabled.
     pub min_isr: Option<usize>,
 }
 
-/// Where a partition's replicas shall be.
+/// A request to start or cancel a partition's reassignment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reassignment {
     /// The topic's name.
     pub topic: String,
     /// The partition.
     pub partition: PartitionId,
-    /// The replicas to come to, the preferred leader first; `None` to take a reassignment back.
+    /// The target replicas, with the preferred leader first; `None` cancels a reassignment.
     pub replicas: Option<Vec<NodeId>>,
 }
 
@@ -348,46 +347,46 @@ pub struct Reassignment {
 pub enum Election {
     /// The first replica, if it is in sync.
     Preferred = 0,
-    /// Any live replica, at the price of records.
+    /// Any live replica, which may lose committed records.
     Unclean = 1,
 }
 
-/// What became of an election.
+/// The result of one partition's election.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ElectionResult {
     /// The topic's name.
     pub topic: String,
     /// The partition.
     pub partition: PartitionId,
-    /// [`ErrorCode::None`], or why not.
+    /// The error code; [`ErrorCode::None`] on success.
     pub error: ErrorCode,
-    /// What is wrong.
+    /// Details of the error, if any.
     pub message: Option<String>,
 }
 
-/// Producer ids that nobody else gets.
+/// A range of producer ids that is allocated to one broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerIdBlock {
     /// The first id.
     pub first: ProducerId,
-    /// How many.
+    /// The number of ids.
     pub len: i32,
 }
 
-/// Which way a feature may move.
+/// The direction in which a feature level may change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(i8)]
 pub enum UpdateType {
-    /// Up.
+    /// Raises the level.
     Upgrade = 1,
-    /// Down, if nothing is lost.
+    /// Lowers the level, unless it may be in use.
     SafeDowngrade = 2,
-    /// Down, whatever is lost.
+    /// Lowers the level even if that loses data.
     UnsafeDowngrade = 3,
 }
 
 impl UpdateType {
-    /// The type for Kafka's number, if there is one.
+    /// Converts Kafka's upgrade type; `None` for an unknown code.
     pub fn from_code(code: i8) -> Option<Self> {
         [Self::Upgrade, Self::SafeDowngrade, Self::UnsafeDowngrade]
             .into_iter()
@@ -400,8 +399,8 @@ impl UpdateType {
 pub struct FeatureUpdate {
     /// The feature.
     pub name: String,
-    /// The level; 0 to switch it off.
+    /// The new level; 0 disables the feature.
     pub level: i16,
-    /// Which way it may move.
+    /// The permitted direction of the change.
     pub update: UpdateType,
 }

@@ -1,16 +1,19 @@
-//! The decisions, without I/O: what is asked, on the proposed image, becomes records and a reply.
+//! The controller's pure state machine: it turns a command and the proposed image into records and a result.
+//!
+//! Metadata changes only through records. Each record is applied to the draft's image as it is added, so a decision
+//! sees all earlier ones, even if they are not committed yet.
 //!
 //! | file | decides |
 //! |---|---|
 //! | `topics` | CreateTopics, DeleteTopics, CreatePartitions |
-//! | `assignment` | replicas as a client assigned them |
+//! | `assignment` | manual replica assignments |
 //! | `names` | which topic names are legal |
 //! | `placement` | which brokers hold a new partition |
 //! | `configs` | IncrementalAlterConfigs, AlterConfigs |
 //! | `brokers` | registration, heartbeats, fencing, controlled shutdown |
-//! | `sessions` | who was heard of when |
+//! | `sessions` | when a broker's session expires |
 //! | `partitions` | a partition's next ISR, leader and eligible replicas |
-//! | `reassignments` | AlterPartitionReassignments, and when a move is complete |
+//! | `reassignments` | AlterPartitionReassignments, and when a reassignment is complete |
 //! | `directories` | AssignReplicasToDirs |
 //! | `elections` | ElectLeaders, and the elections when brokers join and leave |
 //! | `isr_changes` | AlterPartition |
@@ -21,8 +24,11 @@
 //! | `credentials` | SCRAM credentials and delegation tokens |
 //! | `acls` | CreateAcls, DeleteAcls |
 //! | `features` | UpdateFeatures |
-//! | `min_insync` | what eligible leader replicas ask of `min.insync.replicas` |
-//! | `cluster` | producer ids, the first boot |
+//! | `min_insync` | how eligible leader replicas restrict `min.insync.replicas` |
+//! | `hung_disks` | which partitions a broker with a hanging disk gives up |
+//! | `ignored_configs` | which configs without effect are reported or rejected |
+//! | `tiering` | the owners of tiered topics, and the deletion of their objects |
+//! | `cluster` | producer ids, and the records that bootstrap a cluster |
 
 use std::fmt;
 use std::sync::Arc;
@@ -77,15 +83,15 @@ impl ReplicatedState for MetadataImage {
     type Record = MetadataRecord;
 
     fn apply(&mut self, record: &MetadataRecord) {
-        // The controller writes no record that refers to nothing; the committed side warns.
+        // The controller's records refer only to objects that exist. An error is logged when the committed record is
+        // applied.
         let _ = MetadataImage::apply(self, record);
     }
 }
 
-/// An operator's say in which topics are created. Kafka: `create.topic.policy.class.name`.
+/// An operator's policy for topic creation. Kafka: `create.topic.policy.class.name`.
 pub trait CreateTopicPolicy: Send + Sync {
-    /// Refuses a topic with a reason, by `Err`. `partitions` and `replication_factor` are what the
-    /// topic would get.
+    /// Validates a new topic. `partitions` and `replication_factor` are the effective values, after defaults.
     ///
     /// # Errors
     /// The reason, which the client gets with POLICY_VIOLATION.
@@ -97,41 +103,41 @@ pub trait CreateTopicPolicy: Send + Sync {
     ) -> Result<(), String>;
 }
 
-/// An operator's say in which configurations are set. Kafka: `alter.config.policy.class.name`.
+/// An operator's policy for config changes. Kafka: `alter.config.policy.class.name`.
 pub trait AlterConfigPolicy: Send + Sync {
-    /// Refuses the configuration that a resource would have, by `Err`.
+    /// Validates the configs that a resource would have after a change.
     ///
     /// # Errors
     /// The reason, which the client gets with POLICY_VIOLATION.
     fn check(&self, resource: &ConfigResource, configs: &ConfigMap) -> Result<(), String>;
 }
 
-/// How a controller is set up.
+/// The controller's configuration.
 #[derive(Clone)]
 pub struct ControllerSettings {
-    /// This node's properties, for the defaults behind what topics and brokers set.
+    /// This node's static properties, which apply where no dynamic config overrides them.
     pub properties: Arc<ConfigMap>,
-    /// How long a broker may be silent before it is fenced (`broker.session.timeout.ms`).
+    /// The time without a heartbeat after which a broker is fenced (`broker.session.timeout.ms`).
     pub broker_session_timeout: Duration,
     /// How long an election waits for the logs of absent replicas (`odeon.election.wait.ms`).
     pub election_wait: Duration,
-    /// How often leaders go back to preferred replicas (`leader.imbalance.check.interval.seconds`);
-    /// `None` for never by themselves (`auto.leader.rebalance.enable`).
+    /// The interval between preferred leader elections (`leader.imbalance.check.interval.seconds`); `None` if
+    /// `auto.leader.rebalance.enable` is false.
     pub leader_balance_interval: Option<Duration>,
     /// Whether topics may be deleted (`delete.topic.enable`).
     pub delete_topic_enable: bool,
-    /// The features that the cluster can have, and what a new one starts with.
+    /// The supported features, with their levels for a new cluster.
     pub features: Vec<Feature>,
-    /// Asked before a topic is created.
+    /// Checked before a topic is created.
     pub create_topic_policy: Option<Arc<dyn CreateTopicPolicy>>,
-    /// Asked before a configuration is changed.
+    /// Checked before a configuration is changed.
     pub alter_config_policy: Option<Arc<dyn AlterConfigPolicy>>,
     /// The SCRAM credentials that a new cluster starts with (`--add-scram`).
     pub first_users: Vec<UserScramCredentialRecord>,
 }
 
 impl ControllerSettings {
-    /// Settings from a node's properties.
+    /// Reads the settings from a node's properties.
     pub fn new(properties: Arc<ConfigMap>) -> Self {
         let layers = BrokerLayers::of_statics(&properties);
         let balances = layers.value("auto.leader.rebalance.enable");
@@ -156,7 +162,7 @@ impl ControllerSettings {
         }
     }
 
-    /// The same, with all features of this software instead of `metadata.version` only.
+    /// Supports all features of this release instead of only `metadata.version`.
     #[must_use]
     pub fn with_own_features(mut self) -> Self {
         self.features = own_features(|_| true);
@@ -185,7 +191,7 @@ fn number(layers: &BrokerLayers<'_>, name: &str, otherwise: i64) -> i64 {
         .unwrap_or(otherwise)
 }
 
-/// A decision in the making: the image as it will be, and the records that make it so.
+/// The records of a decision in progress, and the image with those records applied.
 #[derive(Debug)]
 pub(super) struct Draft {
     pub(super) image: MetadataImage,
@@ -193,7 +199,6 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// A draft that starts from the proposed image.
     pub(super) fn new(image: &MetadataImage) -> Self {
         Self {
             image: image.clone(),
@@ -207,20 +212,20 @@ impl Draft {
         self.records.push(record);
     }
 
-    /// Takes over what another draft decided on top of this one.
+    /// Merges a draft that was started from this draft's image.
     fn adopt(&mut self, other: Self) {
         self.image = other.image;
         self.records.extend(other.records);
     }
 }
 
-/// What the controller knows besides the image, and the decisions.
+/// The active controller's unreplicated state. Its methods decide the commands.
 #[derive(Debug)]
 pub(super) struct Decisions {
     settings: ControllerSettings,
     sessions: Sessions,
     log_reports: log_reports::LogReports,
-    /// When it was last looked whether leaders are where they belong.
+    /// The time of the last leader balance check.
     last_balance: Duration,
     /// When expired delegation tokens are removed next.
     next_token_check: Duration,
@@ -228,8 +233,8 @@ pub(super) struct Decisions {
 }
 
 impl Decisions {
-    /// The decisions of a controller that becomes active now, on `image`: every unfenced broker
-    /// has a whole session to make itself heard.
+    /// Creates the state of a newly active controller. Every unfenced broker gets a full session timeout to send a
+    /// heartbeat.
     pub(super) fn new(
         settings: ControllerSettings,
         image: &MetadataImage,
@@ -250,16 +255,16 @@ impl Decisions {
         }
     }
 
-    /// Counts the silence of the controller before this one from when it was last heard: it may be
-    /// what made this one. At least half a session is left to it.
-    pub(super) fn succeeds(&mut self, predecessor: NodeId, heard: Duration, now: Now) {
+    /// Starts the previous controller's broker session at its last contact, because its failure may have caused this
+    /// failover. At least half of the session timeout remains.
+    pub(super) fn backdate_session(&mut self, predecessor: NodeId, heard: Duration, now: Now) {
         let least = self.settings.broker_session_timeout / 2;
         let since = heard.max(now.monotonic.saturating_sub(least));
         self.sessions
             .was_heard(predecessor, since.min(now.monotonic));
     }
 
-    /// Runs with the configuration that holds behind topics and brokers.
+    /// Calls `work` with the cluster-wide dynamic defaults layered over this node's static properties.
     fn with_layers<T>(&self, image: &MetadataImage, work: impl FnOnce(BrokerLayers<'_>) -> T) -> T {
         let dynamic_default = image.config_map(&ConfigResource::default_broker());
         work(BrokerLayers {
@@ -268,7 +273,7 @@ impl Decisions {
         })
     }
 
-    /// A key of a topic as it holds: the topic's own, or the cluster's.
+    /// Returns the effective value of a topic config: the topic's override, or else the cluster's default.
     fn topic_value(&self, image: &MetadataImage, topic: &str, key: &str) -> Option<Value> {
         let def = find_topic(key)?;
         let own = image.config_value(&ConfigResource::topic(topic), key);
@@ -284,7 +289,7 @@ impl Decisions {
         })
     }
 
-    /// Refuses whoever speaks for a broker under another epoch than its registration's.
+    /// Rejects a request unless it carries the epoch of the broker's current registration.
     fn check_broker_epoch(
         &self,
         image: &MetadataImage,

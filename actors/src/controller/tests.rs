@@ -25,7 +25,7 @@ mod reassignments;
 mod tiering;
 mod topics;
 
-/// A controller whose every decision is committed at once.
+/// A controller whose decisions are committed immediately.
 struct Cluster {
     image: MetadataImage,
     decisions: Decisions,
@@ -90,7 +90,7 @@ impl Cluster {
         self.decide(|d, draft, now| d.broker_heartbeat(draft, &beat, now))
     }
 
-    /// A heartbeat of a broker that is up to date and wants to live.
+    /// A heartbeat of a broker that has caught up and requests to be unfenced.
     fn beat(&self, id: NodeId) -> BrokerHeartbeat {
         BrokerHeartbeat {
             broker_id: id,

@@ -1,4 +1,7 @@
-//! The messages themselves, which only the controller and its handle see.
+//! The controller's mailbox messages, commands and outcomes.
+//!
+//! Commands and outcomes are sent between nodes, so their serialized form must stay compatible with older releases.
+//! Splitting a command and joining the outcomes preserves the order of the elements.
 
 use std::time::Duration;
 
@@ -17,99 +20,89 @@ use super::message::{
 };
 use crate::shell::Ticket;
 
-/// What a ClusterController understands. Others send through
-/// [`ControllerHandle`](super::ControllerHandle).
+/// An opaque message to the controller actor. Use [`ControllerHandle`](super::ControllerHandle) to send requests.
 #[derive(Debug)]
 pub struct ControllerMsg(pub(super) Message);
 
 impl ractor::Message for ControllerMsg {}
 
-/// The vocabulary.
 #[derive(Debug)]
 pub(super) enum Message {
-    /// Decide something and answer.
     Decide(Command, Reply),
     /// The quorum's leader, term or readiness changed.
     RoleChanged(QuorumRole),
-    /// Everything that came before is applied: activation may go on.
+    /// The result of the empty entry that starts an activation. On success, all earlier entries are applied.
     CaughtUp {
-        /// The activation that asked.
-        session: u64,
-        /// Up to where.
+        /// The activation that proposed the write.
+        activation: u64,
+        /// The committed log index, or the error.
         outcome: Proposed,
     },
-    /// Write what was decided since the last write.
+    /// Proposes the records staged since the last flush.
     Flush,
-    /// What became of a batch.
+    /// A batch was committed, or its write failed.
     Written {
-        /// The activation that wrote it.
-        session: u64,
-        /// The batch.
+        /// The activation that proposed the write.
+        activation: u64,
         ticket: Ticket,
-        /// Where it lies.
+        /// The committed log index, or the error.
         outcome: Proposed,
     },
-    /// Look for silent brokers.
+    /// Runs the periodic checks, such as broker session expiry.
     Tick,
-    /// Try again to become active.
+    /// Retries activation after a failed write.
     Reactivate,
 }
 
-/// Where an answer goes.
 pub(super) type Reply = RpcReplyPort<Result<Decided, Refusal>>;
 
-/// What can be decided.
+/// A request to the active controller. The methods of `ControllerHandle` document the variants.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum Command {
-    /// Create topics.
     CreateTopics {
         topics: Vec<NewTopic>,
         validate_only: bool,
     },
-    /// Delete topics.
-    DeleteTopics { topics: Vec<TopicRef> },
-    /// Add partitions.
+    DeleteTopics {
+        topics: Vec<TopicRef>,
+    },
     CreatePartitions {
         topics: Vec<NewPartitions>,
         validate_only: bool,
     },
-    /// Change configurations.
     AlterConfigs(AlterConfigs),
-    /// Change client quotas.
     AlterQuotas {
         alterations: Vec<QuotaAlteration>,
         validate_only: bool,
     },
     /// Create or delete ACLs.
     Acls(AclChange),
-    /// Register a broker.
     RegisterBroker(Box<BrokerRegistration>),
-    /// A broker lives.
     BrokerHeartbeat(BrokerHeartbeat),
-    /// A broker's process is gone.
-    BrokerDied { id: NodeId, incarnation_id: Uuid },
-    /// Forget a broker.
-    UnregisterBroker { id: NodeId },
+    /// Report the confirmed exit of a broker's process.
+    BrokerDied {
+        id: NodeId,
+        incarnation_id: Uuid,
+    },
+    UnregisterBroker {
+        id: NodeId,
+    },
     /// Change ISRs.
     AlterPartition(AlterPartition),
-    /// Note where a broker's replicas are.
+    /// Record the log directories and log states of a broker's replicas.
     AssignDirectories(AssignDirectories),
-    /// Elect leaders.
     ElectLeaders {
         election: Election,
         partitions: Option<Vec<(String, PartitionId)>>,
     },
-    /// Move replicas.
     Reassign {
         partitions: Vec<Reassignment>,
         allow_replication_factor_change: bool,
     },
-    /// Give producer ids to a broker.
     AllocateProducerIds {
         broker_id: NodeId,
         broker_epoch: BrokerEpoch,
     },
-    /// Set feature levels.
     UpdateFeatures {
         updates: Vec<FeatureUpdate>,
         validate_only: bool,
@@ -124,39 +117,30 @@ pub(super) enum Command {
     /// Create, renew or remove a delegation token.
     ChangeToken(TokenCommand),
     /// Record that the objects of a topic are gone from the remote store.
-    FinishRemoteDeletion { topic_id: Uuid, owner: Uuid },
+    FinishRemoteDeletion {
+        topic_id: Uuid,
+        owner: Uuid,
+    },
 }
 
-/// What a decision answers, by kind; which command gets which, its method of the handle says.
+/// The result of a command. `dispatch::decide` maps each command to its variant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Outcome {
-    /// There is nothing to say.
     Done,
-    /// What became of new topics.
     Created(Vec<TopicCreation>),
-    /// What became of topics.
     Topics(Vec<TopicResult>),
-    /// What became of configurations.
     Configs(Vec<ConfigResult>),
     /// The epoch of a registration.
     Registered(BrokerEpoch),
-    /// What a heartbeat is answered.
     Heartbeat(HeartbeatReply),
-    /// Whether a dead broker was unfenced.
+    /// Whether the command fenced the broker.
     Died(bool),
-    /// What became of ISRs.
     Partitions(Vec<Result<AlteredPartition, ErrorCode>>),
-    /// What became of elections.
     Elections(Vec<ElectionResult>),
-    /// What became of client quotas.
     Quotas(Vec<Result<(), Refusal>>),
-    /// The result of a change of ACLs.
     Acls(AclOutcome),
-    /// What became of reassignments.
     Reassignments(Vec<Result<(), Refusal>>),
-    /// Producer ids.
     ProducerIds(ProducerIdBlock),
-    /// What became of SCRAM credentials.
     Scram(Vec<Result<(), Refusal>>),
     /// When a delegation token expires.
     TokenExpiry(i64),
@@ -165,15 +149,14 @@ pub(super) enum Outcome {
 /// An outcome that is committed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Decided {
-    /// What was decided.
     pub(super) outcome: Outcome,
-    /// A node that has applied the metadata up to here sees it.
+    /// The metadata log index at which the change is visible.
     pub(super) index: u64,
 }
 
 impl Command {
-    /// Whether doing it twice is as good as doing it once. A block of producer ids is given twice,
-    /// and nobody misses the first; a registration, a heartbeat and an ISR carry epochs.
+    /// Whether the command is safe to retry when its outcome is unknown. A repeated allocation only wastes a block of
+    /// producer ids. Registrations, heartbeats and ISR changes are guarded by incarnation ids and epochs.
     pub(super) fn is_repeatable(&self) -> bool {
         match self {
             Self::RegisterBroker(_)
@@ -184,9 +167,9 @@ impl Command {
             | Self::AlterPartition(_)
             | Self::AssignDirectories(_)
             | Self::AllocateProducerIds { .. }
-            // Each topic with the id it shall have.
+            // The sender chooses the topic ids, so the controller recognizes a retry.
             | Self::CreateTopics { .. } => true,
-            // To say twice where replicas shall be is as good as once; to take it back is not.
+            // Setting the target replicas is idempotent, but cancelling a reassignment is not.
             Self::Reassign { partitions, .. } => {
                 partitions.iter().all(|one| one.replicas.is_some())
             }
@@ -203,7 +186,7 @@ impl Command {
         }
     }
 
-    /// How many elements it has that are decided one by one.
+    /// The number of elements that are decided independently.
     pub(super) fn len(&self) -> usize {
         match self {
             Self::CreateTopics { topics, .. } => topics.len(),
@@ -220,8 +203,8 @@ impl Command {
         }
     }
 
-    /// The broker that speaks, if the command is one that a broker says of itself.
-    pub(super) fn speaker(&self) -> Option<NodeId> {
+    /// The only node that may send this command, if the command is a node's request about itself.
+    pub(super) fn sender(&self) -> Option<NodeId> {
         match self {
             Self::RegisterBroker(request) => Some(request.broker_id),
             Self::BrokerHeartbeat(request) => Some(request.broker_id),
@@ -233,8 +216,7 @@ impl Command {
         }
     }
 
-    /// Halves a list whose elements are decided one by one. The second half, or `None` if there is
-    /// nothing to halve.
+    /// Removes and returns the second half of the command's elements, or `None` if the command cannot be split.
     pub(super) fn split(&mut self) -> Option<Self> {
         match self {
             Self::CreateTopics {
@@ -312,7 +294,7 @@ impl Command {
 }
 
 impl Outcome {
-    /// Puts the outcome of a list's second half behind the first's.
+    /// Appends the outcome of a split command's second half.
     pub(super) fn join(&mut self, second: Self) {
         match (self, second) {
             (Self::Created(first), Self::Created(second)) => first.extend(second),
@@ -324,20 +306,22 @@ impl Outcome {
             (Self::Quotas(first), Self::Quotas(second))
             | (Self::Reassignments(first), Self::Reassignments(second)) => first.extend(second),
             (Self::Done, Self::Done) => {}
-            _ => debug_assert!(false, "only lists are halved"),
+            _ => debug_assert!(
+                false,
+                "the halves of a command have different outcome types"
+            ),
         }
     }
 }
 
-/// The second half of a list of two or more.
+/// Removes and returns the second half of a list with at least two elements.
 fn halve<T>(list: &mut Vec<T>) -> Option<Vec<T>> {
     (list.len() > 1).then(|| list.split_off(list.len() / 2))
 }
 
-/// What a decision may know besides the image.
+/// The time and log position at which a command is decided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Now {
-    /// Monotonic time.
     pub(super) monotonic: Duration,
     /// The index of the last committed entry.
     pub(super) committed_index: u64,

@@ -1,4 +1,7 @@
-//! Replicas as a client assigned them, and the partitions that they make.
+//! Validates manual replica assignments, and builds the initial state of new partitions.
+//!
+//! The partitions of a valid assignment have equal numbers of distinct, registered replicas. A new partition always has
+//! a leader.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -7,7 +10,7 @@ use odeon_model::{ErrorCode, NodeId, PartitionId, Uuid};
 
 use crate::controller::message::{NewTopic, Refusal};
 
-/// The replicas of each partition as the client assigned them.
+/// Validates a topic's manual assignment, and returns the replicas in partition order.
 pub(super) fn manual(image: &MetadataImage, topic: &NewTopic) -> Result<Vec<Vec<NodeId>>, Refusal> {
     let counted = |what| {
         let message = format!("With a manual replica assignment, {what} must be -1.");
@@ -69,7 +72,7 @@ pub(super) fn check_assignment(
     }
 }
 
-/// New partitions: the live replicas are in sync, the first of them leads.
+/// Builds new partitions. The replicas on active brokers form the ISR, and the first of them leads.
 pub(super) fn new_partitions(
     image: &MetadataImage,
     assignments: &[Vec<NodeId>],
@@ -103,7 +106,7 @@ pub(super) fn new_partitions(
     assignments.iter().enumerate().map(new).collect()
 }
 
-/// A broker with one directory has no choice.
+/// Returns the broker's only log directory, or `UNASSIGNED` if the broker has to choose one.
 pub(super) fn default_directory(image: &MetadataImage, id: NodeId) -> Uuid {
     match image.broker(id).map(|broker| &broker.log_dirs[..]) {
         Some([only]) => *only,

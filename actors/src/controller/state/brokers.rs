@@ -15,13 +15,13 @@ use super::{Decisions, Draft};
 use crate::controller::message::{BrokerHeartbeat, BrokerRegistration, HeartbeatReply, Refusal};
 use crate::controller::vocabulary::Now;
 
-/// The most endpoints, features or directories that a registration may name.
+/// The maximum number of endpoints, features or directories in a registration.
 const MAX_LIST: usize = 1_000;
-/// The longest name in a registration, and the longest all names may be together: a registration
-/// is one record, and a record has to fit in an entry of the log.
+/// Limits on each name in a registration and on their total size. A registration is one record, which must fit in one
+/// log entry.
 const MAX_NAME_BYTES: usize = 1_024;
 const MAX_NAMES_BYTES: usize = 64 * 1024;
-/// The most brokers that one check of the sessions fences.
+/// The maximum number of brokers fenced in one session check.
 const MAX_FENCED_AT_ONCE: usize = 10;
 
 impl Decisions {
@@ -269,7 +269,7 @@ impl Decisions {
         self.follow_broker(draft, BrokerChange::LosesDirectories(id, &lost));
     }
 
-    /// Fences a broker: it leads nothing and leaves every ISR that has others.
+    /// Fences a broker, which loses its leaderships and leaves the ISRs.
     pub(super) fn fence(&self, draft: &mut Draft, id: NodeId) {
         let Some(broker) = draft
             .image
@@ -301,7 +301,7 @@ impl Decisions {
         now: Now,
     ) -> Vec<NodeId> {
         let timeout = self.settings.broker_session_timeout;
-        let silent: Vec<NodeId> = draft
+        let expired: Vec<NodeId> = draft
             .image
             .brokers()
             .filter(|broker| !broker.fenced)
@@ -309,14 +309,14 @@ impl Decisions {
             .map(|broker| broker.id)
             .take(MAX_FENCED_AT_ONCE)
             .collect();
-        for id in &silent {
+        for id in &expired {
             self.fence(draft, *id);
             self.sessions.forget(*id);
         }
-        silent
+        expired
     }
 
-    /// Fences a broker whose process is known to be gone. Returns whether it was unfenced.
+    /// Fences a broker whose process is known to have exited. Returns whether this call fenced it.
     pub(in crate::controller) fn fence_dead_broker(
         &mut self,
         draft: &mut Draft,
@@ -324,14 +324,14 @@ impl Decisions {
         incarnation_id: Uuid,
     ) -> bool {
         let broker = draft.image.broker(id);
-        let is_it = broker.is_some_and(|b| b.incarnation_id == incarnation_id && !b.fenced);
-        if is_it {
+        let must_fence = broker.is_some_and(|b| b.incarnation_id == incarnation_id && !b.fenced);
+        if must_fence {
             self.fence(draft, id);
         }
         if broker_incarnation(&draft.image, id) == Some(incarnation_id) {
             self.sessions.forget(id);
         }
-        is_it
+        must_fence
     }
 
     /// UnregisterBroker: removes a broker permanently.

@@ -72,7 +72,7 @@ impl Decisions {
             draft.push(NoOpRecord::default());
         }
         if image.metadata_version() == 0 {
-            settings.found(&mut draft);
+            settings.bootstrap_features(&mut draft);
             for user in &settings.first_users {
                 draft.push(user.clone());
             }

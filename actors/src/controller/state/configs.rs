@@ -1,4 +1,6 @@
-//! IncrementalAlterConfigs and AlterConfigs. Kafka: `ConfigurationControlManager`.
+//! Decides IncrementalAlterConfigs and AlterConfigs. Kafka: `ConfigurationControlManager`.
+//!
+//! A resource's resulting configs are validated as a whole before any record is written, so its change is atomic.
 
 use std::collections::HashSet;
 
@@ -16,15 +18,13 @@ use super::{Decisions, Draft, min_insync};
 use crate::client_metrics::Subscription;
 use crate::controller::message::{AlterConfigs, ConfigAlteration, ConfigResult, Refusal};
 
-/// The longest key.
 const MAX_NAME_BYTES: usize = 249;
-/// The most keys that a resource may have set, and that a request may change at a resource.
+/// The maximum number of keys that a resource can have, and that one request can change on it.
 const MAX_KEYS: usize = 1_000;
-/// The longest value.
 const MAX_VALUE_BYTES: usize = odeon_model::config::MAX_VALUE_BYTES;
 
 impl Decisions {
-    /// Changes configurations; each resource for itself.
+    /// Changes configs. Each resource succeeds or fails independently.
     pub(in crate::controller) fn alter_configs(
         &self,
         draft: &mut Draft,
@@ -66,7 +66,7 @@ impl Decisions {
         results
     }
 
-    /// What the resource would have set, if that is legal.
+    /// Computes and validates the configs that the resource would have after the change.
     fn proposed(
         &self,
         image: &MetadataImage,
@@ -160,7 +160,7 @@ fn definition(kind: ConfigResourceType, name: &str) -> Option<&'static ConfigDef
     }
 }
 
-/// Refuses resources that do not exist, or whose configuration is not the cluster's to keep.
+/// Rejects resources that do not exist, or whose configs are not stored in the metadata log.
 fn check_resource(image: &MetadataImage, resource: &ConfigResource) -> Result<(), Refusal> {
     let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidRequest, message));
     let name = &resource.name;
@@ -197,7 +197,7 @@ fn check_resource(image: &MetadataImage, resource: &ConfigResource) -> Result<()
     }
 }
 
-/// Bounds what one resource keeps, and with it the records.
+/// Limits the size of a resource's configs, and therefore of their records.
 pub(super) fn check_size(configs: &ConfigMap) -> Result<(), Refusal> {
     let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidConfig, message));
     if configs.len() > MAX_KEYS {
@@ -214,7 +214,7 @@ pub(super) fn check_size(configs: &ConfigMap) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The records from what is set to what shall be.
+/// Writes a record for each key whose current and proposed values differ.
 fn write(draft: &mut Draft, resource: &ConfigResource, proposed: &ConfigMap) {
     if resource.kind == ConfigResourceType::Topic && !proposed.contains_key(REMOTE_OWNER) {
         super::tiering::delete_objects(draft, &resource.name);

@@ -19,23 +19,22 @@ use crate::controller::message::{Election, ElectionResult, Refusal};
 /// The config that lets any replica lead.
 const UNCLEAN: &str = "unclean.leader.election.enable";
 
-/// What happened to a broker.
+/// A change in a broker's availability.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum BrokerChange<'a> {
     /// The broker loses its leaderships and leaves the ISRs.
     Leaves {
-        /// The broker.
         id: NodeId,
-        /// What it may have lost.
+        /// The records that the broker may have lost.
         loss: Loss<'a>,
     },
-    /// It may lead from now on.
+    /// The broker was unfenced and can be elected.
     Joins(NodeId),
-    /// Some of its directories failed.
+    /// Some of the broker's log directories failed.
     LosesDirectories(NodeId, &'a [Uuid]),
 }
 
-/// What a broker that left may have lost of the partitions it holds.
+/// The records that a departing broker's replicas may have lost.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Loss<'a> {
     /// Unsynced records, because its process ended without closing the logs.
@@ -187,10 +186,10 @@ impl Decisions {
             }
             BrokerChange::Leaves { id, loss } => (id, loss),
             BrokerChange::LosesDirectories(id, lost) => {
-                let home = current.directory(id)?;
-                // A failed directory may return with its logs; lost records do not.
-                let all_but = (home == directory::LOST).then_some(&[] as &[Uuid]);
-                if !lost.contains(&home) || all_but.is_some() && is_last(current, id) {
+                let log_dir = current.directory(id)?;
+                // A failed directory may come back with its logs intact, but lost records cannot.
+                let all_but = (log_dir == directory::LOST).then_some(&[] as &[Uuid]);
+                if !lost.contains(&log_dir) || all_but.is_some() && is_last(current, id) {
                     return None;
                 }
                 let unsynced = false;
@@ -267,7 +266,7 @@ impl Decisions {
         }
     }
 
-    /// Whether a topic's own settings let any replica lead.
+    /// Returns the replicas that can be elected under the topic's effective `unclean.leader.election.enable`.
     pub(super) fn reach(&self, image: &MetadataImage, topic: &str) -> Reach {
         let unclean = self.topic_value(image, topic, UNCLEAN);
         match unclean.and_then(|value| value.as_bool()) {
@@ -292,11 +291,12 @@ impl Decisions {
 /// Whether a replica can lead: its broker is active and its directory is online. A replica that lost records must have
 /// caught up, or be the last eligible one.
 fn may_lead(image: &MetadataImage, partition: &PartitionImage, id: NodeId) -> bool {
-    let home = partition.directory(id).unwrap_or(directory::UNASSIGNED);
-    let is_whole = home == directory::LOST && (partition.is_eligible(id) || is_last(partition, id));
+    let log_dir = partition.directory(id).unwrap_or(directory::UNASSIGNED);
+    let is_whole =
+        log_dir == directory::LOST && (partition.is_eligible(id) || is_last(partition, id));
     image
         .broker(id)
-        .is_some_and(|broker| broker.is_active() && (broker.is_online(home) || is_whole))
+        .is_some_and(|broker| broker.is_active() && (broker.is_online(log_dir) || is_whole))
 }
 
 /// Whether no other replica is in sync or eligible.

@@ -180,8 +180,8 @@ impl Decisions {
 }
 
 impl ControllerSettings {
-    /// Gives a new cluster its features.
-    pub(super) fn found(&self, draft: &mut Draft) {
+    /// Writes the initial feature levels of a new cluster.
+    pub(super) fn bootstrap_features(&self, draft: &mut Draft) {
         for feature in self.features.iter().filter(|feature| feature.initial > 0) {
             self.set_feature(draft, feature.name, feature.initial);
         }

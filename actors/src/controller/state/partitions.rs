@@ -1,9 +1,8 @@
-//! A partition's next leader, ISR and eligible replicas. Kafka: `PartitionChangeBuilder`.
+//! Computes a partition's next leader, ISR and eligible leader replicas (ELR). Kafka: `PartitionChangeBuilder`.
 //!
-//! With eligible leader replicas (KIP-966), a replica that leaves an ISR which is, or falls, below
-//! `min.insync.replicas` still holds all that was committed: the high watermark does not move
-//! while the ISR is that small. Such replicas may lead when the ISR has nobody left. Without them,
-//! the last member of an ISR never leaves it.
+//! The high watermark does not advance while the ISR is smaller than `min.insync.replicas`. A replica whose removal
+//! leaves the ISR below that size therefore has every committed record. It joins the ELR (KIP-966), and can be elected
+//! when no in-sync replica is available. With ELR disabled, the last member of an ISR never leaves it.
 
 use odeon_metadata::{LeaderRecoveryState, NO_LEADER, PartitionImage};
 use odeon_model::{NodeId, PartitionId, TopicId};
@@ -11,7 +10,7 @@ use odeon_schema::metadata::PartitionChangeRecord;
 
 use super::reassignments::Assignment;
 
-/// In a change record: the leader stays.
+/// The value of a change record's leader field that leaves the leader unchanged.
 pub(super) const SAME_LEADER: NodeId = -2;
 
 /// Which replicas an election may choose.
@@ -39,7 +38,7 @@ pub(super) struct PartitionChange<'a, F> {
     pub(super) reach: Reach,
     /// Whether a broker may lead now.
     pub(super) may_lead: F,
-    /// `min.insync.replicas`, with eligible leader replicas switched on.
+    /// `min.insync.replicas`, or `None` if ELR is disabled.
     pub(super) elr_min_isr: Option<usize>,
     /// Whether a partition without a live in-sync replica stays offline until its logs have been compared.
     pub(super) compares_logs: bool,

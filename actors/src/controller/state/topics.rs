@@ -1,4 +1,7 @@
-//! CreateTopics, DeleteTopics, CreatePartitions. Kafka: `ReplicationControlManager`.
+//! Decides CreateTopics, DeleteTopics and CreatePartitions. Kafka: `ReplicationControlManager`.
+//!
+//! A topic is fully validated before its first record is written. Topic names and ids are unique, and a topic's
+//! partition count never decreases.
 
 use std::collections::HashSet;
 
@@ -16,11 +19,11 @@ use crate::controller::message::{
 };
 use crate::{internal_topics, schemas_topic};
 
-/// The most partitions that one request may create.
+/// The maximum number of partitions that one request can create.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
 impl Decisions {
-    /// CreateTopics. Each topic is decided on the cluster with those before it.
+    /// Creates topics in order. Each is validated against an image that includes the earlier ones.
     pub(in crate::controller) fn create_topics(
         &self,
         draft: &mut Draft,
@@ -84,8 +87,8 @@ impl Decisions {
     }
 
     fn create_topic(&self, draft: &mut Draft, topic: &NewTopic) -> Result<TopicCreation, Refusal> {
-        if let Some(made) = already_made(&draft.image, topic) {
-            return Ok(made);
+        if let Some(existing) = already_created(&draft.image, topic) {
+            return Ok(existing);
         }
         check_name(&draft.image, &topic.name)?;
         let overrides = self.check_topic_configs(&draft.image, topic)?;
@@ -218,7 +221,6 @@ impl Decisions {
         })
     }
 
-    /// DeleteTopics.
     pub(in crate::controller) fn delete_topics(
         &self,
         draft: &mut Draft,
@@ -269,7 +271,6 @@ impl Decisions {
             .collect()
     }
 
-    /// CreatePartitions: more of them, never fewer.
     pub(in crate::controller) fn create_partitions(
         &self,
         draft: &mut Draft,
@@ -392,23 +393,22 @@ fn check_origin(
     Ok(())
 }
 
-/// The topic that was made when the same was asked for before.
-fn already_made(image: &MetadataImage, topic: &NewTopic) -> Option<TopicCreation> {
-    let made = image.topic(&topic.name)?;
-    (topic.topic_id == Some(made.id)).then(|| TopicCreation {
+/// Returns the existing topic if the request is a retry, which is recognized by its topic id.
+fn already_created(image: &MetadataImage, topic: &NewTopic) -> Option<TopicCreation> {
+    let existing = image.topic(&topic.name)?;
+    (topic.topic_id == Some(existing.id)).then(|| TopicCreation {
         name: topic.name.clone(),
-        topic_id: made.id,
+        topic_id: existing.id,
         error: ErrorCode::None,
         message: None,
-        num_partitions: made.partition_count(),
-        replication_factor: made.partition(0).map_or(0, |first| {
+        num_partitions: existing.partition_count(),
+        replication_factor: existing.partition(0).map_or(0, |first| {
             i16::try_from(first.replicas.len()).unwrap_or(i16::MAX)
         }),
         configs: image.config_map(&ConfigResource::topic(topic.name.as_str())),
     })
 }
 
-/// The names that occur more than once.
 fn duplicates<'a>(names: impl Iterator<Item = &'a str>) -> HashSet<String> {
     let mut seen = HashSet::new();
     names
@@ -417,7 +417,7 @@ fn duplicates<'a>(names: impl Iterator<Item = &'a str>) -> HashSet<String> {
         .collect()
 }
 
-/// The resource of a topic that must exist. For the other decisions.
+/// Rejects a config resource whose topic does not exist.
 pub(super) fn require_topic(
     image: &MetadataImage,
     resource: &ConfigResource,

@@ -1,4 +1,4 @@
-//! The actor over a real quorum.
+//! Tests the controller actor with a real quorum.
 
 use std::path::Path;
 
@@ -146,7 +146,7 @@ impl Node {
 }
 
 #[tokio::test]
-async fn what_was_answered_is_in_the_image_and_survives_a_restart() {
+async fn an_acknowledged_change_is_in_the_image_and_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), 1).await;
     node.lead().await;
@@ -180,7 +180,7 @@ async fn what_was_answered_is_in_the_image_and_survives_a_restart() {
 }
 
 #[tokio::test]
-async fn what_is_asked_at_once_is_written_together_and_answered_in_order() {
+async fn concurrent_commands_are_batched_and_acknowledged_in_order() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), 1).await;
     node.lead().await;
@@ -252,7 +252,7 @@ async fn without_a_majority_nobody_is_the_controller() {
 }
 
 #[tokio::test]
-async fn a_restarted_controller_goes_on_from_what_is_committed() {
+async fn a_restarted_controller_resumes_from_the_committed_image() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), 1).await;
     node.lead().await;
@@ -268,7 +268,7 @@ async fn a_restarted_controller_goes_on_from_what_is_committed() {
     );
     loop {
         let topics = vec![NewTopic::automatic("b", None)];
-        // The old one has gone, the new one is not active yet.
+        // The old controller has stopped, and the new one is not active yet.
         match node.controller.create_topics(topics, false).await {
             Ok(created) => {
                 assert_eq!(created[0].error, ErrorCode::None);

@@ -9,7 +9,7 @@ fn a_broker_is_unfenced_only_after_it_has_applied_its_own_registration() {
     beat.metadata_index = wanted - 1;
     let reply = cluster.heartbeat(beat.clone()).unwrap();
     assert!(!reply.is_caught_up && reply.is_fenced);
-    // The log went on; what counts is where it stood at the first heartbeat.
+    // The log has grown, but the broker only needs to reach the index at its first heartbeat.
     beat.metadata_index = wanted;
     let reply = cluster.heartbeat(beat).unwrap();
     assert!(reply.is_caught_up && !reply.is_fenced);
@@ -42,7 +42,7 @@ fn a_new_controller_accepts_a_restarted_broker_that_it_never_heard() {
 }
 
 #[test]
-fn the_silence_of_the_controller_before_counts_up_to_half_a_session() {
+fn the_previous_controllers_session_is_backdated_by_at_most_half() {
     let settings = ControllerSettings::new(Arc::default());
     let session = settings.broker_session_timeout;
     for (silent, left) in [(1, 3), (2, 2), (100, 2)] {
@@ -51,7 +51,7 @@ fn the_silence_of_the_controller_before_counts_up_to_half_a_session() {
         let heard = cluster.now.monotonic.saturating_sub(session * silent / 4);
         let rng = Rng::from_seed(1);
         cluster.decisions = Decisions::new(settings.clone(), &cluster.image, rng, cluster.now);
-        cluster.decisions.succeeds(1, heard, cluster.now);
+        cluster.decisions.backdate_session(1, heard, cluster.now);
         let mut fenced = |after: Duration| {
             cluster.now.monotonic += after;
             cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now))
@@ -105,7 +105,7 @@ fn a_silent_broker_is_fenced_and_its_leaders_move() {
     );
     assert!(cluster.image.broker(1).unwrap().fenced);
     assert_eq!(cluster.partition("t"), (2, 1, vec![2]));
-    // It was only slow: the next heartbeat brings it back.
+    // The broker was only slow, and its next heartbeat unfences it.
     let beat = cluster.beat(1);
     assert!(!cluster.heartbeat(beat).unwrap().is_fenced);
 }
@@ -171,7 +171,7 @@ fn a_controlled_shutdown_moves_the_leaders_first() {
     };
     assert!(!stop(&mut cluster).should_shut_down);
     assert_eq!(cluster.partition("t"), (2, 1, vec![2]));
-    // Broker 2 has not said yet that it knows.
+    // Broker 2 has not yet reported that it applied the leader change.
     assert!(!stop(&mut cluster).should_shut_down);
     let beat = cluster.beat(2);
     cluster.heartbeat(beat).unwrap();
@@ -394,7 +394,7 @@ fn blocks_of_producer_ids_never_overlap() {
 }
 
 #[test]
-fn a_new_controller_aborts_the_bracket_of_its_predecessor() {
+fn a_new_controller_aborts_an_open_metadata_transaction() {
     let settings = ControllerSettings::new(Arc::default());
     let mut image = MetadataImage::new("c");
     for record in Decisions::activate(&settings, &image) {

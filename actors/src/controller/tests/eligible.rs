@@ -1,5 +1,4 @@
-//! Whoever is elected holds everything that was acknowledged, whatever dies in whatever order, as
-//! long as no election is unclean (KIP-966).
+//! Tests that a cleanly elected leader has every acknowledged record, after any sequence of failures (KIP-966).
 
 use std::collections::BTreeMap;
 
@@ -12,16 +11,16 @@ const NODES: [NodeId; 3] = [1, 2, 3];
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// The leader takes so many records.
+    /// The leader appends this number of records.
     Append(u8),
     /// A follower fetches all the leader has, and its progress is counted.
     Fetch(NodeId),
-    /// The process ends without warning: in `Some`, with what was written since the last sync.
+    /// The process is killed. The flag selects whether unsynced records are lost.
     Kill(NodeId, bool),
-    /// It stops in order.
+    /// The broker shuts down cleanly.
     Stop(NodeId),
     Start(NodeId),
-    /// The leader throws a follower out.
+    /// The leader removes a follower from the ISR.
     Shrink(NodeId),
     /// `min.insync.replicas` changes.
     MinInsync(usize),
@@ -47,10 +46,10 @@ fn any_step() -> impl Strategy<Value = Step> {
 /// One partition's logs, as lists of records' numbers.
 struct Model {
     cluster: Cluster,
-    /// Settles for the page cache: a kill may lose what is not acknowledged by anything but memory.
+    /// Whether the topic uses `page-cache` durability, so that a kill can lose acknowledged records.
     in_memory: bool,
     logs: BTreeMap<NodeId, Vec<u32>>,
-    /// What the leader knows each follower to hold.
+    /// Each follower's progress, as known to the leader.
     progress: BTreeMap<NodeId, usize>,
     incarnations: BTreeMap<NodeId, u8>,
     previous_epochs: BTreeMap<NodeId, i64>,
@@ -158,7 +157,7 @@ impl Model {
         self.acknowledge();
     }
 
-    /// The watermark: what all in sync are known to hold, with enough of them.
+    /// The high watermark is the lowest known progress in the ISR, and advances only if the ISR is large enough.
     fn acknowledge(&mut self) {
         let partition = self.partition();
         let Some(leader) = self.leader() else { return };
@@ -250,7 +249,7 @@ impl Model {
         self.alive.push(id);
     }
 
-    /// A new leader knows nothing of its followers' progress; it must hold what was acknowledged.
+    /// A new leader starts without its followers' progress, and must have every acknowledged record.
     fn follow(&mut self) {
         let partition = self.partition();
         let now = (partition.leader, partition.leader_epoch);
@@ -264,7 +263,7 @@ impl Model {
         }
         let log = &self.logs[&now.0];
         if partition.leader_recovery_state == LeaderRecoveryState::Recovering {
-            // The last one known to lead, and it may lack records: what it holds is the truth now.
+            // The last known leader was elected and may lack records. Its log is authoritative from now on.
             let kept = log.iter().zip(&self.acknowledged);
             let kept = kept.take_while(|(a, b)| a == b).count();
             assert!(
@@ -284,7 +283,7 @@ impl Model {
 }
 
 #[test]
-fn who_leads_again_alone_leaves_nobody_eligible_where_one_replica_is_enough() {
+fn electing_a_leader_clears_the_elr_if_min_isr_is_one() {
     let mut model = Model::new(false);
     let steps = [
         Step::Kill(2, false),
@@ -332,7 +331,7 @@ fn a_replica_that_lost_records_leads_only_where_nobody_else_may_have_them() {
     cluster.heartbeat(beat).unwrap();
     assert_eq!(cluster.partition("alone").0, 1);
     assert_eq!(cluster.partition("both").0, NO_LEADER, "it came back first");
-    // Where it is counts only once there is a leader that fills it.
+    // The replica's directory is accepted only once there is a leader to replicate from.
     tell(&mut cluster, home.unwrap());
     assert_eq!(cluster.partition("both").0, NO_LEADER);
     let beat = cluster.beat(2);
@@ -355,7 +354,7 @@ proptest! {
         for step in steps {
             model.run(step);
         }
-        // In the end, with everybody back, somebody leads unless memory was lost.
+        // With all brokers running again, the partition has a leader unless unsynced records were lost.
         for id in NODES {
             model.run(Step::Start(id));
         }

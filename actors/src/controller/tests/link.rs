@@ -1,4 +1,4 @@
-//! Commands from any node to whichever node's controller is active.
+//! Tests the delivery of commands from any node to the active controller.
 
 use odeon_kernel::{SharedClock, SystemClock};
 use odeon_mesh::{Cut, LinkFault, LocalNetwork};
@@ -8,7 +8,7 @@ use super::*;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What is sent is as good as lost.
+/// Delays messages beyond every timeout.
 const SLOW: LinkFault = LinkFault {
     cut: None,
     delay: Duration::from_secs(60),
@@ -70,7 +70,7 @@ impl Three {
                 offline_log_dirs: Vec::new(),
                 disk_hung: false,
             };
-            // On a busy machine an answer may come too late to count.
+            // On a busy machine, a response may arrive after its timeout.
             let reply = node.controller.broker_heartbeat(beat).await;
             if reply.is_ok_and(|reply| !reply.is_fenced) {
                 return;
@@ -110,7 +110,7 @@ async fn every_node_reaches_the_controller_and_sees_what_it_was_answered() {
         assert_eq!(node.create(&name).await, ErrorCode::TopicAlreadyExists);
         blocks.push(node.controller.allocate_producer_ids().await.unwrap().first);
     }
-    // A block whose answer came too late is nobody's: another one is asked for.
+    // If a response times out, its block stays unused and the retry allocates another.
     let are_apart = blocks.is_sorted_by(|one, next| one + 1000 <= *next);
     assert!(are_apart, "{blocks:?}");
     three.stop().await;
@@ -129,7 +129,7 @@ async fn a_command_waits_for_the_next_controller() {
 }
 
 #[tokio::test]
-async fn a_command_whose_answer_is_lost_is_perhaps_done_and_not_sent_again() {
+async fn a_lost_response_gives_an_unknown_outcome_and_no_retry() {
     let three = Three::start().await;
     let (leader, asking) = (three.leader(), three.follower());
     assert_eq!(three.node(asking).create("t").await, ErrorCode::None);
@@ -152,7 +152,7 @@ async fn a_command_whose_answer_is_lost_is_perhaps_done_and_not_sent_again() {
 }
 
 #[tokio::test]
-async fn a_topic_is_made_once_though_the_controller_goes_before_it_has_said_so() {
+async fn a_topic_is_created_once_if_the_controller_fails_before_responding() {
     let three = Three::start().await;
     let (leader, asking) = (three.leader(), three.follower());
     three.network.set_fault(leader, asking, SLOW);
@@ -192,7 +192,7 @@ async fn a_long_command_travels_in_pieces_and_is_answered_in_order() {
 }
 
 #[tokio::test]
-async fn a_node_speaks_for_itself_only() {
+async fn a_node_cannot_act_on_behalf_of_another() {
     let three = Three::start().await;
     let (leader, asking) = (three.leader(), three.follower());
     let other = (1..=3).find(|id| *id != leader && *id != asking).unwrap();
