@@ -68,7 +68,7 @@ mod tests;
 /// The name prefix of group coordinators in the supervision tree.
 pub(crate) const KIND: &str = "groups";
 
-/// The child that coordinates the groups of one partition, and the handle to it.
+/// Returns the child specification and the handle of one partition's coordinator.
 pub fn child(arguments: GroupArguments) -> (ChildSpec, GroupHandle) {
     let slot = Slot::new(arguments.clock.clone());
     let partition = arguments.partition;

@@ -1,4 +1,7 @@
-//! The actor: runs decisions, appends their records, keeps replies until they are committed.
+//! The group coordinator's I/O shell: it runs requests against the pure state, appends the records and sends replies.
+//!
+//! A reply waits until all records that its request wrote or saw are committed; classic heartbeats and metrics do not
+//! wait. The state is ahead of the log, so a failed append ends the actor, which restarts by replaying the log.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,28 +27,27 @@ use crate::coordinators::{CoordinatorLog, CoordinatorLogError};
 /// A coordinator's dependencies.
 #[derive(Debug, Clone)]
 pub struct GroupArguments {
-    /// Names the actor among its siblings: the partition of `__consumer_offsets`.
+    /// The partition of `__consumer_offsets`, which also names the actor in the supervision tree.
     pub partition: i32,
     /// The partition's log.
     pub log: Arc<dyn CoordinatorLog>,
     /// The cluster's metadata.
     pub image: Watch<MetadataImage>,
-    /// Time.
+    /// The clock for timeouts and record timestamps.
     pub clock: SharedClock,
-    /// Makes member ids.
+    /// Generates member ids.
     pub rng: Arc<Rng>,
-    /// The settings.
+    /// The coordinator's settings.
     pub config: GroupConfig,
 }
 
-/// See [`crate::group`].
+/// The actor that coordinates the groups of one partition. See [`crate::group`].
 #[derive(Debug)]
 pub(super) struct GroupCoordinator;
 
-/// What the actor owns.
 pub(super) struct CoordinatorState {
     arguments: GroupArguments,
-    /// None until the log was read.
+    /// `None` until the log has been replayed.
     groups: Option<Box<Groups>>,
     journal: Journal,
     /// Ordered, like `syncs`, so that pending requests fail in a deterministic order when the actor exits.
@@ -146,7 +148,7 @@ impl CoordinatorState {
             Command::Join(request, port) => self.join(myself, *request, port),
             Command::Sync(request, port) => self.sync(myself, request, port),
             Command::Heartbeat(request, port) => {
-                // The reply promises nothing, so it does not wait for a commit.
+                // The reply acknowledges no stored state, so it does not wait for a commit.
                 let error = self.decide(myself, |groups, now, effects| {
                     groups.heartbeat(now, &request, effects)
                 });

@@ -1,4 +1,4 @@
-//! The messages of a group coordinator.
+//! The group coordinator's mailbox messages. Each request can be rejected without access to the groups.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub struct GroupMessage(pub(super) Command);
 
 impl ractor::Message for GroupMessage {}
 
-/// What a decision works on, or the reason why the coordinator cannot decide now.
+/// The inputs of a decision, or the error if the coordinator cannot serve requests now.
 type Input<'a> = Result<(&'a mut Groups, Now, &'a mut Effects), ErrorCode>;
 
 /// A call of a method of [`Groups`]. Its reply is sent once all records that it wrote or saw are committed.
@@ -51,13 +51,11 @@ impl fmt::Debug for Decision {
 /// The coordinator's messages. It sends the last four to itself.
 #[derive(Debug)]
 pub(super) enum Command {
-    /// JoinGroup; parked until its generation begins.
+    /// JoinGroup. The reply waits until the next generation starts.
     Join(Box<JoinRequest>, RpcReplyPort<JoinReply>),
-    /// SyncGroup; parked until the leader's assignment is there.
+    /// SyncGroup. The reply waits for the leader's assignment.
     Sync(SyncRequest, RpcReplyPort<SyncReply>),
-    /// Heartbeat.
     Heartbeat(HeartbeatRequest, RpcReplyPort<ErrorCode>),
-    /// ConsumerGroupHeartbeat.
     ConsumerHeartbeat(
         Box<ConsumerHeartbeatRequest>,
         RpcReplyPort<Result<ConsumerHeartbeatReply, ErrorCode>>,
@@ -69,13 +67,13 @@ pub(super) enum Command {
         Option<Arc<str>>,
         RpcReplyPort<Result<Vec<GroupProgress>, ErrorCode>>,
     ),
-    /// Topics were deleted; the names.
+    /// The names of deleted topics.
     TopicsDeleted(Vec<String>),
     /// The settings changed.
     Configure(GroupConfig),
-    /// The log was read.
+    /// The result of replaying the log.
     Loaded(Result<Box<Groups>, CoordinatorLogError>),
-    /// Append what was decided.
+    /// Appends the staged records.
     Flush,
     /// An append is committed, or failed.
     Committed(Appended),

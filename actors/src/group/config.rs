@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::consumer::ConsumerGroupConfig;
 
-/// What a broker's configuration says about groups. The field docs name Kafka's settings.
+/// The broker's settings for groups. Each field names its Kafka property, if it has one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupConfig {
     /// `group.min.session.timeout.ms`.
@@ -15,8 +15,7 @@ pub struct GroupConfig {
     pub initial_rebalance_delay_ms: i32,
     /// `group.max.size`: members per group.
     pub max_size: usize,
-    /// How long a member that joins for the first time may wait for the group, in ms. Kafka fixes
-    /// it at five minutes.
+    /// How long a new member's JoinGroup may wait for the rebalance, in ms. Kafka fixes this at five minutes.
     pub new_member_join_timeout_ms: i64,
     /// `offset.metadata.max.bytes`: the longest metadata of a commit, in UTF-16 units as in Kafka.
     pub offset_metadata_max_bytes: usize,
@@ -24,12 +23,11 @@ pub struct GroupConfig {
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`.
     pub offsets_retention_check_interval_ms: i64,
-    /// `offsets.commit.timeout.ms`: how long an answer may wait for what it is about to be committed.
+    /// `offsets.commit.timeout.ms`: how long a request waits for its records to be committed.
     pub commit_timeout: Duration,
-    /// The largest batch that the log of `__consumer_offsets` takes (`max.message.bytes`), in
-    /// bytes.
+    /// `max.message.bytes` of `__consumer_offsets`: the maximum batch size.
     pub max_batch_bytes: usize,
-    /// How many members of a group may hold an id without having joined: a bound of ours.
+    /// The maximum number of members per group that have received an id but not yet joined. Specific to Odeon.
     pub max_pending_members: usize,
     /// `group.share.max.size`: members per share group.
     pub share_max_size: usize,
@@ -37,11 +35,11 @@ pub struct GroupConfig {
     pub streams_enabled: bool,
     /// `group.streams.max.size`: members per streams group.
     pub streams_max_size: usize,
-    /// What holds for groups under the consumer protocol.
+    /// The settings for groups that use the consumer protocol.
     pub consumer: ConsumerGroupConfig,
 }
 
-/// More than a batch's header takes, in bytes.
+/// An upper bound on the size of a batch header.
 const BATCH_OVERHEAD_BYTES: usize = 128;
 
 impl GroupConfig {

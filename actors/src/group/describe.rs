@@ -1,4 +1,4 @@
-//! A record of `__consumer_offsets` in words, for people who look into its log.
+//! Formats the records of `__consumer_offsets` as text, for log inspection.
 
 use bytes::Bytes;
 use odeon_schema::DecodeError;
@@ -6,10 +6,10 @@ use odeon_schema::DecodeError;
 use super::consumer::ConsumerRecord;
 use super::record::{GroupRecord, decode};
 
-/// What a record says; none for kinds that this version does not know.
+/// Returns a description of a record, or `None` if its type is unknown.
 ///
 /// # Errors
-/// Key or value are not in the format that their versions name.
+/// The key or the value is malformed.
 pub fn describe_record(key: &Bytes, value: Option<&Bytes>) -> Result<Option<String>, DecodeError> {
     let text = match decode(key, value)? {
         None => return Ok(None),
@@ -59,7 +59,6 @@ pub fn describe_record(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Stri
     Ok(Some(text))
 }
 
-/// What a record says of a consumer group.
 fn describe_consumer(record: &ConsumerRecord) -> String {
     match record {
         ConsumerRecord::Epoch(Some(value)) => format!("epoch={}", value.epoch),

@@ -17,8 +17,7 @@ use crate::coordinators::running::Coordinator;
 use crate::producer_ids::Producer;
 use crate::transaction::markers::Marker;
 
-/// A replaceable handle: it reaches whichever incarnation of the coordinator runs now. Cheap to
-/// clone.
+/// A handle to a group coordinator. It is cheap to clone, and stays valid when the coordinator restarts.
 ///
 /// If the coordinator is not running or does not reply within `offsets.commit.timeout.ms`, the error is
 /// `COORDINATOR_NOT_AVAILABLE` and the outcome is unknown. While it replays its log, the error is
@@ -39,28 +38,28 @@ impl GroupHandle {
         }
     }
 
-    /// The partition of `__consumer_offsets` that its groups live in.
+    /// The partition of `__consumer_offsets` that stores this coordinator's groups.
     pub fn partition(&self) -> PartitionId {
         self.partition
     }
 
-    /// JoinGroup. Takes as long as the rebalance.
+    /// JoinGroup. Waits for the rebalance, without the commit timeout.
     pub async fn join(&self, request: JoinRequest) -> JoinReply {
         let member_id = request.member_id.clone();
         let request = Box::new(request);
         let command = |port| GroupMessage(Command::Join(request, port));
-        let reply = self.slot.call_unbounded(command).await.map_err(unanswered);
+        let reply = self.slot.call_unbounded(command).await.map_err(unavailable);
         reply.unwrap_or_else(|error| JoinReply::refused(error, member_id))
     }
 
-    /// SyncGroup. Takes until the leader's assignment is there.
+    /// SyncGroup. Waits for the leader's assignment, without the commit timeout.
     pub async fn sync(&self, request: SyncRequest) -> SyncReply {
         let command = |port| GroupMessage(Command::Sync(request, port));
-        let reply = self.slot.call_unbounded(command).await.map_err(unanswered);
+        let reply = self.slot.call_unbounded(command).await.map_err(unavailable);
         reply.unwrap_or_else(SyncReply::refused)
     }
 
-    /// Heartbeat.
+    /// Renews the session of a member that uses the classic protocol.
     pub async fn heartbeat(&self, request: HeartbeatRequest) -> ErrorCode {
         self.ask(|port| Command::Heartbeat(request, port))
             .await
@@ -83,7 +82,7 @@ impl GroupHandle {
     /// LeaveGroup.
     ///
     /// # Errors
-    /// The code for the whole request.
+    /// An error that applies to the whole request.
     pub async fn leave(&self, request: LeaveRequest) -> Result<Vec<LeftMember>, ErrorCode> {
         self.decide(true, move |groups, now, effects| {
             groups.leave(now, request, effects)
@@ -94,8 +93,7 @@ impl GroupHandle {
     /// OffsetCommit.
     ///
     /// # Errors
-    /// The code for every partition. Versions before 9 show `GROUP_ID_NOT_FOUND` as
-    /// `ILLEGAL_GENERATION`.
+    /// An error that applies to all partitions. Versions before 9 report `GROUP_ID_NOT_FOUND` as `ILLEGAL_GENERATION`.
     pub async fn commit(&self, request: CommitRequest) -> Result<Vec<TopicErrors>, ErrorCode> {
         self.decide(true, move |groups, now, effects| {
             groups.commit(now, request, effects)
@@ -116,11 +114,11 @@ impl GroupHandle {
             .await
     }
 
-    /// TxnOffsetCommit: the offsets count once the producer's transaction is committed.
+    /// TxnOffsetCommit. The offsets take effect when the producer's transaction commits.
     ///
     /// # Errors
-    /// The code for every partition. `INVALID_TXN_STATE` if the transaction ended since the guard
-    /// was given.
+    /// An error that applies to all partitions, such as `INVALID_TXN_STATE` if the transaction ended after the guard
+    /// was issued.
     pub async fn commit_in_transaction(
         &self,
         request: CommitRequest,
@@ -148,7 +146,7 @@ impl GroupHandle {
     /// OffsetFetch, for one group.
     ///
     /// # Errors
-    /// The code for the whole group.
+    /// An error that applies to the whole group.
     pub async fn fetch(&self, request: FetchRequest) -> Result<Vec<FetchedTopic>, ErrorCode> {
         self.read(move |groups| groups.fetch(&request)).await
     }
@@ -156,7 +154,7 @@ impl GroupHandle {
     /// OffsetDelete.
     ///
     /// # Errors
-    /// The code for the whole request: `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`.
+    /// An error that applies to the whole request, such as `GROUP_ID_NOT_FOUND` or `NON_EMPTY_GROUP`.
     pub async fn offset_delete(
         &self,
         request: OffsetDeleteRequest,
@@ -188,10 +186,10 @@ impl GroupHandle {
             .await
     }
 
-    /// ListGroups: those of this coordinator.
+    /// ListGroups, for the groups of this coordinator.
     ///
     /// # Errors
-    /// The code for the whole response.
+    /// An error that applies to the whole request.
     pub async fn list(&self, filter: ListFilter) -> Result<Vec<ListedGroup>, ErrorCode> {
         self.read(move |groups| Ok(groups.list(&filter))).await
     }
@@ -199,7 +197,7 @@ impl GroupHandle {
     /// DeleteGroups; each group has its own error.
     ///
     /// # Errors
-    /// The code for every group.
+    /// An error that applies to all groups.
     pub async fn delete(
         &self,
         group_ids: Vec<String>,
@@ -248,12 +246,12 @@ impl GroupHandle {
         command: impl FnOnce(RpcReplyPort<R>) -> Command,
     ) -> Result<R, ErrorCode> {
         let command = |port| GroupMessage(command(port));
-        let answer = self.slot.call(command, self.limit).await;
-        answer.map_err(unanswered)
+        let result = self.slot.call(command, self.limit).await;
+        result.map_err(unavailable)
     }
 }
 
-fn unanswered(error: SlotError) -> ErrorCode {
+fn unavailable(error: SlotError) -> ErrorCode {
     tracing::debug!(%error, "a group coordinator did not respond");
     ErrorCode::CoordinatorNotAvailable
 }

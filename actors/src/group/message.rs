@@ -1,7 +1,7 @@
-//! What may be asked of a group coordinator, and what it answers.
+//! The group coordinator's requests and replies, independent of Kafka API versions.
 //!
-//! These are the words of Kafka's group requests without their versions: a handler fills in what
-//! an old version lacks, and leaves out of a reply what an old version cannot say.
+//! The protocol handlers supply the request fields that an older version lacks, and omit the reply fields that it
+//! cannot encode.
 
 mod consumer;
 
@@ -9,7 +9,7 @@ use bytes::Bytes;
 pub use consumer::*;
 use odeon_model::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid};
 
-/// Asks for a place in a group.
+/// A JoinGroup request.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct JoinRequest {
     /// The group.
@@ -18,61 +18,60 @@ pub struct JoinRequest {
     pub member_id: String,
     /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// The client's name of itself; a new member's id starts with it.
+    /// The member's `client.id`, used as the prefix of a new member id.
     pub client_id: String,
-    /// Where the client connects from, as `/1.2.3.4`.
+    /// The client's address, in the form `/1.2.3.4`.
     pub client_host: String,
-    /// How long the member may be silent before it is expelled, in ms.
+    /// The time without a heartbeat after which the member is removed, in ms.
     pub session_timeout_ms: i32,
-    /// How long the member may take to join a rebalance, in ms. Version 0 has none: the handler
-    /// passes the session time-out.
+    /// How long the member may take to join a rebalance, in ms. For version 0, the handler passes the session timeout.
     pub rebalance_timeout_ms: i32,
-    /// What kind of group this is: `consumer`, `connect`, ...
+    /// The group's protocol type, such as `consumer` or `connect`.
     pub protocol_type: String,
-    /// The assignment strategies the member knows, best first, with what it says under each.
+    /// The supported assignment strategies in order of preference, each with its subscription metadata.
     pub protocols: Vec<(String, Bytes)>,
-    /// Why the client joins, for the log.
+    /// The client's reason, for logging.
     pub reason: Option<String>,
-    /// Whether a member without an id gets one and must ask again (version 4 and later).
+    /// Whether a new member must rejoin with the id from a `MEMBER_ID_REQUIRED` reply (version 4 and later).
     pub require_known_member_id: bool,
     /// Whether the client understands `skip_assignment` (version 9 and later).
     pub supports_skip_assignment: bool,
 }
 
-/// A member as its leader sees it.
+/// A member in the JoinGroup reply to the group's leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinedMember {
     /// The member's id.
     pub member_id: String,
     /// The static member's instance id.
     pub instance_id: Option<String>,
-    /// What the member said under the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
 }
 
-/// The answer to [`JoinRequest`].
+/// The reply to a [`JoinRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinReply {
-    /// What went wrong, or none.
+    /// The error code; [`ErrorCode::None`] on success.
     pub error: ErrorCode,
-    /// The generation the member is in, -1 with an error.
+    /// The generation that the member joined, or -1 on error.
     pub generation: i32,
     /// The group's protocol type.
     pub protocol_type: Option<String>,
-    /// The protocol that all members know and most prefer. Versions before 7 write none as empty.
+    /// The protocol selected by vote from those that all members support. Versions before 7 encode `None` as empty.
     pub protocol: Option<String>,
     /// The leader's member id.
     pub leader: String,
-    /// The leader need not assign anything: the assignment stands.
+    /// Whether the leader must skip computing an assignment, because the current one remains valid.
     pub skip_assignment: bool,
-    /// The id of the member that asked; with `MEMBER_ID_REQUIRED` the id to come back with.
+    /// The member's id. With `MEMBER_ID_REQUIRED`, the member must rejoin with it.
     pub member_id: String,
     /// All members, for the leader only.
     pub members: Vec<JoinedMember>,
 }
 
 impl JoinReply {
-    /// A refusal.
+    /// Creates an error reply.
     pub fn refused(error: ErrorCode, member_id: impl Into<String>) -> Self {
         Self {
             error,
@@ -87,7 +86,7 @@ impl JoinReply {
     }
 }
 
-/// A member asks for its assignment; the leader brings everybody's.
+/// A SyncGroup request, which fetches a member's assignment. The leader's request supplies all assignments.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SyncRequest {
     /// The group.
@@ -98,29 +97,29 @@ pub struct SyncRequest {
     pub instance_id: Option<String>,
     /// The generation that the member joined.
     pub generation: i32,
-    /// The protocol type the member believes in; none in versions before 5.
+    /// The protocol type that the member expects; `None` before version 5.
     pub protocol_type: Option<String>,
-    /// The protocol the member believes in; none in versions before 5.
+    /// The protocol that the member expects; `None` before version 5.
     pub protocol: Option<String>,
     /// From the leader: the assignment of each member id.
     pub assignments: Vec<(String, Bytes)>,
 }
 
-/// The answer to [`SyncRequest`].
+/// The reply to a [`SyncRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SyncReply {
-    /// What went wrong, or none.
+    /// The error code; [`ErrorCode::None`] on success.
     pub error: ErrorCode,
     /// The group's protocol type.
     pub protocol_type: Option<String>,
     /// The group's protocol.
     pub protocol: Option<String>,
-    /// The member's share.
+    /// The member's encoded assignment.
     pub assignment: Bytes,
 }
 
 impl SyncReply {
-    /// A refusal.
+    /// Creates an error reply.
     pub fn refused(error: ErrorCode) -> Self {
         Self {
             error,
@@ -131,7 +130,7 @@ impl SyncReply {
     }
 }
 
-/// A member says that it lives.
+/// A Heartbeat request, which renews a classic member's session.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct HeartbeatRequest {
     /// The group.
@@ -151,27 +150,27 @@ pub struct LeavingMember {
     pub member_id: String,
     /// The static member's instance id.
     pub instance_id: Option<String>,
-    /// Why, for the log.
+    /// The client's reason, for logging.
     pub reason: Option<String>,
 }
 
-/// Members leave a group. Versions before 3 name one member.
+/// A LeaveGroup request. Versions before 3 name one member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LeaveRequest {
     /// The group.
     pub group_id: String,
-    /// Who leaves.
+    /// The members to remove.
     pub members: Vec<LeavingMember>,
 }
 
-/// What became of one [`LeavingMember`]. Versions before 3 show the first one's error at the top.
+/// The result for one [`LeavingMember`]. Versions before 3 report the first member's error as the top-level error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeftMember {
-    /// As asked.
+    /// The member id from the request.
     pub member_id: String,
-    /// As asked.
+    /// The instance id from the request.
     pub instance_id: Option<String>,
-    /// What went wrong, or none.
+    /// The error code; [`ErrorCode::None`] on success.
     pub error: ErrorCode,
 }
 
@@ -184,7 +183,7 @@ pub struct CommitPartition {
     pub offset: Offset,
     /// The leader epoch of the last record read, -1 if unknown.
     pub leader_epoch: LeaderEpoch,
-    /// What the client wants to keep with it.
+    /// The client's metadata, stored with the offset.
     pub metadata: Option<String>,
 }
 
@@ -210,22 +209,22 @@ pub struct CommitRequest {
     pub instance_id: Option<String>,
     /// The generation, or -1 for a client outside of group management.
     pub generation: i32,
-    /// Whether the client can be told of member epochs (version 9 and later).
+    /// Whether the client supports member epochs (version 9 and later).
     pub knows_member_epochs: bool,
-    /// How long to keep these offsets, in ms: versions 2 to 4 only, and there -1 means none.
+    /// The retention of these offsets, in ms (versions 2 to 4). `None` or -1 selects the broker's retention.
     pub retention_time_ms: Option<i64>,
     /// The offsets.
     pub topics: Vec<CommitTopic>,
 }
 
-/// Per partition of one topic: what went wrong, or none.
+/// The error codes for the partitions of one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicErrors {
     /// The topic's name.
     pub topic: String,
-    /// The topic's id as asked.
+    /// The topic id from the request.
     pub topic_id: Uuid,
-    /// The partitions in the order they were asked for.
+    /// Each partition's error code, in request order.
     pub partitions: Vec<(PartitionId, ErrorCode)>,
 }
 
@@ -240,20 +239,20 @@ pub struct TopicPartitions {
     pub partitions: Vec<PartitionId>,
 }
 
-/// Asks for a group's committed offsets.
+/// An OffsetFetch request for one group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct FetchRequest {
     /// The group.
     pub group_id: String,
-    /// The partitions asked for, or none for all that the group has.
+    /// The requested partitions; `None` for all that have committed offsets.
     pub topics: Option<Vec<TopicPartitions>>,
-    /// The member that asks and the epoch it is in, if it says so.
+    /// The sender's member id and epoch, if provided.
     pub member: Option<(String, i32)>,
-    /// Refuse partitions with offsets of a transaction that is not decided.
+    /// Whether partitions with pending transactional offsets fail with `UNSTABLE_OFFSET_COMMIT`.
     pub require_stable: bool,
 }
 
-/// A committed offset as clients get it.
+/// One partition in an OffsetFetch reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchedPartition {
     /// The partition.
@@ -262,9 +261,9 @@ pub struct FetchedPartition {
     pub offset: Offset,
     /// The leader epoch that was committed with it, -1 if none.
     pub leader_epoch: LeaderEpoch,
-    /// What the client kept with it.
+    /// The client's metadata, stored with the offset.
     pub metadata: String,
-    /// What went wrong, or none.
+    /// The error code; [`ErrorCode::None`] on success.
     pub error: ErrorCode,
 }
 
@@ -273,31 +272,31 @@ pub struct FetchedPartition {
 pub struct FetchedTopic {
     /// The topic's name.
     pub topic: String,
-    /// The topic's id as asked, or as committed if all topics were asked for.
+    /// The topic id from the request. If all topics were requested, the topic's current id, or else the committed one.
     pub topic_id: Uuid,
     /// The offsets.
     pub partitions: Vec<FetchedPartition>,
 }
 
-/// Forgets committed offsets.
+/// An OffsetDelete request.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OffsetDeleteRequest {
     /// The group.
     pub group_id: String,
-    /// Whose offsets.
+    /// The partitions whose offsets are deleted.
     pub topics: Vec<TopicPartitions>,
 }
 
-/// Where a group stands.
+/// The state of a classic group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum GroupState {
     /// No members; there may be offsets.
     Empty,
-    /// Members are asked to join the next generation.
+    /// The group is waiting for its members to join the next generation.
     PreparingRebalance,
-    /// All joined; the leader's assignment is awaited.
+    /// All members have joined, and the group is waiting for the leader's assignment.
     CompletingRebalance,
-    /// Everybody works on what was assigned.
+    /// The current generation has its assignment.
     Stable,
     /// There is no such group.
     Dead,
@@ -316,24 +315,24 @@ impl GroupState {
     }
 }
 
-/// A member as administrators see it.
+/// A member in a DescribeGroups reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedMember {
     /// The member's id.
     pub member_id: String,
     /// The static member's instance id.
     pub instance_id: Option<String>,
-    /// The client's name of itself.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// Where the client connects from.
+    /// The client's address, in the form `/1.2.3.4`.
     pub client_host: String,
-    /// What the member said under the chosen protocol; empty unless the group is stable.
+    /// The member's metadata for the selected protocol; empty unless the group is stable.
     pub metadata: Bytes,
-    /// The member's share; empty unless the group is stable.
+    /// The member's encoded assignment; empty unless the group is stable.
     pub assignment: Bytes,
 }
 
-/// A group as administrators see it.
+/// A group in a DescribeGroups reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedGroup {
     /// The group.
@@ -341,7 +340,7 @@ pub struct DescribedGroup {
     /// `GROUP_ID_NOT_FOUND` with the state `Dead` for an unknown group; versions before 6 show
     /// that as no error.
     pub error: ErrorCode,
-    /// Where the group stands.
+    /// The group's state.
     pub state: GroupState,
     /// The protocol type, empty for a group that only keeps offsets.
     pub protocol_type: String,
@@ -351,7 +350,7 @@ pub struct DescribedGroup {
     pub members: Vec<DescribedMember>,
 }
 
-/// Which groups to list. An empty filter lets all pass; case does not matter.
+/// The filters of ListGroups. Names are case-insensitive, and an empty list matches all groups.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ListFilter {
     /// Names of states.
@@ -360,14 +359,14 @@ pub struct ListFilter {
     pub types: Vec<String>,
 }
 
-/// A group in a list.
+/// A group in a ListGroups reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedGroup {
     /// The group.
     pub group_id: String,
     /// The protocol type, empty for a group that only keeps offsets.
     pub protocol_type: String,
-    /// Where the group stands, as Kafka writes it.
+    /// Kafka's name for the group's state.
     pub state: &'static str,
     /// The group's type as Kafka writes it: `classic`, `consumer`, `share` or `streams`.
     pub group_type: &'static str,

@@ -1,17 +1,16 @@
-//! The records of `__consumer_offsets`, in Kafka's own format.
+//! Encodes and decodes the records of `__consumer_offsets`, in Kafka's format.
 //!
 //! | key's version | key | value |
 //! |---|---|---|
 //! | 0, 1 | group, topic, partition | an offset; versions 0 to 4 |
 //! | 2 | group | a classic group: generation, protocol, leader, members; versions 0 to 4 |
-//! | 3 to 8, 16 | a consumer group and what it is made of | see [`ConsumerRecord`] |
+//! | 3 to 8, 16 | a consumer group and its members | see [`ConsumerRecord`] |
 //! | 10 to 15, 10000 | a share group and its delivery state | see [`ShareRecord`] |
 //! | 17, 19 to 23 | a streams group and its topology | see [`StreamsRecord`] |
 //! | others | other kinds of groups | skipped here |
 //!
-//! A record without a value forgets what its key names. Offsets are written in version 4 (1 with
-//! an expiry of their own), groups in version 3, as Kafka 4.4 does
-//! (`GroupCoordinatorRecordHelpers`).
+//! A record without a value is a tombstone. As in Kafka 4.4 (`GroupCoordinatorRecordHelpers`), classic groups are
+//! written in version 3, and offsets in version 4, or in version 1 if they have their own expiry time.
 
 use bytes::Bytes;
 use odeon_schema::group::{
@@ -27,29 +26,28 @@ use super::streams::StreamsRecord;
 use crate::coordinators::CoordinatorRecord;
 use crate::coordinators::record::{read_value, record_bytes, split_prefix};
 
-/// A record's meaning.
+/// A decoded record. A value of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum GroupRecord {
-    /// A committed offset, or that there is none any more.
     Offset {
         group: String,
         topic: String,
         partition: i32,
         value: Option<CommittedOffset>,
     },
-    /// A classic group, or that there is none any more.
+    /// A classic group.
     Group {
         group: String,
         value: Option<GroupMetadataValue>,
     },
-    /// A part of a share group.
-    Share { group: String, record: ShareRecord },
-    /// A part of a streams group.
+    Share {
+        group: String,
+        record: ShareRecord,
+    },
     Streams {
         group: String,
         record: StreamsRecord,
     },
-    /// Something of a consumer group.
     Consumer {
         group: String,
         record: ConsumerRecord,
@@ -59,10 +57,10 @@ pub(crate) enum GroupRecord {
 const GROUP_VALUE_VERSION: i16 = 3;
 const OFFSET_VALUE_VERSION: i16 = 4;
 const EXPIRING_OFFSET_VALUE_VERSION: i16 = 1;
-/// What is read as it were the newest version we know: later ones only add tagged fields.
+/// Later versions only add tagged fields, so they are decoded as this version.
 const NEWEST_VALUE_VERSION: i16 = 4;
 
-/// The bytes of a record that says `value` about a partition's offset.
+/// Encodes a committed offset, or a tombstone for `None`.
 pub(crate) fn offset_record(
     group: &str,
     topic: &str,
@@ -90,7 +88,7 @@ pub(crate) fn offset_record(
     record_bytes(&key, value.as_ref(), version)
 }
 
-/// The bytes of a record that says `value` about a group.
+/// Encodes a classic group, or a tombstone for `None`.
 pub(crate) fn group_record(
     group: &str,
     value: Option<&GroupMetadataValue>,
@@ -101,7 +99,7 @@ pub(crate) fn group_record(
     record_bytes(&key, value, GROUP_VALUE_VERSION)
 }
 
-/// Reads a record; none if its key is of a kind that this coordinator does not know.
+/// Decodes a record. Returns `None` if its key type is unknown.
 pub(crate) fn decode(
     key: &Bytes,
     value: Option<&Bytes>,
@@ -109,7 +107,7 @@ pub(crate) fn decode(
     let (kind, key) = split_prefix(key)?;
     let decoded = match kind {
         LegacyOffsetCommitKey::API_KEY | OffsetCommitKey::API_KEY => {
-            // Both keys are laid out alike; the newer value began at version 0 with the older.
+            // Both keys have the same layout, and their values share one sequence of versions.
             let key = OffsetCommitKey::decode(&mut Decoder::new(key), 0)?;
             let value = value.map(offset_value).transpose()?;
             GroupRecord::Offset {
@@ -325,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_ours_is_skipped_and_what_is_broken_is_refused() {
+    fn unknown_records_are_skipped_and_malformed_ones_are_rejected() {
         assert_eq!(
             decode(&Bytes::from_static(b"\0\x09\0\x01g"), None),
             Ok(None)

@@ -1,8 +1,7 @@
 //! The state machine for all groups of one coordinator. Pure.
 //!
-//! Every method takes both clocks and gives effects: records to append, and replies that may go
-//! out when those records, and all before them, are committed. [`Groups::apply`] rebuilds the
-//! groups from the records alone.
+//! Methods receive the current time and produce effects: records to append, and replies to send once those records and
+//! all earlier ones are committed. [`Groups::apply`] rebuilds the groups from the records alone.
 
 mod admin;
 mod consumer;
@@ -38,7 +37,7 @@ use super::turn::{Effects, Now, Token, Turn};
 
 pub(crate) use progress::GroupProgress;
 
-/// The longest group id that the log's format can keep, in bytes.
+/// The maximum length of a group id in the record format.
 const GROUP_ID_MAX_BYTES: usize = i16::MAX as usize;
 
 /// A group with its offsets.
@@ -63,7 +62,7 @@ pub struct Groups {
     groups: BTreeMap<Arc<str>, Group>,
     producers: Producers,
     timers: Timers,
-    /// When to look for expired offsets, in ms of monotonic time; none until the log was read.
+    /// The time of the next offset expiry check, in monotonic ms; `None` until the log has been replayed.
     next_expiry_ms: Option<i64>,
 }
 
@@ -75,7 +74,7 @@ impl Default for Groups {
 }
 
 impl Groups {
-    /// A coordinator that knows no group.
+    /// Creates a state without groups.
     pub fn new(config: GroupConfig) -> Self {
         Self {
             config,
@@ -100,7 +99,7 @@ impl Groups {
     /// Replays a record of the log. Returns false if its type is unknown.
     ///
     /// # Errors
-    /// [`DecodeError`] if the record is not what its key says; nothing has changed then.
+    /// [`DecodeError`] if the record is malformed. The state is then unchanged.
     pub fn apply(
         &mut self,
         key: &Bytes,
@@ -133,7 +132,7 @@ impl Groups {
                 group.consumer = None;
             }
             GroupRecord::Group { group, value: None } => {
-                // Offsets that were committed later make a group of their own.
+                // Any remaining offsets stay in a group without members.
                 if let Some(known) = self.groups.get_mut(group.as_str()) {
                     known.classic = ClassicGroup::new(known.classic.id().clone());
                 }
@@ -153,7 +152,7 @@ impl Groups {
                 self.forget_if_gone(&id);
             }
             GroupRecord::Consumer { group: id, record } => {
-                if record.says_something() {
+                if record.has_value() {
                     let group = self.get_or_create(&id);
                     let id = group.classic.id();
                     let new = || Box::new(ConsumerGroup::new(id.clone()));
@@ -183,7 +182,7 @@ impl Groups {
         }
     }
 
-    /// How many groups there are.
+    /// Returns the number of groups.
     pub fn len(&self) -> usize {
         self.groups.len()
     }
@@ -193,7 +192,7 @@ impl Groups {
         self.groups.is_empty()
     }
 
-    /// When [`Groups::tick`] is to be called, in ms of monotonic time.
+    /// Returns when [`Groups::tick`] is next due, in monotonic ms.
     pub fn next_deadline_ms(&self) -> Option<i64> {
         self.timers
             .next_ms()
@@ -217,8 +216,8 @@ impl Groups {
         }
     }
 
-    /// JoinGroup. The answer to `token` may come with a later call. `unique` makes the id of a
-    /// new member.
+    /// JoinGroup. The reply for `token` may appear in the effects of a later call. A new member's id is derived from
+    /// `unique`.
     pub fn join(
         &mut self,
         now: Now,
@@ -264,7 +263,7 @@ impl Groups {
         }
     }
 
-    /// SyncGroup. The answer to `token` may come with a later call.
+    /// SyncGroup. The reply for `token` may appear in the effects of a later call.
     pub fn sync(&mut self, now: Now, request: SyncRequest, token: Token, effects: &mut Effects) {
         let id = request.group_id.clone();
         let refused = match check_group_id(&id) {
@@ -281,7 +280,7 @@ impl Groups {
         }
     }
 
-    /// Heartbeat.
+    /// Renews the session of a member that uses the classic protocol.
     pub fn heartbeat(
         &mut self,
         now: Now,
@@ -302,7 +301,7 @@ impl Groups {
     /// LeaveGroup.
     ///
     /// # Errors
-    /// `INVALID_GROUP_ID`. An unknown group's members are unknown each.
+    /// `INVALID_GROUP_ID`. If the group does not exist, each member gets `UNKNOWN_MEMBER_ID` instead.
     pub fn leave(
         &mut self,
         now: Now,
@@ -345,7 +344,7 @@ impl Groups {
         }
         self.groups
             .get_mut(id)
-            .expect("it was inserted if it was not there")
+            .expect("a missing group was inserted above")
     }
 
     fn turn<'a>(
@@ -363,7 +362,7 @@ impl Groups {
         (&mut self.groups, turn)
     }
 
-    /// Works on a group, and drops it if nothing is left of it; none if there is no such group.
+    /// Calls `work` on a group, then removes the group if it has no state left. Returns `None` for an unknown group.
     fn with_group<T>(
         &mut self,
         id: &str,
@@ -384,7 +383,7 @@ impl Groups {
         Some(result)
     }
 
-    /// Drops a group that a replayed record left nothing of.
+    /// Removes a group that has no state left after a record was applied.
     fn forget_if_gone(&mut self, id: &str) {
         if self.groups.get(id).is_some_and(Group::is_gone) {
             self.groups.remove(id);

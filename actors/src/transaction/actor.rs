@@ -1,5 +1,8 @@
-//! The actor: runs decisions, appends their records, keeps replies until they are committed, and has
-//! markers written.
+//! The transaction coordinator's I/O shell: it runs requests against the pure state, appends the records, sends replies
+//! and starts marker writes.
+//!
+//! A reply waits until all records that its request wrote or saw are committed. Markers are written only after the
+//! decision to commit or abort is committed. A failed append ends the actor, which restarts by replaying the log.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,54 +25,53 @@ use crate::coordinators::log::Entry;
 use crate::coordinators::time::Alarm;
 use crate::coordinators::{CoordinatorLog, CoordinatorLogError, Now};
 
-/// A future that whoever asked may move around.
+/// A boxed future that can be moved to another task.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// What a coordinator needs of the cluster around it.
+/// The cluster services that a transaction coordinator depends on.
 pub trait Surroundings: fmt::Debug + Send + Sync + 'static {
-    /// The version by which the coordinator itself ends transactions.
+    /// The cluster's transaction version, used when the coordinator aborts a transaction itself.
     fn version(&self) -> TransactionVersion;
 
     /// The lowest producer id that may still be given to a producer.
     fn min_producer_id(&self) -> ProducerId;
 
-    /// A producer id that nobody has or had.
+    /// Allocates a producer id that has never been used.
     fn producer_id(&self) -> Pending<Result<ProducerId, ErrorCode>>;
 
-    /// Writes a transaction's markers, signed with the coordinator's epoch. Completes when every
-    /// partition has one, or is gone; goes on trying until then.
+    /// Writes a transaction's markers with the coordinator's epoch. Retries until every partition has its marker or has
+    /// been deleted.
     fn write_markers(&self, ending: Ending, coordinator_epoch: LeaderEpoch) -> Pending<()>;
 }
 
-/// What a coordinator works with.
+/// A transaction coordinator's dependencies.
 #[derive(Debug, Clone)]
 pub struct TransactionArguments {
-    /// Names the actor among its siblings: the partition of `__transaction_state`.
+    /// The partition of `__transaction_state`, which also names the actor in the supervision tree.
     pub partition: i32,
-    /// The leader epoch of that partition, with which markers are signed.
+    /// That partition's leader epoch. Markers carry it, so that partitions can fence older coordinators.
     pub coordinator_epoch: LeaderEpoch,
     /// The partition's log.
     pub log: Arc<dyn CoordinatorLog>,
-    /// The cluster.
+    /// Allocates producer ids and writes markers.
     pub surroundings: Arc<dyn Surroundings>,
-    /// Time.
+    /// The clock for timeouts and record timestamps.
     pub clock: SharedClock,
-    /// The settings.
+    /// The coordinator's settings.
     pub config: TransactionConfig,
 }
 
-/// See [`crate::transaction`].
+/// The actor that coordinates the transactional ids of one partition. See [`crate::transaction`].
 #[derive(Debug)]
 pub(super) struct TransactionCoordinator;
 
-/// What the actor owns.
 pub(super) struct CoordinatorState {
     arguments: TransactionArguments,
-    /// None until the log was read.
+    /// `None` until the log has been replayed.
     transactions: Option<Box<Transactions>>,
     journal: Journal,
     alarm: Alarm,
-    /// Those who write markers, by transactional id.
+    /// The tasks that are writing markers, by transactional id.
     marking: BTreeMap<Arc<str>, TaskGuard<()>>,
     _load: TaskGuard<()>,
 }
@@ -107,13 +109,13 @@ impl Actor for TransactionCoordinator {
         TransactionMessage(command): TransactionMessage,
         state: &mut CoordinatorState,
     ) -> Result<(), ActorProcessingErr> {
-        let done = state.take(&myself, command);
+        let done = state.handle_command(&myself, command);
         done.or_else(|error| life::end(&myself, error))
     }
 }
 
 impl CoordinatorState {
-    fn take(
+    fn handle_command(
         &mut self,
         myself: &ActorRef<TransactionMessage>,
         command: Command,
@@ -161,7 +163,7 @@ impl CoordinatorState {
         Ok(())
     }
 
-    /// Answers a request, now or later.
+    /// Handles a request. The reply may be sent later.
     fn serve(&mut self, myself: &ActorRef<TransactionMessage>, command: Command) {
         let now = self.now();
         if command.must_write() && !self.arguments.log.accepts() {
@@ -172,29 +174,29 @@ impl CoordinatorState {
                 let decided = self.decide(myself, spare_id, |transactions, turn| {
                     transactions.init(turn, &request)
                 });
-                let again = |id, port| Command::Init(request, Some(id), port);
-                self.answer_or_fetch_id(myself, decided, port, again);
+                let retry = |id, port| Command::Init(request, Some(id), port);
+                self.reply_or_fetch_id(myself, decided, port, retry);
             }
             Command::End(request, spare_id, port) => {
                 let decided = self.decide(myself, spare_id, |transactions, turn| {
                     transactions.end(turn, &request)
                 });
-                let again = |id, port| Command::End(request, Some(id), port);
-                self.answer_or_fetch_id(myself, decided, port, again);
+                let retry = |id, port| Command::End(request, Some(id), port);
+                self.reply_or_fetch_id(myself, decided, port, retry);
             }
             Command::Add(request, port) => {
                 let decided = self.decide(myself, None, |transactions, turn| {
                     transactions.add(turn, &request)
                 });
-                self.answer(myself, port, decided);
+                self.reply(myself, port, decided);
             }
             Command::Describe(id, port) => {
                 let described = self.decide(myself, None, |all, _| all.describe(&id));
-                self.answer(myself, port, described);
+                self.reply(myself, port, described);
             }
             Command::List(filter, port) => {
                 let listed = self.decide(myself, None, |all, _| Ok(all.list(now, &filter)));
-                self.answer(myself, port, listed);
+                self.reply(myself, port, listed);
             }
             _ => {}
         }
@@ -204,7 +206,7 @@ impl CoordinatorState {
         Now::of(&self.arguments.clock)
     }
 
-    /// Decides, and keeps what was decided; none while the log is read.
+    /// Runs a decision and stages its effects. Returns `None` while the log is being replayed.
     fn decide<T>(
         &mut self,
         myself: &ActorRef<TransactionMessage>,
@@ -245,29 +247,29 @@ impl CoordinatorState {
         });
     }
 
-    /// Answers when everything that the decision may have seen is committed.
-    fn answer<T: Send + 'static>(
+    /// Replies once all records that the decision wrote or saw are committed.
+    fn reply<T: Send + 'static>(
         &mut self,
         myself: &ActorRef<TransactionMessage>,
         port: Port<T>,
         decided: Option<Result<T, ErrorCode>>,
     ) {
-        let Some(answer) = decided else {
+        let Some(reply) = decided else {
             let _ = port.send(Err(ErrorCode::CoordinatorLoadInProgress));
             return;
         };
-        let release: Release = Box::new(move || drop(port.send(answer)));
+        let release: Release = Box::new(move || drop(port.send(reply)));
         let flush = || myself.cast(TransactionMessage(Command::Flush)).is_ok();
         self.journal.keep(Vec::new(), vec![release], flush);
     }
 
-    /// As [`Self::answer`], but a request that wants a new producer id comes `again` with one.
-    fn answer_or_fetch_id<T: Send + 'static>(
+    /// Like [`Self::reply`], but if the request needs a new producer id, allocates one and resubmits the request.
+    fn reply_or_fetch_id<T: Send + 'static>(
         &mut self,
         myself: &ActorRef<TransactionMessage>,
         decided: Option<Result<T, Refusal>>,
         port: Port<T>,
-        again: impl FnOnce(ProducerId, Port<T>) -> Command + Send + 'static,
+        retry: impl FnOnce(ProducerId, Port<T>) -> Command + Send + 'static,
     ) {
         let decided = match decided {
             Some(Err(Refusal::WantsProducerId)) => {
@@ -275,7 +277,7 @@ impl CoordinatorState {
                 let myself = myself.clone();
                 spawn(async move {
                     match fetching.await {
-                        Ok(id) => drop(myself.cast(TransactionMessage(again(id, port)))),
+                        Ok(id) => drop(myself.cast(TransactionMessage(retry(id, port)))),
                         Err(code) => drop(port.send(Err(code))),
                     }
                 });
@@ -285,7 +287,7 @@ impl CoordinatorState {
             Some(Ok(done)) => Some(Ok(done)),
             None => None,
         };
-        self.answer(myself, port, decided);
+        self.reply(myself, port, decided);
     }
 
     fn append(&mut self, myself: &ActorRef<TransactionMessage>) -> Result<(), CoordinatorLogError> {

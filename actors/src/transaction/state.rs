@@ -1,8 +1,7 @@
-//! All transactional ids of one coordinator: what it decides. Pure.
+//! The pure state machine for all transactional ids of one coordinator.
 //!
-//! Every method takes both clocks and gives effects: records to append, and transactions whose
-//! markers may be written once those records, and all before them, are committed.
-//! [`Transactions::apply`] rebuilds the ids from the records alone.
+//! Methods receive the current time and produce effects: records to append, and markers to write once those records and
+//! all earlier ones are committed. [`Transactions::apply`] rebuilds the state from the records alone.
 
 mod transaction_metadata;
 
@@ -21,14 +20,14 @@ use crate::producer_ids::Producer;
 
 pub(crate) use transaction_metadata::Transaction;
 
-/// The longest transactional id that the log's format can keep, in bytes.
+/// The maximum length of a transactional id in the record format.
 const ID_MAX_BYTES: usize = i16::MAX as usize;
-/// How many ids one look for expired ones forgets at most; the rest follows soon.
+/// The maximum number of ids deleted in one round of expiry.
 const EXPIRED_AT_ONCE: usize = 10_000;
-/// After how long the rest follows, in ms.
+/// The delay before the next round, if one reached that limit.
 const EXPIRY_PAUSE_MS: i64 = 1_000;
 
-/// What a decision wants done.
+/// The I/O that the actor must perform for a decision.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Effects {
     /// Records to append, in this order.
@@ -37,12 +36,12 @@ pub struct Effects {
     pub endings: Vec<Ending>,
 }
 
-/// Why something was not done.
+/// The reason why a request was not executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    /// For good; what to answer.
+    /// The error to return to the client.
     Code(ErrorCode),
-    /// It takes a new producer id: ask again with one.
+    /// The caller must allocate a producer id and repeat the request with it.
     WantsProducerId,
 }
 
@@ -52,18 +51,18 @@ impl From<ErrorCode> for Refusal {
     }
 }
 
-/// What one decision has at hand.
+/// The context of one decision.
 #[derive(Debug)]
 pub struct Turn<'a> {
-    /// The time.
+    /// The current time.
     pub now: Now,
-    /// What the cluster's feature level says: how the coordinator itself ends transactions.
+    /// The cluster's transaction version, used when the coordinator aborts a transaction itself.
     pub version: TransactionVersion,
-    /// A producer id that nobody has, if one was fetched.
+    /// An unused producer id, if one was allocated for this request.
     pub spare_id: Option<ProducerId>,
     /// InitProducerId replaces a lower producer id, which imported batches may have too.
     pub min_producer_id: ProducerId,
-    /// Where effects go.
+    /// Collects the decision's effects.
     pub effects: &'a mut Effects,
 }
 
@@ -78,15 +77,14 @@ impl Turn<'_> {
 pub struct Transactions {
     config: TransactionConfig,
     ids: BTreeMap<Arc<str>, Transaction>,
-    /// When to look for transactions that took too long, in ms of monotonic time; none while no
-    /// transaction is open.
+    /// The time of the next transaction timeout check, in monotonic ms. Scheduled only if a transaction is open.
     next_abort_ms: Option<i64>,
-    /// When to look for expired ids, in ms of monotonic time; none while there are no ids.
+    /// The time of the next id expiry check, in monotonic ms. Scheduled only if there are ids.
     next_expiry_ms: Option<i64>,
 }
 
 impl Transactions {
-    /// A coordinator that knows no id.
+    /// Creates a state without transactional ids.
     pub fn new(config: TransactionConfig) -> Self {
         Self {
             config,
@@ -94,15 +92,15 @@ impl Transactions {
         }
     }
 
-    /// Takes over changed settings.
+    /// Applies changed settings.
     pub fn reconfigure(&mut self, config: TransactionConfig) {
         self.config = config;
     }
 
-    /// Replays a record of the log. False if it is of a kind that this coordinator does not know.
+    /// Replays a record of the log. Returns false if its type is unknown.
     ///
     /// # Errors
-    /// [`DecodeError`] if the record is not what its key says; nothing has changed then.
+    /// [`DecodeError`] if the record is malformed. The state is then unchanged.
     pub fn apply(&mut self, key: &Bytes, value: Option<&Bytes>) -> Result<bool, DecodeError> {
         let Some((id, transaction)) = record::decode(key, value)? else {
             return Ok(false);
@@ -114,15 +112,15 @@ impl Transactions {
         Ok(true)
     }
 
-    /// The log was read to its end: what was about to end goes on ending.
+    /// Resumes the marker writes of prepared transactions after the log has been replayed.
     pub fn loaded(&mut self, turn: &mut Turn<'_>) {
         let ending = self.ids.iter().filter(|(_, one)| one.state.is_ending());
         let endings = ending.map(|(id, one)| one.ending(id));
         turn.effects.endings.extend(endings);
-        self.watch(turn.now);
+        self.schedule_checks(turn.now);
     }
 
-    /// How many ids there are.
+    /// Returns the number of transactional ids.
     pub fn len(&self) -> usize {
         self.ids.len()
     }
@@ -132,13 +130,13 @@ impl Transactions {
         self.ids.is_empty()
     }
 
-    /// When [`Transactions::tick`] is to be called, in ms of monotonic time.
+    /// Returns when [`Transactions::tick`] is next due, in monotonic ms.
     pub fn next_deadline_ms(&self) -> Option<i64> {
         let both = self.next_abort_ms.into_iter().chain(self.next_expiry_ms);
         both.min()
     }
 
-    /// Does what is due.
+    /// Aborts timed-out transactions and deletes expired ids, if those checks are due.
     pub fn tick(&mut self, turn: &mut Turn<'_>) {
         let now_ms = turn.now.monotonic_ms;
         let is_due = |at: &mut i64| *at <= now_ms;
@@ -147,16 +145,16 @@ impl Transactions {
         }
         let mut expiry_is_cut_short = false;
         if self.next_expiry_ms.take_if(is_due).is_some() {
-            expiry_is_cut_short = self.forget_expired(turn);
+            expiry_is_cut_short = self.delete_expired(turn);
         }
-        self.watch(turn.now);
+        self.schedule_checks(turn.now);
         if expiry_is_cut_short {
             self.next_expiry_ms = Some(turn.now.monotonic_ms.saturating_add(EXPIRY_PAUSE_MS));
         }
     }
 
-    /// InitProducerId. `CONCURRENT_TRANSACTIONS` while the last transaction under the id ends; one
-    /// that is open is aborted first.
+    /// InitProducerId. Aborts the id's open transaction, and fails with `CONCURRENT_TRANSACTIONS` until the previous
+    /// transaction has completed.
     ///
     /// # Errors
     /// `INVALID_REQUEST`, `INVALID_TRANSACTION_TIMEOUT`, `PRODUCER_FENCED`,
@@ -180,11 +178,11 @@ impl Transactions {
         let one = Transaction::new(producer, request.timeout_ms, turn.now.wall_ms);
         one.save(turn, id);
         self.ids.insert(id.into(), one);
-        self.watch(turn.now);
+        self.schedule_checks(turn.now);
         Ok(producer)
     }
 
-    /// AddPartitionsToTxn. Those that are not in the transaction, if it was only asked.
+    /// AddPartitionsToTxn. With `verify_only`, adds nothing and returns the partitions that are not in the transaction.
     ///
     /// # Errors
     /// For all partitions: `INVALID_REQUEST`, `INVALID_PRODUCER_ID_MAPPING`, `PRODUCER_FENCED`,
@@ -202,12 +200,12 @@ impl Transactions {
             return Ok(missing);
         }
         one.add(turn, id, missing, request.version, max_record_bytes)?;
-        self.watch(turn.now);
+        self.schedule_checks(turn.now);
         Ok(Vec::new())
     }
 
-    /// EndTxn. The producer as it goes on: in version 2 with a newer epoch, or with a new id once
-    /// the epochs are used up; none before.
+    /// EndTxn. In transaction version 2, returns the producer's next epoch, or a new id if its epochs are exhausted. In
+    /// earlier versions, returns `Producer::NONE`.
     ///
     /// # Errors
     /// `INVALID_REQUEST`, `INVALID_PRODUCER_ID_MAPPING`, `PRODUCER_FENCED`, `INVALID_TXN_STATE`,
@@ -217,7 +215,7 @@ impl Transactions {
         self.get_mut(id)?.end(turn, id, request)
     }
 
-    /// All partitions have their marker.
+    /// Completes a prepared transaction after all its markers have been written.
     pub fn complete(&mut self, turn: &mut Turn<'_>, id: &str) {
         if let Some(one) = self.ids.get_mut(id).filter(|one| one.state.is_ending()) {
             one.complete(turn, id);
@@ -281,8 +279,8 @@ impl Transactions {
         }
     }
 
-    /// Forgets ids that nobody used for long; whether some are left for later.
-    fn forget_expired(&mut self, turn: &mut Turn<'_>) -> bool {
+    /// Deletes expired ids. Returns whether the round reached its limit, so that more may remain.
+    fn delete_expired(&mut self, turn: &mut Turn<'_>) -> bool {
         let since_ms = turn
             .now
             .wall_ms
@@ -293,15 +291,15 @@ impl Transactions {
             .take(EXPIRED_AT_ONCE)
             .collect();
         for id in &expired {
-            // What is there was written under the same key, so it fits.
+            // Encoding cannot fail, because the same key was written before.
             turn.effects.records.extend(record::encode(id, None));
             self.ids.remove(id);
         }
         expired.len() == EXPIRED_AT_ONCE
     }
 
-    /// Arranges the next looks, as far as there is something to look for.
-    fn watch(&mut self, now: Now) {
+    /// Schedules the timeout and expiry checks that are needed and not yet scheduled.
+    fn schedule_checks(&mut self, now: Now) {
         let after = |delay_ms: i64| now.monotonic_ms.saturating_add(delay_ms);
         let is_open = |one: &Transaction| one.state == TransactionState::Ongoing;
         if self.next_abort_ms.is_none() && self.ids.values().any(is_open) {

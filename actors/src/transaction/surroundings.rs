@@ -1,4 +1,4 @@
-//! The cluster around a coordinator.
+//! Connects a transaction coordinator to the cluster's metadata, producer id allocation and marker writer.
 
 use std::sync::Arc;
 
@@ -10,14 +10,14 @@ use super::message::{Ending, TransactionVersion};
 use crate::controller::ControllerHandle;
 use crate::producer_ids::ProducerIds;
 
-/// The real one.
+/// The implementation of [`Surroundings`] for a running node.
 #[derive(Debug, Clone)]
 pub struct ClusterSurroundings {
-    /// The producer ids of this node.
+    /// This node's block of producer ids.
     pub producer_ids: Arc<ProducerIds>,
-    /// Who gives more of them.
+    /// Allocates further blocks.
     pub controller: ControllerHandle,
-    /// The way to the partitions.
+    /// Writes markers to the partitions' leaders.
     pub markers: MarkerWriter,
 }
 

@@ -1,8 +1,8 @@
-//! Members that speak the classic protocol in a consumer group.
+//! Serves classic-protocol members of a consumer group, so that a live group can migrate one member at a time.
 //!
-//! A live group changes its protocol member by member. To a classic one the group looks like any
-//! other, with a leader that it never sees: it joins and is told a generation, its epoch; it asks
-//! for its assignment; and its heartbeats tell it to join again when there is a step to take.
+//! The coordinator computes the assignment, so a classic member is never the group's leader. JoinGroup returns the
+//! member epoch as the generation, and SyncGroup returns the assignment. Heartbeat returns `REBALANCE_IN_PROGRESS` when
+//! the member must rejoin to move towards its target assignment.
 
 mod convert;
 
@@ -18,7 +18,7 @@ use crate::group::message::{HeartbeatRequest, JoinReply, JoinRequest, SyncReply,
 use crate::group::reconciled::MemberState;
 use crate::group::turn::{Token, Turn};
 
-/// The newest version of consumers' metadata that we know; later ones only add to it.
+/// The newest supported version of the embedded consumer protocol. Later versions only append fields.
 const NEWEST_PROTOCOL_VERSION: i16 = 3;
 
 impl ConsumerGroup {
@@ -30,9 +30,9 @@ impl ConsumerGroup {
         unique: Uuid,
         token: Token,
     ) {
-        let asked = request.member_id.clone();
+        let requested_id = request.member_id.clone();
         let joined = self.join_now(turn, request, unique);
-        let reply = joined.unwrap_or_else(|error| JoinReply::refused(error, asked));
+        let reply = joined.unwrap_or_else(|error| JoinReply::refused(error, requested_id));
         turn.effects.joins.push((token, reply));
     }
 
@@ -46,13 +46,13 @@ impl ConsumerGroup {
         let names = request.protocols.iter().map(|(name, _)| &**name);
         if !(policy.upgrade || policy.downgrade)
             || request.protocol_type != CONSUMER
-            || !self.knows_any(names)
+            || !self.supports_any(names)
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         let (protocol, metadata) = request.protocols.first().ok_or(ErrorCode::InvalidRequest)?;
         let protocol = protocol.clone();
-        let said = subscription(metadata).ok_or(ErrorCode::InconsistentGroupProtocol)?;
+        let reported = subscription(metadata).ok_or(ErrorCode::InconsistentGroupProtocol)?;
         let is_new = request.member_id.is_empty();
         let member_id = match is_new {
             true => unique.to_string(),
@@ -70,13 +70,13 @@ impl ConsumerGroup {
             return Ok(JoinReply::refused(ErrorCode::MemberIdRequired, member_id));
         }
         let id = self.admit_classic(turn, &member_id, request.instance_id.as_deref(), is_new)?;
-        let owned = named_partitions(turn, &said);
-        let told = Subscription {
+        let owned = named_partitions(turn, &reported);
+        let new_metadata = Subscription {
             instance_id: request.instance_id,
-            rack_id: said.rack_id.filter(|rack| !rack.is_empty()),
+            rack_id: reported.rack_id.filter(|rack| !rack.is_empty()),
             client_id: request.client_id,
             client_host: request.client_host,
-            topics: said.topics.into_iter().collect(),
+            topics: reported.topics.into_iter().collect(),
             pattern: None,
             rebalance_timeout_ms: request.rebalance_timeout_ms,
             assignor: None,
@@ -85,12 +85,12 @@ impl ConsumerGroup {
                 protocols: request.protocols,
             }),
         };
-        let reads_else = self.subscribe(turn, &id, told)?;
+        let topics_changed = self.subscribe(turn, &id, new_metadata)?;
         self.renew_session(turn, &id);
-        self.follow_metadata(turn, reads_else)?;
+        self.follow_metadata(turn, topics_changed)?;
         self.update_target(turn)?;
-        self.advance_consumer(turn, &id, reads_else, Some(&owned))?;
-        // It has to ask for its assignment now.
+        self.advance_consumer(turn, &id, topics_changed, Some(&owned))?;
+        // The member must send SyncGroup within its rebalance timeout.
         self.await_step(turn, &id);
         let member = self.members.get(&id).ok_or(ErrorCode::UnknownMemberId)?;
         Ok(JoinReply {
@@ -105,8 +105,8 @@ impl ConsumerGroup {
         })
     }
 
-    /// Whether all classic members know one of these strategies.
-    fn knows_any<'a>(&self, mut names: impl Iterator<Item = &'a str>) -> bool {
+    /// Whether one of these assignment strategies is supported by all classic members.
+    fn supports_any<'a>(&self, mut names: impl Iterator<Item = &'a str>) -> bool {
         let classic = || {
             self.members
                 .values()
@@ -136,7 +136,6 @@ impl ConsumerGroup {
         Ok(self.member_id(member_id))
     }
 
-    /// SyncGroup.
     pub(crate) fn sync(&mut self, turn: &mut Turn<'_>, request: &SyncRequest, token: Token) {
         let reply = self
             .sync_now(turn, request)
@@ -150,17 +149,18 @@ impl ConsumerGroup {
         request: &SyncRequest,
     ) -> Result<SyncReply, ErrorCode> {
         let (member_id, instance_id) = (&*request.member_id, request.instance_id.as_deref());
-        let id = self.classic_speaker(member_id, instance_id, request.generation)?;
+        let id = self.check_classic_member(member_id, instance_id, request.generation)?;
         let member = self.members.get(&id).ok_or(ErrorCode::UnknownMemberId)?;
         let protocol = member.protocol().map(|(name, _)| name.to_owned());
-        let differs =
-            |said: &Option<String>, known: Option<&str>| said.is_some() && said.as_deref() != known;
+        let differs = |reported: &Option<String>, known: Option<&str>| {
+            reported.is_some() && reported.as_deref() != known
+        };
         if differs(&request.protocol_type, Some(CONSUMER))
             || differs(&request.protocol, protocol.as_deref())
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        // One that still has to give up partitions has joined already, and joins again after that.
+        // A member with partitions to revoke needs this assignment first, and rejoins after revoking them.
         let current = &member.current;
         if self.target_epoch > current.epoch && current.state != MemberState::UnrevokedPartitions {
             self.await_rejoin(turn, &id);
@@ -178,27 +178,27 @@ impl ConsumerGroup {
         })
     }
 
-    /// Heartbeat.
     pub(crate) fn classic_heartbeat(
         &mut self,
         turn: &mut Turn<'_>,
         request: &HeartbeatRequest,
     ) -> ErrorCode {
         let instance_id = request.instance_id.as_deref();
-        let speaker = self.classic_speaker(&request.member_id, instance_id, request.generation);
-        let id = match speaker {
+        let checked =
+            self.check_classic_member(&request.member_id, instance_id, request.generation);
+        let id = match checked {
             Ok(id) => id,
             Err(error) => return error,
         };
         self.renew_session(turn, &id);
-        // Where all members are of this kind, nobody else makes the target when one has gone. What fails is tried
-        // again with the next heartbeat.
+        // If all members are classic, no other request recomputes the target after a member leaves. The next heartbeat
+        // retries a failure.
         let _ = self.follow_metadata(turn, false);
         let _ = self.update_target(turn);
         if self
             .members
             .get(&id)
-            .is_some_and(|member| self.has_a_step_for(&id, member))
+            .is_some_and(|member| self.must_rejoin(&id, member))
         {
             self.await_rejoin(turn, &id);
             return ErrorCode::RebalanceInProgress;
@@ -206,8 +206,8 @@ impl ConsumerGroup {
         ErrorCode::None
     }
 
-    /// Whether a member would get anywhere if it joined again.
-    fn has_a_step_for(&self, id: &str, member: &Member) -> bool {
+    /// Whether rejoining would move the member towards its target assignment.
+    fn must_rejoin(&self, id: &str, member: &Member) -> bool {
         let current = &member.current;
         let mut target = super::partitions::each(&member.target);
         match current.state {
@@ -227,7 +227,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn classic_speaker(
+    fn check_classic_member(
         &self,
         member_id: &str,
         instance_id: Option<&str>,
@@ -243,7 +243,7 @@ impl ConsumerGroup {
 }
 
 impl Member {
-    /// The strategy that a classic member likes best, and its metadata in it.
+    /// A classic member's preferred assignment strategy, with its subscription metadata.
     fn protocol(&self) -> Option<(&str, &[u8])> {
         let classic = self.subscription.classic.as_ref()?;
         let (name, metadata) = classic.protocols.first()?;
@@ -251,7 +251,7 @@ impl Member {
     }
 }
 
-/// What a consumer says under any of its strategies.
+/// Decodes the subscription in a JoinGroup protocol's metadata.
 fn subscription(metadata: &bytes::Bytes) -> Option<ConsumerProtocolSubscription> {
     use bytes::Buf;
     let mut metadata = metadata.clone();
@@ -262,8 +262,8 @@ fn subscription(metadata: &bytes::Bytes) -> Option<ConsumerProtocolSubscription>
     ConsumerProtocolSubscription::decode(&mut Decoder::new(metadata), version).ok()
 }
 
-fn named_partitions(turn: &Turn<'_>, said: &ConsumerProtocolSubscription) -> Partitions {
-    let topics = said.owned_partitions.iter().filter_map(|owned| {
+fn named_partitions(turn: &Turn<'_>, reported: &ConsumerProtocolSubscription) -> Partitions {
+    let topics = reported.owned_partitions.iter().filter_map(|owned| {
         let topic = turn.image.topic(&owned.topic)?;
         Some((topic.id, owned.partitions.iter().copied().collect()))
     });

@@ -13,14 +13,14 @@ use crate::settings;
 /// Whether live groups may change their protocol (`group.consumer.migration.policy`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MigrationPolicy {
-    /// A classic group becomes a consumer group when a consumer joins that speaks the new protocol.
+    /// Whether a classic group becomes a consumer group when a member joins with the consumer protocol.
     pub upgrade: bool,
-    /// A consumer group becomes a classic one when only classic members are left.
+    /// Whether a consumer group becomes a classic group when only classic members remain.
     pub downgrade: bool,
 }
 
 impl MigrationPolicy {
-    /// The policy of a name, in small letters; neither for an unknown one.
+    /// Parses a lowercase policy name. An unknown name disables both directions.
     pub fn named(name: &str) -> Self {
         Self {
             upgrade: matches!(name, "upgrade" | "bidirectional"),
@@ -29,7 +29,7 @@ impl MigrationPolicy {
     }
 }
 
-/// What a broker's configuration says about consumer groups. The field docs name Kafka's settings.
+/// The broker's settings for consumer groups. Each field names its Kafka property, if it has one.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ConsumerGroupConfig {
     /// Whether `group.coordinator.rebalance.protocols` has `consumer`.
@@ -40,11 +40,11 @@ pub struct ConsumerGroupConfig {
     pub assignors: Vec<Assignor>,
     /// `group.consumer.migration.policy`.
     pub migration: MigrationPolicy,
-    /// `group.consumer.regex.refresh.interval.ms`: how often patterns are matched anew at least.
+    /// `group.consumer.regex.refresh.interval.ms`: the age at which a pattern is resolved again.
     pub pattern_refresh_interval_ms: i64,
-    /// The broker, for what is set for it at run time.
+    /// This broker's id, used to look up its dynamic configs.
     pub node_id: NodeId,
-    /// Its properties: a group has them where it has no setting of its own.
+    /// The broker's static properties, which provide the defaults for group configs.
     pub properties: Arc<ConfigMap>,
 }
 
@@ -73,7 +73,7 @@ impl Default for ConsumerGroupConfig {
 }
 
 impl ConsumerGroupConfig {
-    /// The current timing of a group.
+    /// Returns a group's effective timeouts and intervals.
     pub(crate) fn timing(&self, image: &MetadataImage, group: &str) -> Timing {
         let set = settings::group_config(image, self.node_id, &self.properties, group);
         let int = |setting: i64| i32::try_from(setting).unwrap_or(i32::MAX);

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe.
+//! Builds the response to ConsumerGroupDescribe, without changing the group.
 
 use odeon_metadata::MetadataImage;
 use odeon_model::{ErrorCode, PartitionId, TopicId};
@@ -11,7 +11,6 @@ use crate::group::managed::ManagedGroup;
 use crate::group::message::{DescribedConsumer, DescribedConsumerGroup, NamedPartitions};
 
 impl ConsumerGroup {
-    /// The group as administrators see it.
     pub(crate) fn describe(
         &self,
         image: &MetadataImage,
@@ -33,25 +32,25 @@ impl ConsumerGroup {
 }
 
 fn describe_member(image: &MetadataImage, id: &str, member: &Member) -> DescribedConsumer {
-    let (said, current) = (&member.subscription, &member.current);
+    let (reported, current) = (&member.subscription, &member.current);
     let assigned = current.assigned.iter();
     let assigned = assigned.map(|(topic, indexes)| (topic, indexes.keys()));
     DescribedConsumer {
         member_id: id.to_owned(),
-        instance_id: said.instance_id.clone(),
-        rack_id: said.rack_id.clone(),
+        instance_id: reported.instance_id.clone(),
+        rack_id: reported.rack_id.clone(),
         member_epoch: current.epoch,
-        client_id: said.client_id.clone(),
-        client_host: said.client_host.clone(),
-        topics: said.topics.iter().cloned().collect(),
-        pattern: said.pattern.clone().unwrap_or_default(),
+        client_id: reported.client_id.clone(),
+        client_host: reported.client_host.clone(),
+        topics: reported.topics.iter().cloned().collect(),
+        pattern: reported.pattern.clone().unwrap_or_default(),
         assignment: named(image, listed(assigned)),
         target: named(image, listed(&member.target)),
         is_classic: member.is_classic(),
     }
 }
 
-/// With names; topics that are gone are left out.
+/// Adds the topics' names, and omits deleted topics.
 pub(crate) fn named(
     image: &MetadataImage,
     topics: Vec<(TopicId, Vec<PartitionId>)>,

@@ -1,4 +1,6 @@
 //! Starts a consumer group's epochs when subscriptions or topics change, and computes its target assignments.
+//!
+//! The group epoch never decreases. The target assignment may lag behind it until the assignment interval has passed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,8 +23,8 @@ use crate::group::turn::Turn;
 const PATTERN_REFRESH_MIN_MS: i64 = 10_000;
 
 impl ConsumerGroup {
-    /// Matches patterns that are new, that new topics may match, or that were not matched for long;
-    /// whether any stands for other topics now.
+    /// Resolves patterns that are new, may match new topics, or are due for a refresh. Returns whether any pattern's
+    /// topics changed.
     pub(super) fn resolve_patterns(
         &mut self,
         turn: &mut Turn<'_>,
@@ -66,7 +68,7 @@ impl ConsumerGroup {
         Ok(changed)
     }
 
-    /// Forgets what patterns stand for that no member has any more.
+    /// Deletes the resolved patterns that no member subscribes to.
     pub(super) fn forget_unused_patterns(&mut self, turn: &mut Turn<'_>) {
         if self.protocol.patterns.is_empty() {
             return;
@@ -85,18 +87,18 @@ impl ConsumerGroup {
         }
     }
 
-    /// Begins a new epoch if members read other topics now, or the topics are not what they were.
+    /// Starts a new epoch if a subscription or the metadata of a subscribed topic has changed.
     pub(super) fn follow_metadata(
         &mut self,
         turn: &mut Turn<'_>,
-        reads_else: bool,
+        topics_changed: bool,
     ) -> Result<(), ErrorCode> {
         let position = turn.image.position();
         let is_seen = self.seen.replace(position) == Some(position);
         if !is_seen {
             self.timing = turn.config.consumer.timing(turn.image, &self.id);
         }
-        if reads_else || (!is_seen && self.hash(turn.image) != self.metadata_hash) {
+        if topics_changed || (!is_seen && self.hash(turn.image) != self.metadata_hash) {
             self.begin_epoch(turn)?;
         }
         Ok(())
@@ -130,14 +132,14 @@ impl ConsumerGroup {
         self.store_target(turn, assignor.name(), &targets)
     }
 
-    /// The members as assignors see them.
+    /// Returns the assignor's input for each member.
     fn claimants(&self, image: &MetadataImage) -> Vec<Claimant> {
-        // Most members read the same as the one before.
+        // Members usually have equal subscriptions, so reuse the previous member's topic set.
         let mut last: Option<(&Subscription, Arc<BTreeSet<TopicId>>)> = None;
         let members = self.members.iter().map(|(id, member)| {
             let subscription = &member.subscription;
             let topics = match &last {
-                Some((other, topics)) if other.reads_as(subscription) => topics.clone(),
+                Some((other, topics)) if other.has_same_topics(subscription) => topics.clone(),
                 _ => Arc::new(self.topics_of(image, subscription)),
             };
             last = Some((subscription, topics.clone()));
@@ -151,7 +153,7 @@ impl ConsumerGroup {
         members.collect()
     }
 
-    /// The topics that a member reads, those that are there.
+    /// Returns the existing topics that a subscription selects by name or pattern.
     fn topics_of(&self, image: &MetadataImage, subscription: &Subscription) -> BTreeSet<TopicId> {
         let pattern = subscription.pattern.as_ref();
         let resolved = pattern.and_then(|pattern| self.protocol.patterns.get(pattern));
@@ -163,7 +165,7 @@ impl ConsumerGroup {
             .collect()
     }
 
-    /// The assignor that most members want, or the default.
+    /// Returns the enabled assignor that most members request, or the default.
     pub(super) fn assignor(&self, config: &GroupConfig) -> Assignor {
         let offered = &config.consumer.assignors;
         let mut votes = BTreeMap::new();
@@ -199,7 +201,7 @@ impl ConsumerGroup {
     }
 }
 
-/// The topics that a pattern stands for.
+/// Returns the topics that match a pattern and that the member is authorized to describe.
 fn matching(image: &MetadataImage, pattern: &str, may_describe: &TopicFilter) -> BTreeSet<String> {
     let Ok(regex) = pattern::compile(pattern) else {
         return BTreeSet::new();

@@ -1,4 +1,7 @@
 //! ConsumerGroupHeartbeat: members join, update their subscriptions, receive assignments, and leave.
+//!
+//! An omitted field keeps its previous value. A reply includes the assignment only if it changed or the member sent a
+//! full request.
 
 use odeon_model::{ErrorCode, TopicId};
 
@@ -19,17 +22,17 @@ pub(crate) fn check(
     config: &ConsumerGroupConfig,
 ) -> Result<(), ErrorCode> {
     let blank = |text: &str| text.trim().is_empty();
-    let said_blank = |text: &Option<String>| text.as_deref().is_some_and(blank);
+    let is_set_but_blank = |text: &Option<String>| text.as_deref().is_some_and(blank);
     let joins = request.member_epoch == JOINING;
     let wants_id = !request.may_lack_id || !(joins || request.member_epoch == LEAVING_FOR_NOW);
-    let is_broken = (wants_id && blank(&request.member_id))
+    let is_invalid = (wants_id && blank(&request.member_id))
         || blank(&request.group_id)
-        || said_blank(&request.instance_id)
-        || said_blank(&request.rack_id)
+        || is_set_but_blank(&request.instance_id)
+        || is_set_but_blank(&request.rack_id)
         || request.member_epoch < LEAVING_FOR_NOW
         || (request.member_epoch == LEAVING_FOR_NOW && request.instance_id.is_none());
     // A joining member sends all fields, and owns no partitions.
-    let lacks = request.rebalance_timeout_ms.is_none()
+    let is_incomplete = request.rebalance_timeout_ms.is_none()
         || !request.owned.as_ref().is_some_and(Partitions::is_empty)
         || (request.topics.is_none() && request.pattern.is_none());
     let names = [&request.instance_id, &request.rack_id];
@@ -38,7 +41,7 @@ pub(crate) fn check(
             .into_iter()
             .flatten()
             .any(|name| name.len() > NAME_MAX_BYTES);
-    if is_broken || (joins && lacks) || too_long {
+    if is_invalid || (joins && is_incomplete) || too_long {
         return Err(ErrorCode::InvalidRequest);
     }
     let offered = |name: &String| {
@@ -49,13 +52,13 @@ pub(crate) fn check(
     }
     match request.pattern.as_deref() {
         None | Some("") => Ok(()),
-        Some(said) => pattern::compile(said).map(|_| ()),
+        Some(reported) => pattern::compile(reported).map(|_| ()),
     }
 }
 
 impl ConsumerGroup {
-    /// A member joins, or says that it lives and what is new. `request` has passed [`check`] and has
-    /// a member id.
+    /// Admits or updates a member, renews its session and reconciles its assignment. `request` must have passed
+    /// [`check`] and have a member id.
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`, `FENCED_MEMBER_EPOCH`, `FENCED_INSTANCE_ID`, `UNRELEASED_INSTANCE_ID`,
@@ -67,26 +70,26 @@ impl ConsumerGroup {
     ) -> Result<ConsumerHeartbeatReply, ErrorCode> {
         let max_size = turn.config.consumer.max_size;
         let id = self.admit(turn, &sender(request), max_size)?;
-        let told = match self.members.get(&id) {
+        let new_metadata = match self.members.get(&id) {
             Some(member) => member.subscription.updated(request),
             None => Subscription::default()
                 .updated(request)
                 .or_else(|| Some(Subscription::default())),
         };
-        let mut reads_else = match told {
-            Some(told) => self.subscribe(turn, &id, told)?,
+        let mut topics_changed = match new_metadata {
+            Some(new_metadata) => self.subscribe(turn, &id, new_metadata)?,
             None => false,
         };
         // The member needs a session timeout even if a later step fails.
         self.renew_session(turn, &id);
-        reads_else |= self.resolve_patterns(turn, &id, &request.may_describe)?;
-        self.follow_metadata(turn, reads_else)?;
+        topics_changed |= self.resolve_patterns(turn, &id, &request.may_describe)?;
+        self.follow_metadata(turn, topics_changed)?;
         self.update_target(turn)?;
-        let moved = self.advance_consumer(turn, &id, reads_else, request.owned.as_ref())?;
-        let says_all = request.rebalance_timeout_ms.is_some()
+        let moved = self.advance_consumer(turn, &id, topics_changed, request.owned.as_ref())?;
+        let is_full_request = request.rebalance_timeout_ms.is_some()
             && (request.topics.is_some() || request.pattern.is_some())
             && request.owned.is_some();
-        let shows_assignment = moved || says_all || request.member_epoch == JOINING;
+        let shows_assignment = moved || is_full_request || request.member_epoch == JOINING;
         self.reply(turn, &id, shows_assignment)
     }
 
@@ -113,18 +116,20 @@ impl ConsumerGroup {
         &mut self,
         turn: &mut Turn<'_>,
         id: &MemberId,
-        told: Subscription,
+        new_metadata: Subscription,
     ) -> Result<bool, ErrorCode> {
         let known = self.members.get(id).map(|member| &member.subscription);
-        let reads_else = !known.unwrap_or(&Subscription::default()).reads_as(&told);
-        self.write(turn, ConsumerRecord::member(id, told))?;
-        if reads_else {
+        let topics_changed = !known
+            .unwrap_or(&Subscription::default())
+            .has_same_topics(&new_metadata);
+        self.write(turn, ConsumerRecord::member(id, new_metadata))?;
+        if topics_changed {
             self.forget_unused_patterns(turn);
         }
-        Ok(reads_else)
+        Ok(topics_changed)
     }
 
-    /// A member leaves; a static one may say that it will be back, and finds its partitions then.
+    /// Removes a member. A static member that leaves temporarily keeps its partitions.
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`.

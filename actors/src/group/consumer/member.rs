@@ -1,4 +1,4 @@
-//! The metadata of a consumer group's member, and reading members from records.
+//! A consumer group member's metadata: how heartbeats update it, and how it is restored from records.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::partitions::{Held, with_epochs};
 use crate::group::message::ConsumerHeartbeatRequest;
 use crate::group::reconciled::{self, CurrentAssignment, MemberMetadata, MemberState};
 
-/// What a member reports about itself.
+/// The metadata that a member sends in its requests.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Subscription {
     pub(crate) instance_id: Option<String>,
@@ -19,11 +19,11 @@ pub(crate) struct Subscription {
     pub(crate) client_id: String,
     pub(crate) client_host: String,
     pub(crate) topics: BTreeSet<String>,
-    /// A pattern of topics; never empty.
+    /// The subscribed regular expression; never an empty string.
     pub(crate) pattern: Option<String>,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) assignor: Option<String>,
-    /// Set for a member that speaks the classic protocol.
+    /// Set if the member uses the classic protocol.
     pub(crate) classic: Option<ClassicClient>,
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct Subscription {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ClassicClient {
     pub(crate) session_timeout_ms: i32,
-    /// The strategies it knows, best first, with its subscription in each.
+    /// The supported assignment strategies in order of preference, each with its subscription metadata.
     pub(crate) protocols: Vec<(String, Bytes)>,
 }
 
@@ -55,48 +55,51 @@ impl MemberMetadata for Subscription {
 
 impl Subscription {
     /// The metadata after a heartbeat, or `None` if it is unchanged.
-    pub(crate) fn updated(&self, said: &ConsumerHeartbeatRequest) -> Option<Self> {
-        fn news<T: PartialEq>(known: &Option<T>, said: &Option<T>) -> bool {
-            said.is_some() && said != known
+    pub(crate) fn updated(&self, reported: &ConsumerHeartbeatRequest) -> Option<Self> {
+        fn differs<T: PartialEq>(known: &Option<T>, reported: &Option<T>) -> bool {
+            reported.is_some() && reported != known
         }
-        let topics_changed = said
+        let topics_changed = reported
             .topics
             .as_ref()
-            .is_some_and(|said| *said != self.topics);
-        let pattern = match said.pattern.as_deref() {
+            .is_some_and(|reported| *reported != self.topics);
+        let pattern = match reported.pattern.as_deref() {
             Some("") => &None,
-            Some(_) => &said.pattern,
+            Some(_) => &reported.pattern,
             None => &self.pattern,
         };
         let changed = topics_changed
             || *pattern != self.pattern
-            || news(&self.instance_id, &said.instance_id)
-            || news(&self.rack_id, &said.rack_id)
-            || news(&self.assignor, &said.assignor)
-            || said
+            || differs(&self.instance_id, &reported.instance_id)
+            || differs(&self.rack_id, &reported.rack_id)
+            || differs(&self.assignor, &reported.assignor)
+            || reported
                 .rebalance_timeout_ms
                 .unwrap_or(self.rebalance_timeout_ms)
                 != self.rebalance_timeout_ms
-            || said.client_id != self.client_id
-            || said.client_host != self.client_host
+            || reported.client_id != self.client_id
+            || reported.client_host != self.client_host
             || self.classic.is_some();
         changed.then(|| Self {
-            instance_id: said.instance_id.clone().or(self.instance_id.clone()),
-            rack_id: said.rack_id.clone().or(self.rack_id.clone()),
-            client_id: said.client_id.clone(),
-            client_host: said.client_host.clone(),
-            topics: said.topics.clone().unwrap_or_else(|| self.topics.clone()),
+            instance_id: reported.instance_id.clone().or(self.instance_id.clone()),
+            rack_id: reported.rack_id.clone().or(self.rack_id.clone()),
+            client_id: reported.client_id.clone(),
+            client_host: reported.client_host.clone(),
+            topics: reported
+                .topics
+                .clone()
+                .unwrap_or_else(|| self.topics.clone()),
             pattern: pattern.clone(),
-            rebalance_timeout_ms: said
+            rebalance_timeout_ms: reported
                 .rebalance_timeout_ms
                 .unwrap_or(self.rebalance_timeout_ms),
-            assignor: said.assignor.clone().or(self.assignor.clone()),
+            assignor: reported.assignor.clone().or(self.assignor.clone()),
             classic: None,
         })
     }
 
-    /// Whether both read the same topics.
-    pub(crate) fn reads_as(&self, other: &Self) -> bool {
+    /// Whether both subscribe to the same topic names and pattern.
+    pub(crate) fn has_same_topics(&self, other: &Self) -> bool {
         self.pattern == other.pattern && self.topics == other.topics
     }
 }
@@ -104,7 +107,7 @@ impl Subscription {
 impl From<ConsumerGroupMemberMetadataValue> for Subscription {
     fn from(value: ConsumerGroupMemberMetadataValue) -> Self {
         // A copy does not keep the record's whole batch in memory.
-        let cut = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
+        let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
         Self {
             instance_id: value.instance_id,
             rack_id: value.rack_id,
@@ -119,7 +122,7 @@ impl From<ConsumerGroupMemberMetadataValue> for Subscription {
                 protocols: classic
                     .supported_protocols
                     .iter()
-                    .map(|protocol| (protocol.name.clone(), cut(&protocol.metadata)))
+                    .map(|protocol| (protocol.name.clone(), copy(&protocol.metadata)))
                     .collect(),
             }),
         }

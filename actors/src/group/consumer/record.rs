@@ -1,14 +1,14 @@
-//! The records of a consumer group, in Kafka's own format.
+//! Encodes and decodes the records of a consumer group. The format is the same as Kafka's.
 //!
-//! | key's version | key | value |
+//! | Key version | Key | Value |
 //! |---|---|---|
-//! | 3 | group | its epoch, and a hash of the topics it reads |
-//! | 4 | group | what Kafka 4.0 kept in place of the hash; forgotten here |
-//! | 5 | group, member | what the member says of itself |
-//! | 6 | group | the epoch of the target assignment, and when it was made |
-//! | 7 | group, member | the member's target |
-//! | 8 | group, member | what the member has, and in which epoch |
-//! | 16 | group, pattern | the topics it stands for |
+//! | 3 | group | the group epoch, and a hash of the subscribed topics' metadata |
+//! | 4 | group | Kafka 4.0's predecessor of the hash; ignored |
+//! | 5 | group, member | the member's metadata and subscription |
+//! | 6 | group | the epoch and timestamp of the target assignment |
+//! | 7 | group, member | the member's target assignment |
+//! | 8 | group, member | the member's epoch and current assignment |
+//! | 16 | group, pattern | the topics that match the pattern |
 
 use bytes::Bytes;
 use odeon_schema::group::consumer_group_current_member_assignment_value::TopicPartitions;
@@ -22,11 +22,11 @@ use crate::coordinators::CoordinatorRecord;
 use crate::coordinators::record::{read_value, record_bytes};
 use crate::group::reconciled::{CurrentAssignment, MemberState};
 
-/// What a record of a consumer group says; none to forget it.
+/// A decoded record of a consumer group. A value of `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum ConsumerRecord {
     Epoch(Option<ConsumerGroupMetadataValue>),
-    /// Only ever forgotten.
+    /// Written only as a tombstone.
     PartitionMetadata,
     Member(String, Option<ConsumerGroupMemberMetadataValue>),
     TargetEpoch(Option<ConsumerGroupTargetAssignmentMetadataValue>),
@@ -99,8 +99,8 @@ impl ConsumerRecord {
         Self::Current(id.to_owned(), Some(value))
     }
 
-    /// Whether it says something, and does not only forget.
-    pub(crate) fn says_something(&self) -> bool {
+    /// Whether the record is not a tombstone.
+    pub(crate) fn has_value(&self) -> bool {
         match self {
             Self::Epoch(value) => value.is_some(),
             Self::PartitionMetadata => false,
@@ -112,7 +112,6 @@ impl ConsumerRecord {
         }
     }
 
-    /// The bytes of the record.
     pub(crate) fn encode(&self, group: &str) -> Result<CoordinatorRecord, EncodeError> {
         let (group_id, member) = (group.to_owned(), |id: &String| {
             (group.to_owned(), id.clone())
@@ -164,8 +163,8 @@ impl ConsumerRecord {
         }
     }
 
-    /// Reads a record whose key has the version `kind`: the group's id and what is said of it; none
-    /// if it is of no kind of a consumer group.
+    /// Decodes a record with key version `kind`, and returns it with its group id. Returns `None` if it is not a
+    /// consumer group record.
     pub(crate) fn decode(
         kind: i16,
         key: Bytes,

@@ -1,4 +1,4 @@
-//! DescribeGroups, ListGroups, DeleteGroups.
+//! Handles DescribeGroups, ListGroups and DeleteGroups. Only a group without members can be deleted.
 
 use odeon_model::ErrorCode;
 
@@ -7,7 +7,7 @@ use crate::group::message::{DescribedGroup, GroupState, ListFilter, ListedGroup}
 use crate::group::turn::{Effects, Now};
 
 impl Groups {
-    /// DescribeGroups, for one group.
+    /// Describes a classic group. A group of another type is reported as not found.
     pub fn describe(&self, group_id: &str) -> DescribedGroup {
         match self.groups.get(group_id) {
             Some(group) if group.managed().is_none() => group.classic.describe(),
@@ -22,7 +22,7 @@ impl Groups {
         }
     }
 
-    /// ListGroups.
+    /// Lists the groups that match the filter, ordered by id.
     pub fn list(&self, filter: &ListFilter) -> Vec<ListedGroup> {
         fn passes(wanted: &[String], name: &str) -> bool {
             wanted.is_empty()
@@ -45,7 +45,7 @@ impl Groups {
             .collect()
     }
 
-    /// DeleteGroups: what went wrong for each group, or none.
+    /// Deletes groups with their offsets, and returns an error code for each.
     pub fn delete(
         &mut self,
         now: Now,

@@ -1,4 +1,4 @@
-//! What tests ask that nobody else does.
+//! Invariant checks and state accessors for tests.
 
 use odeon_schema::group::GroupMetadataValue;
 
@@ -15,7 +15,7 @@ impl Groups {
             .collect()
     }
 
-    /// Per group: its offsets, and its membership where the log must know it.
+    /// The offsets and classic membership of each group that the log must reproduce.
     pub(crate) fn kept(&self) -> Vec<(String, Offsets, Option<GroupMetadataValue>)> {
         let groups = self.groups.iter();
         groups

@@ -1,4 +1,7 @@
-//! Groups under the consumer protocol, and how live groups change between the two.
+//! Routes membership requests by the group's protocol, and converts groups between the classic and consumer protocols.
+//!
+//! A group has one type at a time. A conversion writes the old type's tombstones before the new type's records, and
+//! keeps the committed offsets.
 
 use odeon_model::{ErrorCode, Uuid};
 
@@ -10,7 +13,7 @@ use crate::group::record;
 use crate::group::turn::{Effects, Now, Token, Turn};
 
 impl Groups {
-    /// ConsumerGroupHeartbeat. `unique` makes the id of a member that has none.
+    /// ConsumerGroupHeartbeat. `unique` becomes the id of a member that has none.
     ///
     /// # Errors
     /// `UNSUPPORTED_VERSION` where the protocol is switched off, by a setting or by the feature
@@ -78,8 +81,8 @@ impl Group {
         reply
     }
 
-    /// Makes a consumer group of a classic one, for a consumer that joins. Members stay, with what
-    /// they have; those that wait for the group are told to join again.
+    /// Converts a classic group when a member joins with the consumer protocol. Members keep their assignments, and
+    /// those with a pending JoinGroup or SyncGroup are asked to rejoin.
     fn upgrade(&mut self, turn: &mut Turn<'_>) -> Result<(), ErrorCode> {
         let classic = &self.classic;
         let id = classic.id().clone();
@@ -106,14 +109,14 @@ impl Group {
         Ok(())
     }
 
-    /// Makes a classic group of one that only classic members are left in. They share anew.
+    /// Converts the group to a classic group if only classic members remain and the policy and size limits allow it.
     pub(super) fn downgrade_if_classic(&mut self, turn: &mut Turn<'_>) {
-        let may_be = |group: &&mut Box<ConsumerGroup>| {
+        let can_downgrade = |group: &&mut Box<ConsumerGroup>| {
             group.is_all_classic()
                 && turn.config.consumer.migration.downgrade
                 && group.len() <= turn.config.max_size
         };
-        let Some(group) = self.consumer.as_mut().filter(may_be) else {
+        let Some(group) = self.consumer.as_mut().filter(can_downgrade) else {
             return;
         };
         let value = group.downgraded(turn);
@@ -131,12 +134,12 @@ impl Group {
         self.consumer = None;
         turn.effects.records.push(record);
         self.classic = ClassicGroup::load(id, value);
-        // Has them share anew.
+        // This starts a rebalance.
         self.classic.loaded(turn);
     }
 
-    /// The group if it is under the consumer protocol. One that nobody is in gives way to classic
-    /// members.
+    /// Returns the consumer group that a classic member joins, if any. An empty consumer or streams group is dissolved,
+    /// so that the member starts a classic group.
     fn consumer_for_classic(&mut self, turn: &mut Turn<'_>) -> Option<&mut ConsumerGroup> {
         if self.committing().is_some() && self.is_empty() {
             self.dissolve_managed(turn);
@@ -200,7 +203,7 @@ impl Group {
         }
     }
 
-    /// Whether the request may commit offsets.
+    /// Checks that the sender may commit offsets for this group.
     pub(super) fn admit_commit(
         &mut self,
         turn: &mut Turn<'_>,

@@ -1,4 +1,7 @@
-//! Committed offsets: commit, fetch, forget, expire.
+//! Commits, fetches, deletes and expires a group's offsets.
+//!
+//! Every change writes a record. An offset does not expire while the group subscribes to its topic, or while a
+//! transaction has a pending offset for its partition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,11 +24,10 @@ const EXPIRED_AT_ONCE: usize = 10_000;
 const EXPIRY_PAUSE_MS: i64 = 1_000;
 
 impl Groups {
-    /// OffsetCommit. The codes are those of each partition.
+    /// OffsetCommit. Returns an error code for each partition.
     ///
     /// # Errors
-    /// The code for every partition. `GROUP_ID_NOT_FOUND` is shown as `ILLEGAL_GENERATION` in
-    /// versions before 9.
+    /// An error that applies to all partitions. Versions before 9 report `GROUP_ID_NOT_FOUND` as `ILLEGAL_GENERATION`.
     pub fn commit(
         &mut self,
         now: Now,
@@ -35,7 +37,7 @@ impl Groups {
         check_group_id_length(&request.group_id)?;
         self.reject_share_group(&request.group_id)?;
         if request.generation < 0 {
-            // A client outside of group management makes a group that only keeps offsets.
+            // A commit from outside group management creates a group that only stores offsets.
             self.get_or_create(&request.group_id);
         }
         let id = request.group_id.clone();
@@ -57,8 +59,8 @@ impl Groups {
     /// OffsetFetch. A group that is not known has no offsets.
     ///
     /// # Errors
-    /// The code for the whole group: `INVALID_GROUP_ID`; `UNKNOWN_MEMBER_ID`, `STALE_MEMBER_EPOCH`
-    /// for a member of a consumer group that is not where it says.
+    /// `INVALID_GROUP_ID`; `UNKNOWN_MEMBER_ID` or `STALE_MEMBER_EPOCH` if the request's member does not match a member
+    /// of the consumer or streams group.
     pub fn fetch(&self, request: &FetchRequest) -> Result<Vec<FetchedTopic>, ErrorCode> {
         check_group_id_length(&request.group_id)?;
         let group = self.groups.get(request.group_id.as_str());
@@ -80,10 +82,14 @@ impl Groups {
         })
     }
 
-    /// The id of the topic that has this name now, if a client does not say which one it means.
-    fn current_id(&self, topic: &str, asked: Uuid) -> Uuid {
+    /// Returns the requested topic id or, if that is zero, the current id of the named topic.
+    fn current_id(&self, topic: &str, requested: Uuid) -> Uuid {
         let current = || self.image.topic(topic).map_or(Uuid::ZERO, |topic| topic.id);
-        if asked.is_zero() { current() } else { asked }
+        if requested.is_zero() {
+            current()
+        } else {
+            requested
+        }
     }
 
     fn fetch_all(&self, group: &Group, require_stable: bool) -> Vec<FetchedTopic> {
@@ -116,7 +122,7 @@ impl Groups {
     /// OffsetDelete.
     ///
     /// # Errors
-    /// `GROUP_ID_NOT_FOUND`; `NON_EMPTY_GROUP` if the group has members and is not of consumers.
+    /// `GROUP_ID_NOT_FOUND`; `NON_EMPTY_GROUP` if the group has members that are not consumers.
     pub fn delete_offsets(
         &mut self,
         now: Now,
@@ -188,7 +194,7 @@ impl Group {
         let commit_one = |partition: &CommitPartition| {
             let committed = self.commit_one(turn, request, topic, partition, expire_timestamp_ms);
             let committed = committed.map_err(|code| match producer {
-                Some(_) => as_producers_know(code),
+                Some(_) => transactional_error(code),
                 None => code,
             });
             let error = committed.map(|value| match producer {
@@ -266,13 +272,13 @@ impl Group {
         }
     }
 
-    /// Forgets one offset, if it is there.
+    /// Deletes a partition's committed and pending offsets, if it has any.
     fn forget(&mut self, turn: &mut Turn<'_>, id: &str, topic: &str, partition: PartitionId) {
         let is_known = self.offsets.get(topic, partition).is_some();
         if !is_known && !self.undecided.has(topic, partition) {
             return;
         }
-        // What is there was written under the same key, so it fits.
+        // Encoding cannot fail, because the same key was written before.
         if let Ok(tombstone) = record::offset_record(id, topic, partition, None) {
             turn.effects.records.push(tombstone);
             self.set_offset(topic, partition, None);
@@ -290,7 +296,7 @@ impl Group {
         self.offsets.set(topic, partition, value);
     }
 
-    /// Forgets every offset, and then the group.
+    /// Writes tombstones for all offsets, and then for the group.
     pub(super) fn delete(&mut self, turn: &mut Turn<'_>, id: &str) {
         let known = self.offsets.iter();
         let known = known.map(|(topic, partition, _)| (topic.clone(), partition));
@@ -336,8 +342,8 @@ impl Group {
     }
 }
 
-/// Producers know members by their generations only.
-pub(super) fn as_producers_know(code: ErrorCode) -> ErrorCode {
+/// Translates an error for TxnOffsetCommit, whose clients know generations but not member epochs.
+pub(super) fn transactional_error(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::StaleMemberEpoch => ErrorCode::IllegalGeneration,
         code => code,
@@ -368,11 +374,11 @@ fn fetch_topic(
 }
 
 /// A recreated topic does not inherit the offsets of the deleted one.
-fn is_same_topic(committed: Uuid, asked: Uuid) -> bool {
-    committed.is_zero() || asked.is_zero() || committed == asked
+fn is_same_topic(committed: Uuid, requested: Uuid) -> bool {
+    committed.is_zero() || requested.is_zero() || committed == requested
 }
 
-/// A partition whose next offset belongs to a transaction that is not decided.
+/// The result for a partition with a pending transactional offset.
 fn unstable(partition: PartitionId) -> FetchedPartition {
     FetchedPartition {
         error: ErrorCode::UnstableOffsetCommit,

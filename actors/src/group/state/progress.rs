@@ -27,7 +27,7 @@ pub(crate) struct GroupProgress {
 }
 
 impl Groups {
-    /// The next groups whose ids follow `after`; none at the end.
+    /// Returns a page of the groups whose ids follow `after`; empty at the end.
     pub(crate) fn progress(&self, after: Option<&str>) -> Vec<GroupProgress> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut page, mut entries) = (Vec::new(), 0);

@@ -1,11 +1,13 @@
-//! Offsets that are committed in transactions: pending until the marker, and set then, unless something
-//! that was written behind them counts already.
+//! Handles transactional offset commits.
+//!
+//! An offset is pending until its transaction's marker is written. A commit marker makes it visible, unless an offset
+//! later in the log has already taken effect.
 
 use bytes::Bytes;
 use odeon_model::ErrorCode;
 use odeon_schema::DecodeError;
 
-use super::offsets::as_producers_know;
+use super::offsets::transactional_error;
 use super::{Group, Groups, check_group_id_length};
 use crate::group::message::{CommitRequest, TopicErrors};
 use crate::group::producers::OffsetsGuard;
@@ -16,8 +18,8 @@ use crate::transaction::markers::Marker;
 use crate::transaction::message::TransactionVersion;
 
 impl Groups {
-    /// What a producer needs to commit offsets in its transaction: nothing, or a guard and the
-    /// transaction coordinator's word.
+    /// Returns a verification guard if the producer's transaction is not open here yet. The caller must then verify the
+    /// transaction with its coordinator.
     ///
     /// # Errors
     /// `INVALID_PRODUCER_EPOCH`.
@@ -25,10 +27,10 @@ impl Groups {
         self.producers.begin(producer)
     }
 
-    /// TxnOffsetCommit. The codes are those of each partition.
+    /// TxnOffsetCommit. Returns an error code for each partition.
     ///
     /// # Errors
-    /// The code for every partition.
+    /// An error that applies to all partitions.
     pub fn commit_in_transaction(
         &mut self,
         now: Now,
@@ -58,7 +60,7 @@ impl Groups {
         Ok(committed)
     }
 
-    /// A transaction ends: its offsets count, or never did.
+    /// Writes a transaction's marker, and commits or discards its pending offsets.
     ///
     /// # Errors
     /// `TRANSACTION_COORDINATOR_FENCED`, `INVALID_PRODUCER_EPOCH`.
@@ -81,10 +83,10 @@ impl Groups {
         Ok(())
     }
 
-    /// Replays a record that was written in a transaction; only offsets are. False for others.
+    /// Replays a transactional record. Returns false unless it is an offset commit.
     ///
     /// # Errors
-    /// [`DecodeError`] if the record is not what its key says; nothing has changed then.
+    /// [`DecodeError`] if the record is malformed. The state is then unchanged.
     pub(crate) fn apply_in_transaction(
         &mut self,
         key: &Bytes,
@@ -107,7 +109,7 @@ impl Groups {
         Ok(true)
     }
 
-    /// Takes over the end of a transaction.
+    /// Commits or discards a producer's pending offsets in all groups.
     pub(crate) fn apply_marker(
         &mut self,
         now_ms: i64,
@@ -132,15 +134,15 @@ impl Groups {
 }
 
 impl Group {
-    /// Whether the request may commit offsets in a transaction. Its client need not say who it is.
+    /// Checks that the sender may commit transactional offsets. The request need not identify a member.
     fn admit_transactional_commit(&self, request: &CommitRequest) -> Result<(), ErrorCode> {
         let Some(group) = self.committing() else {
             return self.classic.admit_transactional_commit(request);
         };
-        let is_nobody = request.generation < 0 && request.member_id.is_empty();
-        if is_nobody && request.instance_id.is_none() {
+        let is_anonymous = request.generation < 0 && request.member_id.is_empty();
+        if is_anonymous && request.instance_id.is_none() {
             return Ok(());
         }
-        group.admit_commit(request).map_err(as_producers_know)
+        group.admit_commit(request).map_err(transactional_error)
     }
 }

@@ -1,4 +1,7 @@
-//! One transactional id: its producer, its epochs and its transaction. Pure.
+//! The pure state machine of one transactional id. Kafka: `TransactionMetadata`.
+//!
+//! An id has at most one transaction at a time. Once a commit or abort is prepared, the outcome cannot change, and the
+//! next transaction cannot start until all markers are written.
 
 use std::collections::BTreeSet;
 
@@ -9,14 +12,12 @@ use crate::producer_ids::Producer;
 use crate::transaction::message::*;
 use crate::transaction::record;
 
-/// No producer id.
 pub(crate) const NO_ID: ProducerId = -1;
-/// No epoch.
 const NO_EPOCH: ProducerEpoch = -1;
-/// The last epoch that a producer is given: one more is kept to fence it with.
+/// The highest epoch given to a producer. The one above it is reserved for fencing.
 const LAST_EPOCH: ProducerEpoch = ProducerEpoch::MAX - 1;
 
-/// One transactional id.
+/// The producer and the latest transaction of one transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Transaction {
     /// The current producer. While a transaction ends, its markers name this producer.
@@ -27,13 +28,13 @@ pub(crate) struct Transaction {
     pub(crate) next_id: ProducerId,
     /// The epoch that a retried request may have. It is not stored, so a new coordinator fences such a retry.
     pub(crate) last_epoch: ProducerEpoch,
-    /// How long a transaction may take, in ms.
+    /// The producer's `transaction.timeout.ms`.
     pub(crate) timeout_ms: i32,
     pub(crate) state: TransactionState,
     pub(crate) partitions: BTreeSet<TopicPartition>,
     /// When the transaction began, in ms since 1970; -1 for none.
     pub(crate) start_ms: i64,
-    /// When anything changed, in ms since 1970.
+    /// The time of the last change, in ms since 1970.
     pub(crate) last_update_ms: i64,
     /// The version that the transaction follows.
     pub(crate) version: TransactionVersion,
@@ -58,7 +59,7 @@ impl Transaction {
 
     /// Appends the current state to the log.
     pub(super) fn save(&self, turn: &mut Turn<'_>, id: &str) {
-        // The id's length was checked when it was new, the topics' names when they were created.
+        // Encoding cannot fail: the lengths of the id and the topic names were checked when they were created.
         turn.effects.records.extend(record::encode(id, Some(self)));
     }
 
@@ -128,7 +129,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Which of these partitions are not in the transaction.
+    /// Validates the producer, and returns the requested partitions that are not in the transaction.
     pub(super) fn missing(&self, request: &AddRequest) -> Result<Vec<TopicPartition>, ErrorCode> {
         if self.is_early(request.producer) {
             return Err(ErrorCode::ConcurrentTransactions);
@@ -139,14 +140,15 @@ impl Transaction {
         if request.producer.epoch != self.producer.epoch {
             return Err(ErrorCode::ProducerFenced);
         }
-        let asked = request.partitions.iter();
-        let asked = asked.map(|(topic, partition)| TopicPartition::new(topic.clone(), *partition));
-        Ok(asked
+        let requested = request.partitions.iter();
+        let requested =
+            requested.map(|(topic, partition)| TopicPartition::new(topic.clone(), *partition));
+        Ok(requested
             .filter(|partition| !self.partitions.contains(partition))
             .collect())
     }
 
-    /// Takes partitions into the transaction, and begins one if none is open.
+    /// Adds partitions to the transaction, and starts one if none is open.
     pub(super) fn add(
         &mut self,
         turn: &mut Turn<'_>,
@@ -213,8 +215,8 @@ impl Transaction {
         Ok(Producer::NONE)
     }
 
-    /// In version 2 the epoch tells a repeated request from one for the next transaction, and an
-    /// abort is welcome without a transaction: the producer may not know whether it has begun one.
+    /// EndTxn in version 2, where the epoch distinguishes a retry from a request for the next transaction. An abort is
+    /// accepted without an open transaction, because the producer may not know whether one has started.
     fn end_and_bump(
         &mut self,
         turn: &mut Turn<'_>,
@@ -222,19 +224,20 @@ impl Transaction {
         request: &EndRequest,
     ) -> Result<Producer, Refusal> {
         use TransactionState::*;
-        let (asked, current) = (request.producer, self.producer);
-        if self.is_early(asked) {
+        let (requested, current) = (request.producer, self.producer);
+        if self.is_early(requested) {
             return Err(ErrorCode::ConcurrentTransactions.into());
         }
-        let got_new_id = asked == Producer::new(self.previous_id, LAST_EPOCH) && current.epoch == 0;
-        if asked.id != current.id && !got_new_id {
+        let got_new_id =
+            requested == Producer::new(self.previous_id, LAST_EPOCH) && current.epoch == 0;
+        if requested.id != current.id && !got_new_id {
             return Err(ErrorCode::InvalidProducerIdMapping.into());
         }
         // A producer that was fenced at the last epoch has no epoch to continue with.
-        let is_shut_out = current.epoch > LAST_EPOCH && self.next_id == NO_ID;
-        let is_next = asked.epoch.checked_add(1) == Some(current.epoch);
-        let is_repeated = got_new_id || is_next && !is_shut_out;
-        let is_current = asked.epoch == current.epoch;
+        let is_fenced = current.epoch > LAST_EPOCH && self.next_id == NO_ID;
+        let is_next = requested.epoch.checked_add(1) == Some(current.epoch);
+        let is_repeated = got_new_id || is_next && !is_fenced;
+        let is_current = requested.epoch == current.epoch;
         let is_known = match self.state {
             PrepareCommit | PrepareAbort => is_repeated,
             CompleteCommit | CompleteAbort => is_repeated || is_current,
@@ -250,7 +253,7 @@ impl Transaction {
             (PrepareCommit, true) | (PrepareAbort, false) => {
                 return Err(ErrorCode::ConcurrentTransactions.into());
             }
-            // It took too long, and was aborted meanwhile (KAFKA-20785).
+            // The coordinator aborted the transaction after its timeout (KAFKA-20785).
             (PrepareAbort | CompleteAbort, true) if is_repeated => {
                 return Err(ErrorCode::ProducerFenced.into());
             }
@@ -280,7 +283,8 @@ impl Transaction {
         self.prepare(turn, id, false, turn.version, NO_ID);
     }
 
-    /// Decides how the transaction ends. `next_id` takes over from a producer without more epochs.
+    /// Records the decision to commit or abort, and requests the markers. `next_id` replaces a producer id whose epochs
+    /// are exhausted.
     fn prepare(
         &mut self,
         turn: &mut Turn<'_>,
@@ -309,7 +313,7 @@ impl Transaction {
         turn.effects.endings.push(self.ending(id));
     }
 
-    /// The markers that are to be written.
+    /// Returns the markers to write for the prepared transaction.
     pub(super) fn ending(&self, id: &str) -> Ending {
         Ending {
             transactional_id: id.into(),
@@ -320,7 +324,7 @@ impl Transaction {
         }
     }
 
-    /// All markers are written.
+    /// Completes the transaction after all its markers have been written.
     pub(super) fn complete(&mut self, turn: &mut Turn<'_>, id: &str) {
         self.state = match self.state {
             TransactionState::PrepareCommit => TransactionState::CompleteCommit,
@@ -347,7 +351,7 @@ impl Transaction {
         self.state.is_ending() && producer == self.successor()
     }
 
-    /// Whether a transaction is open for longer than it may be.
+    /// Whether an open transaction has exceeded its timeout.
     pub(super) fn is_overdue(&self, now_ms: i64) -> bool {
         let until_ms = self.start_ms.saturating_add(self.timeout_ms.into());
         self.state == TransactionState::Ongoing && until_ms < now_ms

@@ -1,4 +1,4 @@
-//! The coordinator over a log in memory.
+//! Tests the transaction coordinator actor with an in-memory log.
 
 use std::sync::{Arc, Mutex};
 
@@ -17,7 +17,7 @@ use crate::transaction::{
     Surroundings, TransactionArguments, TransactionConfig, TransactionHandle, child,
 };
 
-/// A cluster that writes markers when it is told to.
+/// A mock cluster whose marker writes complete when the test allows it.
 #[derive(Debug, Default)]
 struct Cluster {
     asked: Mutex<Vec<(Ending, LeaderEpoch)>>,

@@ -1,4 +1,4 @@
-//! Transactional ids with a clock one can turn, and everything they ever wrote.
+//! A test harness for the pure transaction state, with a manual clock and a log of all written records.
 
 use odeon_model::{ErrorCode, TopicPartition};
 
@@ -14,7 +14,7 @@ pub(super) const TIMEOUT_MS: i32 = 60_000;
 pub(super) struct Bench {
     pub(super) transactions: Transactions,
     pub(super) now: Now,
-    /// What the feature level says.
+    /// The cluster's transaction version.
     pub(super) version: TransactionVersion,
     pub(super) log: Vec<CoordinatorRecord>,
     /// Transactions whose markers are not written.
@@ -41,7 +41,7 @@ impl Bench {
         bench
     }
 
-    /// Decides something and keeps its effects.
+    /// Runs a decision and records its effects.
     pub(super) fn act<T>(
         &mut self,
         decide: impl FnOnce(&mut Transactions, &mut Turn<'_>) -> T,
@@ -68,7 +68,7 @@ impl Bench {
         decided
     }
 
-    /// Asks as the actor does: again with a fresh producer id, if one is wanted.
+    /// Runs a request as the actor does, repeating it with a new producer id if it needs one.
     fn ask<T>(
         &mut self,
         mut decide: impl FnMut(&mut Transactions, &mut Turn<'_>) -> Result<T, Refusal>,
@@ -96,7 +96,7 @@ impl Bench {
         self.ask(|transactions, turn| transactions.init(turn, &request))
     }
 
-    /// Takes the id over once nothing is in the way any more.
+    /// Initializes a new producer, after completing any previous transaction.
     pub(super) fn take_over(&mut self) -> Producer {
         loop {
             match self.init(None) {
@@ -174,7 +174,7 @@ impl Bench {
         self.transactions.describe(ID).unwrap()
     }
 
-    /// Another coordinator takes over, which knows only what was written.
+    /// Simulates a failover by rebuilding the state from the log.
     pub(super) fn fail_over(&mut self) {
         let mut transactions = Transactions::new(TransactionConfig::default());
         for record in &self.log {

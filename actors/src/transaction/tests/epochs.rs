@@ -1,4 +1,4 @@
-//! Who is shut out, when, and by which epoch.
+//! Tests producer epochs and fencing.
 
 use odeon_model::ErrorCode;
 
@@ -10,7 +10,7 @@ use crate::transaction::message::{ListFilter, TransactionVersion};
 const BOTH: [TransactionVersion; 2] = [TransactionVersion::Classic, TransactionVersion::EpochBump];
 
 #[test]
-fn a_new_producer_aborts_what_the_old_one_left_open_and_shuts_it_out() {
+fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
     for version in BOTH {
         let mut bench = Bench::new(version);
         let old = bench.init(None).unwrap();
@@ -49,7 +49,7 @@ fn a_transaction_that_takes_too_long_is_aborted_and_cannot_be_committed() {
         assert_eq!(bench.state(), CompleteAbort);
         assert_eq!(bench.end(producer, true), Err(ErrorCode::ProducerFenced));
         assert_eq!(bench.add(producer, &[0]), Err(ErrorCode::ProducerFenced));
-        // Whoever aborts it as well goes on, in version 2.
+        // In version 2, the producer can continue by aborting the transaction too.
         let aborted = bench.end(producer, false);
         match version {
             TransactionVersion::Classic => assert_eq!(aborted, Err(ErrorCode::ProducerFenced)),
@@ -59,7 +59,7 @@ fn a_transaction_that_takes_too_long_is_aborted_and_cannot_be_committed() {
 }
 
 #[test]
-fn who_took_too_long_at_the_last_epoch_does_not_go_on_with_it() {
+fn a_timeout_at_the_last_epoch_fences_the_producer() {
     let mut bench = Bench::new(TransactionVersion::EpochBump);
     let mut producer = bench.init(None).unwrap();
     while producer.epoch < i16::MAX - 1 {
@@ -81,7 +81,7 @@ fn a_producer_that_lost_its_sequence_goes_on_with_a_newer_epoch() {
         let first = bench.init(None).unwrap();
         let second = bench.init(Some(first)).unwrap();
         assert_eq!(second, Producer::new(first.id, first.epoch + 1));
-        // Its answer may have been lost: the same request gets the same answer.
+        // The response may have been lost, so a retry gets the same response.
         assert_eq!(bench.init(Some(first)), Ok(second));
         let third = bench.init(None).unwrap();
         assert_eq!(third.epoch, second.epoch + 1);
@@ -94,7 +94,7 @@ fn a_producer_that_lost_its_sequence_goes_on_with_a_newer_epoch() {
 }
 
 #[test]
-fn a_producer_of_old_cannot_abort_its_successors_transaction() {
+fn a_fenced_producer_cannot_abort_its_successors_transaction() {
     for version in BOTH {
         let mut bench = Bench::new(version);
         let old = bench.init(None).unwrap();
@@ -135,13 +135,13 @@ fn when_the_epochs_are_used_up_the_producer_gets_a_new_id() {
     assert!(next.id != producer.id && next.epoch == 0, "{next:?}");
     let marker = bench.endings[0].producer;
     assert_eq!(marker, Producer::new(producer.id, i16::MAX));
-    // Neither the same request nor the next one comes through before the markers are written.
+    // Both a retry and the next request are rejected until the markers are written.
     let early = Err(ErrorCode::ConcurrentTransactions);
     assert_eq!(bench.end(producer, true), early);
     assert_eq!(bench.end(next, false), early);
     assert_eq!(bench.add(next, &[0]).map(drop), early.map(drop));
     bench.mark_all();
-    // The same request once more: the client may not have heard of its new id.
+    // The client retries, because it may have missed the response with its new id.
     assert_eq!(bench.end(producer, true), Ok(next));
     assert_eq!(
         bench.init(Some(producer)).map(|again| again.id),
@@ -159,7 +159,7 @@ fn when_the_epochs_are_used_up_the_producer_gets_a_new_id() {
 }
 
 #[test]
-fn what_was_about_to_end_ends_under_the_next_coordinator() {
+fn the_next_coordinator_completes_a_prepared_transaction() {
     for version in BOTH {
         for commit in [false, true] {
             let mut bench = Bench::new(version);

@@ -1,4 +1,6 @@
-//! A live group changes its protocol: members keep what they have.
+//! Converts a live group between the classic and consumer protocols, without removing members.
+//!
+//! An upgrade preserves the members' assignments. A downgrade is followed by a rebalance.
 
 use std::sync::Arc;
 
@@ -22,10 +24,10 @@ use crate::group::reconciled::CurrentAssignment;
 use crate::group::turn::Turn;
 
 impl ConsumerGroup {
-    /// The records that make a consumer group of a classic one whose members stay.
+    /// Returns the records that convert a classic group and its members to a consumer group.
     ///
     /// # Errors
-    /// `GROUP_ID_NOT_FOUND`, as Kafka says, if a member's assignment is of another kind than ours.
+    /// `GROUP_ID_NOT_FOUND`, as in Kafka, if a member's subscription or assignment cannot be converted.
     pub(crate) fn upgrade(
         image: &MetadataImage,
         classic: &ClassicGroup,
@@ -35,14 +37,14 @@ impl ConsumerGroup {
         for (id, member) in classic.members() {
             let assigned =
                 partitions(image, &member.assignment).ok_or(ErrorCode::GroupIdNotFound)?;
-            let said = taken_over(member).ok_or(ErrorCode::GroupIdNotFound)?;
+            let reported = convert_member(member).ok_or(ErrorCode::GroupIdNotFound)?;
             let current = CurrentAssignment {
                 epoch,
                 previous_epoch: epoch,
                 assigned: held_since(&assigned, epoch),
                 ..CurrentAssignment::default()
             };
-            members.push(ConsumerRecord::member(id, said));
+            members.push(ConsumerRecord::member(id, reported));
             targets.push(ConsumerRecord::target(id, &assigned));
             currents.push(ConsumerRecord::current(id, &current));
         }
@@ -51,29 +53,27 @@ impl ConsumerGroup {
         Ok([members, targets, currents].concat())
     }
 
-    /// A group of these records.
+    /// Creates a group by writing and applying these records.
     pub(crate) fn begin(id: Arc<str>, turn: &mut Turn<'_>, records: Vec<ConsumerRecord>) -> Self {
         let mut group = Self::new(id);
         for record in records {
-            // Together they fitted in one record.
+            // Each record fits, because the whole classic group fitted in one.
             let _ = group.write(turn, record);
         }
         group.loaded(turn);
         group
     }
 
-    /// Whether there are members, and none that speaks the consumer protocol.
+    /// Whether the group has members and all of them use the classic protocol.
     pub(crate) fn is_all_classic(&self) -> bool {
         !self.is_empty() && self.members.values().all(Member::is_classic)
     }
 
-    /// How many members there are.
     pub(crate) fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// What the log has of a classic group of the same members. They have joined it already, and
-    /// share anew.
+    /// Returns the record value of a classic group with the same members. That group rebalances when it is loaded.
     pub(crate) fn downgraded(&self, turn: &Turn<'_>) -> GroupMetadataValue {
         let classic = || {
             self.members
@@ -119,7 +119,7 @@ impl ConsumerGroup {
         let members = members.collect();
         GroupMetadataValue {
             protocol_type: CONSUMER.to_owned(),
-            // What members that had followed know: they are told to join, and not that they are out.
+            // Reconciled members have this generation, so they are asked to rejoin instead of being fenced.
             generation: self.target_epoch,
             protocol: Some(protocol),
             leader: None,
@@ -130,16 +130,16 @@ impl ConsumerGroup {
     }
 }
 
-/// What a classic member is in a consumer group.
-fn taken_over(member: &ClassicMember) -> Option<Subscription> {
+/// Converts a classic member's metadata; `None` if its subscription cannot be decoded.
+fn convert_member(member: &ClassicMember) -> Option<Subscription> {
     let (_, metadata) = member.protocols.first()?;
-    let said = subscription(metadata)?;
+    let reported = subscription(metadata)?;
     Some(Subscription {
         instance_id: member.instance_id.clone(),
-        rack_id: said.rack_id.filter(|rack| !rack.is_empty()),
+        rack_id: reported.rack_id.filter(|rack| !rack.is_empty()),
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
-        topics: said.topics.into_iter().collect(),
+        topics: reported.topics.into_iter().collect(),
         pattern: None,
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         assignor: None,
@@ -150,8 +150,8 @@ fn taken_over(member: &ClassicMember) -> Option<Subscription> {
     })
 }
 
-/// The partitions of a classic assignment, without those of topics that are gone; none if it is no
-/// consumer's, or has data of an assignor's own, which would be lost.
+/// Decodes a classic assignment, omitting deleted topics. Returns `None` if it is not a consumer assignment, or if it
+/// has assignor user data, which the conversion would lose.
 fn partitions(image: &MetadataImage, assignment: &Bytes) -> Option<Partitions> {
     if assignment.is_empty() {
         return Some(Partitions::new());
@@ -177,7 +177,7 @@ fn partitions(image: &MetadataImage, assignment: &Bytes) -> Option<Partitions> {
     )
 }
 
-/// Partitions as a classic member reads them, in the version that it speaks.
+/// Encodes an assignment for a classic member, in the version of the member's subscription.
 pub(super) fn assignment(image: &MetadataImage, partitions: &Partitions, member: &Member) -> Bytes {
     let topics = partitions.iter().filter_map(|(id, indexes)| {
         Some(TopicPartition {
