@@ -23,11 +23,20 @@ fn describe(command: &Command, path: &str, text: &mut String) {
     }
 }
 
+/// Moves the connection options, which most commands share, to a section of their own.
+fn share_connection_options(text: &str) -> String {
+    let (_, rest) = text.split_once("\nConnection:").unwrap();
+    let (options, _) = rest.split_once("\n```").unwrap();
+    let commands = text.replace(options, " see \"Connection options\" above");
+    format!("## Connection options\n\n```text{options}\n```\n\n{commands}")
+}
+
 #[test]
 fn the_command_reference_is_current() {
     let mut odeon = crate::cli::definition();
     odeon.build();
     let mut text = String::new();
     describe(&odeon, "odeon", &mut text);
+    let text = share_connection_options(&text);
     page::assert_current("docs/cli.md", &[("commands", text)]);
 }
