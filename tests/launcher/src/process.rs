@@ -24,12 +24,18 @@ pub fn send_signal(pid: u32, name: &str) {
         "HUP" => Signal::HUP,
         "INT" => Signal::INT,
         "KILL" => Signal::KILL,
+        "QUIT" => Signal::QUIT,
         "STOP" => Signal::STOP,
         "TERM" => Signal::TERM,
         _ => panic!("unknown signal {name}"),
     };
     let pid = Pid::from_raw(pid as i32).expect("a process id is positive");
     kill_process(pid, signal).expect("the process exists");
+}
+
+fn spawn(command: &mut Command) -> io::Result<Child> {
+    let child = command.spawn();
+    child.map_err(|error| io::Error::other(format!("{command:?}: {error}")))
 }
 
 /// A [`Child`] that is killed when this is dropped.
@@ -44,8 +50,7 @@ impl Process {
     /// Starts a program. Its standard error is appended to `log`, and [`Self::next_line`] reads its output.
     pub fn start(command: &mut Command, log: &Path) -> io::Result<Self> {
         let errors = File::options().create(true).append(true).open(log)?;
-        let child = command.stdout(Stdio::piped()).stderr(errors).spawn();
-        let mut child = child.map_err(|error| io::Error::other(format!("{command:?}: {error}")))?;
+        let mut child = spawn(command.stdout(Stdio::piped()).stderr(errors))?;
         let output = BufReader::new(child.stdout.take().expect("the output is piped"));
         let (sender, lines) = mpsc::channel();
         std::thread::spawn(move || {
@@ -59,6 +64,28 @@ impl Process {
             log: Some(log.to_owned()),
             lines: lines.into(),
         })
+    }
+
+    /// Starts a program without input, and appends both its outputs to `log`.
+    pub fn start_logged(command: &mut Command, log: &Path) -> io::Result<Self> {
+        let file = File::options().create(true).append(true).open(log)?;
+        command.stdin(Stdio::null()).stdout(file.try_clone()?);
+        let mut process = Self::from(spawn(command.stderr(file))?);
+        process.log = Some(log.to_owned());
+        Ok(process)
+    }
+
+    /// Waits until the log contains `text`. The log must not hold the output of an earlier process.
+    pub fn wait_for_log(&mut self, text: &str) -> io::Result<()> {
+        // Apache Kafka takes longer than a node.
+        let is_found = crate::poll(2 * READY_LIMIT, || match self.try_wait() {
+            Ok(None) => self.log().contains(text).then_some(true).ok_or(()),
+            _ => Ok(false),
+        });
+        match is_found {
+            Ok(true) => Ok(()),
+            _ => Err(self.error(&format!("exited, or did not log {text:?}"))),
+        }
     }
 
     /// Waits for the next line of standard output.
@@ -89,12 +116,13 @@ impl Process {
         self.exit(timeout)
     }
 
+    fn log(&self) -> String {
+        let log = self.log.as_ref().and_then(|log| fs::read(log).ok());
+        String::from_utf8_lossy(&log.unwrap_or_default()).into_owned()
+    }
+
     fn error(&self, event: &str) -> io::Error {
-        let log = self
-            .log
-            .as_ref()
-            .and_then(|log| fs::read(log).ok())
-            .unwrap_or_default();
+        let log = self.log().into_bytes();
         let tail = String::from_utf8_lossy(&log[log.len().saturating_sub(4_000)..]);
         io::Error::other(format!("the process {event}; its log ends with:\n{tail}"))
     }

@@ -1,10 +1,12 @@
-//! The nodes that suffer, ours or somebody else's, and what they suffer.
+//! The cluster under test, of Odeon or of Apache Kafka, and the faults that are injected into it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use odeon_launcher::{Process, send_signal};
 use odeon_tests::process::{CLIENTS, ClusterProcess, Surroundings, Volume};
 
 /// What becomes of a node.
@@ -45,13 +47,30 @@ impl Fault {
 /// The nodes.
 pub enum Nodes {
     Ours(ClusterProcess),
-    /// Somebody else's: where they are, by id; files with their process ids, and a command that
-    /// starts a node again, each with `{id}` in place of the id.
+    /// Apache Kafka's nodes, by id.
     Others {
         addresses: BTreeMap<i32, SocketAddr>,
-        pid_file: String,
-        restart: String,
+        processes: BTreeMap<i32, Process>,
     },
+}
+
+/// Starts the nodes of Apache Kafka that `cargo xtask failover` has prepared, and waits until they serve.
+fn start_kafka(ids: &[i32]) -> BTreeMap<i32, Process> {
+    let directory = std::env::var("ODEON_FAILOVER_DIRECTORY").expect("a directory");
+    let words = std::env::var("ODEON_FAILOVER_COMMAND").expect("a command, one word a line");
+    let (words, mut nodes) = (Vec::from_iter(words.lines()), BTreeMap::new());
+    for id in ids {
+        let log = Path::new(&directory).join(format!("{id}.log"));
+        std::fs::write(&log, "").expect("an empty log");
+        let mut command = Command::new(words[0]);
+        command.args(&words[1..]).arg(format!("{id}.properties"));
+        let node = Process::start_logged(command.current_dir(&directory), &log);
+        nodes.insert(*id, node.expect("Java runs"));
+    }
+    for node in nodes.values_mut() {
+        node.wait_for_log("Kafka Server started").expect("a start");
+    }
+    nodes
 }
 
 impl Nodes {
@@ -76,8 +95,7 @@ impl Nodes {
             .map(|one| one.parse().expect("an address"));
         Self::Others {
             addresses: (1..).zip(addresses).collect(),
-            pid_file: get("ODEON_FAILOVER_PID_FILE").expect("a file with {id}"),
-            restart: get("ODEON_FAILOVER_RESTART").expect("a command with {id}"),
+            processes: start_kafka(&[1, 2, 3]),
         }
     }
 
@@ -99,7 +117,7 @@ impl Nodes {
         all.join(",")
     }
 
-    /// Has a node suffer.
+    /// Injects a fault into a node.
     pub fn hurt(&mut self, id: i32, fault: Fault) {
         match (fault, self) {
             (Fault::Kill, Self::Ours(cluster)) => cluster.node(id).kill(),
@@ -116,15 +134,11 @@ impl Nodes {
         }
     }
 
-    /// Makes good what was done to a node.
+    /// Ends the fault of a node.
     pub fn mend(&mut self, id: i32, fault: Fault) {
         match (fault, self) {
             (Fault::Kill, Self::Ours(cluster)) => drop(cluster.node(id).start_again()),
-            (Fault::Kill, Self::Others { restart, .. }) => {
-                let command = restart.replace("{id}", &id.to_string());
-                let started = Command::new("sh").args(["-c", &command]).status();
-                assert!(started.is_ok_and(|status| status.success()), "{command}");
-            }
+            (Fault::Kill, Self::Others { processes, .. }) => processes.extend(start_kafka(&[id])),
             (Fault::Stop, nodes) => nodes.signal(id, "CONT"),
             (Fault::Cut, Self::Ours(cluster)) => cluster.network().heal().expect("links"),
             (Fault::Cut, Self::Others { .. }) => {}
@@ -134,14 +148,7 @@ impl Nodes {
     fn signal(&mut self, id: i32, signal: &str) {
         match self {
             Self::Ours(cluster) => cluster.node(id).signal(signal),
-            Self::Others { pid_file, .. } => {
-                let file = pid_file.replace("{id}", &id.to_string());
-                let pid = std::fs::read_to_string(&file).expect("the node's process id");
-                odeon_tests::process::send_signal(
-                    pid.trim().parse().expect("a process id"),
-                    signal,
-                );
-            }
+            Self::Others { processes, .. } => send_signal(processes[&id].id(), signal),
         }
     }
 }

@@ -6,8 +6,7 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::compat::broker::{Broker, kafka_jars};
 use crate::compat::odeon;
@@ -133,15 +132,11 @@ impl Round {
             &(0..100).map(|n| format!("{n}\n")).collect::<String>(),
         )?;
         self.take_jobs(at, 30)?;
-        let end = Instant::now() + COMPACTION;
         let first = data.join("compacted-0/00000000000000000000.log");
-        while fs::metadata(&first)?.len() > 500_000 {
-            if Instant::now() > end {
-                return Err("Kafka did not compact".into());
-            }
-            sleep(Duration::from_millis(200));
-        }
-        Ok(())
+        odeon_launcher::poll(COMPACTION, || match fs::metadata(&first)?.len() {
+            ..=500_000 => Ok(()),
+            _ => Err("Kafka did not compact".into()),
+        })
     }
 
     /// Accepts `count` records with Kafka's share consumer, and returns their values.

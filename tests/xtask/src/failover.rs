@@ -68,7 +68,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let faults = arguments.fault.iter().filter(|one| **one != Fault::Cut);
     for fault in faults.filter(|_| arguments.kafka > 0) {
         eprintln!("Apache Kafka, {}", fault.name());
-        let kafka = Nodes::start(
+        let kafka = Nodes::prepare(
             &fresh(&home.join("failover"))?,
             &Make::Kafka(jars.clone()),
             3,
@@ -76,8 +76,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         let mut suite = suite(*fault, arguments.kafka, arguments.partitions);
         suite
             .env("ODEON_FAILOVER_ADDRESSES", &kafka.addresses)
-            .env("ODEON_FAILOVER_PID_FILE", kafka.pid_file("{id}"))
-            .env("ODEON_FAILOVER_RESTART", kafka.start_line("{id}"))
+            .env("ODEON_FAILOVER_DIRECTORY", &kafka.folder)
+            .env("ODEON_FAILOVER_COMMAND", kafka.command_line().join("\n"))
             .env("ODEON_FAILOVER_JAVA", &java);
         sh::run_tests(&mut suite)?;
     }

@@ -1,27 +1,38 @@
-//! One node or three of Apache Kafka, or of ours with the same settings, to measure them side by side.
+//! A cluster of Apache Kafka or of Odeon with the same settings, to measure them side by side.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use odeon_launcher::{Process, send_signal};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::compat::broker::{CLUSTER_ID, Ports, free_ports, fresh, voters};
 use crate::sh::{self, Result};
 
-/// Whose nodes they are.
+/// The broker that the nodes run.
 #[derive(Debug, Clone)]
 pub(crate) enum Make {
-    /// Apache Kafka's, from its jars.
+    /// Apache Kafka, from a directory of jars.
     Kafka(PathBuf),
-    /// Ours, from the binary.
+    /// Odeon, from its binary.
     Odeon(PathBuf),
 }
 
-/// Nodes of one cluster, all ended when dropped.
+/// The nodes of one cluster, with ids from 1. They are killed when this is dropped, or when the thread that started
+/// them ends.
 #[derive(Debug)]
 pub(crate) struct Nodes {
-    folder: PathBuf,
+    /// The working directory, with the properties files and the logs.
+    pub(crate) folder: PathBuf,
     count: usize,
-    /// Where they are, by their ids from 1 on: `host:port,host:port,...`.
+    make: Make,
+    /// Linux divides CPU time among sessions first, so a load's many threads cannot starve a node in another one.
+    has_own_sessions: bool,
+    processes: Mutex<BTreeMap<usize, Process>>,
+    /// `host:port,host:port,...`, in the order of the ids.
     pub(crate) addresses: String,
     /// librdkafka's settings for the listeners with TLS, addresses included; empty if there are none.
     pub(crate) tls_settings: Vec<String>,
@@ -29,11 +40,8 @@ pub(crate) struct Nodes {
 
 impl Nodes {
     /// Starts a new cluster in a folder of `home`, and waits until every node serves.
-    ///
-    /// # Errors
-    /// It does not start.
     pub(crate) fn start(home: &Path, make: &Make, count: usize) -> Result<Self> {
-        Self::prepare(home, make, count)?.launch(make)
+        Self::prepare(home, make, count)?.launch()
     }
 
     /// The same with more lines for every node's properties file.
@@ -43,23 +51,17 @@ impl Nodes {
         count: usize,
         settings: &str,
     ) -> Result<Self> {
-        let nodes = Self::prepare(home, make, count)?;
+        let mut nodes = Self::prepare(home, make, count)?;
         for id in 1..=count {
             let path = nodes.folder.join(format!("{id}.properties"));
             fs::write(&path, fs::read_to_string(&path)? + settings)?;
         }
         // Linux applies scheduling policies only among the processes of one session.
-        fs::write(
-            nodes.folder.join("start"),
-            script(make).replace("setsid ", ""),
-        )?;
-        nodes.launch(make)
+        nodes.has_own_sessions = false;
+        nodes.launch()
     }
 
     /// The same with a second listener that uses TLS, also for replication. `odeon` issues the certificate.
-    ///
-    /// # Errors
-    /// It does not start.
     pub(crate) fn start_with_tls(
         home: &Path,
         make: &Make,
@@ -69,22 +71,12 @@ impl Nodes {
         let stores = fresh(&home.join(format!("{}-{count}-stores", make.folder())))?;
         let mut init = Command::new(odeon);
         sh::output(init.args(["secure", "init", "--dir"]).arg(&stores))?;
-        Self::prepare_with(home, make, count, Some(&stores))?.launch(make)
+        Self::prepare_with(home, make, count, Some(&stores))?.launch()
     }
 
-    fn launch(self, make: &Make) -> Result<Self> {
-        let mut starts = Vec::new();
-        for id in 1..=self.count {
-            starts.push(self.start_command(id).spawn()?);
-        }
-        for mut start in starts {
-            if !start.wait()?.success() {
-                let folder = self.folder.display();
-                return Err(
-                    format!("a node of {} did not start, see {folder}", make.name()).into(),
-                );
-            }
-        }
+    fn launch(self) -> Result<Self> {
+        (1..=self.count).try_for_each(|id| self.spawn(id))?;
+        self.wait_ready()?;
         Ok(self)
     }
 
@@ -94,11 +86,12 @@ impl Nodes {
     }
 
     fn prepare_with(home: &Path, make: &Make, count: usize, stores: Option<&Path>) -> Result<Self> {
-        // Never one that was there: for minutes after thousands of files are removed, a file system
-        // without a journal is slow to make new ones.
+        // An old directory is not replaced: for minutes after thousands of files are removed, a file system
+        // without a journal is slow to create new ones.
         let folders = (1..).map(|number| home.join(format!("{}-{count}-{number}", make.folder())));
         let mut folders = folders.skip_while(|folder| folder.exists());
         let folder = fresh(&folders.next().ok_or("all numbers are taken")?)?;
+        raise_file_limit()?;
         let ports = free_ports(count);
         let voters = voters(&ports);
         for (id, own) in (1..).zip(&ports) {
@@ -107,15 +100,13 @@ impl Nodes {
             let own = properties(&folder, id, *own) + &tls.unwrap_or_default();
             fs::write(path, own + &voters + &replicas(count))?;
         }
-        fs::write(folder.join("start"), script(make))?;
         if let Make::Kafka(jars) = make {
-            // Ours sets its directory up by itself.
+            // Odeon formats its directory by itself.
             for id in 1..=count {
-                let mut format = Command::new("sh");
-                let tool = format!("{} kafka.tools.StorageTool", java(jars));
-                let arguments = format!("format -t {CLUSTER_ID} -c {id}.properties > {id}.format");
-                format.args(["-c", &format!("{tool} {arguments}")]);
-                sh::run(format.current_dir(&folder))?;
+                let tool = format!("kafka.tools.StorageTool format -t {CLUSTER_ID} -c");
+                let mut format = Command::new("java");
+                format.args(java_options(jars)).args(tool.split(' '));
+                sh::output(format.arg(format!("{id}.properties")).current_dir(&folder))?;
             }
         }
         let addresses = ports.iter().map(|[port, ..]| format!("127.0.0.1:{port}"));
@@ -135,38 +126,73 @@ impl Nodes {
             addresses: addresses.collect::<Vec<_>>().join(","),
             folder,
             count,
+            make: make.clone(),
+            has_own_sessions: true,
+            processes: Mutex::default(),
         })
     }
 
-    /// A file with a node's process id.
-    pub(crate) fn pid_file(&self, id: &str) -> String {
-        self.folder.join(format!("{id}.pid")).display().to_string()
+    /// The program and the arguments that run a node. The name of its properties file must follow.
+    pub(crate) fn command_line(&self) -> Vec<String> {
+        let mut line = Vec::from_iter(self.has_own_sessions.then(|| "setsid".to_owned()));
+        line.extend(["setpriv", "--pdeathsig", "KILL"].map(String::from));
+        match &self.make {
+            Make::Kafka(jars) => {
+                line.extend(["java", "-Xms1g", "-Xmx1g"].map(String::from));
+                line.extend(java_options(jars));
+                line.push("kafka.Kafka".to_owned());
+            }
+            Make::Odeon(binary) => {
+                line.push(binary.display().to_string());
+                line.extend(["start", "--console", "off", "--json", "--config"].map(String::from));
+            }
+        }
+        line
     }
 
-    /// What starts a node and waits until it serves, for a shell.
-    pub(crate) fn start_line(&self, id: &str) -> String {
-        format!("cd '{}' && sh ./start {id}", self.folder.display())
+    /// Starts a node with an empty log, after killing it if it runs. Does not wait until it serves.
+    pub(crate) fn spawn(&self, id: usize) -> Result<()> {
+        self.processes().remove(&id);
+        let (line, log) = (self.command_line(), self.folder.join(format!("{id}.log")));
+        fs::write(&log, "")?;
+        let mut command = Command::new(&line[0]);
+        command.args(&line[1..]).arg(format!("{id}.properties"));
+        let process = Process::start_logged(command.current_dir(&self.folder), &log)?;
+        self.processes().insert(id, process);
+        Ok(())
     }
 
-    /// The same as a command.
-    pub(crate) fn start_command(&self, id: usize) -> Command {
-        let mut start = Command::new("sh");
-        start.args(["-c", &self.start_line(&id.to_string())]);
-        start
+    /// Waits until every started node serves.
+    pub(crate) fn wait_ready(&self) -> Result<()> {
+        for process in self.processes().values_mut() {
+            process.wait_for_log(match self.make {
+                Make::Kafka(_) => "Kafka Server started",
+                Make::Odeon(_) => "\"listeners\"",
+            })?;
+        }
+        Ok(())
     }
 
-    /// The process ids of those that were started.
+    /// Ends one node after the other with a signal. It does not poll, because benchmarks time it.
+    pub(crate) fn stop(&self, signal: &str) -> Result<()> {
+        while let Some((_, mut process)) = self.processes().pop_first() {
+            send_signal(process.id(), signal);
+            process.wait()?;
+        }
+        Ok(())
+    }
+
+    /// The process ids of the started nodes.
     pub(crate) fn pids(&self) -> Vec<u32> {
-        let files = (1..=self.count).map(|id| self.pid_file(&id.to_string()));
-        files
-            .filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok())
-            .collect()
+        self.processes().values().map(|node| node.id()).collect()
     }
 
-    /// The folders of a topic's partitions on all nodes, those that are being deleted too.
-    ///
-    /// # Errors
-    /// A data directory cannot be listed.
+    fn processes(&self) -> MutexGuard<'_, BTreeMap<usize, Process>> {
+        let processes = self.processes.lock();
+        processes.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The directories of a topic's partitions on all nodes, including those that are being deleted.
     pub(crate) fn folders(&self, topic: &str) -> Result<Vec<PathBuf>> {
         let prefix = format!("{topic}-");
         let mut folders = Vec::new();
@@ -182,18 +208,8 @@ impl Nodes {
     }
 }
 
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        for pid in self.pids() {
-            let _ = Command::new("kill")
-                .args(["-KILL", &pid.to_string()])
-                .output();
-        }
-    }
-}
-
 impl Make {
-    /// As a person calls it.
+    /// The name in reports.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Kafka(_) => "Apache Kafka",
@@ -246,7 +262,7 @@ fn tls_properties(stores: &Path, [port, controller, _, tls, ..]: Ports) -> Strin
     )
 }
 
-/// What depends on the number of nodes.
+/// The settings that depend on the number of nodes.
 fn replicas(count: usize) -> String {
     let in_sync = count / 2 + 1;
     format!(
@@ -260,42 +276,21 @@ fn replicas(count: usize) -> String {
     )
 }
 
-/// Java with Kafka's classes and the settings of its own scripts.
-fn java(jars: &Path) -> String {
+/// Kafka's class path, and the JVM options of its start script.
+fn java_options(jars: &Path) -> Vec<String> {
     let log4j = sh::root().join("tests/compat/lib/log4j2-server.xml");
-    format!(
-        "java -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 \
-         -XX:+ExplicitGCInvokesConcurrent '-Dlog4j2.configurationFile={}' -cp '{}/*'",
-        log4j.display(),
-        jars.display()
-    )
+    let fixed = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 \
+                 -XX:+ExplicitGCInvokesConcurrent -cp";
+    let mut options = Vec::from_iter(fixed.split(' ').map(String::from));
+    options.push(format!("{}/*", jars.display()));
+    options.push(format!("-Dlog4j2.configurationFile={}", log4j.display()));
+    options
 }
 
-/// Starts a node in the background, and waits for its word.
-fn script(make: &Make) -> String {
-    let (start, ready) = match make {
-        Make::Kafka(jars) => (
-            format!("{} -Xms1g -Xmx1g kafka.Kafka $1.properties", java(jars)),
-            "Kafka Server started",
-        ),
-        Make::Odeon(binary) => (
-            format!(
-                "'{}' start --config $1.properties --console off --json",
-                binary.display()
-            ),
-            "\"listeners\"",
-        ),
-    };
-    format!(
-        "set -e\n\
-         : > $1.log\n\
-         ulimit -n $(cat /proc/sys/fs/nr_open) 2> /dev/null || ulimit -n $(ulimit -Hn)\n\
-         setsid {start} > $1.log 2>&1 < /dev/null &\n\
-         echo $! > $1.pid\n\
-         for _ in $(seq 900); do\n\
-         \x20 grep -q '{ready}' $1.log && exit 0\n\
-         \x20 sleep 0.1\n\
-         done\n\
-         exit 1\n",
-    )
+/// Lets child processes open as many files as the kernel allows, or else as the hard limit allows.
+fn raise_file_limit() -> Result<()> {
+    let kernel: u64 = fs::read_to_string("/proc/sys/fs/nr_open")?.trim().parse()?;
+    let hard = getrlimit(Resource::Nofile).maximum;
+    let set = |current, maximum| setrlimit(Resource::Nofile, Rlimit { current, maximum });
+    Ok(set(Some(kernel), Some(kernel)).or_else(|_| set(hard, hard))?)
 }

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::process::Command;
 
-use rustix::process::Signal;
 use tokio_postgres::{Client, Error, NoTls, SimpleQueryMessage};
 
 use super::{Certificates, PASSWORD, Process, Rows, Scratch, USER, free_port, installed, run};
@@ -34,7 +33,7 @@ impl Postgres {
         );
         let mut process = Process::server(&installed("postgresql/bin/postgres"), &directory);
         // A fast shutdown does not wait for clients, and an immediate one still releases shared memory.
-        (process.stop_signal, process.drop_signal) = (Signal::INT, Signal::QUIT);
+        (process.stop_signal, process.drop_signal) = ("INT", "QUIT");
         process.add_args([
             "-D",
             "data",

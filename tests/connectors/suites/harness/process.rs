@@ -1,13 +1,14 @@
-//! A child process that can be stopped, killed and started again, and that never outlives the tests.
+//! A program that `odeon-launcher` can start repeatedly, as another user if needed, and that never outlives the tests.
 
 use std::fmt::Debug;
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::{LazyLock, mpsc};
 use std::time::Duration;
 
+use odeon_launcher::{Process as Child, send_signal};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Scratch, wait_within};
@@ -53,19 +54,19 @@ pub(crate) fn run(command: &mut Command) -> String {
 }
 
 /// Linux sends the parent-death signal when the spawning thread ends, so one lasting thread spawns every child.
-fn spawn_from_lasting_thread(command: Command) -> Child {
-    type Job = (Command, mpsc::Sender<std::io::Result<Child>>);
+fn spawn_from_lasting_thread(command: Command, log: PathBuf) -> Child {
+    type Job = (Command, PathBuf, mpsc::Sender<std::io::Result<Child>>);
     static JOBS: LazyLock<mpsc::Sender<Job>> = LazyLock::new(|| {
         let (sender, jobs) = mpsc::channel::<Job>();
         std::thread::spawn(move || {
-            for (mut command, reply) in jobs {
-                let _ = reply.send(command.spawn());
+            for (mut command, log, reply) in jobs {
+                let _ = reply.send(Child::start_logged(command.process_group(0), &log));
             }
         });
         sender
     });
     let (reply, child) = mpsc::channel();
-    JOBS.send((command, reply)).unwrap();
+    JOBS.send((command, log, reply)).unwrap();
     child
         .recv()
         .unwrap()
@@ -77,9 +78,9 @@ pub(crate) struct Process {
     pub(crate) args: Vec<String>,
     pub(crate) env: Vec<(String, String)>,
     /// The signal for an orderly shutdown.
-    pub(super) stop_signal: Signal,
+    pub(super) stop_signal: &'static str,
     /// The signal that ends the process at the end of a test.
-    pub(super) drop_signal: Signal,
+    pub(super) drop_signal: &'static str,
     pub(super) program: String,
     directory: PathBuf,
     is_unprivileged: bool,
@@ -93,8 +94,8 @@ impl Process {
         Self {
             args: Vec::new(),
             env: Vec::new(),
-            stop_signal: Signal::TERM,
-            drop_signal: Signal::KILL,
+            stop_signal: "TERM",
+            drop_signal: "KILL",
             program: program.to_owned(),
             directory: directory.to_owned(),
             is_unprivileged: false,
@@ -127,13 +128,8 @@ impl Process {
             command.args(["--reuid=nobody", "--regid=65534", "--clear-groups"]);
             command.env("HOME", &self.directory);
         }
-        let signal = if self.drop_signal == Signal::QUIT {
-            "QUIT"
-        } else {
-            "KILL"
-        };
         command
-            .args(["--pdeathsig", signal, &self.program])
+            .args(["--pdeathsig", self.drop_signal, &self.program])
             .args(&self.args);
         command
             .envs(self.env.iter().cloned())
@@ -144,18 +140,8 @@ impl Process {
     /// Starts the process, after killing it if it runs. Does not wait until it is ready.
     pub(crate) fn spawn(&mut self) {
         self.kill();
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.logs.file("log"))
-            .unwrap();
-        let mut command = self.command();
-        command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log);
-        command.process_group(0);
-        self.child = Some(spawn_from_lasting_thread(command));
+        let log = self.logs.path().join("log");
+        self.child = Some(spawn_from_lasting_thread(self.command(), log));
     }
 
     /// Waits until `probe` succeeds, and panics if the process exits first.
@@ -193,24 +179,24 @@ impl Process {
     pub(crate) fn kill(&mut self) {
         if self.is_running() {
             // A stopped process starts no more children, and does not release the ids of those that exit.
-            self.signal(Signal::STOP);
+            self.signal("STOP");
             let children = self.proc_file(&format!("task/{}/children", self.pid()));
             for child in children.split_whitespace() {
                 let _ = kill_process(Pid::from_raw(child.parse().unwrap()).unwrap(), Signal::KILL);
             }
         }
-        self.end(Signal::KILL);
+        self.end("KILL");
     }
 
-    fn signal(&mut self, signal: Signal) {
+    fn signal(&mut self, signal: &str) {
         if self.is_running() {
-            let _ = kill_process(Pid::from_child(self.child.as_ref().unwrap()), signal);
+            send_signal(self.pid(), signal);
         }
     }
 
-    fn end(&mut self, signal: Signal) {
+    fn end(&mut self, signal: &str) {
         self.signal(signal);
-        self.signal(Signal::CONT);
+        self.signal("CONT");
         if let Some(mut child) = self.child.take() {
             let _ = child.wait();
         }

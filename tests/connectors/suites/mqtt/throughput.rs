@@ -73,16 +73,13 @@ async fn a_steady_load_arrives_complete_and_in_order() {
 async fn messages_that_the_broker_withholds_at_a_full_socket_arrive_after_a_reconnection() {
     let (broker, odeon) = tokio::join!(Mosquitto::start_with(&[], None), Odeon::start());
     subscribe(&odeon, config(broker.port, json!({}))).await;
-    let signal = |signal| {
-        let node = rustix::process::Pid::from_raw(odeon.nodes[0].pid() as i32).unwrap();
-        rustix::process::kill_process(node, signal).unwrap();
-    };
+    let signal = |name| odeon_launcher::send_signal(odeon.nodes[0].pid(), name);
     let lines: String = (0..6_000)
         .map(|number| format!("{number:2000}\n"))
         .collect();
-    signal(rustix::process::Signal::STOP);
+    signal("STOP");
     publish_with(&broker, "sensors/a", &lines, &["-q", "1"]);
-    signal(rustix::process::Signal::CONT);
+    signal("CONT");
     assert!(broker.process.log().contains("being dropped"));
     assert_eq!(wait_all_below(&odeon, 6_000).await.len(), 6_000);
 }

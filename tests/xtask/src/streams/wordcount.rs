@@ -161,9 +161,10 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
             _ if round == arguments.kills => {}
             1 | 4 if !arguments.kafka => {
                 println!("kill {}: broker {}", round + 1, victim + 1);
-                sh::run(Command::new("kill").args(["-KILL", &nodes.pids()[victim].to_string()]))?;
+                odeon_launcher::send_signal(nodes.pids()[victim], "KILL");
                 sleep(Duration::from_secs(1));
-                sh::run(&mut nodes.start_command(victim + 1))?;
+                nodes.spawn(victim + 1)?;
+                nodes.wait_ready()?;
             }
             kind => {
                 let how = [

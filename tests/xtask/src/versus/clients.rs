@@ -7,11 +7,11 @@ use std::process::{Command, Stdio};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
+use super::Bench;
 use super::gate::verdict;
 use super::load::{self, Figures};
 use super::memory::warm_step;
 use super::stats::{Spread, short};
-use super::{Bench, ops};
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
@@ -270,7 +270,7 @@ fn gone(bench: &Bench, make: &Make) -> Result<f64> {
         let load =
             thread::spawn(move || load::figures(&mut command).map_err(|error| error.to_string()));
         sleep(THERE);
-        ops::signal(&nodes, "-KILL")?;
+        nodes.stop("KILL")?;
         let figures = load.join().map_err(|_| "the load panicked")??;
         let kept = figures.size_bytes as f64 / 1e6;
         let (kept_mb, peak) = (short(kept), short(figures.client_peak_mb));

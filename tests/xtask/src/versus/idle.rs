@@ -103,7 +103,7 @@ fn one(bench: &Bench, make: &Make, lines: &mut Vec<Line>) -> Result<()> {
         );
         let stopped = ops::stop(&nodes)? / 1e3;
         let started = ops::start(bench, &nodes, &topic, partitions)? / 1e3;
-        ops::signal(&nodes, "-KILL")?;
+        nodes.stop("KILL")?;
         let recovered = ops::start(bench, &nodes, &topic, partitions)? / 1e3;
         let [stopped, started, recovered] = [stopped, started, recovered].map(short);
         say(

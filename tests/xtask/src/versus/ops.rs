@@ -2,8 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -12,7 +11,7 @@ use super::gate;
 use super::load;
 use super::stats::{Spread, resident_mb, short};
 use crate::nodes::{Make, Nodes};
-use crate::sh::{self, Result};
+use crate::sh::Result;
 
 /// Pages are given back and compilers at rest by then.
 pub(super) const IDLE: Duration = Duration::from_secs(8);
@@ -114,9 +113,9 @@ fn one_round(bench: &Bench, make: &Make) -> Result<[f64; 9]> {
     produce.args(["--size-bytes", "1024", "--records", &records]);
     produce.args(["--seconds", "60", "-X", "batch.size=262144"]);
     load::figures(&mut produce)?;
-    signal(&nodes, "-KILL")?;
+    nodes.stop("KILL")?;
     let recovered_ms = start(bench, &nodes, "large", 1)?;
-    signal(&nodes, "-KILL")?;
+    nodes.stop("KILL")?;
 
     // In a folder of their own: a sync would wait for what is left of the 2 GB.
     drop(nodes);
@@ -146,11 +145,9 @@ fn one_round(bench: &Bench, make: &Make) -> Result<[f64; 9]> {
 /// Milliseconds from the start of the process to an acknowledgement in each of the topic's partitions.
 pub(super) fn start(bench: &Bench, nodes: &Nodes, topic: &str, partitions: u32) -> Result<f64> {
     let unix = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64();
-    let mut started = nodes.start_command(1).spawn()?;
+    nodes.spawn(1)?;
     let ended = first(bench, nodes, topic, partitions)?;
-    if !started.wait()?.success() {
-        return Err("the node did not start".into());
-    }
+    nodes.wait_ready()?;
     Ok((ended - unix) * 1e3)
 }
 
@@ -166,23 +163,11 @@ pub(super) fn first(bench: &Bench, nodes: &Nodes, topic: &str, partitions: u32) 
     Ok(load::figures(&mut first)?.ended_unix_s)
 }
 
-/// Stops the node as a person would; in milliseconds.
+/// Stops the nodes with `SIGTERM`, and returns the milliseconds that it took.
 pub(super) fn stop(nodes: &Nodes) -> Result<f64> {
     let began = Instant::now();
-    signal(nodes, "-TERM")?;
+    nodes.stop("TERM")?;
     Ok(millis(began.elapsed()))
-}
-
-/// Sends a signal that ends the node, and waits for its end.
-pub(super) fn signal(nodes: &Nodes, signal: &str) -> Result<()> {
-    for pid in nodes.pids() {
-        sh::run(Command::new("kill").args([signal, &pid.to_string()]))?;
-        let process = format!("/proc/{pid}");
-        while Path::new(&process).exists() {
-            sleep(Duration::from_millis(2));
-        }
-    }
-    Ok(())
 }
 
 /// Blocks that folders and their files take on the disk, in 10^6 bytes.

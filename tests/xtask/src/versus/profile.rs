@@ -52,8 +52,7 @@ impl Recorder {
 
     /// Lets it write the rest.
     pub(super) fn stop(mut self) -> Result<()> {
-        let pid = self.perf.id().to_string();
-        sh::run(Command::new("kill").args(["-INT", &pid]))?;
+        odeon_launcher::send_signal(self.perf.id(), "INT");
         // perf passes the signal on as its own end.
         self.perf.wait()?;
         Ok(())

@@ -2,8 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::Bench;
 use super::load::{self, Sample};
@@ -15,8 +14,6 @@ use crate::sh::Result;
 
 /// The topic of each run is new, and soon gone from the disk: the nodes' settings see to that.
 const GONE_LIMIT: Duration = Duration::from_secs(60);
-/// Looking takes processor time from those who delete.
-const LOOK_PAUSE: Duration = Duration::from_millis(200);
 
 /// A flood ends at so many bytes of values, if not by its time. Beyond a GiB the faster broker alone would write to
 /// memory that the warm step has not touched, and close a segment and send it to the disk.
@@ -87,14 +84,10 @@ impl<'a> Rival<'a> {
     /// Waits until a deleted topic is off the disks: what is still to be written of it would hold up
     /// whoever syncs next.
     fn await_gone(&self, topic: &str) -> Result<()> {
-        let began = Instant::now();
-        while !self.nodes.folders(topic)?.is_empty() {
-            if began.elapsed() > GONE_LIMIT {
-                return Err(format!("{topic} is still there").into());
-            }
-            sleep(LOOK_PAUSE);
-        }
-        Ok(())
+        odeon_launcher::poll(GONE_LIMIT, || match self.nodes.folders(topic)?.len() {
+            0 => Ok(()),
+            _ => Err(format!("{topic} is still there").into()),
+        })
     }
 }
 

@@ -179,7 +179,8 @@ impl Service<'_> {
             odeon_launcher::send_signal(load.cluster.pids()[node - 1], "KILL");
             Ok(())
         })?;
-        sh::run(&mut load.cluster.start_command(node))?;
+        load.cluster.spawn(node)?;
+        load.cluster.wait_ready()?;
         self.delete(load)?;
         self.create(&load.topic, &load.row, system, load.cluster)?;
         Ok(sample)
