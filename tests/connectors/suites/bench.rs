@@ -5,7 +5,6 @@
 
 mod database;
 
-use std::fs;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -68,17 +67,6 @@ fn rows() -> u64 {
     std::env::var("ODEON_BENCH_ROWS").map_or(1_000_000, |rows| rows.parse().unwrap())
 }
 
-/// The user and system time of a process, in seconds.
-fn cpu_seconds(process: &Process) -> f64 {
-    let stat = fs::read_to_string(format!("/proc/{}/stat", process.pid())).unwrap();
-    let fields = stat.rsplit_once(") ").unwrap().1.split(' ');
-    fields
-        .skip(11)
-        .take(2)
-        .map(|ticks| ticks.parse::<f64>().unwrap() / 100.0)
-        .sum()
-}
-
 impl Bench {
     async fn start(database: Database) -> Self {
         let (broker, registry_port) = crate::avro::start_node().await;
@@ -98,52 +86,6 @@ impl Bench {
         self.run(Worker::Debezium, rows()).await;
     }
 
-    async fn start_worker(&self, kind: Worker, name: &str, url: &str) -> Process {
-        let mut properties = format!(
-            "bootstrap.servers={}\nlisteners={url}\ngroup.id={name}\noffset.storage.topic={name}-offsets\n",
-            self.broker.bootstrap
-        );
-        let directory = &self.broker.directory;
-        let mut worker;
-        if kind != Worker::Debezium {
-            worker = Process::new(&Odeon::binary(), directory.path());
-            worker.add_args(["connect", "--config"]);
-        } else {
-            properties += "plugin.discovery=service_load\noffset.storage.replication.factor=1\n";
-            for part in ["config", "status"] {
-                properties += &format!(
-                    "{part}.storage.topic={name}-{part}\n{part}.storage.replication.factor=1\n"
-                );
-            }
-            for part in ["key", "value"] {
-                properties +=
-                    &format!("{part}.converter=org.apache.kafka.connect.json.JsonConverter\n");
-            }
-            // The heap is the one that Kafka's start script gives a worker.
-            worker = Process::new("java", directory.path());
-            worker.add_args([
-                "-Xms256M",
-                "-Xmx2G",
-                "-cp",
-                &format!("{}/*", installed("debezium")),
-            ]);
-            worker.add_args(["org.apache.kafka.connect.cli.ConnectDistributed"]);
-        }
-        worker
-            .add_args([directory.write("worker.properties", properties)])
-            .spawn();
-        wait_within(RUN_TIMEOUT, "the worker to start", async || {
-            assert!(worker.is_running());
-            http_client(None)
-                .get(format!("{url}/health"))
-                .send()
-                .await?
-                .error_for_status()
-        })
-        .await;
-        worker
-    }
-
     fn converters(&self, kind: Worker) -> serde_json::Value {
         let schemas = std::env::var("ODEON_SCHEMAS").unwrap_or_else(|_| "false".to_owned());
         let url = format!("http://127.0.0.1:{}", self.registry_port);
@@ -160,15 +102,17 @@ impl Bench {
         let (table, database) = (format!("{name}.items"), &self.database);
         // The one row of `marker` is read after those of `items`.
         database.create(&name, rows).await;
-        let url = format!("http://127.0.0.1:{}", free_port());
-        let worker = self.start_worker(kind, &name, &url).await;
+        let jars = (kind == Worker::Debezium).then(|| installed("debezium"));
+        let bootstrap = &self.broker.bootstrap;
+        let workers = Odeon::start_workers(1, bootstrap, &name, jars.as_deref(), "").await;
+        let (worker, url) = (&workers.nodes[0], &workers.urls[0]);
         let own = self.converters(kind);
         let config = merged(database.config(&name, &self.broker.bootstrap), own);
         let (prefix, http) = (config["topic.prefix"].as_str().unwrap(), http_client(None));
 
         let (mut markers, mut total) = (0, 0);
         let mut measure = async |phase: &str, rows: u64, writes: Option<String>| {
-            let (start, cpu) = (Instant::now(), cpu_seconds(&worker));
+            let (start, cpu) = (Instant::now(), worker.cpu_seconds());
             if let Some(writes) = writes {
                 database.sql(&writes).await;
                 database
@@ -187,7 +131,7 @@ impl Bench {
             self.broker
                 .consume(&format!("{prefix}.{name}.marker"), markers)
                 .await;
-            let (seconds, cpu) = (start.elapsed().as_secs_f64(), cpu_seconds(&worker) - cpu);
+            let (seconds, cpu) = (start.elapsed().as_secs_f64(), worker.cpu_seconds() - cpu);
             let (rate, memory) = (
                 rows as f64 / cpu,
                 worker.peak_memory_kib() * 1024 / 1_000_000,
@@ -204,7 +148,7 @@ impl Bench {
             let large = database.insert(&table, &format!("-{rows}"), rows);
             measure("one transaction", rows, Some(large)).await;
         }
-        drop(worker);
+        drop(workers);
         database.remove(&name).await;
     }
 

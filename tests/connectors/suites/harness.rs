@@ -32,7 +32,7 @@ pub(crate) use proxy::Proxy;
 pub(crate) use random::{Random, env_number, seeds};
 pub(crate) use scratch::Scratch;
 pub(crate) use topics::Event;
-pub(crate) use wait::{now_ms, wait_for, wait_until, wait_within};
+pub(crate) use wait::{now_ms, wait_every, wait_for, wait_until, wait_within};
 
 /// The user that every database has, with all privileges. A database of the same name exists too.
 pub(crate) const USER: &str = "test";

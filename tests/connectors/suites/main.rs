@@ -1,6 +1,7 @@
 //! The connectors against real servers. The tests are ignored by default: `cargo xtask connectors` runs them.
 //!
-//! Each module is a suite of that command, which installs the servers that the suite needs.
+//! Each module is a suite of that command, which installs the servers that the suite needs. The exception is
+//! `connect`, which `cargo xtask connect` runs.
 // The tests work on real files, processes and clocks, and a failed step should panic.
 #![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
@@ -9,6 +10,7 @@ mod harness;
 mod avro;
 mod bench;
 mod chaos;
+mod connect;
 mod generated;
 mod mqtt;
 mod mysql;

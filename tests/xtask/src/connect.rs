@@ -1,6 +1,6 @@
 //! `cargo xtask connect`: Connect's suites that need real processes, Apache Kafka or a Singer tap.
 //!
-//! The suites are Python programs in `tests/connect`. This builds the binaries and provides Kafka.
+//! The suites are in `tests/connectors/suites/connect`. This builds the binaries and provides what they need.
 
 use std::fs;
 use std::process::Command;
@@ -9,6 +9,7 @@ use clap::{Args, ValueEnum};
 
 use crate::compat::broker::{Broker, kafka_jars};
 use crate::compat::given_odeon;
+use crate::connectors::install::{self, Server};
 use crate::sh::{self, Result};
 
 #[derive(Debug, Args)]
@@ -59,33 +60,36 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             sh::target().join("release/odeon")
         }
     };
-    let name = format!("{:?}", arguments.suite).to_lowercase();
-    let mut python = Command::new("python3");
-    python
-        .arg("-B")
-        .arg(sh::root().join("tests/connect/run.py"))
-        .arg(name);
-    python
-        .arg("--odeon")
-        .arg(odeon.canonicalize()?)
-        .arg("--home")
-        .arg(home.canonicalize()?);
-    python.args([
-        "--kills",
-        &arguments.kills.to_string(),
-        "--megabytes",
-        &arguments.megabytes.to_string(),
-    ]);
-    if matches!(arguments.suite, Suite::Rest | Suite::Bench) {
-        python
-            .arg("--kafka-libs")
-            .arg(kafka_jars(&compat.canonicalize()?)?);
-    }
-    let kafka = (arguments.suite == Suite::Kafka)
-        .then(|| Broker::kafka(&compat.canonicalize()?))
-        .transpose()?;
-    if let Some(kafka) = &kafka {
-        python.args(["--bootstrap", &kafka.bootstrap]);
-    }
-    sh::run(&mut python)
+    let (filter, download) = match arguments.suite {
+        Suite::Failover => ("failover::of_nodes", Some(Server::ManualPages)),
+        Suite::Kafka => ("failover::of_workers", Some(Server::ManualPages)),
+        Suite::Rest => ("rest::", None),
+        Suite::Singer => ("singer::", Some(Server::SingerTap)),
+        Suite::Isolation => ("isolation::", None),
+        Suite::Bench => ("bench::", Some(Server::ManualPages)),
+    };
+    let (servers, compat) = (install::directory()?, compat.canonicalize()?);
+    download.map_or(Ok(()), |download| download.install(&servers))?;
+    let targets = "--test connectors --features odeon-connector-tests/servers";
+    let line =
+        format!("test --quiet --workspace {targets} -- --nocapture --ignored connect::{filter}");
+    let mut test = Command::new("cargo");
+    test.args(line.split(' ')).current_dir(sh::root());
+    let odeon = odeon.canonicalize()?;
+    // The suites write gigabytes, and the usual temporary directory may be in memory.
+    test.env("TMPDIR", home.canonicalize()?)
+        .env("ODEON_BINARY", &odeon)
+        .env("ODEON_SERVERS_DIR", servers)
+        .env("ODEON_KILLS", arguments.kills.to_string())
+        .env("ODEON_MEGABYTES", arguments.megabytes.to_string());
+    let kafka;
+    sh::run_tests(match arguments.suite {
+        Suite::Kafka => {
+            kafka = Broker::kafka(&compat)?;
+            test.env("ODEON_KAFKA_BOOTSTRAP", &kafka.bootstrap)
+        }
+        Suite::Rest | Suite::Bench => test.env("ODEON_KAFKA_JARS", kafka_jars(&compat)?),
+        Suite::Isolation => test.env("ODEON_BINARY", odeon.with_file_name("odeon-unruly")),
+        Suite::Failover | Suite::Singer => &mut test,
+    })
 }

@@ -1,4 +1,4 @@
-//! Odeon nodes, and their Connect REST API.
+//! Odeon nodes or Connect workers, and their REST API.
 
 use std::path::PathBuf;
 
@@ -15,13 +15,19 @@ pub(crate) fn merged(mut base: Value, changes: Value) -> Value {
     base
 }
 
-/// One node or a cluster. Each node is a broker and a Connect worker.
+/// The setting that allows files in every scratch directory.
+fn file_dirs(directory: &Scratch) -> String {
+    let parent = directory.path().parent().unwrap();
+    format!("odeon.connect.file.dirs={}", parent.display())
+}
+
+/// One node or a cluster. Each node is a Connect worker, and a broker unless [`Self::start_workers`] started it.
 pub(crate) struct Odeon {
     pub(crate) nodes: Vec<Process>,
     /// The REST API of each node, as `http://HOST:PORT`.
     pub(crate) urls: Vec<String>,
     pub(crate) bootstrap: String,
-    http: reqwest::Client,
+    pub(crate) http: reqwest::Client,
     /// The nodes' working directory.
     pub(crate) directory: Scratch,
 }
@@ -54,10 +60,7 @@ impl Odeon {
         let directory = Scratch::new();
         let address = |_| format!("127.0.0.1:{}", free_port());
         let bootstrap = (0..count).map(address).collect::<Vec<_>>().join(",");
-        let files = format!(
-            "odeon.connect.file.dirs={}",
-            directory.path().parent().unwrap().display()
-        );
+        let files = file_dirs(&directory);
         let (mut nodes, mut urls) = (Vec::new(), Vec::new());
         for index in 0..count {
             let (mut node, rest) = (Process::new(binary, directory.path()), address(index));
@@ -80,6 +83,55 @@ impl Odeon {
             nodes.push(node);
             urls.push(format!("http://{rest}"));
         }
+        Self::ready(nodes, urls, bootstrap, directory).await
+    }
+
+    /// Workers without a broker: Kafka Connect's if `jars` names its directory, or else Odeon's. `settings` are lines
+    /// of their properties files.
+    pub(crate) async fn start_workers(
+        count: usize,
+        bootstrap: &str,
+        group: &str,
+        jars: Option<&str>,
+        settings: &str,
+    ) -> Self {
+        let (directory, mut nodes, mut urls) = (Scratch::new(), Vec::new(), Vec::new());
+        let mut lines = format!("bootstrap.servers={bootstrap}\ngroup.id={group}\n{settings}\n");
+        lines += &format!("plugin.discovery=service_load\n{}\n", file_dirs(&directory));
+        for part in ["config", "offset", "status"] {
+            lines += &format!("{part}.storage.topic={group}-{part}\n");
+            lines += &format!("{part}.storage.replication.factor=1\n");
+        }
+        for part in ["key", "value"] {
+            lines += &format!("{part}.converter=org.apache.kafka.connect.json.JsonConverter\n");
+        }
+        for index in 0..count {
+            let url = format!("http://127.0.0.1:{}", free_port());
+            let own = format!("{lines}listeners={url}\n");
+            let file = directory.write(&format!("{index}.properties"), own);
+            let program = jars.map_or_else(Self::binary, |_| "java".to_owned());
+            let mut node = Process::new(&program, directory.path());
+            match jars {
+                // The heap and the collector are those of Kafka's start script.
+                Some(jars) => node
+                    .add_args(["-Xms256M", "-Xmx2G", "-XX:+UseG1GC"])
+                    .add_args(["-cp", &format!("{jars}/*")])
+                    .add_args(["org.apache.kafka.connect.cli.ConnectDistributed"]),
+                None => node.add_args(["connect", "--config"]),
+            };
+            node.add_args([file]).spawn();
+            nodes.push(node);
+            urls.push(url);
+        }
+        Self::ready(nodes, urls, bootstrap.to_owned(), directory).await
+    }
+
+    async fn ready(
+        nodes: Vec<Process>,
+        urls: Vec<String>,
+        bootstrap: String,
+        directory: Scratch,
+    ) -> Self {
         let mut odeon = Self {
             nodes,
             urls,
@@ -87,7 +139,7 @@ impl Odeon {
             http: http_client(None),
             directory,
         };
-        for index in 0..count {
+        for index in 0..odeon.nodes.len() {
             odeon.wait_ready(index).await;
         }
         odeon
@@ -109,7 +161,9 @@ impl Odeon {
     }
 
     async fn wait_ready(&mut self, node: usize) {
-        let (http, url) = (&self.http, format!("{}/connectors", self.urls[node]));
+        let is_kafka = self.nodes[node].program == "java";
+        let path = if is_kafka { "health" } else { "connectors" };
+        let (http, url) = (&self.http, format!("{}/{path}", self.urls[node]));
         self.nodes[node]
             .wait_ready(async || http.get(&url).send().await?.error_for_status())
             .await;

@@ -213,8 +213,21 @@ impl Process {
 
     /// The largest resident memory since the last start, in KiB.
     pub(crate) fn peak_memory_kib(&self) -> u64 {
+        self.status_kib("VmHWM:")
+    }
+
+    /// The user and system time since the last start.
+    pub(crate) fn cpu_seconds(&self) -> f64 {
+        let stat = self.proc_file("stat");
+        let fields = stat.rsplit_once(") ").unwrap().1.split(' ');
+        let seconds = |ticks: &str| ticks.parse::<f64>().unwrap() / 100.0;
+        fields.skip(11).take(2).map(seconds).sum()
+    }
+
+    /// A field of the process's `status` file.
+    pub(crate) fn status_kib(&self, field: &str) -> u64 {
         let status = self.proc_file("status");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+        let line = status.lines().find_map(|line| line.strip_prefix(field));
         line.unwrap().trim_end_matches("kB").trim().parse().unwrap()
     }
 }

@@ -29,9 +29,19 @@ pub(crate) async fn wait_until(what: &str, mut check: impl AsyncFnMut() -> bool)
 pub(crate) async fn wait_within<T, E: Debug>(
     timeout: Duration,
     what: &str,
+    check: impl AsyncFnMut() -> Result<T, E>,
+) -> T {
+    wait_every(LONGEST_INTERVAL, timeout, what, check).await
+}
+
+/// [`wait_within`] with at most `longest` between calls, for a wait whose duration is measured.
+pub(crate) async fn wait_every<T, E: Debug>(
+    longest: Duration,
+    timeout: Duration,
+    what: &str,
     mut check: impl AsyncFnMut() -> Result<T, E>,
 ) -> T {
-    let (start, mut interval) = (Instant::now(), Duration::from_millis(20));
+    let (start, mut interval) = (Instant::now(), longest.min(Duration::from_millis(20)));
     loop {
         match check().await {
             Ok(value) => return value,
@@ -40,6 +50,6 @@ pub(crate) async fn wait_within<T, E: Debug>(
             }
             Err(_) => tokio::time::sleep(interval).await,
         }
-        interval = LONGEST_INTERVAL.min(interval * 2);
+        interval = longest.min(interval * 2);
     }
 }

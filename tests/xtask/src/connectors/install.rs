@@ -32,6 +32,9 @@ pub(crate) enum Server {
     PythonAvro,
     /// The jars of Kafka Connect and Debezium.
     Debezium,
+    /// Not a server: text in several scripts.
+    ManualPages,
+    SingerTap,
 }
 
 type Installer = fn(&Path, &str) -> Result<()>;
@@ -47,6 +50,12 @@ impl Server {
                 maven,
                 "tests/connectors/fixtures/debezium-pom.xml",
             ),
+            Self::ManualPages => (
+                "manpages",
+                debian,
+                "manpages-de manpages-el manpages-ja manpages-ru manpages-vi manpages-zh",
+            ),
+            Self::SingerTap => ("singer", pypi, "tap-jsonfile==0.1.2 singer-sdk==0.54.9"),
             Self::Minio => ("minio", conda_forge, "minio-server"),
             Self::OpenSearch => ("opensearch", opensearch, "opensearch=3"),
             Self::Elasticsearch(..=7) => ("elasticsearch-7", elasticsearch, "7.17.28"),
