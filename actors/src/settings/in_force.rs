@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use odeon_kernel::socket::ListenOptions;
-use odeon_model::config::{BrokerLayers, ConfigMap, ConfigSource, DescribedConfig, Value};
+use odeon_model::config::{BrokerLayers, ConfigMap, ConfigSource, DescribedConfig};
 
 use super::{liveness, memory_limit_bytes};
 
@@ -76,12 +76,6 @@ pub fn values_in_force(statics: &ConfigMap) -> Vec<(&'static str, String)> {
     let (liveness, listen) = (liveness(statics), listen_options(statics));
     let election = "controller.quorum.election.timeout.ms";
     let queued = "queued.max.request.bytes";
-    let protocols = "group.coordinator.rebalance.protocols";
-    let mut offered = match value(protocols) {
-        Some(Value::List(names)) => names,
-        _ => Vec::new(),
-    };
-    offered.retain(|name| name == "classic" || name == "consumer");
     vec![
         (
             "broker.heartbeat.interval.ms",
@@ -92,7 +86,6 @@ pub fn values_in_force(statics: &ConfigMap) -> Vec<(&'static str, String)> {
             millis(liveness.session_timeout),
         ),
         (election, millis(election_timeout(number(election)))),
-        (protocols, offered.join(",")),
         (
             "odeon.queued.max.response.bytes",
             response_bytes(statics).to_string(),

@@ -153,6 +153,10 @@ async fn the_values_in_force_are_described() {
         ("controller.quorum.election.timeout.ms", "150"),
         ("socket.send.buffer.bytes", "65536"),
         ("socket.receive.buffer.bytes", "-1"),
+        (
+            "group.coordinator.rebalance.protocols",
+            "classic,consumer,streams",
+        ),
         ("queued.max.request.bytes", &budget(4)),
         ("odeon.queued.max.response.bytes", &budget(8)),
     ] {
