@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use odeon_actors::partition::{Acks, AppendError, Appended, Origin, Route};
-use odeon_model::{ErrorCode, Uuid};
+use odeon_model::{ErrorCode, TopicPartition, Uuid};
 use odeon_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use odeon_protocol::messages::fetch_response::PartitionData;
 use odeon_protocol::messages::{DescribeProducersRequest, FetchRequest};
@@ -199,5 +199,19 @@ async fn producers_are_described_with_their_transactions() {
     let open = (producer.producer_id, producer.current_txn_start_offset);
     assert_eq!((open, producer.coordinator_epoch), ((7, 2), 3));
     assert_eq!(producer.last_sequence, 2);
+    bed.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_log_is_closed_still_reports_its_producers() {
+    let bed = Bed::new().await;
+    bed.write(7, 0, "a").await;
+    let logs = &bed.node.node.handle().logs;
+    let log = logs.get(&TopicPartition::new("t", 0)).unwrap();
+    // Once it replies, the leader has finished with the write.
+    bed.route.leader.status().await.unwrap();
+    log.close().unwrap();
+    let status = bed.route.leader.status().await.unwrap();
+    assert_eq!(status.producers.get(7).unwrap().last_sequence(), 0);
     bed.node.stop().await;
 }

@@ -377,7 +377,7 @@ impl Leading {
             leader_epoch: self.arguments.leader_epoch,
             isr: self.decide.isr().to_vec(),
             pending_acks: self.decide.pending_acks(),
-            producers: self.writer.producers().unwrap_or_default(),
+            producers: self.arguments.log.reader().producers(),
         }
     }
 }
