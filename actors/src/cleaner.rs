@@ -6,8 +6,8 @@
 //! - **Receives** only its own messages: its timer, and the end of a compaction.
 //!
 //! The `log.cleaner.*` settings limit threads, key memory, buffers and I/O rate. A log is checked when it closes a
-//! segment or a compaction lag expires, so an idle log costs nothing. A failed compaction is retried after a backoff,
-//! and does not block other logs.
+//! segment or a compaction lag expires, so an idle log costs nothing. A failed check or compaction is retried after a
+//! backoff, and does not block other logs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,13 +25,15 @@ use crate::quota::BrokerQuota;
 use crate::settings::broker_setting;
 
 mod agenda;
+#[cfg(test)]
+mod tests;
 
 use agenda::Agenda;
 
 /// The backoff after a failed compaction. The log may have been repaired by then.
 const RETRY: Duration = Duration::from_secs(60 * 60);
-/// The backoff after a compaction failed because the disk was full.
-const DISK_FULL_RETRY: Duration = Duration::from_secs(60);
+/// The backoff after a compaction failed for lack of disk space or file descriptors.
+const SHORTAGE_RETRY: Duration = Duration::from_secs(60);
 
 /// The actor. See the module.
 #[derive(Debug)]
@@ -73,13 +75,15 @@ pub struct Trouble {
 }
 
 impl Trouble {
-    fn new(error: &LogError) -> Self {
-        let retry = match error.is_out_of_room() {
-            true => DISK_FULL_RETRY,
-            false => RETRY,
+    /// Returns `None` for a log that was closed or deleted, which is not a failure.
+    fn of(error: &LogError) -> Option<Self> {
+        let retry = match error {
+            LogError::Closed { .. } => return None,
+            _ if error.is_out_of_room() || error.is_out_of_descriptors() => SHORTAGE_RETRY,
+            _ => RETRY,
         };
         let why = error.to_string();
-        Self { why, retry }
+        Some(Self { why, retry })
     }
 }
 
@@ -153,31 +157,46 @@ impl CleanerArguments {
 }
 
 impl CleanerState {
-    /// Checks the logs that are due, and starts compacting those with the highest dirty ratio.
-    async fn check(&mut self, myself: &ActorRef<CleanerMsg>) {
+    /// Checks the logs that are due, and returns those to compact now.
+    async fn check(&mut self) -> Vec<(TopicPartition, Dirt)> {
         let now_ms = self.arguments.clock.now_ms();
         for partition in self.arguments.logs.take_grown() {
             self.agenda.note(partition, now_ms);
         }
         let due = self.agenda.due(now_ms);
         if due.is_empty() || self.running.len() >= self.arguments.threads() {
-            return;
+            return Vec::new();
         }
         let logs = self.arguments.logs.clone();
         let check = move || {
             logs.checkpoint_closed(&due);
             let check = |partition: TopicPartition| {
                 let log = logs.get(&partition).filter(|log| log.config().compact);
-                // A log that cannot be inspected cannot be compacted. Its other users report the error.
-                let dirt = log.and_then(|log| log.dirt(now_ms).ok());
-                (partition, dirt)
+                (partition, log.map(|log| log.dirt(now_ms)).transpose())
             };
-            due.into_iter().map(check).collect()
+            due.into_iter().map(check).collect::<Vec<_>>()
         };
-        let seen = self.arguments.blocking.run(check).await;
-        for (partition, dirt) in self.agenda.choose(seen, self.arguments.threads()) {
-            self.start(myself, partition, &dirt);
+        let checked = self.arguments.blocking.run(check).await;
+        let mut seen = Vec::new();
+        for (partition, dirt) in checked {
+            match dirt.map_err(|error| Trouble::of(&error)) {
+                Ok(dirt) => seen.push((partition, dirt)),
+                Err(None) => seen.push((partition, None)),
+                Err(trouble) => self.ended(partition, trouble),
+            }
         }
+        self.agenda.choose(seen, self.arguments.threads())
+    }
+
+    /// Schedules a log's next check. A failure is logged, and delays that check.
+    fn ended(&mut self, partition: TopicPartition, trouble: Option<Trouble>) {
+        let now_ms = self.arguments.clock.now_ms();
+        let retry_ms = trouble.map(|Trouble { why, retry }| {
+            tracing::error!(%partition, why, "failed to compact a partition's log");
+            now_ms + i64::try_from(retry.as_millis()).unwrap_or(0)
+        });
+        self.running.remove(&partition);
+        self.agenda.ended(partition, retry_ms, now_ms);
     }
 
     fn start(&mut self, myself: &ActorRef<CleanerMsg>, partition: TopicPartition, dirt: &Dirt) {
@@ -191,11 +210,11 @@ impl CleanerState {
         let task = TaskGuard::spawn(async move {
             let trouble = match cleaning {
                 Some(Ok(cleaning)) => match catch_panic(arguments.clean(cleaning)).await {
-                    Ok(cleaned) => cleaned.err().map(|error| Trouble::new(&error)),
+                    Ok(cleaned) => cleaned.err().and_then(|error| Trouble::of(&error)),
                     Err(why) => Some(Trouble { why, retry: RETRY }),
                 },
-                // The log was closed or deleted.
-                _ => None,
+                Some(Err(error)) => Trouble::of(&error),
+                None => None,
             };
             let _ = myself.cast(CleanerMsg::Ended(name, trouble));
         });
@@ -243,15 +262,11 @@ impl Actor for Cleaner {
         state: &mut CleanerState,
     ) -> Result<(), ActorProcessingErr> {
         if let CleanerMsg::Ended(partition, trouble) = message {
-            let now_ms = state.arguments.clock.now_ms();
-            let retry_ms = trouble.map(|Trouble { why, retry }| {
-                tracing::error!(%partition, why, "failed to compact a partition's log");
-                now_ms + i64::try_from(retry.as_millis()).unwrap_or(0)
-            });
-            state.running.remove(&partition);
-            state.agenda.ended(partition, retry_ms, now_ms);
+            state.ended(partition, trouble);
         }
-        state.check(&myself).await;
+        for (partition, dirt) in state.check().await {
+            state.start(&myself, partition, &dirt);
+        }
         Ok(())
     }
 }

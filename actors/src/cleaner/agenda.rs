@@ -13,7 +13,7 @@ pub(super) struct Agenda {
     /// The time of each log's next check, in milliseconds since the Unix epoch.
     next_checks: BTreeMap<TopicPartition, i64>,
     running: BTreeSet<TopicPartition>,
-    /// The logs whose last compaction failed.
+    /// The logs that are in the backoff after a failure.
     uncleanable: BTreeSet<TopicPartition>,
 }
 
@@ -44,16 +44,14 @@ impl Agenda {
     ) -> Vec<(TopicPartition, Dirt)> {
         let mut due = Vec::new();
         for (partition, dirt) in seen {
+            self.uncleanable.remove(&partition);
             match dirt {
                 Some(dirt) if dirt.is_due => due.push((partition, dirt)),
                 Some(Dirt {
                     look_again_ms: Some(at_ms),
                     ..
                 }) => drop(self.next_checks.insert(partition, at_ms)),
-                _ => {
-                    self.next_checks.remove(&partition);
-                    self.uncleanable.remove(&partition);
-                }
+                _ => drop(self.next_checks.remove(&partition)),
             }
         }
         let ratio = |dirt: &Dirt| dirt.dirty_bytes as f64 / dirt.total_bytes.max(1) as f64;
@@ -146,5 +144,14 @@ mod tests {
         agenda.choose(vec![(name(0), None)], 2);
         agenda.note(name(0), 901);
         assert_eq!(agenda.due(901).len(), 2, "a recreated log has no backoff");
+    }
+
+    #[test]
+    fn a_successful_check_ends_the_backoff() {
+        let mut agenda = Agenda::default();
+        agenda.ended(name(0), Some(900), 5);
+        agenda.choose(vec![(name(0), dirt(10, Some(5_000)))], 2);
+        agenda.note(name(0), 901);
+        assert_eq!(agenda.due(901), [name(0)]);
     }
 }
