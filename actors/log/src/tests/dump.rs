@@ -158,14 +158,13 @@ fn each_kind_of_damage_is_named() {
 fn a_file_of_another_kind_is_refused() {
     let bed = written();
     let disk: SharedDisk = Arc::new(RealDisk);
-    for name in ["meta.properties", "missing"] {
-        let path = bed.dir.path().join(name);
-        let refused = dump(&disk, &path, &mut |_| (), &mut |_| ());
-        assert!(
-            matches!(refused, Err(LogError::UnknownFile { .. })),
-            "{name}"
-        );
-    }
+    let error =
+        |name: &str| dump(&disk, &bed.dir.path().join(name), &mut |_| (), &mut |_| ()).unwrap_err();
+    assert!(matches!(
+        error("meta.properties"),
+        LogError::UnknownFile { .. }
+    ));
+    assert!(matches!(error("missing"), LogError::Io { .. }));
     let missing = bed.folder().join("00000000000000000007.log");
     let refused = dump(&disk, &missing, &mut |_| (), &mut |_| ());
     assert!(matches!(refused, Err(LogError::Io { .. })));

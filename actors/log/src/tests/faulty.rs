@@ -3,6 +3,7 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 
 use odeon_kernel::disk::{DirEntry, DirLock, Disk, DiskFile, OpenMode};
+use odeon_kernel::sim::{DiskFault, DiskOp};
 
 use super::*;
 
@@ -174,4 +175,22 @@ fn topics_that_differ_in_case_do_not_share_a_directory_where_case_is_ignored() {
     let error = create("Orders", 2).unwrap_err().to_string();
     assert!(error.contains("differs only in case"), "{error}");
     create("Payments", 3).unwrap();
+}
+
+#[test]
+fn a_directory_that_cannot_be_listed_is_not_used_for_a_new_log() {
+    let disk = SimDisk::new(clock());
+    let manager = manager_on(Arc::new(disk.clone()), Path::new("/data"));
+    disk.create_dir_all(Path::new("/data/t-0")).unwrap();
+    disk.fail(DiskFault {
+        path_contains: "t-0".to_owned(),
+        ..DiskFault::next(DiskOp::ReadDir)
+    });
+    let created = manager.create(
+        &TopicPartition::new("t", 0),
+        Uuid::ONE,
+        LogConfig::default(),
+    );
+    assert!(matches!(created, Err(LogError::Io { .. })));
+    assert!(!disk.exists(Path::new("/data/t-0/partition.metadata")));
 }

@@ -12,6 +12,7 @@
 //!
 //! Files that a deletion or a compaction renamed are read by their first name. Nothing is written.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -97,9 +98,12 @@ pub fn dump(
     begin: &mut dyn FnMut(&Path),
     visit: &mut dyn FnMut(Dumped),
 ) -> Result<()> {
-    let Ok(entries) = disk.read_dir(path) else {
-        begin(path);
-        return dump_file(disk, path, visit);
+    let entries = match disk.read_dir(path) {
+        Err(error) if error.kind() == ErrorKind::NotADirectory || Kind::of(path).is_some() => {
+            begin(path);
+            return dump_file(disk, path, visit);
+        }
+        listed => listed.at("listing", path)?,
     };
     let files = entries.into_iter().filter(|entry| !entry.is_dir);
     let known: Vec<PathBuf> = files

@@ -121,8 +121,13 @@ impl LogManager {
 
     /// Creates a partition directory, which becomes durable with the log's first sync.
     pub(super) fn make_folder(&self, dir: &Dir, path: &Path, topic_id: Uuid) -> Result<Recovered> {
-        let held = self.disk.read_dir(path);
-        if held.is_ok_and(|held| !held.iter().all(is_of_a_beginning)) {
+        let held = match self.disk.read_dir(path) {
+            Err(_) if !self.disk.exists(path) => Vec::new(),
+            held => held
+                .at("listing", path)
+                .inspect_err(|error| dir.state.judge(error))?,
+        };
+        if !held.iter().all(is_of_a_beginning) {
             let (path, detail) = (
                 path.to_owned(),
                 "the directory of a new partition is not empty".to_owned(),
