@@ -20,7 +20,7 @@ mod schemas;
 /// The entry point of a target.
 pub type Check = fn(&[u8]);
 
-/// The targets by name. `cargo xtask fuzz` has the feature that each needs.
+/// The targets by name.
 pub const TARGETS: &[(&str, Check)] = &[
     ("connect_data", connect_data::check),
     #[cfg(feature = "node")]

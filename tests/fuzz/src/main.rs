@@ -1,4 +1,4 @@
-//! Runs the target that `ODEON_FUZZ_TARGET` names under libFuzzer.
+//! Runs the target that `ODEON_FUZZ_TARGET` names under libFuzzer. Without it, lists the targets of this build.
 #![no_main]
 #![allow(clippy::disallowed_methods, reason = "the macro writes a debug file")]
 
@@ -12,4 +12,11 @@ static CHECK: LazyLock<Check> = LazyLock::new(|| {
     target.expect("the target is in this build").1
 });
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| CHECK(data));
+fn list_unless_selected() {
+    if std::env::var_os("ODEON_FUZZ_TARGET").is_none() {
+        TARGETS.iter().for_each(|(name, _)| println!("{name}"));
+        std::process::exit(0);
+    }
+}
+
+libfuzzer_sys::fuzz_target!(init: list_unless_selected(), |data: &[u8]| CHECK(data));

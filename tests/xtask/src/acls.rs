@@ -7,6 +7,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use crate::cargo;
+use crate::connect_data::fetch_jars;
 use crate::sh::{self, Result};
 
 const FIXTURE_SETS: u32 = 25;
@@ -31,21 +33,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     let file = sh::target().join("acl-cases.tsv");
     generate(arguments.seed, arguments.sets, &file)?;
-    let mut cargo = Command::new("cargo");
-    cargo.current_dir(sh::root()).env("ODEON_ACL_CASES", file);
-    let test = "test --quiet --workspace --test suites -- security::kafka_verdicts --nocapture";
-    sh::run_tests(cargo.args(test.split(' ')))
+    let mut test = cargo::test("--test suites", "security::kafka_verdicts");
+    sh::run_tests(test.env("ODEON_ACL_CASES", file))
 }
 
 fn generate(seed: u64, sets: u32, file: &Path) -> Result<()> {
     let sources = sh::root().join("tests/differential/acls");
-    let jars = sh::target().join("kafka-authorizer");
-    if !jars.exists() {
-        let mut maven = Command::new("mvn");
-        maven.args("-q -B dependency:copy-dependencies -DincludeScope=runtime -f".split(' '));
-        maven.arg(sources.join("pom.xml"));
-        sh::run(maven.arg(format!("-DoutputDirectory={}", jars.display())))?;
-    }
+    let jars = fetch_jars(&sources, "kafka-authorizer")?;
     let mut java = Command::new("java");
     java.args(["-XX:TieredStopAtLevel=1", "-cp"])
         .arg(jars.join("*"));

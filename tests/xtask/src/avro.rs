@@ -5,6 +5,7 @@
 
 use std::process::Command;
 
+use crate::cargo;
 use crate::connect_data::fetch_jars;
 use crate::sh::{self, Result};
 
@@ -26,9 +27,5 @@ pub(crate) fn run(Arguments { seed, pairs }: &Arguments) -> Result<()> {
         .arg(fetch_jars(&sources, "avro-java")?.join("*"));
     java.arg(sources.join("AvroCases.java"));
     sh::run(java.args([seed.to_string(), pairs.to_string()]).arg(&file))?;
-    let mut cargo = Command::new("cargo");
-    cargo.current_dir(sh::root()).env("ODEON_AVRO_CASES", file);
-    sh::run_tests(
-        cargo.args("test --quiet --package odeon-formats --lib -- equal_javas".split(' ')),
-    )
+    sh::run_tests(cargo::test("--lib", "equal_javas").env("ODEON_AVRO_CASES", file))
 }

@@ -4,13 +4,19 @@ use std::fs::{self, File};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use crate::cargo;
 use crate::sh::{self, Result};
+
+/// Replaces the options of a check that has no short form.
+const FULL_ONLY: &str = "full only";
+/// The exit code of `timeout` at its limit.
+const TIMED_OUT: i32 = 124;
 
 /// Each check's xtask command, and the options of its short form. Those that need another build come last.
 const CHECKS: &[(&str, &str)] = &[
     ("wire", ""),
     ("records", ""),
-    ("acls", "--sets 1000"),
+    ("acls", "--sets 300"),
     ("avro", "--pairs 500"),
     ("connect-data", "--rounds 50"),
     ("share-sequences", "--seeds 20"),
@@ -18,53 +24,68 @@ const CHECKS: &[(&str, &str)] = &[
     ("mirror", ""),
     ("remote-offsets", ""),
     ("containers", ""),
-    ("compat", "quick"),
+    ("compat", "admin-tools"),
     ("compat quick --nodes 3", ""),
-    ("crash", "--kills 10"),
+    ("crash", "--kills 5"),
     ("chaos", "--rounds 8"),
     ("chaos --secure", "--rounds 4"),
     ("damage", "--rounds 5"),
     ("restore", "--kills 4"),
-    ("bank", "--rounds 5"),
+    ("bank", "--rounds 6"),
     ("singleton", "--kills 3"),
     ("queues kafka", ""),
-    ("queues kills", "--jobs 50000 --kills 6"),
-    ("copy", "--rounds 5"),
+    ("queues kills", "--jobs 20000 --kills 4"),
+    ("copy", "--rounds 4 --seed 2"),
     ("steady --blocked-disk", "--minutes 1"),
-    ("powercut", "--seeds 50"),
+    ("powercut", "--seeds 10"),
     ("slow-tests", ""),
     ("procedures", ""),
     ("monitoring", ""),
     ("console", ""),
-    ("console --proxy", "quick"),
-    ("connect failover", "--kills 3 --megabytes 10"),
-    ("connect kafka", "--kills 3 --megabytes 10"),
+    ("console --proxy", "topics safety"),
+    ("connect failover", "--kills 3 --megabytes 5"),
+    ("connect kafka", "--kills 3 --megabytes 5"),
     ("registry", ""),
     ("connect rest", ""),
     ("connect singer", ""),
     ("connect isolation", ""),
-    ("connectors", ""),
-    ("connectors chaos", "--kills 5"),
-    ("connectors generated --seeds 20", ""),
-    ("connectors search --elasticsearch 8", ""),
-    ("streams wordcount", "--kills 3 --megabytes 5"),
-    ("streams large-state", "--megabytes 200"),
+    ("connectors servers", ""),
+    ("connectors postgres", ""),
+    ("connectors mysql", ""),
+    ("connectors sql", ""),
+    ("connectors search", ""),
+    ("connectors search --elasticsearch 8", "errors::"),
+    ("connectors s3", ""),
+    ("connectors avro", ""),
+    ("connectors mqtt", ""),
+    ("connectors generated", ""),
+    ("connectors generated --seeds 20", FULL_ONLY),
+    ("connectors chaos", "--kills 6 --rate 100"),
+    ("streams wordcount", "--kills 6 --megabytes 1"),
+    ("streams large-state", "--megabytes 200 --row-bytes 2000"),
     ("streams bank", "--faults 5"),
-    ("streams actors", "--percent 10"),
-    ("kerberos", ""),
-    ("sim", "--seeds 10"),
-    ("sim --bugs", ""),
-    ("streams sim", "--seeds 5"),
-    ("remote-bench", ""),
-    ("counts", ""),
-    ("counts --cluster", ""),
-    ("fuzz", "--seconds 5"),
+    ("streams sim", "--from 1 --seeds 2"),
+    ("sim", "--from 2 --seeds 2"),
+    (
+        "sim --bugs",
+        "does_not_sync_is_found upload_is_found stored_is_found offsets_is_found",
+    ),
+    (
+        "portable test",
+        "disk:: isolated:: system:: durability:: gateway::fetch:: crash::copy",
+    ),
     ("upgrade", ""),
     ("connectors upgrade", ""),
+    ("kerberos", ""),
+    ("connectors parquet", ""),
+    ("counts", FULL_ONLY),
+    ("fuzz", "--group core --seconds 3"),
     ("rustdoc", ""),
-    ("portable", ""),
+    ("portable check", ""),
     ("package --crates", ""),
-    ("release", ""),
+    ("release --licences", ""),
+    ("release --api", ""),
+    ("release --advisories", FULL_ONLY),
 ];
 
 #[derive(Debug, clap::Args)]
@@ -72,9 +93,12 @@ pub(crate) struct Arguments {
     /// The checks to run, such as "connect rest" [default: all]
     #[arg(value_parser = CHECKS.iter().map(|(name, _)| *name).collect::<Vec<_>>(), hide_possible_values = true)]
     checks: Vec<String>,
-    /// Use few rounds, kills and seeds
+    /// Use unoptimized builds, and few rounds, kills and seeds
     #[arg(long)]
     short: bool,
+    /// The time limit of each check, including its builds [default: 240, or 20 with --short]
+    #[arg(long)]
+    minutes: Option<u32>,
     /// Print the commands instead of running them
     #[arg(long)]
     list: bool,
@@ -85,8 +109,19 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let (xtask, logs) = (std::env::current_exe()?, sh::target().join("check-logs"));
     let is_selected =
         |name| arguments.checks.is_empty() || arguments.checks.iter().any(|given| given == name);
+    let minutes = arguments
+        .minutes
+        .unwrap_or(if arguments.short { 20 } else { 240 });
+    if arguments.checks.is_empty() && !arguments.list {
+        // Most checks share this build, so it does not count towards the limit of the first.
+        sh::run(&mut cargo::command("test --quiet --workspace --no-run"))?;
+    }
     let mut failed = Vec::new();
     for (name, short) in CHECKS.iter().filter(|(name, _)| is_selected(*name)) {
+        if arguments.short && *short == FULL_ONLY {
+            println!("skipped, because it has no short form: {name}");
+            continue;
+        }
         let line = format!("{name} {}", if arguments.short { short } else { "" });
         println!("cargo xtask {}", line.trim_end());
         if arguments.list {
@@ -95,17 +130,28 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         fs::create_dir_all(&logs)?;
         let path = logs.join(name.replace(' ', "_")).with_extension("log");
         let (log, start) = (File::create(&path)?, Instant::now());
-        let mut check = Command::new(&xtask);
-        check.args(line.split_whitespace()).stdin(Stdio::null());
-        if check
+        // `timeout` signals the check's whole process group: at the limit, and when this process is interrupted.
+        let mut check = Command::new("setpriv");
+        check.args(["--pdeathsig", "TERM", "timeout", &format!("{minutes}m")]);
+        check.arg(&xtask).args(line.split_whitespace());
+        check.env(cargo::SHORT, u8::from(arguments.short).to_string());
+        check
+            .stdin(Stdio::null())
             .stdout(log.try_clone()?)
-            .stderr(log)
-            .status()?
-            .success()
-        {
-            println!("  passed in {} s", start.elapsed().as_secs());
+            .stderr(log);
+        let status = check
+            .status()
+            .map_err(|error| format!("{check:?}: {error}"))?;
+        let seconds = start.elapsed().as_secs();
+        if status.success() {
+            println!("  passed in {seconds} s");
         } else {
-            println!("  FAILED: see {}", path.display());
+            let how = if status.code() == Some(TIMED_OUT) {
+                "TIMED OUT"
+            } else {
+                "FAILED"
+            };
+            println!("  {how} after {seconds} s: see {}", path.display());
             failed.push(format!("'{name}'"));
         }
     }
@@ -127,7 +173,7 @@ pub(crate) fn rustdoc() -> Result<()> {
 #[test]
 fn every_check_is_a_valid_command() {
     for (name, short) in CHECKS {
-        let line = format!("xtask {name} {short}");
+        let line = format!("xtask {name} {}", short.replace(FULL_ONLY, ""));
         <crate::Arguments as clap::Parser>::try_parse_from(line.split_whitespace()).expect(&line);
     }
 }

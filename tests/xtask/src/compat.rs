@@ -17,6 +17,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use crate::cargo;
 use crate::sh::{self, Result};
 
 pub(crate) mod broker;
@@ -160,17 +161,11 @@ pub(crate) fn odeon(profile: &str) -> Result<PathBuf> {
     if let Some(given) = given_odeon() {
         return Ok(given);
     }
-    // The tests' profile is built as the tests are, whose artefacts are there; its directory has another name.
-    let (what, folder): (&[&str], _) = match profile {
-        "dev" => (&["--workspace"], "debug"),
-        "dist" => (&["--package", "odeon", "--features", "parquet"], profile),
-        _ => (&["--package", "odeon"], profile),
+    let package = match profile {
+        "dist" => "--package odeon --features parquet",
+        _ => "--package odeon",
     };
-    let mut cargo = Command::new("cargo");
-    cargo.current_dir(sh::root());
-    cargo.args(["build", "--quiet", "--profile", profile]);
-    sh::run(cargo.args(what))?;
-    Ok(sh::target().canonicalize()?.join(folder).join("odeon"))
+    cargo::build(&(cargo::select(profile, package) + " --bin odeon"), "odeon")
 }
 
 fn main_job(home: &std::path::Path) -> Result<()> {

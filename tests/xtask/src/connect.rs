@@ -7,6 +7,7 @@ use std::process::Command;
 
 use clap::{Args, ValueEnum};
 
+use crate::cargo;
 use crate::compat::broker::{Broker, kafka_jars};
 use crate::compat::given_odeon;
 use crate::connectors::install::{self, Server};
@@ -47,17 +48,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let odeon = match given_odeon() {
         Some(given) => given,
         None => {
-            let mut cargo = Command::new("cargo");
-            cargo.args([
-                "build",
-                "--release",
-                "--package",
-                "odeon",
-                "--package",
-                "odeon-unruly",
-            ]);
-            sh::run(cargo.current_dir(sh::root()))?;
-            sh::target().join("release/odeon")
+            let packages = cargo::select("release", "--package odeon --package odeon-unruly");
+            cargo::build(&(packages + " --bin odeon --bin odeon-unruly"), "odeon")?
         }
     };
     let (filter, download) = match arguments.suite {

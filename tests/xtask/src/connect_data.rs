@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::cargo;
 use crate::sh::{self, Result};
 
 const FIXTURE_ROUNDS: u32 = 12;
@@ -31,14 +32,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     let file = sh::target().join("connect-cases.jsonl");
     generate(arguments.seed, arguments.rounds, &file)?;
-    let mut cargo = Command::new("cargo");
-    cargo
-        .current_dir(sh::root())
-        .env("ODEON_CONNECT_CASES", file);
-    cargo.args(
-        "test --quiet --package odeon-connect-data --test data -- kafka:: --nocapture".split(' '),
-    );
-    sh::run_tests(&mut cargo)
+    sh::run_tests(cargo::test("--test data", "kafka::").env("ODEON_CONNECT_CASES", file))
 }
 
 /// Fetches the dependencies of the `pom.xml` in `sources` once, and returns their directory.

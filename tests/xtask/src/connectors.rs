@@ -5,14 +5,13 @@
 
 pub(crate) mod install;
 
-use std::path::PathBuf;
 use std::process::Command;
 
 use clap::{Args, ValueEnum};
 
 use self::install::Server;
 use crate::sh::{self, Result};
-use crate::{compat, released};
+use crate::{cargo, compat, released};
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -60,6 +59,8 @@ enum Suite {
     Search,
     /// The S3 sink
     S3,
+    /// Parquet objects of the S3 sink; needs a build with the feature `parquet`
+    Parquet,
     /// Pipelines in Avro, read by Python, with the node's registry and another one
     Avro,
     /// The MQTT source
@@ -85,7 +86,8 @@ impl Suite {
             Self::Mysql => &[MySql, MariaDb],
             Self::Sql | Self::Generated => &[Postgres, MySql, MariaDb],
             Self::Search => &[OpenSearch],
-            Self::S3 => &[Minio, Server::Pyarrow],
+            Self::S3 => &[Minio],
+            Self::Parquet => &[Minio, Server::Pyarrow],
             Self::Avro => &[Postgres, Minio, Server::PythonAvro],
             Self::Mqtt => &[Mosquitto],
             Self::Servers | Self::Upgrade => &[Postgres, MySql, MariaDb, Minio, Mosquitto],
@@ -99,6 +101,7 @@ impl Suite {
     fn selects(self, name: &str, filter: &str) -> bool {
         let rest = match self {
             _ if name.contains("upgrade") => (self == Self::Upgrade).then_some(name),
+            _ if name.starts_with("s3::parquet::") => (self == Self::Parquet).then_some(name),
             Self::Generated => name.contains("generated").then_some(name),
             _ => name.strip_prefix(&format!("{self:?}::").to_lowercase()),
         };
@@ -121,7 +124,19 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             _ => server.install(&servers)?,
         };
     }
-    let (tests, odeon) = build(suites.contains(&Suite::S3))?;
+    let tests = cargo::build(
+        "--workspace --test connectors --features odeon-connector-tests/servers",
+        "connectors",
+    )?;
+    let odeon = if suites.contains(&Suite::Parquet) {
+        let unit_tests =
+            "test --quiet --package odeon-connect-s3 --features parquet --lib -- format::parquet";
+        sh::run_tests(&mut cargo::command(unit_tests))?;
+        let build = || cargo::build("--workspace --bin odeon --features odeon/parquet", "odeon");
+        compat::given_odeon().map_or_else(build, Ok)?
+    } else {
+        compat::odeon("dev")?
+    };
 
     let listed = sh::output(Command::new(&tests).args(["--list", "--ignored", "--format=terse"]))?;
     let listed = String::from_utf8(listed)?;
@@ -158,39 +173,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         command.env("ODEON_ELASTICSEARCH", major.to_string());
     }
     if suites.contains(&Suite::Upgrade) {
-        command.env("ODEON_RELEASED_BINARY", released::last_binary()?);
+        command.env("ODEON_RELEASED_BINARY", released::binary(released::LAST)?);
     }
     match command.status()?.success() {
         true => Ok(()),
         false => Err("tests failed".into()),
     }
-}
-
-/// Builds the tests, and `odeon` unless `ODEON_BINARY` names it. Returns the paths of both.
-fn build(has_parquet: bool) -> Result<(PathBuf, PathBuf)> {
-    let given = compat::given_odeon();
-    let mut cargo = Command::new("cargo");
-    // `--workspace` selects the same features as `cargo test --workspace`, so that their artefacts are shared.
-    cargo.args(["build", "--quiet", "--workspace", "--test", "connectors"]);
-    cargo.arg("--features=odeon-connector-tests/servers");
-    if given.is_none() {
-        cargo.args(["--bin", "odeon"]);
-        cargo.args(has_parquet.then_some("--features=odeon/parquet"));
-    }
-    cargo.arg("--message-format=json-render-diagnostics");
-    let messages = String::from_utf8(sh::output(cargo.current_dir(sh::root()))?)?;
-    let executable = |name: &str| {
-        let messages = messages
-            .lines()
-            .filter_map(|line| serde_json::from_str(line).ok());
-        let mut built =
-            messages.filter(|message: &serde_json::Value| message["target"]["name"] == name);
-        let path = built.find_map(|message| message["executable"].as_str().map(PathBuf::from));
-        path.ok_or(format!("cargo did not build the executable '{name}'"))
-    };
-    let odeon = match given {
-        Some(given) => given,
-        None => executable("odeon")?,
-    };
-    Ok((executable("connectors")?, odeon))
 }

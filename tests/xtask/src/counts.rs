@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
+use crate::cargo;
 use crate::sh::{self, Result};
-use crate::sim;
 
 mod cluster;
 
@@ -37,7 +37,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     sh::need("valgrind")?;
     let kept = read(&file())?;
-    let program = build()?;
+    let program = cargo::build(
+        "--profile sim --package odeon-tests --test simulated",
+        "simulated",
+    )?;
     let mut counted = BTreeMap::new();
     let (mut dearer, mut cheaper) = (Vec::new(), Vec::new());
     println!("| path | instructions per request | stored | change |\n|---|---|---|---|");
@@ -90,22 +93,6 @@ fn read(file: &Path) -> Result<BTreeMap<String, u64>> {
         counts.insert(path.to_owned(), count.parse()?);
     }
     Ok(counts)
-}
-
-/// The simulations' program, which also has the paths.
-fn build() -> Result<PathBuf> {
-    let mut cargo = sim::program();
-    cargo.args(["--no-run", "--message-format", "json"]);
-    let output = cargo.stderr(Stdio::inherit()).output()?;
-    let text = String::from_utf8(output.stdout)?;
-    let mut built = text.lines().filter_map(|line| {
-        let line: serde_json::Value = serde_json::from_str(line).ok()?;
-        let program = line["executable"].as_str().map(PathBuf::from);
-        program.filter(|_| line["target"]["name"] == "simulated")
-    });
-    built
-        .next_back()
-        .ok_or_else(|| "the simulations were not built".into())
 }
 
 /// Instructions of a whole run.

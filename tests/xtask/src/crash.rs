@@ -3,6 +3,7 @@
 
 use std::process::Command;
 
+use crate::cargo;
 use crate::connectors::install::{self, Server};
 use crate::sh::{self, Result};
 
@@ -99,7 +100,7 @@ pub(crate) fn steady(minutes: u64, blocked_disk: bool) -> Result<()> {
 /// Runs `seeds` simulated power losses each for logs, the journal, checkpoints, the Raft log and a whole node.
 pub(crate) fn power(seeds: u64) -> Result<()> {
     for mut cargo in [
-        test(&["--lib", "power"]),
+        cargo::test("--lib", "power"),
         suite("crash::power"),
         suite("sim::tests"),
     ] {
@@ -109,22 +110,13 @@ pub(crate) fn power(seeds: u64) -> Result<()> {
     Ok(())
 }
 
-/// Sends the largest request of every API, and checks that the Streams simulation repeats from its seed.
+/// Sends the largest request of every API, and checks that the simulations repeat from their seeds.
 pub(crate) fn slow_tests() -> Result<()> {
     sh::run_tests(suite("largest_request").arg("--ignored"))?;
-    sh::run_tests(test(&["--test", "simulated", "the_same_seed"]).arg("--ignored"))
+    sh::run_tests(cargo::test("--test simulated", "the_same_seed").arg("--ignored"))
 }
 
 /// Runs the tests of `tests/suites` whose names contain `name`.
 pub(crate) fn suite(name: &str) -> Command {
-    test(&["--test", "suites", name])
-}
-
-/// `--workspace` selects the same features as `cargo test --workspace`, so that nothing is compiled again.
-pub(crate) fn test(what: &[&str]) -> Command {
-    let mut cargo = Command::new("cargo");
-    cargo.args(["test", "--quiet", "--workspace"]).args(what);
-    cargo.args(["--", "--nocapture"]);
-    cargo.current_dir(sh::root());
-    cargo
+    cargo::test("--test suites", name)
 }

@@ -4,11 +4,13 @@
 //! compiler, and libFuzzer's source comes with `libfuzzer-sys`. What a target found interesting
 //! stays in `tests/fuzz/corpus`, what broke it in `tests/fuzz/artifacts`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::cargo;
 use crate::sh::{self, Result};
 
 /// What libFuzzer needs of the compiler.
@@ -21,24 +23,12 @@ const COVERAGE: [&str; 6] = [
     "--cfg=fuzzing",
 ];
 
-/// The targets of `odeon-fuzz`, by the feature that they need.
-const TARGETS: [(&str, &str); 4] = [
-    (
-        "",
-        "connect_data journal_replay key_stores log_recovery principal_rules record_batch request_decode \
-         response_decode sasl schema_avro schema_json schema_protobuf",
-    ),
-    (
-        "connectors",
-        "jdbc_url mqtt_frames mysql postgres s3_path_format",
-    ),
-    ("streams", "streams"),
-    ("node", "connection remote_objects"),
-];
+/// Each group of targets has its own build. All but the first are features of `odeon-fuzz`.
+const GROUPS: [&str; 4] = ["core", "connectors", "streams", "node"];
 
 /// A target that holds more memory than this has failed.
 const MEMORY_LIMIT_MB: u32 = 2048;
-/// An input that takes longer than this has failed.
+/// An input that takes longer than this in an optimized build has failed.
 const INPUT_LIMIT_S: u32 = 20;
 /// By then pools and caches are filled: memory that grows later is told.
 const WARM: Duration = Duration::from_secs(60);
@@ -59,8 +49,10 @@ const SASL_SEEDS: [&str; 7] = [
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// The target to run [default: all]
-    #[arg(value_parser = targets().map(|(_, name)| name).collect::<Vec<_>>())]
     target: Option<String>,
+    /// Build only this group of targets. Every group includes `core` [default: each in turn]
+    #[arg(long, value_parser = GROUPS)]
+    group: Option<String>,
     /// How long each target runs
     #[arg(long, default_value_t = 60)]
     seconds: u64,
@@ -78,12 +70,25 @@ struct Row {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     write_seeds()?;
-    let mut rows = Vec::new();
-    for (feature, target) in targets() {
-        if arguments.target.as_ref().is_none_or(|only| only == target) {
-            build(feature)?;
-            rows.push(fuzz(target.to_owned(), arguments.seconds)?);
+    let (mut rows, mut known) = (Vec::new(), BTreeSet::new());
+    let selects = |only: &Option<String>, name: &str| only.as_ref().is_none_or(|only| only == name);
+    for group in GROUPS
+        .into_iter()
+        .filter(|group| selects(&arguments.group, group))
+    {
+        let binary = build(group)?;
+        let names = sh::output(Command::new(&binary).env_remove("ODEON_FUZZ_TARGET"))?;
+        for target in String::from_utf8(names)?.lines() {
+            if known.insert(target.to_owned()) && selects(&arguments.target, target) {
+                rows.push(fuzz(&binary, target.to_owned(), arguments.seconds)?);
+            }
         }
+        if arguments.target.is_some() && !rows.is_empty() {
+            break;
+        }
+    }
+    if rows.is_empty() {
+        return Err(format!("no such target; there are {known:?}").into());
     }
     println!("| target | executions | per second | MB after a minute | MB at the end | |");
     println!("|---|---|---|---|---|---|");
@@ -106,33 +111,20 @@ fn folder(name: &str) -> PathBuf {
     sh::root().join("tests/fuzz").join(name)
 }
 
-/// Returns the feature and the name of each target.
-fn targets() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let groups = TARGETS.into_iter();
-    groups.flat_map(|(feature, names)| names.split(' ').map(move |name| (feature, name)))
-}
-
-fn host() -> Result<String> {
-    sh::rustc("host-tuple")
-}
-
 /// Naming the host as target keeps the flags away from build scripts.
-fn build(feature: &str) -> Result<()> {
-    let mut cargo = Command::new("cargo");
-    cargo.current_dir(folder(""));
-    cargo.env("RUSTFLAGS", COVERAGE.join(" "));
-    cargo.args(["build", "--profile=sim", "--target", &host()?]);
-    cargo.args([
-        "--no-default-features",
-        "--features",
-        &format!("libfuzzer libfuzzer-sys/link_libfuzzer {feature}"),
-    ]);
-    cargo.arg("--target-dir").arg(sh::target().join("fuzz"));
-    sh::run(&mut cargo)
+fn build(group: &str) -> Result<PathBuf> {
+    let profile = if cargo::is_short() { "dev" } else { "sim" };
+    let mut build = cargo::separate(
+        "build --no-default-features --features libfuzzer,libfuzzer-sys/link_libfuzzer",
+    );
+    build.args((group != "core").then(|| format!("--features={group}")));
+    build.args(["--profile", profile, "--target", &sh::rustc("host-tuple")?]);
+    build.arg("--target-dir").arg(sh::target().join("fuzz"));
+    build.env("RUSTFLAGS", COVERAGE.join(" "));
+    cargo::executable(build.current_dir(folder("")), "fuzz")
 }
 
-fn fuzz(target: String, seconds: u64) -> Result<Row> {
-    let binary = sh::target().join("fuzz").join(host()?).join("sim/fuzz");
+fn fuzz(binary: &Path, target: String, seconds: u64) -> Result<Row> {
     let (corpus, artifacts) = (
         folder("corpus").join(&target),
         folder("artifacts").join(&target),
@@ -145,7 +137,8 @@ fn fuzz(target: String, seconds: u64) -> Result<Row> {
     command.env("ODEON_FUZZ_TARGET", &target);
     command.arg(format!("-max_total_time={seconds}"));
     command.arg(format!("-rss_limit_mb={MEMORY_LIMIT_MB}"));
-    command.arg(format!("-timeout={INPUT_LIMIT_S}"));
+    let slowdown = if cargo::is_short() { 10 } else { 1 };
+    command.arg(format!("-timeout={}", INPUT_LIMIT_S * slowdown));
     command.arg(format!("-artifact_prefix={}/", artifacts.display()));
     command.arg("-print_final_stats=1").arg(corpus);
     if target == "record_batch" {
@@ -206,21 +199,7 @@ fn write_seeds() -> Result<()> {
         write_seed(&folder("corpus/sasl"), index, seed.as_bytes())?;
     }
     write_schema_seeds()?;
-    let file = sh::target().join("fuzz-seeds");
-    let mut cargo = Command::new("cargo");
-    cargo
-        .current_dir(sh::root())
-        .env("ODEON_WIRE_CORPUS", &file);
-    cargo.args([
-        "test",
-        "--quiet",
-        "--package",
-        "odeon-protocol",
-        "--test",
-        "wire",
-        "--",
-    ]);
-    sh::run(cargo.args(["--ignored", "--exact", "the_corpus_is_written"]))?;
+    let file = crate::wire::write_corpora(&sh::target().join("fuzz"))?.join("odeon-protocol");
     for (index, line) in fs::read_to_string(&file)?.lines().enumerate() {
         let words: Vec<&str> = line.split(' ').collect();
         let [_, category, _, key, version, body] = words[..] else {

@@ -3,6 +3,7 @@
 
 use std::process::Command;
 
+use crate::cargo;
 use crate::compat::broker::free_ports;
 use crate::compat::given_odeon;
 use crate::sh::{self, Result};
@@ -24,15 +25,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     sh::run(&mut script("install.sh"))?;
     let mut checks = script("run.sh");
     if !arguments.kafka {
-        if given_odeon().is_none() {
-            let mut cargo = Command::new("cargo");
-            cargo.args("build --quiet --workspace --bin odeon --features odeon/gssapi".split(' '));
-            sh::run(cargo.current_dir(sh::root()))?;
-        }
-        checks.env(
-            "ODEON",
-            given_odeon().unwrap_or_else(|| sh::target().join("debug/odeon")),
-        );
+        let build = || cargo::build("--workspace --bin odeon --features odeon/gssapi", "odeon");
+        checks.env("ODEON", given_odeon().map_or_else(build, Ok)?);
     }
     sh::run(checks.args(free_ports(1)[0].map(|port| port.to_string())))
 }

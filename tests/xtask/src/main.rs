@@ -9,6 +9,7 @@ use clap::{Parser, Subcommand};
 mod acls;
 mod adopt;
 mod avro;
+mod cargo;
 mod checks;
 mod codegen;
 mod compat;

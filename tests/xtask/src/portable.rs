@@ -5,6 +5,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
+use crate::cargo;
 use crate::sh::{self, Result};
 
 const TARGET: &str = "aarch64-apple-darwin";
@@ -18,6 +19,8 @@ pub(crate) struct Arguments {
     /// Run only this part
     #[arg(value_enum)]
     part: Option<Part>,
+    /// Run only the unit tests and suites whose names contain one of these
+    filters: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -34,19 +37,25 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         println!("the workspace type-checks for {TARGET}");
     }
     if arguments.part != Some(Part::Check) {
-        let mut cargo = Command::new("cargo");
-        cargo.args(["test", "--workspace", "--no-fail-fast"]);
-        sh::run(cargo.env("ODEON_PORTABLE", "1").current_dir(sh::root()))?;
+        let mut tests = cargo::command("test --quiet --workspace --no-fail-fast");
+        if !arguments.filters.is_empty() {
+            tests.args(["--lib", "--test=suites"]);
+        }
+        sh::run_tests(
+            tests
+                .arg("--")
+                .args(&arguments.filters)
+                .env("ODEON_PORTABLE", "1"),
+        )?;
     }
     Ok(())
 }
 
 fn check() -> Result<()> {
-    let mut cargo = Command::new("cargo");
-    cargo.args(["check", "--workspace", "--all-targets", "--target", TARGET]);
+    let mut cargo = cargo::separate(&format!(
+        "check --workspace --all-targets --keep-going --target {TARGET}"
+    ));
     cargo.arg("--target-dir").arg(sh::target().join("portable"));
-    // Build scripts and macros are compiled for this machine, and run only once.
-    cargo.args(["--config", "profile.dev.package.\"*\".opt-level=0"]);
     if let Some(rustc) = install_target()? {
         cargo.env("RUSTC", rustc);
     }
@@ -60,7 +69,7 @@ fn check() -> Result<()> {
             cargo.args(["--config", &format!("target.{TARGET}.{links}.{line}")]);
         }
     }
-    sh::run(cargo.current_dir(sh::root()))
+    sh::run(&mut cargo)
 }
 
 /// Installs the target's standard library with rustup. Where rustup cannot download, installs a compiler from
@@ -87,14 +96,8 @@ fn install_target() -> Result<Option<PathBuf>> {
 
 /// The name and the `links` key of each of [`C_PACKAGES`].
 fn c_libraries() -> Result<Vec<(String, String)>> {
-    let mut cargo = Command::new("cargo");
-    cargo.args([
-        "metadata",
-        "--format-version=1",
-        "--filter-platform",
-        TARGET,
-    ]);
-    let metadata: Value = serde_json::from_slice(&sh::output(cargo.current_dir(sh::root()))?)?;
+    let mut cargo = cargo::command("metadata --format-version=1 --filter-platform");
+    let metadata: Value = serde_json::from_slice(&sh::output(cargo.arg(TARGET))?)?;
     let packages = metadata["packages"].as_array().into_iter().flatten();
     let libraries = packages.filter_map(|package| {
         let name = package["name"].as_str()?;

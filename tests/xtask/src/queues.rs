@@ -44,7 +44,7 @@ pub(crate) fn run(suite: &Suite) -> Result<()> {
             &Make::Kafka(kafka_jars(&sh::target().join("compat"))?),
             |node| {
                 let mut cargo =
-                    crash::test(&["--test", "simulated", "worker_pools::scenarios_pass"]);
+                    crate::cargo::test("--test simulated", "worker_pools::scenarios_pass");
                 sh::run_tests(cargo.arg("--ignored").env(BOOTSTRAP, &node.addresses))
             },
         ),

@@ -5,14 +5,16 @@
 //! `client/records/fixtures`, and are written anew with `--fixtures`.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
+use crate::cargo;
+use crate::connect_data::fetch_jars;
 use crate::sh::{self, Result};
 
 /// Runs both comparisons, or writes the fixtures.
 pub(crate) fn run(fixtures: bool) -> Result<()> {
-    let jars = jars()?;
+    let jars = fetch_jars(&sh::root().join("tests/differential"), "kafka-runtime")?;
     if fixtures {
         return check(&jars, "write", &sh::root().join("client/records/fixtures"));
     }
@@ -20,38 +22,9 @@ pub(crate) fn run(fixtures: bool) -> Result<()> {
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
-    let mut cargo = Command::new("cargo");
-    cargo.current_dir(sh::root()).env("ODEON_OUT", &folder);
-    cargo.args([
-        "test",
-        "--quiet",
-        "--package",
-        "odeon-records",
-        "--test",
-        "java",
-    ]);
-    sh::run(cargo.args(["--", "--include-ignored"]))?;
+    sh::run_tests(cargo::test("--test java", "--ignored for_java").env("ODEON_OUT", &folder))?;
     check(&jars, "read", &folder)?;
     check(&jars, "judge", &folder.join("verdicts"))
-}
-
-/// Fetches Kafka's jars with all they need, through Maven, unless they are there.
-fn jars() -> Result<PathBuf> {
-    let folder = sh::target().join("kafka-runtime");
-    if !folder.exists() {
-        let mut maven = Command::new("mvn");
-        maven.args([
-            "-q",
-            "-B",
-            "dependency:copy-dependencies",
-            "-DincludeScope=runtime",
-            "-f",
-        ]);
-        maven.arg(sh::root().join("tests/differential/pom.xml"));
-        maven.arg(format!("-DoutputDirectory={}", folder.display()));
-        sh::run(&mut maven)?;
-    }
-    Ok(folder)
 }
 
 fn check(jars: &Path, mode: &str, path: &Path) -> Result<()> {

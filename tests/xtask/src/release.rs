@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::released;
 use crate::sh::{self, Result};
+use crate::{cargo, released};
 
 /// The crates with a public API. The first release had only the first three.
 const LIBRARIES: [&str; 5] = [
@@ -29,12 +29,15 @@ pub(crate) struct Arguments {
     /// Only compare the public API, which needs no network besides the crate registry
     #[arg(long, conflicts_with = "licences")]
     api: bool,
+    /// Only check the advisories, whose database is downloaded from GitHub
+    #[arg(long, conflicts_with_all = ["since", "licences", "api"])]
+    advisories: bool,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let compare_all = || match &arguments.since {
         Some(since) => compare(since),
-        None => released::COMMITS.into_iter().try_for_each(compare),
+        None => released::commits().try_for_each(compare),
     };
     if arguments.api {
         return compare_all();
@@ -43,9 +46,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     deny.args(["--all-features", "check"]);
     if arguments.licences {
         deny.args(["bans", "licenses", "sources"]);
+    } else if arguments.advisories {
+        deny.arg("advisories");
     }
     sh::run(deny.current_dir(sh::root()))?;
-    if arguments.licences {
+    if arguments.licences || arguments.advisories {
         return Ok(());
     }
     compare_all()
@@ -77,12 +82,15 @@ fn compare(since: &str) -> Result<()> {
     sh::run(check.current_dir(sh::root()))
 }
 
-/// A program of Cargo's registry, in exactly this version.
+/// Returns a program on the `PATH`, or builds this version of it from Cargo's registry.
 fn tool((name, version): (&str, &str)) -> Result<PathBuf> {
+    let installed = Command::new(name).arg("--version").output();
+    if installed.is_ok_and(|output| output.status.success()) {
+        return Ok(name.into());
+    }
     let tools = sh::target().join("tools");
-    let mut install = Command::new("cargo");
-    install.args(["install", "--quiet", "--locked", "--root"]);
+    let mut install = cargo::separate("install --quiet --locked --root");
     install.arg(&tools).arg(format!("{name}@{version}"));
-    sh::run(&mut install)?;
+    sh::run(install.args(cargo::is_short().then_some("--debug")))?;
     Ok(tools.join("bin").join(name))
 }

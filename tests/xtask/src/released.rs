@@ -5,13 +5,13 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use serde_json::Value;
-
+use crate::cargo;
 use crate::compat::broker::fresh;
 use crate::sh::{self, Result};
 
 /// Every released commit, oldest first.
-pub(crate) const COMMITS: [&str; 2] = ["df8bc90", "2be55e4"];
+pub(crate) const COMMITS: [&str; 2] = ["df8bc90", LAST];
+pub(crate) const LAST: &str = "2be55e4";
 
 /// The crates that the released examples import.
 const IMPORTS: [&str; 12] = [
@@ -28,6 +28,13 @@ const IMPORTS: [&str; 12] = [
     "serde_json",
     "tokio",
 ];
+
+/// The commits to compare with: all, or only the last in short mode.
+pub(crate) fn commits() -> impl Iterator<Item = &'static str> {
+    COMMITS
+        .into_iter()
+        .filter(|commit| *commit == LAST || !cargo::is_short())
+}
 
 /// Extracts the released source below the target directory.
 fn source(commit: &str) -> Result<PathBuf> {
@@ -51,38 +58,20 @@ fn source(commit: &str) -> Result<PathBuf> {
     Ok(source)
 }
 
-/// Returns the binary that `ODEON_RELEASED_BINARY` names, or builds those of all released commits.
-pub(crate) fn binaries() -> Result<Vec<PathBuf>> {
-    match std::env::var_os("ODEON_RELEASED_BINARY") {
-        Some(given) => Ok(vec![std::path::absolute(given)?]),
-        None => COMMITS.into_iter().map(build).collect(),
+/// Returns the binary that `ODEON_RELEASED_BINARY` names, or builds that of `commit`.
+pub(crate) fn binary(commit: &str) -> Result<PathBuf> {
+    if let Some(given) = std::env::var_os("ODEON_RELEASED_BINARY") {
+        return Ok(std::path::absolute(given)?);
     }
-}
-
-/// Returns the binary that `ODEON_RELEASED_BINARY` names, or builds that of the last release.
-pub(crate) fn last_binary() -> Result<PathBuf> {
-    match std::env::var_os("ODEON_RELEASED_BINARY") {
-        Some(given) => Ok(std::path::absolute(given)?),
-        None => build(COMMITS[COMMITS.len() - 1]),
-    }
-}
-
-fn build(commit: &str) -> Result<PathBuf> {
     let source = source(commit)?;
-    let target = source.with_file_name("target");
     eprintln!("building commit {commit}");
-    let mut cargo = Command::new("cargo");
-    cargo.args([
-        "build",
-        "--quiet",
-        "--locked",
-        "--workspace",
-        "--bin",
-        "odeon",
-        "--target-dir",
-    ]);
-    sh::run(cargo.arg(&target).current_dir(&source))?;
-    Ok(target.join("debug/odeon"))
+    let mut build =
+        cargo::separate("build --quiet --locked --package odeon --bin odeon --target-dir");
+    build.arg(source.with_file_name("target"));
+    if cargo::is_short() {
+        build.args(["--config", "profile.dev.package.\"*\".opt-level=0"]);
+    }
+    cargo::executable(build.current_dir(&source), "odeon")
 }
 
 /// `cargo xtask released-examples`: type-checks each released example against the libraries that
@@ -116,13 +105,8 @@ fn check_examples_of(commit: &str, libraries: &BTreeMap<String, String>) -> Resu
 
 /// Builds the current examples, and returns the library file of each of [`IMPORTS`].
 fn libraries() -> Result<BTreeMap<String, String>> {
-    let mut cargo = Command::new("cargo");
-    cargo.args(["build", "--quiet", "--workspace", "--examples"]);
-    cargo.arg("--message-format=json-render-diagnostics");
-    let messages = String::from_utf8(sh::output(cargo.current_dir(sh::root()))?)?;
     let mut libraries = BTreeMap::new();
-    for line in messages.lines() {
-        let message: Value = serde_json::from_str(line)?;
+    for message in cargo::messages(&mut cargo::command("build --quiet --workspace --examples"))? {
         let name = message["target"]["name"].as_str().unwrap_or_default();
         let file = message["filenames"][0].as_str().unwrap_or_default();
         // Procedural macros have their own build of serde, without `derive`.

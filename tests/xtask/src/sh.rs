@@ -64,14 +64,25 @@ pub(crate) fn pipe(command: &mut Command, input: &str) -> Result<String> {
     }
 }
 
-/// Runs a `cargo test` command whose arguments contain `--`. Fails if its filter selects no test.
+/// Runs a `cargo test` command whose arguments contain `--`. Fails if a filter after it selects no test.
 pub(crate) fn run_tests(cargo: &mut Command) -> Result<()> {
     let mut list = Command::new(cargo.get_program());
     list.args(cargo.get_args())
         .arg("--list")
         .current_dir(root());
-    if !String::from_utf8(output(&mut list)?)?.contains(": test") {
-        return Err(format!("{cargo:?} selects no test").into());
+    let listed = String::from_utf8(output(&mut list)?)?;
+    let options = cargo.get_args().filter_map(|argument| argument.to_str());
+    let options = options.skip_while(|argument| *argument != "--");
+    for filter in options
+        .filter(|option| !option.starts_with('-'))
+        .chain([""])
+    {
+        let mut names = listed
+            .lines()
+            .filter_map(|line| line.strip_suffix(": test"));
+        if !names.any(|name| name.contains(filter)) {
+            return Err(format!("'{filter}' selects no test in {cargo:?}").into());
+        }
     }
     run(cargo)
 }

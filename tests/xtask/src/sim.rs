@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use crate::cargo;
 use crate::sh::{self, Result};
 
 /// What to simulate.
@@ -11,7 +12,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 100)]
     seeds: u64,
     /// Run only this suite [default: all]
-    #[arg(long, value_parser = ["records", "money", "queues", "storage", "tiering"], conflicts_with = "bugs")]
+    #[arg(long, value_parser = ["records", "money", "queues", "storage", "tiering", "connect", "registry"])]
     suite: Option<String>,
     /// The first seed
     #[arg(long, default_value_t = 0)]
@@ -19,52 +20,39 @@ pub(crate) struct Arguments {
     /// The number of seeds that run concurrently [default: the number of cores]
     #[arg(long)]
     jobs: Option<usize>,
-    /// Instead, inject known bugs and check that each is found
-    #[arg(long)]
-    bugs: bool,
+    /// Instead, inject known bugs and check that each is found. Filters select tests by name [default: all]
+    #[arg(long, value_name = "FILTER", num_args = 0.., default_missing_value = "_found", conflicts_with = "suite")]
+    bugs: Vec<String>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let jobs = arguments.jobs.unwrap_or(cores).max(1);
-    match arguments.bugs {
-        true => sh::run_tests(
-            test("_found")
-                .arg("--include-ignored")
-                .args(["--test-threads", &jobs.to_string()]),
-        ),
-        false => {
-            let suite = arguments.suite.as_deref().unwrap_or_default();
-            let mut cargo = test(&format!("clustersim::tests::suite_{suite}"));
-            cargo
-                .env("ODEON_SIM_SEEDS", arguments.seeds.to_string())
-                .env("ODEON_SIM_FROM", arguments.from.to_string())
-                .env("ODEON_SIM_JOBS", jobs.to_string())
-                .env(
-                    "ODEON_SIM_HISTORY",
-                    u8::from(arguments.seeds == 1).to_string(),
-                );
-            sh::run_tests(&mut cargo)
-        }
+    if !arguments.bugs.is_empty() {
+        let options = format!("--include-ignored --test-threads={jobs}");
+        return sh::run_tests(test(&options).args(&arguments.bugs));
     }
+    let mut tests = match arguments.suite.as_deref() {
+        None => test("clustersim::tests::suite_ connectsim::no_seed registrysim::no_seed"),
+        Some(suite @ ("connect" | "registry")) => test(&format!("{suite}sim::no_seed")),
+        Some(suite) => test(&format!("clustersim::tests::suite_{suite}")),
+    };
+    let (from, seeds) = (arguments.from, arguments.seeds);
+    let range = format!("{from}..{}", from + seeds);
+    tests
+        .env("ODEON_CONNECT_SEEDS", &range)
+        .env("ODEON_REGISTRY_SEEDS", &range)
+        .env("ODEON_SIM_SEEDS", seeds.to_string())
+        .env("ODEON_SIM_FROM", from.to_string())
+        .env("ODEON_SIM_JOBS", jobs.to_string())
+        .env("ODEON_SIM_HISTORY", u8::from(seeds == 1).to_string());
+    sh::run_tests(&mut tests)
 }
 
-pub(crate) fn test(name: &str) -> Command {
-    let mut cargo = program();
-    cargo.args([name, "--", "--nocapture"]);
-    cargo
-}
-
-/// Builds and runs the simulations' program: optimized, and with the debug assertions that planted bugs
-/// need.
-pub(crate) fn program() -> Command {
-    let mut cargo = Command::new("cargo");
-    cargo.args(["test", "--quiet", "--profile", "sim"]).args([
-        "--package",
-        "odeon-tests",
-        "--test",
-        "simulated",
-    ]);
-    cargo.current_dir(sh::root());
-    cargo
+/// Runs simulations in the `sim` profile, which is optimized and has the debug assertions that injected bugs need.
+pub(crate) fn test(options: &str) -> Command {
+    let package = cargo::select("sim", "--package odeon-tests");
+    cargo::command(&format!(
+        "test --quiet {package} --test simulated -- --nocapture {options}"
+    ))
 }

@@ -9,6 +9,7 @@ use std::process::Command;
 use clap::{Args, Subcommand};
 use odeon_launcher::Process;
 
+use crate::cargo;
 use crate::compat::broker::{fresh, kafka_jars};
 use crate::compat::odeon;
 use crate::sh::{self, Result};
@@ -64,19 +65,8 @@ fn streams(profile: &str) -> Result<PathBuf> {
     if let Some(given) = std::env::var_os("ODEON_STREAMS_BINARY") {
         return Ok(sh::root().join(given));
     }
-    let mut cargo = Command::new("cargo");
-    cargo.args([
-        "build",
-        "--quiet",
-        "--package",
-        "odeon-streams-tests",
-        "--profile",
-        profile,
-    ]);
-    sh::run(cargo.current_dir(sh::root()))?;
-    Ok(sh::target()
-        .join(if profile == "dev" { "debug" } else { profile })
-        .join("streams"))
+    let package = cargo::select(profile, "--package odeon-streams-tests");
+    cargo::build(&(package + " --bin streams"), "streams")
 }
 
 pub(crate) fn twin(crash: bool) -> Result<()> {

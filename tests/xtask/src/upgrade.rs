@@ -17,7 +17,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         false => "crash::upgrade",
     });
     cargo.arg("--ignored");
-    for binary in released::binaries()? {
+    let mut binaries = Vec::new();
+    for commit in released::commits() {
+        binaries.push(released::binary(commit)?);
+    }
+    // A given binary replaces all of them.
+    binaries.dedup();
+    for binary in binaries {
         sh::run_tests(cargo.env("ODEON_RELEASED_BINARY", binary))?;
     }
     Ok(())

@@ -4,9 +4,12 @@
 //! program has Kafka's jars read each and write it again, and compares.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::cargo;
 use crate::codegen::fetch;
+use crate::compat::broker::fresh;
 use crate::sh::{self, Result};
 
 /// The crates whose `wire` tests write a corpus.
@@ -27,15 +30,14 @@ pub(crate) fn run() -> Result<()> {
 
     let mut java = Command::new("java");
     java.arg("-cp").arg(&class_path).arg("WireCheck");
-    for name in CRATES {
-        let corpus = folder.join(name);
-        let mut cargo = Command::new("cargo");
-        cargo
-            .current_dir(sh::root())
-            .env("ODEON_WIRE_CORPUS", &corpus);
-        cargo.args(["test", "--quiet", "--package", name, "--test", "wire", "--"]);
-        sh::run(cargo.args(["--ignored", "--exact", "the_corpus_is_written"]))?;
-        java.arg(corpus);
-    }
-    sh::run(&mut java)
+    let corpora = write_corpora(&folder)?;
+    sh::run(java.args(CRATES.map(|name| corpora.join(name))))
+}
+
+/// Returns a new directory below `parent`, with one file of samples for each of [`CRATES`].
+pub(crate) fn write_corpora(parent: &Path) -> Result<PathBuf> {
+    let corpora = fresh(&std::path::absolute(parent.join("corpora"))?)?;
+    let mut test = cargo::test("--test wire", "--ignored the_corpus_is_written");
+    sh::run_tests(test.env("ODEON_WIRE_CORPUS", &corpora))?;
+    Ok(corpora)
 }

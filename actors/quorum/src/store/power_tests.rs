@@ -221,7 +221,7 @@ fn live(seed: u64, death: u64, bug: Option<IgnoredSync>) -> Result<bool, String>
 fn a_power_cut_at_any_operation_loses_nothing_that_was_promised() {
     // `cargo xtask powercut` sets a larger number.
     let seeds = std::env::var("ODEON_POWER_SEEDS").ok();
-    for seed in 0..seeds.map_or(4, |seeds| seeds.parse::<u64>().unwrap() / 50) {
+    for seed in 0..seeds.map_or(4, |seeds| seeds.parse::<u64>().unwrap().div_ceil(50)) {
         let mut death = 0;
         while live(seed, death, None).unwrap_or_else(|why| panic!("{seed}/{death}: {why}")) {
             death += 1;

@@ -152,9 +152,10 @@ pub fn corpus(codecs: &[Codec]) -> String {
     lines
 }
 
-/// Writes the corpus to the file that the environment's `ODEON_WIRE_CORPUS` names.
+/// Writes the corpus to a file with the crate's name, in the directory `ODEON_WIRE_CORPUS`.
 #[allow(clippy::disallowed_methods)] // A test's own file, for another program to read.
 pub fn write_corpus(codecs: &[Codec]) {
-    let path = std::env::var_os("ODEON_WIRE_CORPUS").expect("ODEON_WIRE_CORPUS names a file");
+    let path = std::env::var_os("ODEON_WIRE_CORPUS").expect("ODEON_WIRE_CORPUS names a directory");
+    let path = std::path::Path::new(&path).join(env!("CARGO_PKG_NAME"));
     std::fs::write(path, corpus(codecs)).expect("the corpus can be written");
 }

@@ -12,15 +12,15 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::VERSION;
+use crate::cargo;
 use crate::compat::broker::fresh;
 use crate::sh::{self, Result};
 
 pub(super) fn check() -> Result<()> {
     let names = published()?;
-    let mut package = Command::new("cargo");
-    package.args(["package", "--quiet", "--no-verify", "--allow-dirty"]);
+    let mut package = cargo::command("package --quiet --no-verify --allow-dirty");
     package.args(names.iter().map(|name| format!("--package={name}")));
-    sh::run(package.current_dir(sh::root()))?;
+    sh::run(&mut package)?;
 
     let service =
         fresh(&std::env::temp_dir().join(format!("odeon-service-{}", std::process::id())))?;
@@ -35,9 +35,8 @@ pub(super) fn check() -> Result<()> {
 }
 
 fn published() -> Result<Vec<String>> {
-    let mut cargo = Command::new("cargo");
-    cargo.args(["metadata", "--format-version=1", "--no-deps"]);
-    let metadata: Value = serde_json::from_slice(&sh::output(cargo.current_dir(sh::root()))?)?;
+    let mut cargo = cargo::command("metadata --format-version=1 --no-deps");
+    let metadata: Value = serde_json::from_slice(&sh::output(&mut cargo)?)?;
     let packages = metadata["packages"].as_array().into_iter().flatten();
     let published = packages.filter(|package| package["publish"].is_null());
     Ok(published
@@ -79,9 +78,6 @@ fn check_service(service: &Path, names: &[String]) -> Result<()> {
     for file in ["Cargo.lock", "rust-toolchain.toml"] {
         fs::copy(sh::root().join(file), service.join(file))?;
     }
-    let mut check = Command::new("cargo");
-    check
-        .args(["check", "--workspace", "--all-features", "--target-dir"])
-        .arg(&target);
-    sh::run(check.current_dir(service))
+    let mut check = cargo::command("check --workspace --all-features --target-dir");
+    sh::run(check.arg(&target).current_dir(service))
 }

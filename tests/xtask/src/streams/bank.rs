@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use odeon_launcher::{Process, READY_LIMIT, free_port_pairs, poll, send_signal};
 
+use crate::cargo;
 use crate::compat::broker::fresh;
 use crate::compat::odeon;
 use crate::sh::{self, Result};
@@ -227,18 +228,9 @@ impl Bank {
     }
 }
 
-fn build() -> Result<PathBuf> {
-    let mut cargo = Command::new("cargo");
-    sh::run(
-        cargo
-            .args(["build", "--quiet", "--workspace", "--example", "bank"])
-            .current_dir(sh::root()),
-    )?;
-    Ok(sh::target().join("debug/examples/bank"))
-}
-
 pub(super) fn run(arguments: &Arguments) -> Result<()> {
     let mut consume = Command::new(odeon("dev")?);
+    let build = || cargo::build("--workspace --example bank", "bank");
     let mut bank = Bank {
         binary: arguments.binary.clone().map_or_else(build, Ok)?,
         home: fresh(&sh::target().join("streams/bank"))?,

@@ -48,7 +48,14 @@ impl Instance {
     /// Prints the time since its start, its CPU time and its peak memory, which it also returns, in bytes.
     fn report(&self, event: &str) -> Result<u64> {
         let id = self.process.id();
-        let peak = sh::status_kib(id, "VmHWM:").ok_or("the instance has ended")? * 1024;
+        let kib = |name| sh::status_kib(id, name).ok_or("the instance has ended");
+        // The allowance is too small for the code of an unoptimized build.
+        let code = if crate::cargo::is_short() {
+            kib("RssFile:")?
+        } else {
+            0
+        };
+        let peak = (kib("VmHWM:")? - code) * 1024;
         let stat = fs::read_to_string(format!("/proc/{id}/stat"))?;
         let ticks: f64 = stat
             .split(' ')

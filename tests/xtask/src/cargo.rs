@@ -1,0 +1,75 @@
+//! Builds programs and runs tests with Cargo.
+//!
+//! Builds in the dev profile select the whole workspace. That gives them the features of `cargo test --workspace`, so
+//! nothing is compiled twice. In short mode, the dev profile replaces every other profile.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::sh::{self, Result};
+
+/// The environment variable that `cargo xtask checks --short` sets to 1.
+pub(crate) const SHORT: &str = "ODEON_SHORT";
+
+pub(crate) fn is_short() -> bool {
+    std::env::var_os(SHORT).is_some_and(|value| value == "1")
+}
+
+/// Cargo in the project's root, with arguments that are separated by spaces.
+pub(crate) fn command(arguments: &str) -> Command {
+    let mut cargo = Command::new("cargo");
+    cargo
+        .args(arguments.split_whitespace())
+        .current_dir(sh::root());
+    cargo
+}
+
+/// A build that shares nothing with the workspace's, and needs neither debug information nor incremental state.
+pub(crate) fn separate(arguments: &str) -> Command {
+    let mut cargo = command(arguments);
+    cargo
+        .env("CARGO_PROFILE_DEV_DEBUG", "false")
+        .env("CARGO_INCREMENTAL", "0");
+    cargo
+}
+
+/// Returns the arguments that select a profile. Only optimized builds are limited to `packages`.
+pub(crate) fn select(profile: &str, packages: &str) -> String {
+    match profile == "dev" || is_short() {
+        true => "--workspace".to_owned(),
+        false => format!("--profile {profile} {packages}"),
+    }
+}
+
+/// Runs `cargo build`, and returns the absolute path of the executable `name`.
+pub(crate) fn build(arguments: &str, name: &str) -> Result<PathBuf> {
+    executable(&mut command(&format!("build --quiet {arguments}")), name)
+}
+
+/// Runs a build command, and returns the absolute path of the executable `name`.
+pub(crate) fn executable(build: &mut Command, name: &str) -> Result<PathBuf> {
+    let messages = messages(build)?;
+    let mut built = messages
+        .iter()
+        .filter(|message| message["target"]["name"] == name);
+    let path = built.find_map(|message| message["executable"].as_str().map(PathBuf::from));
+    Ok(path.ok_or(format!("{build:?} did not build the executable '{name}'"))?)
+}
+
+/// Runs a build command, and returns Cargo's JSON messages.
+pub(crate) fn messages(build: &mut Command) -> Result<Vec<Value>> {
+    build.arg("--message-format=json-render-diagnostics");
+    let text = String::from_utf8(sh::output(build)?)?;
+    text.lines()
+        .map(|line| Ok(serde_json::from_str(line)?))
+        .collect()
+}
+
+/// A command for [`sh::run_tests`] in the dev profile. `options` and later arguments go to the test harness.
+pub(crate) fn test(targets: &str, options: &str) -> Command {
+    command(&format!(
+        "test --quiet --workspace {targets} -- --nocapture {options}"
+    ))
+}
