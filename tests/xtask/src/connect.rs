@@ -3,7 +3,6 @@
 //! The suites are in `tests/connectors/suites/connect`. This builds the binaries and provides what they need.
 
 use std::fs;
-use std::process::Command;
 
 use clap::{Args, ValueEnum};
 
@@ -63,10 +62,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let (servers, compat) = (install::directory()?, compat.canonicalize()?);
     download.map_or(Ok(()), |download| download.install(&servers))?;
     let targets = "--test connectors --features odeon-connector-tests/servers";
-    let line =
-        format!("test --quiet --workspace {targets} -- --nocapture --ignored connect::{filter}");
-    let mut test = Command::new("cargo");
-    test.args(line.split(' ')).current_dir(sh::root());
+    let mut test = cargo::test(targets, &format!("--ignored connect::{filter}"));
     let odeon = odeon.canonicalize()?;
     // The suites write gigabytes, and the usual temporary directory may be in memory.
     test.env("TMPDIR", home.canonicalize()?)
