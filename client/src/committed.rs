@@ -133,7 +133,7 @@ pub(crate) fn fetch<'a>(
         let response = coordinator
             .call_patiently::<OffsetFetchRequest>(LAST_VERSION_WITH_NAMES, request, first_error)
             .await?;
-        let answers = read(response, &group)?.into_iter();
+        let answers = read(response, &group, partitions.unwrap_or_default())?.into_iter();
         let known = answers.filter_map(|(partition, answer)| {
             let committed = answer.transpose()?;
             Some(committed.map(|committed| (partition, committed)))
@@ -152,7 +152,7 @@ pub(crate) async fn fetch_now(
     let response = coordinator
         .call_now::<OffsetFetchRequest>(LAST_VERSION_WITH_NAMES, request, first_error)
         .await?;
-    read(response, &group)
+    read(response, &group, partitions)
 }
 
 fn first_error(response: &OffsetFetchResponse) -> i16 {
@@ -213,7 +213,12 @@ fn fetch_request(
     }
 }
 
-fn read(response: OffsetFetchResponse, group: &str) -> Result<PartitionResults, ClientError> {
+/// Fails unless every `requested` partition has a result. A broker reports one without a commit as offset -1.
+fn read(
+    response: OffsetFetchResponse,
+    group: &str,
+    requested: &[TopicPartition],
+) -> Result<PartitionResults, ClientError> {
     let what = || format!("read the offsets of group '{group}'");
     check(what, response.error_code, None)?;
     for answer in &response.groups {
@@ -258,7 +263,10 @@ fn read(response: OffsetFetchResponse, group: &str) -> Result<PartitionResults, 
             );
         }
     }
-    Ok(answers)
+    match requested.iter().find(|one| !answers.contains_key(*one)) {
+        Some(missing) => Err(ClientError::no_result(format!("{} ({missing})", what()))),
+        None => Ok(answers),
+    }
 }
 
 /// The offsets of a commit, grouped as in its request.

@@ -216,6 +216,12 @@ impl ClientError {
         Self::refused(what, ErrorCode::LeaderNotAvailable.code(), Some(message))
     }
 
+    /// A response without an error lacks the result of the operation `what`.
+    pub(crate) fn no_result(what: String) -> Self {
+        let message = "the broker's response has no result for it".to_owned();
+        Self::refused(what, ErrorCode::UnknownServerError.code(), Some(message))
+    }
+
     pub(crate) fn malformed(address: &Arc<str>, error: &DecodeError) -> Self {
         Self::Malformed {
             address: Arc::clone(address),

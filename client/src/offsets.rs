@@ -256,6 +256,15 @@ impl Client {
         let answers = answer.inspect_err(|_| forget_all())?;
         let mut failure = None;
         for (partition, code, offset) in answers {
+            // Every log has a start and an end. Only a search by timestamp can find nothing.
+            let is_bound = matches!(
+                asked.get(&partition),
+                Some(OffsetSpec::Earliest | OffsetSpec::Latest)
+            );
+            let code = match code {
+                0 if is_bound && offset.offset < 0 => ErrorCode::OffsetNotAvailable.code(),
+                code => code,
+            };
             if code == 0 {
                 found.insert(partition, Some(offset).filter(|found| found.offset >= 0));
                 continue;

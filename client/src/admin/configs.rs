@@ -316,11 +316,10 @@ impl Admin {
             Some(broker) => self.ask_broker(broker, request).await?,
             None => self.ask(request).await?,
         };
-        let mut entries = Vec::new();
-        for result in response.results {
-            entries.extend(details(&resource.subject(), result)?);
-        }
-        Ok(entries)
+        let subject = resource.subject();
+        let missing = || ClientError::no_result(format!("describe {subject}"));
+        let result = response.results.into_iter().next().ok_or_else(missing)?;
+        details(&subject, result)
     }
 
     /// Changes a topic's configuration atomically: either all changes apply or none does.

@@ -288,7 +288,7 @@ async fn describe_classic_group(
     let what = || format!("describe group '{group_id}'");
     let not_found = ErrorCode::GroupIdNotFound.code();
     let group = response.groups.into_iter().next();
-    let group = group.ok_or_else(|| ClientError::refused(what(), not_found, None))?;
+    let group = group.ok_or_else(|| ClientError::no_result(what()))?;
     check(what, group.error_code, group.error_message.as_ref())?;
     if group.group_state == "Dead" {
         return Err(ClientError::refused(what(), not_found, None));

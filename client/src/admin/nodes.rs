@@ -203,7 +203,9 @@ impl Admin {
         let addresses = addresses.collect();
         let topics = response.topics.into_iter();
         let mut partitions = topics.flat_map(|topic| topic.partitions);
-        let state = partitions.next().unwrap_or_default();
+        let state = partitions
+            .next()
+            .ok_or_else(|| ClientError::no_result(what()))?;
         check(what, state.error_code, state.error_message.as_ref())?;
         Ok((state, addresses))
     }

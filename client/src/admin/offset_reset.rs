@@ -180,8 +180,8 @@ impl Admin {
         };
         let mut changes = Vec::with_capacity(partitions.len());
         for partition in partitions {
-            let start_offset = starts.get(partition).copied().unwrap_or(0);
-            let end_offset = ends.get(partition).copied().unwrap_or(0).max(start_offset);
+            let start_offset = starts[partition];
+            let end_offset = ends[partition].max(start_offset);
             let old_offset = committed.get(partition).copied();
             let requested = match (target, old_offset) {
                 (OffsetTarget::Earliest, _) => start_offset,
@@ -209,6 +209,7 @@ impl Admin {
         Ok(changes)
     }
 
+    /// Only a search by timestamp omits partitions: those without a matching record.
     async fn offsets_of(
         &self,
         partitions: &BTreeSet<TopicPartition>,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition};
+use odeon_model::{NodeId, Offset, TopicPartition};
 use odeon_protocol::messages::describe_producers_request::TopicRequest;
 use odeon_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
@@ -130,9 +130,8 @@ impl Admin {
             })
             .await?;
         let what = || format!("describe transactional id '{transactional_id}'");
-        let not_found = ErrorCode::TransactionalIdNotFound.code();
         let state = response.transaction_states.into_iter().next();
-        let state = state.ok_or_else(|| ClientError::refused(what(), not_found, None))?;
+        let state = state.ok_or_else(|| ClientError::no_result(what()))?;
         check(what, state.error_code, None)?;
         let mut partitions = Vec::new();
         for topic in state.topics {

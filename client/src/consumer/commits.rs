@@ -252,7 +252,7 @@ impl Consumer {
         let mut failure = Ok(());
         for partition in wanted {
             let answer = match &answers {
-                Ok(answers) => answers.get(partition).cloned().unwrap_or(Ok(None)),
+                Ok(answers) => answers[partition].clone(),
                 Err(error) => Err(error.clone()),
             };
             match answer.and_then(|committed| self.begin(partition, committed)) {

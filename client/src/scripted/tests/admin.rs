@@ -5,7 +5,7 @@ use odeon_protocol::messages::list_offsets_response::{
 };
 
 use super::*;
-use crate::{Isolation, NewTopic, OffsetSpec};
+use crate::{Isolation, NewTopic, OffsetSpec, OffsetTarget};
 
 fn groups(ids: &[&str], code: ErrorCode) -> ListGroupsResponse {
     let group = |id: &&str| ListedGroup {
@@ -244,6 +244,33 @@ fn offsets_are_listed_by_the_newest_leader_in_its_epoch() {
         assert_eq!(
             sent[0].request.topics[0].partitions[0].current_leader_epoch,
             1
+        );
+    });
+}
+
+#[test]
+fn a_missing_result_is_an_error_and_not_a_default() {
+    scripted(|brokers| async move {
+        brokers.respond::<DescribeQuorumRequest>([DescribeQuorumResponse::default()]);
+        brokers.respond::<ListOffsetsRequest>([ListOffsetsResponse {
+            topics: vec![ListOffsetsTopicResponse {
+                name: "t".to_owned(),
+                partitions: vec![ListOffsetsPartitionResponse {
+                    offset: -1,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }],
+            ..Default::default()
+        }]);
+        let (admin, partitions) = (brokers.client().await.admin(), [partition()].into());
+        assert_mentions(&admin.quorum().await.unwrap_err(), "no result");
+        let ends = admin
+            .resolve_offsets(&partitions, OffsetTarget::Latest)
+            .await;
+        assert_eq!(
+            ends.unwrap_err().code(),
+            Some(ErrorCode::OffsetNotAvailable)
         );
     });
 }

@@ -428,3 +428,14 @@ fn polled_batches_advance_the_position_and_lag_ends_at_the_last_stable_offset() 
         assert!(consumer.assignment().is_empty());
     });
 }
+
+#[test]
+fn a_partition_that_offset_fetch_omits_is_not_reset() {
+    scripted(|brokers| async move {
+        serve_logs(&brokers);
+        let mut consumer = member(&brokers, -1).await;
+        brokers.respond::<OffsetFetchRequest>([OffsetFetchResponse::default()]);
+        assert_mentions(&consumer.poll(3 * SECOND).await.unwrap_err(), "no result");
+        assert_eq!(consumer.position(&partition()), None);
+    });
+}
