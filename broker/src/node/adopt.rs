@@ -145,7 +145,10 @@ impl Node {
         let name = topic.name.clone();
         let (adopted, settings) = self.adopt_from(&cluster, topic, progress).await?;
         for note in settings.notes {
-            tracing::warn!(topic = name, "imported a topic with other settings: {note}");
+            tracing::warn!(
+                topic = name,
+                "an imported topic differs from its source: {note}"
+            );
         }
         Ok(adopted)
     }
@@ -171,7 +174,15 @@ impl Node {
             return Box::pin(self.adopt_share_state(cluster, checked, topic.validate_only)).await;
         }
         let reports: Vec<SourceReport> = checked.iter().map(|(_, report)| report.clone()).collect();
-        let settings = self.settings_of(cluster, &topic, &reports).await;
+        let mut settings = self.settings_of(cluster, &topic, &reports).await;
+        for (source, report) in &checked {
+            if source.has_remote_records(report) {
+                settings.notes.push(format!(
+                    "records of {} before offset {} are only in remote storage and are not imported",
+                    source.partition, report.log_start
+                ));
+            }
+        }
         topic.configs = settings.configs.clone().into_iter().collect();
         let new = new_topic(&handle, &topic, &topic.sources);
         create(&handle, new.clone(), true).await?;

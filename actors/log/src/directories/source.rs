@@ -8,6 +8,7 @@ use odeon_model::{LeaderEpoch, Offset, TopicPartition, Uuid};
 
 use crate::error::{At, LogError, Result};
 use crate::format::checkpoint::{self, LOG_START, RECOVERY_POINT};
+use crate::format::head::LOG_HEAD;
 use crate::format::meta::{CLEAN_SHUTDOWN, LOCK, has_journal};
 use crate::format::names::{
     LOG, SNAPSHOT, SWAP, TXN_INDEX, parse_dir_name, parse_offset, parse_stray_dir_name,
@@ -29,6 +30,7 @@ pub struct LogSource {
     clean: bool,
     recovery_point: Offset,
     log_start: Option<Offset>,
+    is_tiered: bool,
 }
 
 /// What [`LogSource::check`] found.
@@ -97,6 +99,7 @@ impl LogSource {
             clean: disk.exists(&root.join(CLEAN_SHUTDOWN)),
             recovery_point: known(RECOVERY_POINT)?.unwrap_or(0),
             log_start: known(LOG_START)?,
+            is_tiered: disk.exists(&folder.join(LOG_HEAD)),
             size_bytes,
             partition,
             folder,
@@ -190,6 +193,11 @@ impl LogSource {
         report.log_end = end.max(report.log_start);
         report.latest_epoch = report.latest_epoch.max(self.checkpointed_epoch(disk)?);
         Ok(report)
+    }
+
+    /// Returns whether Odeon's remote storage may have records before the start in `report`. They are not imported.
+    pub fn has_remote_records(&self, report: &SourceReport) -> bool {
+        self.is_tiered && self.log_start.unwrap_or(0) < report.log_start
     }
 
     fn checkpointed_epoch(&self, disk: &SharedDisk) -> Result<Option<LeaderEpoch>> {

@@ -361,3 +361,26 @@ fn the_head_of_format_9_is_read_and_every_flipped_bit_is_detected() {
         assert!(LogHead::decode(&bytes).is_none_or(|head| head.encode() == bytes));
     }
 }
+
+#[test]
+fn an_adopted_tiered_log_reports_its_remote_records_and_starts_after_them() {
+    for moves in [false, true] {
+        let (two, _log, mut writer) = filled();
+        evict(&mut writer, 20);
+        let folder = two.manager.set_aside(&partition()).unwrap();
+        let disk: SharedDisk = Arc::new(two.disk.clone());
+        let source = LogSource::find(&disk, &folder).unwrap().remove(0);
+        let report = source.check(&disk, &mut |_| ()).unwrap();
+        assert!(source.has_remote_records(&report));
+        let adoption = Adoption {
+            source,
+            report,
+            partition: partition(),
+            topic_id: TOPIC_ID,
+            moves,
+        };
+        let log = two.manager.adopt(&adoption, &mut |_| ()).unwrap().log;
+        assert_eq!(offsets(&log), [20, 20, 40]);
+        assert_eq!(read_from(&log.reader(), 20), [(20, 10), (30, 10)]);
+    }
+}
