@@ -75,10 +75,10 @@ pub struct Trouble {
 }
 
 impl Trouble {
-    /// Returns `None` for a log that was closed or deleted, which is not a failure.
+    /// Returns `None` for a log that was closed, deleted or truncated, which is not a failure.
     fn of(error: &LogError) -> Option<Self> {
         let retry = match error {
-            LogError::Closed { .. } => return None,
+            LogError::Closed { .. } | LogError::Changing { .. } => return None,
             _ if error.is_out_of_room() || error.is_out_of_descriptors() => SHORTAGE_RETRY,
             _ => RETRY,
         };

@@ -36,9 +36,10 @@ use odeon_model::ErrorCode;
 /// Maps a log error to the Kafka error code that a client receives.
 pub fn log_error_code(error: &LogError) -> ErrorCode {
     match error {
-        LogError::Fenced { .. } | LogError::Closed { .. } | LogError::StaleEpoch { .. } => {
-            ErrorCode::NotLeaderOrFollower
-        }
+        LogError::Fenced { .. }
+        | LogError::Closed { .. }
+        | LogError::Changing { .. }
+        | LogError::StaleEpoch { .. } => ErrorCode::NotLeaderOrFollower,
         LogError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
         LogError::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
         LogError::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,

@@ -40,6 +40,12 @@ pub enum LogError {
         /// The log's partition.
         partition: TopicPartition,
     },
+    /// Every attempt of a read overlapped a truncation or a replacement of segments. A later read may succeed.
+    #[error("the log of {partition} was truncated or rewritten during the read; try again")]
+    Changing {
+        /// The log's partition.
+        partition: TopicPartition,
+    },
     /// The offset is in the log, but only the remote store has it.
     #[error("offset {offset} of {partition} is only in remote storage")]
     Tiered {

@@ -1,7 +1,7 @@
 //! Reads a log concurrently with its writer.
 //!
 //! A read uses a snapshot of the list of segments. Segments that retention removes stay readable through open files. A
-//! read that overlaps a truncation is repeated.
+//! read that overlaps a truncation is repeated, and fails with `Changing` if every attempt overlaps one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -70,7 +70,7 @@ impl LogReader {
     ///
     /// # Errors
     /// `OffsetOutOfRange` unless log start ≤ `offset` ≤ log end; `Tiered` below the local start; `Corrupt`;
-    /// `Io` and `Offline`.
+    /// `Changing`; `Io` and `Offline`.
     pub fn read(
         &self,
         offset: Offset,
@@ -285,8 +285,7 @@ impl LogReader {
         attempt: impl Fn(u64) -> Result<T>,
     ) -> Result<T> {
         let shared = &*self.shared;
-        let mut tries = 0;
-        loop {
+        for _ in 0..RETRIES {
             shared.check_usable()?;
             let generation = shared.generation.load(Ordering::Acquire);
             let segments = shared.segments();
@@ -296,23 +295,23 @@ impl LogReader {
             let outcome = attempt(generation);
             // The attempt would skip a segment that local retention has just removed.
             offset.map_or(Ok(()), |offset| self.check_local(offset))?;
-            tries += 1;
             let steady = generation.is_multiple_of(2)
                 && shared.generation.load(Ordering::Acquire) == generation
                 // A failure may come from a segment that was removed under the read.
                 && (outcome.is_ok() || Arc::ptr_eq(&segments, &shared.segments()));
-            if steady || tries == RETRIES {
+            if steady {
                 if outcome.is_err() {
                     shared.check_usable()?;
                 }
-                if !steady {
-                    // A file that was removed during the read is not a disk failure.
-                    return outcome;
-                }
                 return shared.judge(outcome);
             }
+            // Compaction and moves swap segments in memory under this lock, so one swap cannot outlast the attempts.
+            drop(lock(&shared.copies));
             std::thread::yield_now();
         }
+        shared.check_usable()?;
+        let partition = shared.partition.clone();
+        Err(LogError::Changing { partition })
     }
 
     fn check_range(&self, offset: Offset) -> Result<()> {

@@ -262,3 +262,17 @@ fn a_sync_that_overlaps_a_truncation_publishes_nothing() {
     sync(&mut writer);
     assert_eq!(log.view().flushed(), 40);
 }
+
+#[test]
+fn a_read_during_a_truncation_fails_and_a_later_one_succeeds() {
+    let bed = Bed::new();
+    let log = bed.create(small_segments());
+    let mut writer = log.take_lease(lease(0)).unwrap();
+    append(&mut writer, batch(3));
+    log.shared.turn();
+    let error = log.reader().read(0, 1024, 3, true).unwrap_err();
+    assert!(matches!(error, LogError::Changing { .. }), "{error}");
+    assert!(!error.takes_dir_offline() && log.is_whole());
+    log.shared.turn();
+    assert_eq!(read_from(&log.reader(), 0), [(0, 3)]);
+}
