@@ -26,12 +26,10 @@ pub(crate) fn command(arguments: &str) -> Command {
     cargo
 }
 
-/// A build that shares nothing with the workspace's, and needs neither debug information nor incremental state.
+/// A build that shares nothing with the workspace's, and needs no incremental state.
 pub(crate) fn separate(arguments: &str) -> Command {
     let mut cargo = command(arguments);
-    cargo
-        .env("CARGO_PROFILE_DEV_DEBUG", "false")
-        .env("CARGO_INCREMENTAL", "0");
+    cargo.env("CARGO_INCREMENTAL", "0");
     cargo
 }
 
