@@ -173,6 +173,13 @@ impl Target {
     }
 }
 
+/// Unregistering broker 1 is a valid request, after which the node reports that its replicas may have lost records.
+fn may_unregister_the_node(frame: &[u8]) -> bool {
+    let key = (ApiKey::UnregisterBroker as i16).to_be_bytes();
+    let mut after_correlation_id = frame.windows(4).skip(12);
+    frame.get(4..6) == Some(&key) && after_correlation_id.any(|id| id == 1_i32.to_be_bytes())
+}
+
 /// Sends frames one after the other, with a new connection whenever the old one was closed or has
 /// something to wait for.
 async fn attack(address: SocketAddr, samples: Arc<Vec<Sample>>, seed: u64, frames: usize) -> usize {
@@ -181,6 +188,9 @@ async fn attack(address: SocketAddr, samples: Arc<Vec<Sample>>, seed: u64, frame
     let mut answers = 0;
     for _ in 0..frames {
         let attack = mutate::frame(&mut rng, &samples);
+        if may_unregister_the_node(&attack) {
+            continue;
+        }
         connection.send_bytes(&attack).await;
         match connection.receive(Duration::from_millis(40)).await {
             Reply::Frame(_) => answers += 1,
