@@ -1,5 +1,5 @@
-//! A partition's folder outside the log directories, as Apache Kafka or a node left it: finding and
-//! checking it, for [`LogManager::adopt`](crate::LogManager::adopt). Nothing here writes.
+//! Finds and validates a partition directory that Apache Kafka or another node wrote, for
+//! [`LogManager::adopt`](crate::LogManager::adopt). It never changes the partition's files.
 
 use std::path::{Path, PathBuf};
 
@@ -15,18 +15,18 @@ use crate::format::names::{
 };
 use crate::format::scan::scan;
 
-/// A partition's folder that somebody else wrote.
+/// A partition directory outside this node's log directories.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogSource {
-    /// Where it is.
+    /// The directory's path.
     pub folder: PathBuf,
-    /// What its name says.
+    /// The partition in the directory's name.
     pub partition: TopicPartition,
-    /// What its `partition.metadata` says; `None` if there is none.
+    /// The topic id in `partition.metadata`, if that file exists.
     pub topic_id: Option<Uuid>,
-    /// Bytes of batches in it.
+    /// The total size of the segments.
     pub size_bytes: u64,
-    /// Its log directory was closed properly: nothing in it may be torn.
+    /// Whether the broker shut down cleanly, so that no write may be incomplete.
     clean: bool,
     recovery_point: Offset,
     log_start: Option<Offset>,
@@ -42,25 +42,25 @@ pub struct SourceReport {
     pub log_end: Offset,
     /// The newest leader epoch of a batch or of the checkpoint.
     pub latest_epoch: Option<LeaderEpoch>,
-    /// Sound batches.
+    /// The number of valid batches.
     pub batches: u64,
-    /// Bytes behind the last sound batch, which a killed writer left unfinished.
+    /// The bytes of an incomplete write after the last valid batch.
     pub torn_bytes: u64,
-    /// Whether offsets are missing within it, as compaction leaves it.
+    /// Whether the offsets have gaps, as after compaction.
     pub compacted: bool,
     /// The largest timestamp of each closed segment, milliseconds since 1970; -1 for none.
     pub closed_segments_ms: Vec<i64>,
 }
 
-/// Keeps others from a log directory for as long as it lives.
+/// Locks a log directory until it is dropped.
 #[derive(Debug)]
 pub struct SourceLock {
     _lock: Option<Box<dyn DirLock>>,
 }
 
 impl LogSource {
-    /// The partitions at `path`: the one whose folder it is, or all those in a log directory. Folders
-    /// that a node set aside as strays count; deleted ones do not.
+    /// Returns the partitions at `path`, which is a partition directory or a log directory. Stray
+    /// partitions are included, and deleted ones are not.
     ///
     /// # Errors
     /// `Io`; `Corrupt` for a damaged `partition.metadata` or checkpoint.
@@ -106,12 +106,12 @@ impl LogSource {
         })
     }
 
-    /// The log directory that holds the folder.
+    /// The log directory that contains the partition.
     pub fn root(&self) -> &Path {
         self.folder.parent().unwrap_or(Path::new("/"))
     }
 
-    /// Makes sure that nobody writes the folder, for as long as the answer is kept.
+    /// Prevents a broker from using the log directory until the lock is dropped.
     ///
     /// # Errors
     /// `Locked` while a broker, Apache Kafka's or ours, uses its log directory; `Io`.
@@ -130,10 +130,10 @@ impl LogSource {
         }
     }
 
-    /// Reads every batch and checks it, CRC included. `progress` hears how many bytes more are done.
+    /// Validates every batch, including its CRC. `progress` receives the bytes read since its last call.
     ///
     /// # Errors
-    /// `Corrupt` for anything that a killed writer cannot have left: all but an unfinished end behind
+    /// `Corrupt` for anything that a crash cannot cause, that is, all but an incomplete last write after
     /// the recovery point. Also for batches older than format 2. `JournalNotReplayed`; `Io`.
     pub fn check(&self, disk: &SharedDisk, progress: &mut dyn FnMut(u64)) -> Result<SourceReport> {
         // A stray was synced when it was set aside.
@@ -219,8 +219,8 @@ fn partition_of(name: &str) -> Option<TopicPartition> {
     parse_dir_name(name).or_else(|| parse_stray_dir_name(name))
 }
 
-/// The segments of a folder in their order. A finished compaction's output counts in place of what
-/// it replaces, once recovery has put it there; until then both are sound, and both are checked.
+/// Returns the segments in order. A finished compaction's output replaces its sources only once
+/// recovery has renamed it; until then both are valid, and both are checked.
 fn segments(disk: &SharedDisk, folder: &Path) -> Result<Vec<(Offset, PathBuf)>> {
     let entries = disk.read_dir(folder).at("listing", folder)?;
     Ok(entries
@@ -229,7 +229,7 @@ fn segments(disk: &SharedDisk, folder: &Path) -> Result<Vec<(Offset, PathBuf)>> 
         .collect())
 }
 
-/// Whether a file of a partition's folder is taken over; indexes are made anew from the batches.
+/// Whether a file is imported. Indexes are rebuilt from the batches.
 pub(crate) fn is_taken_over(name: &str) -> bool {
     let plain = name.strip_suffix(SWAP).unwrap_or(name);
     [LOG, SNAPSHOT, TXN_INDEX]

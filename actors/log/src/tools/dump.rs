@@ -1,4 +1,4 @@
-//! What the files of a partition's folder say, for people, and what is wrong with them.
+//! Decodes the files of a partition directory for display, and reports corruption.
 //!
 //! | file | read as | checked |
 //! |---|---|---|
@@ -10,7 +10,7 @@
 //! | `leader-epoch-checkpoint` | epochs | format, ascending |
 //! | `partition.metadata`, the checkpoints of a log directory | ids and offsets | format |
 //!
-//! Files that a deletion or a compaction renamed are read by their first name. Nothing is written.
+//! Files that a deletion or a compaction renamed are read as their original type. Nothing is written.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -36,16 +36,16 @@ use crate::format::txn_index::AbortedTxn;
 
 mod indexes;
 
-/// One thing that a file says, or that is wrong with it.
+/// An entry of a file, or a fault in it.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Dumped {
-    /// A sound batch.
+    /// A valid batch.
     Batch {
         /// Where it begins in the file.
         position: u64,
         /// Its header.
         header: BatchHeader,
-        /// All of it.
+        /// The whole batch.
         bytes: Bytes,
     },
     /// An entry of an offset index.
@@ -66,9 +66,9 @@ pub enum Dumped {
     Aborted(AbortedTxn),
     /// A producer's state.
     Producer {
-        /// Who.
+        /// The producer's id.
         producer_id: ProducerId,
-        /// What is known of it.
+        /// Its state.
         entry: Box<ProducerEntry>,
     },
     /// A leader epoch.
@@ -77,20 +77,20 @@ pub enum Dumped {
     TopicId(Uuid),
     /// An offset of a partition.
     Checkpoint {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
         /// The offset.
         offset: Offset,
     },
-    /// Something that is not as it must be.
+    /// A description of corruption.
     Fault(String),
 }
 
-/// Reads a file of a partition's folder, or every one of a folder in turn, and tells what is in it.
-/// `begin` hears which file comes next.
+/// Passes the entries of a file, or of each file in a partition directory, to `visit`.
+/// `begin` is called before each file.
 ///
 /// # Errors
-/// `UnknownFile` for a file of another kind; `Io`. What is wrong within a file is a
+/// `UnknownFile` for a file of another kind; `Io`. Corruption within a file is a
 /// [`Dumped::Fault`], and the rest of that file is not read.
 pub fn dump(
     disk: &SharedDisk,
