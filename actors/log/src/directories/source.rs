@@ -220,7 +220,7 @@ fn partition_of(name: &str) -> Option<TopicPartition> {
 }
 
 /// Returns the segments in order. A finished compaction's output replaces its sources only once
-/// recovery has renamed it; until then both are valid, and both are checked.
+/// recovery has renamed it; until then the sources are returned.
 fn segments(disk: &SharedDisk, folder: &Path) -> Result<Vec<(Offset, PathBuf)>> {
     let entries = disk.read_dir(folder).at("listing", folder)?;
     Ok(entries
