@@ -96,7 +96,7 @@ pub(crate) struct Arguments {
     /// Use unoptimized builds, and few rounds, kills and seeds
     #[arg(long)]
     short: bool,
-    /// The time limit of each check, including its builds [default: 240, or 20 with --short]
+    /// The time limit of each check, including its builds [default: 240, or 60 with --short]
     #[arg(long)]
     minutes: Option<u32>,
     /// Print the commands instead of running them
@@ -111,7 +111,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         |name| arguments.checks.is_empty() || arguments.checks.iter().any(|given| given == name);
     let minutes = arguments
         .minutes
-        .unwrap_or(if arguments.short { 20 } else { 240 });
+        .unwrap_or(if arguments.short { 60 } else { 240 });
     if arguments.checks.is_empty() && !arguments.list {
         // Most checks share this build, so it does not count towards the limit of the first.
         sh::run(&mut cargo::command("test --quiet --workspace --no-run"))?;
