@@ -5,7 +5,7 @@
 //! CaughtUp           -> Active: start from the committed image and stage the activation records
 //! Decide             -> decide on the proposed image, stage the records, queue a Flush
 //! Flush              -> propose all staged records as one change, after the earlier ones
-//! Written            -> send the replies, or go on standby if the write failed
+//! Written            -> send the replies, or become a standby if the write failed
 //! RoleChanged(other) -> Standby: pending replies report an unknown outcome
 //! ```
 //!
