@@ -2,6 +2,7 @@
 //!
 //! A request is retried until the API timeout, so a broker may receive it twice. A failure to connect is not retried.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -95,6 +96,17 @@ pub struct CreatedTopic {
 
 /// One result for each named resource, in the order of the response.
 pub type Results<T> = Vec<(String, Result<T, ClientError>)>;
+
+/// Appends an error for each requested topic that has no result.
+fn fail_missing_topics<T>(action: &str, mut requested: BTreeSet<&str>, results: &mut Results<T>) {
+    for (name, _) in results.iter() {
+        requested.remove(name.as_str());
+    }
+    for name in requested {
+        let error = ClientError::no_result(format!("{action} topic '{name}'"));
+        results.push((name.to_owned(), Err(error)));
+    }
+}
 
 /// The admin client: describes and changes topics, groups, configuration and brokers. Group requests go to the
 /// group's coordinator; any broker accepts the others.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::iter::once;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::BoxFuture;
 use odeon_model::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -129,10 +130,22 @@ pub(crate) fn fetch<'a>(
 ) -> BoxFuture<'a, Result<Offsets, ClientError>> {
     Box::pin(async move {
         let group = Arc::clone(&coordinator.key);
-        let request = |version| fetch_request(&group, partitions, version);
+        // Before version 8, an empty response means that the group has no offsets.
+        let lists_groups = AtomicBool::new(false);
+        let request = |version: i16| {
+            lists_groups.store(version >= 8, Ordering::Relaxed);
+            fetch_request(&group, partitions, version)
+        };
         let response = coordinator
             .call_patiently::<OffsetFetchRequest>(LAST_VERSION_WITH_NAMES, request, first_error)
             .await?;
+        if partitions.is_none()
+            && lists_groups.load(Ordering::Relaxed)
+            && response.groups.is_empty()
+        {
+            let what = format!("read the offsets of group '{group}'");
+            return Err(ClientError::no_result(what));
+        }
         let answers = read(response, &group, partitions.unwrap_or_default())?.into_iter();
         let known = answers.filter_map(|(partition, answer)| {
             let committed = answer.transpose()?;
@@ -389,6 +402,12 @@ pub(crate) fn commit<'a>(
                 };
                 check(what, commit_code(one.error_code), None)?;
             }
+        }
+        let requested: usize = topics.iter().map(|one| one.partitions.len()).sum();
+        let reported: usize = response.topics.iter().map(|one| one.partitions.len()).sum();
+        if reported < requested {
+            let what = format!("commit offsets for group '{group}'");
+            return Err(ClientError::no_result(what));
         }
         commit.check(&group)
     })

@@ -1,5 +1,7 @@
 //! The client's error type, and the classification that decides which errors are retried.
 
+use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -305,6 +307,26 @@ pub(crate) fn check(
         return Ok(());
     }
     Err(ClientError::refused(what(), code, message.cloned()))
+}
+
+/// Returns the result of a request for one item, or fails if the response has none.
+pub(crate) fn first_result<T>(
+    what: impl FnOnce() -> String,
+    results: impl IntoIterator<Item = T>,
+) -> Result<T, ClientError> {
+    let first = results.into_iter().next();
+    first.ok_or_else(|| ClientError::no_result(what()))
+}
+
+/// Fails if any requested items are `missing` from a response, and names the first.
+pub(crate) fn check_complete<T: Display + Ord>(
+    what: impl FnOnce() -> String,
+    missing: &BTreeSet<T>,
+) -> Result<(), ClientError> {
+    match missing.first() {
+        Some(item) => Err(ClientError::no_result(format!("{} ({item})", what()))),
+        None => Ok(()),
+    }
 }
 
 #[cfg(test)]

@@ -87,6 +87,9 @@ impl Admin {
             |response| response.results.first().map_or(0, |one| one.error_code),
         );
         let results = response.await?.results;
+        if results.len() < acls.len() {
+            return Err(ClientError::no_result(what()));
+        }
         let mut results = results.iter();
         results.try_for_each(|one| check(what, one.error_code, one.error_message.as_ref()))
     }
@@ -168,8 +171,12 @@ impl Admin {
                     .map_or(0, |one| one.error_code)
             },
         );
+        let results = response.await?.filter_results;
+        if results.len() < request.filters.len() {
+            return Err(ClientError::no_result(what()));
+        }
         let mut deleted = Vec::new();
-        for result in response.await?.filter_results {
+        for result in results {
             check(what, result.error_code, result.error_message.as_ref())?;
             for one in result.matching_acls {
                 check(what, one.error_code, one.error_message.as_ref())?;

@@ -13,9 +13,9 @@ use odeon_protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-use super::{Admin, Results};
+use super::{Admin, Results, fail_missing_topics};
 use crate::ClientError;
-use crate::error::check;
+use crate::error::{check, first_result};
 
 // The resource types of the protocol.
 const TOPIC: i8 = 2;
@@ -288,6 +288,8 @@ impl Admin {
                     results.push((topic, details(&subject, result)));
                 }
             }
+            let requested = topics.iter().copied().collect();
+            fail_missing_topics("describe the configs of", requested, &mut results);
             Ok(results)
         })
     }
@@ -377,10 +379,8 @@ impl Admin {
                 .await?
             }
         };
-        for result in response.responses {
-            let what = || format!("change {}", resource.subject());
-            check(what, result.error_code, result.error_message.as_ref())?;
-        }
-        Ok(())
+        let what = || format!("change {}", resource.subject());
+        let result = first_result(what, response.responses)?;
+        check(what, result.error_code, result.error_message.as_ref())
     }
 }

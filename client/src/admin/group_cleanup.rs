@@ -1,6 +1,6 @@
 //! Removing static members and committed offsets from a group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use odeon_model::{ErrorCode, TopicPartition};
 use odeon_protocol::messages::leave_group_request::MemberIdentity;
@@ -12,7 +12,7 @@ use odeon_protocol::messages::{LeaveGroupRequest, OffsetDeleteRequest};
 use super::Admin;
 use crate::ClientError;
 use crate::coordinator::Coordinator;
-use crate::error::check;
+use crate::error::{check, check_complete};
 
 impl Admin {
     /// Removes static members from a group by their `group.instance.id`, so that the group rebalances without waiting
@@ -39,6 +39,7 @@ impl Admin {
         let response = coordinator
             .call::<LeaveGroupRequest>(i16::MAX, timeout, request, |response| response.error_code)
             .await?;
+        let what = || format!("remove members from group '{group_id}'");
         let of_members = response.members.iter().map(|member| member.error_code);
         for code in of_members.chain([response.error_code]) {
             let is_absent = matches!(
@@ -46,11 +47,20 @@ impl Admin {
                 ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound
             );
             if !is_absent {
-                let what = || format!("remove members from group '{group_id}'");
                 check(what, code, None)?;
             }
         }
-        Ok(())
+        // A response with a top-level error lists no members.
+        if response.error_code != 0 {
+            return Ok(());
+        }
+        let mut missing: BTreeSet<_> = instance_ids.iter().copied().collect();
+        for member in &response.members {
+            if let Some(id) = &member.group_instance_id {
+                missing.remove(id.as_str());
+            }
+        }
+        check_complete(what, &missing)
     }
 
     /// Deletes a group's committed offsets of these partitions.
@@ -85,12 +95,15 @@ impl Admin {
             .await?;
         let what = || format!("delete offsets of group '{group_id}'");
         check(what, response.error_code, None)?;
+        let mut missing: BTreeSet<_> = partitions.iter().cloned().collect();
         for topic in response.topics {
-            for partition in topic.partitions {
-                let what = || format!("{} in {}-{}", what(), topic.name, partition.partition_index);
-                check(what, partition.error_code, None)?;
+            for one in topic.partitions {
+                let partition = TopicPartition::new(topic.name.as_str(), one.partition_index);
+                missing.remove(&partition);
+                let what = || format!("{} in {partition}", what());
+                check(what, one.error_code, None)?;
             }
         }
-        Ok(())
+        check_complete(what, &missing)
     }
 }

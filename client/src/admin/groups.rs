@@ -15,7 +15,7 @@ use super::Admin;
 use crate::committed::{self, CommittedOffset, Committer};
 use crate::consumer::assignor::decode_assignment;
 use crate::coordinator::Coordinator;
-use crate::error::check;
+use crate::error::{check, first_result};
 use crate::{ClientError, FoundOffset, Isolation, OffsetSpec};
 
 /// A group as returned by [`Admin::list_groups`].
@@ -153,11 +153,9 @@ impl Admin {
                     .map_or(0, |result| result.error_code)
             })
             .await?;
-        for result in response.results {
-            let what = || format!("delete group '{group_id}'");
-            check(what, result.error_code, result.error_message.as_ref())?;
-        }
-        Ok(())
+        let what = || format!("delete group '{group_id}'");
+        let result = first_result(what, response.results)?;
+        check(what, result.error_code, result.error_message.as_ref())
     }
 
     /// Returns all offsets that a group has committed.
@@ -236,9 +234,8 @@ async fn describe_consumer_group(
             response.groups.first().map_or(0, |group| group.error_code)
         })
         .await?;
-    let Some(group) = response.groups.into_iter().next() else {
-        return Ok(None);
-    };
+    let what = || format!("describe group '{group_id}'");
+    let group = first_result(what, response.groups)?;
     let code = ErrorCode::from_code(group.error_code);
     if matches!(
         code,
@@ -246,7 +243,6 @@ async fn describe_consumer_group(
     ) {
         return Ok(None);
     }
-    let what = || format!("describe group '{group_id}'");
     check(what, group.error_code, group.error_message.as_ref())?;
     let members = group.members.into_iter().map(|member| {
         let topics = member.assignment.topic_partitions.into_iter();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use odeon_model::ErrorCode;
 
-use super::{Admin, Results};
+use super::{Admin, Results, fail_missing_topics};
 use crate::ClientError;
 use crate::retry::Deadline;
 
@@ -26,7 +26,7 @@ impl Admin {
         let mut backoff = client.backoff();
         let mut finished = Results::new();
         loop {
-            let (results, throttle) = match attempt(pending.clone()).await {
+            let (mut results, throttle) = match attempt(pending.clone()).await {
                 Ok(response) => response,
                 Err(error) if finished.is_empty() => return Err(error),
                 // The caller must still learn which topics were changed.
@@ -39,6 +39,7 @@ impl Admin {
                     return Ok(finished);
                 }
             };
+            fail_missing_topics("change", pending.iter().map(name).collect(), &mut results);
             let (throttled, others): (Vec<_>, Vec<_>) =
                 results.into_iter().partition(|(_, result)| {
                     result.as_ref().is_err_and(|error| {

@@ -1,7 +1,7 @@
 //! Describes the brokers and the metadata quorum, starts reassignments and preferred elections, and unregisters
 //! brokers. All changes are sent to the controller.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use odeon_protocol::messages::{
 use odeon_protocol::{RESTARTS_TAG, RawTaggedField};
 
 use super::{Admin, ElectionType};
-use crate::error::check;
+use crate::error::{check, check_complete};
 use crate::{Broker, ClientError};
 
 /// A broker that is registered with the controller.
@@ -248,13 +248,19 @@ impl Admin {
             .await?;
         let what = || "reassign partitions".to_owned();
         check(what, response.error_code, response.error_message.as_ref())?;
+        let mut missing: BTreeSet<_> = placements
+            .iter()
+            .map(|one| TopicPartition::new(one.topic.as_str(), one.partition))
+            .collect();
         for topic in response.responses {
             for one in topic.partitions {
-                let what = || format!("reassign {}-{}", topic.name, one.partition_index);
+                let partition = TopicPartition::new(topic.name.as_str(), one.partition_index);
+                missing.remove(&partition);
+                let what = || format!("reassign {partition}");
                 check(what, one.error_code, one.error_message.as_ref())?;
             }
         }
-        Ok(())
+        check_complete(what, &missing)
     }
 
     /// Elects the preferred replica of each partition as its leader, if that replica is in sync.

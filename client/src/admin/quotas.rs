@@ -7,7 +7,7 @@ use odeon_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasReq
 
 use super::Admin;
 use crate::ClientError;
-use crate::error::check;
+use crate::error::{check, first_result};
 
 /// The quotas of one entity.
 ///
@@ -95,10 +95,8 @@ impl Admin {
                 |answer| answer.entries.first().map_or(0, |one| one.error_code),
             )
             .await?;
-        for result in response.entries {
-            let what = || "change quotas".to_owned();
-            check(what, result.error_code, result.error_message.as_ref())?;
-        }
-        Ok(())
+        let what = || "change quotas".to_owned();
+        let result = first_result(what, response.entries)?;
+        check(what, result.error_code, result.error_message.as_ref())
     }
 }

@@ -1,5 +1,6 @@
 //! Reassignments in progress, and leader elections.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odeon_model::{ErrorCode, NodeId, TopicPartition};
@@ -13,7 +14,7 @@ use odeon_protocol::messages::{
 
 use super::Admin;
 use crate::ClientError;
-use crate::error::check;
+use crate::error::{check, check_complete};
 use crate::metadata::by_topic;
 
 /// A partition whose replicas are being moved.
@@ -127,18 +128,21 @@ impl Admin {
             .await?;
         let what = || "cancel reassignments".to_owned();
         check(what, response.error_code, response.error_message.as_ref())?;
+        let mut missing: BTreeSet<_> = partitions.iter().cloned().collect();
         let mut cancelled = Vec::new();
         for topic in response.responses {
             for one in topic.partitions {
+                let partition = TopicPartition::new(topic.name.as_str(), one.partition_index);
+                missing.remove(&partition);
                 if one.error_code == ErrorCode::NoReassignmentInProgress.code() {
                     continue;
                 }
-                let partition = TopicPartition::new(topic.name.as_str(), one.partition_index);
                 let what = || format!("cancel the reassignment of {partition}");
                 check(what, one.error_code, one.error_message.as_ref())?;
                 cancelled.push(partition);
             }
         }
+        check_complete(what, &missing)?;
         Ok(cancelled)
     }
 
@@ -179,11 +183,14 @@ impl Admin {
                 },
             )
             .await?;
-        check(|| "elect leaders".to_owned(), response.error_code, None)?;
+        let what = || "elect leaders".to_owned();
+        check(what, response.error_code, None)?;
+        let mut missing: BTreeSet<_> = partitions.iter().cloned().collect();
         let mut results = Vec::new();
         for topic in response.replica_election_results {
             for one in topic.partition_result {
                 let partition = TopicPartition::new(topic.topic.as_str(), one.partition_id);
+                missing.remove(&partition);
                 let what = || format!("elect a leader for {partition}");
                 let result = match ErrorCode::from_code(one.error_code) {
                     ErrorCode::ElectionNotNeeded => Ok(false),
@@ -192,6 +199,7 @@ impl Admin {
                 results.push((partition, result));
             }
         }
+        check_complete(what, &missing)?;
         Ok(results)
     }
 }

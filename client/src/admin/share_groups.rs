@@ -1,7 +1,7 @@
 //! Describes share groups (KIP-932) with their lag, and sets and deletes their start offsets. All requests go to the
 //! group's coordinator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join;
 use odeon_model::{ErrorCode, Offset, TopicPartition};
@@ -19,7 +19,7 @@ use odeon_protocol::messages::{
 use super::{Admin, DescribedGroup, GroupMember};
 use crate::ClientError;
 use crate::coordinator::Coordinator;
-use crate::error::check;
+use crate::error::{check, check_complete, first_result};
 
 /// A group of any kind, with its members and offsets. See [`Admin::group_status`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,21 +86,19 @@ impl Admin {
             .await?;
         let what = || format!("read the offsets of share group '{group_id}'");
         let (mut offsets, mut lags) = (BTreeMap::new(), BTreeMap::new());
-        for result in response.groups {
-            check(what, result.error_code, result.error_message.as_ref())?;
-            for topic in result.topics {
-                for one in topic.partitions {
-                    check(what, one.error_code, one.error_message.as_ref())?;
-                    let partition =
-                        TopicPartition::new(topic.topic_name.as_str(), one.partition_index);
-                    if let Ok(lag) = u64::try_from(one.lag) {
-                        lags.insert(partition.clone(), lag);
-                    }
-                    offsets.insert(
-                        partition,
-                        (one.start_offset >= 0).then_some(one.start_offset),
-                    );
+        let result = first_result(what, response.groups)?;
+        check(what, result.error_code, result.error_message.as_ref())?;
+        for topic in result.topics {
+            for one in topic.partitions {
+                check(what, one.error_code, one.error_message.as_ref())?;
+                let partition = TopicPartition::new(topic.topic_name.as_str(), one.partition_index);
+                if let Ok(lag) = u64::try_from(one.lag) {
+                    lags.insert(partition.clone(), lag);
                 }
+                offsets.insert(
+                    partition,
+                    (one.start_offset >= 0).then_some(one.start_offset),
+                );
             }
         }
         Ok(Some(GroupStatus {
@@ -149,13 +147,16 @@ impl Admin {
             .await?;
         let what = || format!("set the offsets of share group '{group_id}'");
         check(what, response.error_code, response.error_message.as_ref())?;
+        let mut missing: BTreeSet<_> = offsets.keys().cloned().collect();
         for topic in response.responses {
             for one in topic.partitions {
-                let what = || format!("{} in {}-{}", what(), topic.topic_name, one.partition_index);
+                let partition = TopicPartition::new(topic.topic_name.as_str(), one.partition_index);
+                missing.remove(&partition);
+                let what = || format!("{} in {partition}", what());
                 check(what, one.error_code, one.error_message.as_ref())?;
             }
         }
-        Ok(())
+        check_complete(what, &missing)
     }
 
     /// Deletes a share group's offsets in a topic, so that `share.auto.offset.reset` applies again.
@@ -182,8 +183,8 @@ impl Admin {
             .await?;
         let what = || format!("delete the offsets of share group '{group_id}' in {topic}");
         check(what, response.error_code, response.error_message.as_ref())?;
-        let mut results = response.responses.iter();
-        results.try_for_each(|one| check(what, one.error_code, one.error_message.as_ref()))
+        let result = first_result(what, response.responses)?;
+        check(what, result.error_code, result.error_message.as_ref())
     }
 }
 
@@ -205,11 +206,11 @@ async fn describe(
         })
         .await?;
     let absent = [ErrorCode::GroupIdNotFound, ErrorCode::UnsupportedVersion].map(ErrorCode::code);
-    let mut groups = response.groups.into_iter();
-    let Some(group) = groups.find(|group| !absent.contains(&group.error_code)) else {
-        return Ok(None);
-    };
     let what = || format!("describe share group '{group_id}'");
+    let group = first_result(what, response.groups)?;
+    if absent.contains(&group.error_code) {
+        return Ok(None);
+    }
     check(what, group.error_code, group.error_message.as_ref())?;
     let members = group.members.into_iter().map(|member| {
         let assignment = member.assignment.topic_partitions.iter().flat_map(|topic| {

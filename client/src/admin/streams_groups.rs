@@ -9,7 +9,7 @@ use odeon_protocol::messages::StreamsGroupDescribeRequest;
 use super::groups::{DescribedGroup, GroupMember};
 use crate::ClientError;
 use crate::coordinator::Coordinator;
-use crate::error::check;
+use crate::error::{check, first_result};
 
 /// Returns `None` unless the group is a streams group. A member's assignment is the input of its active tasks.
 pub(super) async fn describe(
@@ -38,14 +38,11 @@ pub(super) async fn describe(
         ErrorCode::GroupIdNotFound.code(),
         ErrorCode::UnsupportedVersion.code(),
     ];
-    let Some(group) = response
-        .groups
-        .into_iter()
-        .find(|group| !absent.contains(&group.error_code))
-    else {
-        return Ok(None);
-    };
     let what = || format!("describe group '{group_id}'");
+    let group = first_result(what, response.groups)?;
+    if absent.contains(&group.error_code) {
+        return Ok(None);
+    }
     check(what, group.error_code, group.error_message.as_ref())?;
     let mut inputs = BTreeMap::new();
     for one in group

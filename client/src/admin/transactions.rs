@@ -17,7 +17,7 @@ use odeon_protocol::messages::{
 use super::Admin;
 use crate::ClientError;
 use crate::coordinator::{Coordinated, Coordinator};
-use crate::error::check;
+use crate::error::{check, check_complete, first_result};
 use crate::metadata::by_topic;
 
 /// A transactional id as returned by [`Admin::list_transactions`].
@@ -169,6 +169,7 @@ impl Admin {
         partitions: &[TopicPartition],
     ) -> Result<Vec<OpenTransaction>, ClientError> {
         let mut open = Vec::new();
+        let mut missing: BTreeSet<_> = partitions.iter().cloned().collect();
         for (leader, led) in self.by_current_leader(partitions).await? {
             let topics = by_topic(led.iter().map(|one| (one, one.partition))).into_iter();
             let topics = topics.map(|(name, partition_indexes)| TopicRequest {
@@ -184,6 +185,7 @@ impl Admin {
             for topic in response.topics {
                 for one in topic.partitions {
                     let partition = TopicPartition::new(topic.name.as_str(), one.partition_index);
+                    missing.remove(&partition);
                     let what = || format!("describe the producers of {partition}");
                     check(what, one.error_code, one.error_message.as_ref())?;
                     let producers = one.active_producers.iter();
@@ -199,6 +201,7 @@ impl Admin {
                 }
             }
         }
+        check_complete(|| "describe producers".to_owned(), &missing)?;
         open.sort_by_key(|one| (one.partition.clone(), one.start_offset));
         Ok(open)
     }
@@ -303,12 +306,10 @@ impl Admin {
         let leaders = self.by_current_leader(std::slice::from_ref(partition));
         for leader in leaders.await?.into_keys() {
             let response = self.client.broker(leader).await?.call(&request).await?;
-            for topic in response.markers.iter().flat_map(|marker| &marker.topics) {
-                for result in &topic.partitions {
-                    let what = || format!("abort a transaction in {partition}");
-                    check(what, result.error_code, None)?;
-                }
-            }
+            let what = || format!("abort a transaction in {partition}");
+            let topics = response.markers.iter().flat_map(|marker| &marker.topics);
+            let result = first_result(what, topics.flat_map(|topic| &topic.partitions))?;
+            check(what, result.error_code, None)?;
         }
         Ok(())
     }

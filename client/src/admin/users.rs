@@ -12,7 +12,7 @@ use odeon_sasl::scram::{self, ITERATIONS, SALT_BYTES, ScramHash};
 
 use super::Admin;
 use crate::ClientError;
-use crate::error::check;
+use crate::error::{check, first_result};
 
 /// One SCRAM credential of a user. A broker reveals neither keys nor salts.
 ///
@@ -141,8 +141,7 @@ impl Admin {
                 |response| response.results.first().map_or(0, |one| one.error_code),
             )
             .await?;
-        let mut results = response.results.iter();
-        results
-            .try_for_each(|result| check(&what, result.error_code, result.error_message.as_ref()))
+        let result = first_result(&what, response.results)?;
+        check(what, result.error_code, result.error_message.as_ref())
     }
 }

@@ -5,7 +5,10 @@ use odeon_protocol::messages::list_offsets_response::{
 };
 
 use super::*;
-use crate::{Isolation, NewTopic, OffsetSpec, OffsetTarget};
+use crate::{
+    Acl, AclOperation, AclResourceType, Isolation, NewTopic, OffsetSpec, OffsetTarget,
+    OpenTransaction, Placement, ScramHash,
+};
 
 fn groups(ids: &[&str], code: ErrorCode) -> ListGroupsResponse {
     let group = |id: &&str| ListedGroup {
@@ -146,6 +149,7 @@ fn a_coordinator_is_found_although_the_usual_broker_is_stale() {
     scripted(|brokers| async move {
         brokers.on(|broker, _: &FindCoordinatorRequest| coordinator(broker.min(2)));
         brokers.on(|broker, _: &OffsetFetchRequest| OffsetFetchResponse {
+            groups: vec![Default::default()],
             error_code: if broker == 1 {
                 ErrorCode::NotCoordinator.code()
             } else {
@@ -272,5 +276,86 @@ fn a_missing_result_is_an_error_and_not_a_default() {
             ends.unwrap_err().code(),
             Some(ErrorCode::OffsetNotAvailable)
         );
+    });
+}
+
+#[test]
+fn admin_calls_fail_if_the_response_omits_a_requested_item() {
+    scripted(|brokers| async move {
+        let mut with_new_groups = versions();
+        with_new_groups
+            .api_keys
+            .extend([77, 89, 90, 91, 92].map(|api_key| ApiVersion {
+                api_key,
+                max_version: 1,
+                ..Default::default()
+            }));
+        brokers.respond::<ApiVersionsRequest>([with_new_groups]);
+        let admin = brokers.client().await.admin();
+        macro_rules! assert_no_result {
+            ($($request:ty => $call:expr,)*) => {$(
+                brokers.respond::<$request>([Default::default()]);
+                let error = Box::pin($call).await.expect_err(stringify!($call));
+                assert_mentions(&error, "no result");
+            )*};
+        }
+        let (partitions, offsets) = ([partition()], [(partition(), 0)].into());
+        let acl = Acl::allow("User:u", AclOperation::Write, AclResourceType::Topic, "t");
+        let placement = Placement {
+            topic: "t".to_owned(),
+            partition: 0,
+            replicas: vec![1],
+        };
+        let open = OpenTransaction {
+            partition: partition(),
+            producer_id: 7,
+            producer_epoch: 0,
+            coordinator_epoch: 0,
+            start_offset: 0,
+            last_timestamp_ms: 0,
+        };
+        assert_no_result! {
+            CreateTopicsRequest => async { admin.create_topics(&[NewTopic::named("t")], false).await?.remove(0).1 },
+            DeleteTopicsRequest => async { admin.delete_topics(&["t"]).await?.remove(0).1 },
+            CreatePartitionsRequest => admin.create_partitions("t", 2),
+            DescribeConfigsRequest => admin.topic_configs("t"),
+            IncrementalAlterConfigsRequest => admin.alter_topic_configs("t", &[]),
+            CreateAclsRequest => admin.create_acls(&[acl]),
+            DeleteAclsRequest => admin.delete_acls(&[Default::default()]),
+            AlterClientQuotasRequest => admin.alter_client_quotas(&Default::default(), &Default::default()),
+            AlterUserScramCredentialsRequest => admin.delete_scram_credential("u", ScramHash::Sha512),
+            AlterPartitionReassignmentsRequest => admin.reassign_partitions(&[placement]),
+            AlterPartitionReassignmentsRequest => admin.cancel_reassignments(&partitions),
+            ElectLeadersRequest => admin.elect_preferred(&[("t".to_owned(), 0)]),
+            DescribeProducersRequest => admin.open_transactions(&partitions),
+            WriteTxnMarkersRequest => admin.abort_transaction(&open),
+            DeleteGroupsRequest => admin.delete_group("g"),
+            LeaveGroupRequest => admin.remove_static_members("g", &["m"]),
+            OffsetFetchRequest => admin.group_offsets("g"),
+            OffsetCommitRequest => admin.alter_group_offsets("g", &offsets),
+            OffsetDeleteRequest => admin.delete_group_offsets("g", &partitions),
+            AlterShareGroupOffsetsRequest => admin.alter_share_group_offsets("g", &offsets),
+            DeleteShareGroupOffsetsRequest => admin.delete_share_group_offsets("g", "t"),
+        }
+        // The client tries these requests in turn. A result with the given code makes it send the next one.
+        macro_rules! assert_each_step_fails {
+            ($($request:ty => $code:ident,)*) => {$(
+                assert_no_result! { $request => admin.group_status("g"), }
+                brokers.on(|_, _: &$request| {
+                    let mut response = <$request as Request>::Response::default();
+                    response.groups.push(Default::default());
+                    response.groups[0].error_code = ErrorCode::$code.code();
+                    response
+                });
+            )*};
+        }
+        assert_each_step_fails! {
+            ConsumerGroupDescribeRequest => GroupIdNotFound,
+            DescribeGroupsRequest => GroupIdNotFound,
+            StreamsGroupDescribeRequest => GroupIdNotFound,
+            ShareGroupDescribeRequest => None,
+            DescribeShareGroupOffsetsRequest => None,
+        }
+        Box::pin(admin.group_status("g")).await.unwrap();
     });
 }

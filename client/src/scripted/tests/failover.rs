@@ -70,7 +70,10 @@ fn the_consumer_leaves_a_leader_that_hangs_or_looks_idle() {
 #[test]
 fn group_and_transaction_requests_leave_a_hung_coordinator() {
     scripted(|brokers| async move {
-        brokers.respond::<OffsetFetchRequest>([OffsetFetchResponse::default()]);
+        brokers.respond::<OffsetFetchRequest>([OffsetFetchResponse {
+            groups: vec![Default::default()],
+            ..Default::default()
+        }]);
         let client = brokers.client_of(2).await;
         let both = async {
             brokers.respond::<FindCoordinatorRequest>([1, 1, 2].map(coordinator));
