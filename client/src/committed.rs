@@ -318,7 +318,16 @@ impl<'a> CommitTopics<'a> {
         }
     }
 
-    /// Fails if an offset was omitted.
+    /// Fails if the response has fewer results than the request has partitions.
+    pub(crate) fn check_result_count(&self, group: &str, count: usize) -> Result<(), ClientError> {
+        if count < self.topics.values().map(Vec::len).sum() {
+            let what = format!("commit offsets for group '{group}'");
+            return Err(ClientError::no_result(what));
+        }
+        Ok(())
+    }
+
+    /// Fails if an offset was omitted from the request.
     pub(crate) fn check(&self, group: &str) -> Result<(), ClientError> {
         let Some(partition) = self.recreated else {
             return Ok(());
@@ -403,12 +412,8 @@ pub(crate) fn commit<'a>(
                 check(what, commit_code(one.error_code), None)?;
             }
         }
-        let requested: usize = topics.iter().map(|one| one.partitions.len()).sum();
-        let reported: usize = response.topics.iter().map(|one| one.partitions.len()).sum();
-        if reported < requested {
-            let what = format!("commit offsets for group '{group}'");
-            return Err(ClientError::no_result(what));
-        }
+        let results = response.topics.iter().map(|one| one.partitions.len());
+        commit.check_result_count(&group, results.sum())?;
         commit.check(&group)
     })
 }

@@ -17,7 +17,7 @@ use odeon_protocol::messages::{
 
 use crate::committed::{CommitTopics, Offsets, commit_code};
 use crate::coordinator::Coordinator;
-use crate::error::check;
+use crate::error::{check, first_result};
 use crate::producer::batch::{Identity, TransactionVersion};
 use crate::retry::millis;
 use crate::{ClientError, GroupMetadata};
@@ -95,13 +95,18 @@ pub(super) fn add_partition<'a>(
         let code = |response: &AddPartitionsToTxnResponse| {
             let topics = response.results_by_topic_v3_and_below.iter();
             let mut partitions = topics.flat_map(|topic| &topic.results_by_partition);
-            partitions.next().map_or(0, |one| one.partition_error_code)
+            partitions.next().map(|one| one.partition_error_code)
         };
         let response = coordinator
-            .call_patiently::<AddPartitionsToTxnRequest>(LAST_ADD_FOR_CLIENTS, request, code)
+            .call_patiently::<AddPartitionsToTxnRequest>(
+                LAST_ADD_FOR_CLIENTS,
+                request,
+                |response| code(response).unwrap_or(0),
+            )
             .await?;
         let what = || format!("add {partition} to the transaction");
-        classify(what, code(&response))
+        let code = first_result(what, code(&response)).map_err(ClientError::aborts)?;
+        classify(what, code)
     })
 }
 
@@ -167,7 +172,11 @@ pub(super) async fn commit_offsets(
         .call_patiently::<TxnOffsetCommitRequest>(newest, request, code)
         .await?;
     let what = || format!("commit offsets of group '{}'", group.group_id());
-    classify(what, commit_code(code(&response)))
+    classify(what, commit_code(code(&response)))?;
+    let results = response.topics.iter().map(|one| one.partitions.len());
+    commit
+        .check_result_count(group.group_id(), results.sum())
+        .map_err(ClientError::aborts)
 }
 
 fn topics(commit: &CommitTopics<'_>) -> Vec<TxnOffsetCommitRequestTopic> {

@@ -3,7 +3,9 @@
 use odeon_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 
 use super::*;
-use crate::{Acks, ProducerConfig, Record, TransactionalConfig};
+use crate::committed::Committer;
+use crate::coordinator::Coordinator;
+use crate::{Acks, GroupMetadata, ProducerConfig, Record, TransactionalConfig};
 
 pub(super) fn produced(code: ErrorCode) -> ProduceResponse {
     ProduceResponse {
@@ -147,4 +149,42 @@ fn only_a_definite_error_of_a_commit_is_reported_as_an_abort() {
             );
         });
     }
+}
+
+#[test]
+fn a_response_without_a_requested_partition_aborts_the_transaction() {
+    scripted(|brokers| async move {
+        // Only transaction version 1 adds partitions with a request.
+        brokers.respond::<ApiVersionsRequest>([ApiVersionsResponse {
+            finalized_features: Vec::new(),
+            ..versions()
+        }]);
+        brokers.respond::<AddPartitionsToTxnRequest>([Default::default()]);
+        brokers.respond::<AddOffsetsToTxnRequest>([Default::default()]);
+        brokers.respond::<TxnOffsetCommitRequest>([Default::default()]);
+        brokers.respond::<EndTxnRequest>([Default::default()]);
+        let client = brokers.client().await;
+        let group = GroupMetadata {
+            coordinator: Coordinator::new(client.clone(), "g"),
+            committer: Committer::outsider(),
+            topic_ids: Default::default(),
+        };
+        let config = TransactionalConfig::new("id");
+        let mut producer = client.transactional_producer(config).await.unwrap();
+        for sends_offsets in [false, true] {
+            let transaction = producer.begin().await.unwrap();
+            let sent = match sends_offsets {
+                true => transaction.send_offsets(&group, [(partition(), 1)]).await,
+                false => transaction.send(record()).await.map(drop),
+            };
+            assert_mentions(&sent.unwrap_err(), "no result");
+            let error = transaction.commit().await.unwrap_err();
+            assert!(
+                matches!(error, ClientError::TransactionAborted { .. }),
+                "{error}"
+            );
+        }
+        let ended = brokers.sent::<EndTxnRequest>();
+        assert!(ended.iter().all(|one| !one.request.committed));
+    });
 }
