@@ -320,7 +320,7 @@ impl<'a> CommitTopics<'a> {
 
     /// Fails if the response has fewer results than the request has partitions.
     pub(crate) fn check_result_count(&self, group: &str, count: usize) -> Result<(), ClientError> {
-        if count < self.topics.values().map(Vec::len).sum() {
+        if count < self.topics.values().map(Vec::len).sum::<usize>() {
             let what = format!("commit offsets for group '{group}'");
             return Err(ClientError::no_result(what));
         }
