@@ -183,8 +183,7 @@ impl Admin {
                 },
             )
             .await?;
-        let what = || "elect leaders".to_owned();
-        check(what, response.error_code, None)?;
+        check(|| "elect leaders".to_owned(), response.error_code, None)?;
         let mut missing: BTreeSet<_> = partitions.iter().cloned().collect();
         let mut results = Vec::new();
         for topic in response.replica_election_results {
@@ -199,7 +198,10 @@ impl Admin {
                 results.push((partition, result));
             }
         }
-        check_complete(what, &missing)?;
+        for partition in missing {
+            let error = ClientError::no_result(format!("elect a leader for {partition}"));
+            results.push((partition, Err(error)));
+        }
         Ok(results)
     }
 }

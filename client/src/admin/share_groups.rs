@@ -183,8 +183,15 @@ impl Admin {
             .await?;
         let what = || format!("delete the offsets of share group '{group_id}' in {topic}");
         check(what, response.error_code, response.error_message.as_ref())?;
-        let result = first_result(what, response.responses)?;
-        check(what, result.error_code, result.error_message.as_ref())
+        match response.responses.first() {
+            Some(result) => check(what, result.error_code, result.error_message.as_ref()),
+            // This is Kafka's response for a group that has never had offsets.
+            None => Err(ClientError::refused(
+                what(),
+                ErrorCode::UnknownTopicOrPartition.code(),
+                Some("the group has no offsets in this topic".to_owned()),
+            )),
+        }
     }
 }
 

@@ -6,8 +6,8 @@ use odeon_protocol::messages::list_offsets_response::{
 
 use super::*;
 use crate::{
-    Acl, AclOperation, AclResourceType, Isolation, NewTopic, OffsetSpec, OffsetTarget,
-    OpenTransaction, Placement, ScramHash,
+    Acl, AclOperation, AclResourceType, ElectionType, Isolation, NewTopic, OffsetSpec,
+    OffsetTarget, OpenTransaction, Placement, ScramHash,
 };
 
 fn groups(ids: &[&str], code: ErrorCode) -> ListGroupsResponse {
@@ -326,7 +326,9 @@ fn admin_calls_fail_if_the_response_omits_a_requested_item() {
             AlterUserScramCredentialsRequest => admin.delete_scram_credential("u", ScramHash::Sha512),
             AlterPartitionReassignmentsRequest => admin.reassign_partitions(&[placement]),
             AlterPartitionReassignmentsRequest => admin.cancel_reassignments(&partitions),
-            ElectLeadersRequest => admin.elect_preferred(&[("t".to_owned(), 0)]),
+            ElectLeadersRequest => async {
+                admin.elect_leaders(ElectionType::Preferred, &partitions).await?.remove(0).1
+            },
             DescribeProducersRequest => admin.open_transactions(&partitions),
             WriteTxnMarkersRequest => admin.abort_transaction(&open),
             DeleteGroupsRequest => admin.delete_group("g"),
@@ -335,8 +337,10 @@ fn admin_calls_fail_if_the_response_omits_a_requested_item() {
             OffsetCommitRequest => admin.alter_group_offsets("g", &offsets),
             OffsetDeleteRequest => admin.delete_group_offsets("g", &partitions),
             AlterShareGroupOffsetsRequest => admin.alter_share_group_offsets("g", &offsets),
-            DeleteShareGroupOffsetsRequest => admin.delete_share_group_offsets("g", "t"),
         }
+        brokers.respond::<DeleteShareGroupOffsetsRequest>([Default::default()]);
+        let deleted = admin.delete_share_group_offsets("g", "t").await;
+        assert_mentions(&deleted.unwrap_err(), "has no offsets");
         // The client tries these requests in turn. A result with the given code makes it send the next one.
         macro_rules! assert_each_step_fails {
             ($($request:ty => $code:ident,)*) => {$(

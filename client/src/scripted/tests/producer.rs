@@ -185,6 +185,7 @@ fn a_response_without_a_requested_partition_aborts_the_transaction() {
             );
         }
         let ended = brokers.sent::<EndTxnRequest>();
-        assert!(ended.iter().all(|one| !one.request.committed));
+        let committed = Vec::from_iter(ended.iter().map(|one| one.request.committed));
+        assert_eq!(committed, [false, false]);
     });
 }
