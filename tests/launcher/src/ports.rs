@@ -1,7 +1,7 @@
 //! Loopback ports that stay free until their server starts, and while it restarts.
 //!
-//! A process claims a block of TCP ports by holding the UDP port with the block's first number, and returns no port
-//! twice.
+//! A process claims a block of ports by holding the UDP port with the block's first number. It returns no port twice,
+//! and never that first one, because some servers also listen with UDP.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
@@ -33,7 +33,7 @@ pub fn free_port() -> u16 {
             .find_map(claim)
             .expect("a block of ports is free");
         claims.push(socket);
-        *unused = first..first + BLOCK;
+        *unused = first + 2..first + BLOCK;
     }
 }
 
