@@ -18,7 +18,7 @@ use odeon_protocol::messages::offset_fetch_request::{
 use odeon_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse};
 
 use crate::coordinator::Coordinator;
-use crate::error::check;
+use crate::error::{check, check_complete};
 use crate::metadata::by_topic;
 use crate::{ClientError, Cluster};
 
@@ -276,10 +276,9 @@ fn read(
             );
         }
     }
-    match requested.iter().find(|one| !answers.contains_key(*one)) {
-        Some(missing) => Err(ClientError::no_result(format!("{} ({missing})", what()))),
-        None => Ok(answers),
-    }
+    let missing = requested.iter().filter(|one| !answers.contains_key(*one));
+    check_complete(what, &missing.collect())?;
+    Ok(answers)
 }
 
 /// The offsets of a commit, grouped as in its request.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_kernel::clock::timeout;
 use odeon_model::config::HostPort;
-use odeon_model::{NodeId, Offset, PartitionId, TopicPartition};
+use odeon_model::{ErrorCode, NodeId, Offset, PartitionId, TopicPartition};
 use odeon_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -266,8 +266,8 @@ impl Admin {
     /// Elects the preferred replica of each partition as its leader, if that replica is in sync.
     ///
     /// # Errors
-    /// The cluster rejects the request or does not respond. A partition whose leader cannot change is not an
-    /// error.
+    /// The cluster does not respond, or rejects the request or a partition, such as one that does not exist. A
+    /// partition whose preferred replica is not in sync keeps its leader, which is not an error.
     pub async fn elect_preferred(
         &self,
         partitions: &[(String, PartitionId)],
@@ -276,9 +276,11 @@ impl Admin {
             .iter()
             .map(|(topic, partition)| TopicPartition::new(topic.as_str(), *partition))
             .collect();
-        self.elect_leaders(ElectionType::Preferred, &partitions)
-            .await?;
-        Ok(())
+        let results = self.elect_leaders(ElectionType::Preferred, &partitions);
+        let mut errors = results.await?.into_iter().filter_map(|(_, one)| one.err());
+        errors
+            .find(|error| error.code() != Some(ErrorCode::PreferredLeaderNotAvailable))
+            .map_or(Ok(()), Err)
     }
 
     /// Unregisters a broker that has been removed permanently.

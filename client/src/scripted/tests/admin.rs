@@ -1,4 +1,5 @@
 use odeon_protocol::messages::create_topics_response::CreatableTopicResult;
+use odeon_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use odeon_protocol::messages::list_groups_response::ListedGroup;
 use odeon_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -326,6 +327,7 @@ fn admin_calls_fail_if_the_response_omits_a_requested_item() {
             AlterUserScramCredentialsRequest => admin.delete_scram_credential("u", ScramHash::Sha512),
             AlterPartitionReassignmentsRequest => admin.reassign_partitions(&[placement]),
             AlterPartitionReassignmentsRequest => admin.cancel_reassignments(&partitions),
+            ElectLeadersRequest => admin.elect_preferred(&[("t".to_owned(), 0)]),
             ElectLeadersRequest => async {
                 admin.elect_leaders(ElectionType::Preferred, &partitions).await?.remove(0).1
             },
@@ -361,5 +363,32 @@ fn admin_calls_fail_if_the_response_omits_a_requested_item() {
             DescribeShareGroupOffsetsRequest => None,
         }
         Box::pin(admin.group_status("g")).await.unwrap();
+    });
+}
+
+#[test]
+fn a_preferred_election_fails_for_a_rejected_partition_but_not_for_a_lagging_replica() {
+    scripted(|brokers| async move {
+        let admin = brokers.client().await.admin();
+        for (code, fails) in [
+            (ErrorCode::ElectionNotNeeded, false),
+            (ErrorCode::PreferredLeaderNotAvailable, false),
+            (ErrorCode::UnknownTopicOrPartition, true),
+            (ErrorCode::ClusterAuthorizationFailed, true),
+        ] {
+            brokers.respond::<ElectLeadersRequest>([ElectLeadersResponse {
+                replica_election_results: vec![ReplicaElectionResult {
+                    topic: "t".to_owned(),
+                    partition_result: vec![PartitionResult {
+                        error_code: code.code(),
+                        ..Default::default()
+                    }],
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }]);
+            let error = admin.elect_preferred(&[("t".to_owned(), 0)]).await.err();
+            assert_eq!(error.and_then(|error| error.code()), fails.then_some(code));
+        }
     });
 }
