@@ -1,9 +1,8 @@
-//! Records on their way out: a queue of batches per partition. Pure: time comes as an argument.
+//! Buffers records in a queue of batches for each partition. Pure: the time is an argument.
 //!
-//! A batch leaves its queue when it is sent and comes back, at its old place, when it has to be
-//! sent again. Then it goes alone: nothing of its partition is in flight beside it, so that
-//! batches arrive in order and sequence numbers have no gap. One that was too large for its topic
-//! comes back in parts.
+//! A batch leaves its queue when it is sent. For a retry, it returns to its position and waits until nothing of its
+//! partition is in flight, so that batches arrive in order and sequence numbers have no gap. A batch that is too large
+//! for its topic is split.
 //!
 //! Source: `org.apache.kafka.clients.producer.internals.RecordAccumulator`.
 
@@ -231,7 +230,7 @@ impl Accumulator {
                 wake_at(&mut drained.wake, due);
                 continue;
             }
-            if queue.in_flight.len() >= queue.most_in_flight(identity, rules) {
+            if !queue.may_send(identity, rules) {
                 continue;
             }
             let node = match target(&queue.partition) {
@@ -286,10 +285,11 @@ impl Accumulator {
         }
     }
 
-    /// A batch that was taken out is done with, one way or the other. Its records' senders learn it
-    /// before anybody can miss the batch: a flush waits for what is known to be unfinished.
+    /// Finishes a batch that was removed from its queue. Its records get their results in the same step in which a
+    /// flush stops waiting for it.
     pub(super) fn finish(&mut self, batch: Batch, outcome: Result<BatchWritten, ClientError>) {
         let queue = self.land(&batch);
+        queue.note_finished(&batch);
         if let (Some(stamp), Ok(_)) = (batch.stamp, &outcome) {
             queue.known = Some(stamp.identity.producer_id);
         }
@@ -346,17 +346,11 @@ impl Accumulator {
         queue
     }
 
-    /// Whether a batch of the same partition that came before this one is not done with.
+    /// Whether an earlier batch of the same partition is unfinished.
     pub(super) fn has_earlier(&self, batch: &Batch) -> bool {
         let place = self.places.get(&batch.partition);
-        place.is_some_and(|place| {
-            let queue = &self.queues[*place];
-            queue.in_flight.iter().any(|order| *order < batch.order)
-                || queue
-                    .batches
-                    .front()
-                    .is_some_and(|one| one.order < batch.order)
-        })
+        let oldest = place.and_then(|place| self.queues[*place].oldest_unfinished());
+        oldest.is_some_and(|oldest| oldest < batch.order)
     }
 
     /// Sequence numbers begin anew, under a new identity.

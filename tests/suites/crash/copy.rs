@@ -130,6 +130,8 @@ fn a_copy_has_each_record_once_whoever_dies() {
     is_written.store(true, Ordering::Relaxed);
     runtime.block_on(async {
         let records = writer.await.expect("the source is written");
+        // A wrong source would otherwise look like a stalled copy.
+        check_topic(&client, SOURCE, records).await;
         until_read(&client, records).await;
         for (_, work, copiers) in copies {
             work.is_over.store(true, Ordering::Relaxed);
@@ -141,8 +143,8 @@ fn a_copy_has_each_record_once_whoever_dies() {
                 begun.elapsed()
             );
         }
-        for topic in [SOURCE].into_iter().chain(COPIES.map(|(name, _)| name)) {
-            judge(&client, topic, records).await;
+        for (topic, _) in COPIES {
+            check_topic(&client, topic, records).await;
         }
     });
     for node in cluster.nodes() {
@@ -183,7 +185,8 @@ async fn write(client: Client, is_written: Arc<AtomicBool>) -> i64 {
         number += 1;
         sleep(Duration::from_millis(5)).await;
     }
-    producer.close().await;
+    producer.flush().await;
+    assert_eq!(producer.metrics().failed_records, 0);
     number
 }
 
@@ -311,34 +314,36 @@ async fn give_away(client: &Client) {
     elected.expect("the controller answers");
 }
 
-/// Waits until both groups have committed that they have read so many records of each partition.
+/// Waits until each group has committed the offset `records` for each partition.
 async fn until_read(client: &Client, records: i64) {
-    let all = async {
-        for (group, _) in COPIES {
-            loop {
-                let offsets = client.admin().group_offsets(group).await;
-                let offsets = offsets.expect("the coordinator answers");
-                let is_read = |one: &odeon_client::CommittedOffset| one.offset == records;
-                if offsets.len() == PARTITIONS as usize && offsets.values().all(is_read) {
-                    break;
-                }
-                sleep(MOMENT).await;
+    let since = Instant::now();
+    for (group, _) in COPIES {
+        loop {
+            let offsets = client.admin().group_offsets(group).await;
+            let offsets = offsets.expect("the coordinator responds").into_values();
+            let offsets = Vec::from_iter(offsets.map(|one| one.offset));
+            if offsets == [records; PARTITIONS as usize] {
+                break;
             }
+            assert!(
+                since.elapsed() < LIMIT,
+                "group {group} committed {offsets:?} of {records} records"
+            );
+            sleep(MOMENT).await;
         }
-    };
-    let all = tokio::time::timeout(LIMIT, all).await;
-    all.expect("everything is copied");
+    }
 }
 
 /// Each partition has the numbers from 0 on, each once and in order.
-async fn judge(client: &Client, topic: &str, records: i64) {
+async fn check_topic(client: &Client, topic: &str, records: i64) {
     for partition in 0..PARTITIONS {
         let partition = TopicPartition::new(topic, partition);
         let mut consumer = client.consumer(committed_records());
         consumer.assign([(partition.clone(), Start::Find(OffsetSpec::Earliest))]);
         let ends = consumer.end_offsets().await.expect("its leader answers");
-        let mut next = 0;
+        let (mut next, since) = (0, Instant::now());
         while consumer.position(&partition).unwrap_or(0) < ends[&partition] {
+            assert!(since.elapsed() < LIMIT, "{partition} stalled at {next}");
             let records = consumer.poll(Duration::from_secs(1)).await;
             for record in records.expect("it can be read") {
                 let value = record.value.unwrap_or_default();

@@ -14,6 +14,8 @@ pub(super) struct Queue {
     pub(super) batches: VecDeque<Batch>,
     /// The orders of the batches in flight.
     pub(super) in_flight: Vec<Order>,
+    /// The orders of the batches with sequence numbers that finished before an earlier batch.
+    finished_early: Vec<Order>,
     pub(super) next_sequence: i32,
     /// The size of the last batch that was sent: the next one may well become as large.
     pub(super) usual_bytes: usize,
@@ -29,6 +31,7 @@ impl Queue {
             partition,
             batches: VecDeque::new(),
             in_flight: Vec::new(),
+            finished_early: Vec::new(),
             next_sequence: 0,
             usual_bytes: 0,
             known: None,
@@ -50,19 +53,37 @@ impl Queue {
         }
     }
 
-    /// How many batches may be in flight once the first one has left. One that is sent again goes alone, as does
-    /// one under an older identity. So does a producer's first: a broker that does not know the producer begins
-    /// with any sequence number, and would take the batch behind for the first if that is refused.
-    pub(super) fn most_in_flight(&self, identity: Option<Identity>, rules: &Rules) -> usize {
+    /// Whether the batches in flight allow the first queued batch to be sent.
+    ///
+    /// A retry waits until nothing is in flight, as does a batch with an older identity. A producer's first batch is
+    /// sent alone: a broker accepts any sequence number from an unknown producer, so it could accept the second batch
+    /// after rejecting the first.
+    ///
+    /// A broker detects duplicates only among a producer's last five batches. A new leader can acknowledge later
+    /// batches while one is still in flight to the old leader, so these count as in flight until that one finishes.
+    pub(super) fn may_send(&self, identity: Option<Identity>, rules: &Rules) -> bool {
         let is_known = |identity: Identity| self.known == Some(identity.producer_id);
         let is_older = |stamp: Stamp| Some(stamp.identity) != identity;
         let first = self.batches.front();
-        let goes_again =
-            first.is_some_and(|one| one.attempts > 0 || one.stamp.is_some_and(is_older));
-        match identity.is_none_or(is_known) && !goes_again {
-            true => rules.max_in_flight,
-            false => 1,
-        }
+        let is_retry = first.is_some_and(|one| one.attempts > 0 || one.stamp.is_some_and(is_older));
+        self.in_flight.is_empty()
+            || identity.is_none_or(is_known)
+                && !is_retry
+                && self.in_flight.len() + self.finished_early.len() < rules.max_in_flight
+    }
+
+    /// The order of the oldest batch that is queued or in flight.
+    pub(super) fn oldest_unfinished(&self) -> Option<Order> {
+        let queued = self.batches.front().map(|first| first.order);
+        self.in_flight.iter().copied().chain(queued).min()
+    }
+
+    /// Notes that a batch was acknowledged or has failed. It must no longer be queued or in flight.
+    pub(super) fn note_finished(&mut self, batch: &Batch) {
+        self.finished_early.extend(batch.stamp.map(|_| batch.order));
+        let oldest = self.oldest_unfinished();
+        self.finished_early
+            .retain(|order| oldest.is_some_and(|oldest| oldest < *order));
     }
 
     /// Takes the first batch out and into flight. A batch that was sent under this identity before, or may

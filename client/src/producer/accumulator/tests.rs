@@ -292,6 +292,31 @@ fn no_more_than_five_batches_of_a_partition_are_in_flight() {
 }
 
 #[test]
+fn no_more_than_four_batches_are_written_after_one_that_may_be_retried() {
+    let mut accumulator = acquainted();
+    for _ in 0..8 {
+        add(&mut accumulator, 0, 300, ms(0));
+    }
+    let acknowledge_all = |accumulator: &mut Accumulator| {
+        let mut sequences = Vec::new();
+        while let Some((sequence, batch)) = send(accumulator, ms(0), ME).pop() {
+            sequences.push(sequence);
+            accumulator.finish(batch, written());
+        }
+        sequences
+    };
+    let (_, delayed) = send(&mut accumulator, ms(0), ME).remove(0);
+    assert_eq!(acknowledge_all(&mut accumulator), [2, 3, 4, 5]);
+    accumulator.requeue(delayed);
+    let (sequence, retry) = send(&mut accumulator, ms(0), ME).remove(0);
+    assert_eq!(sequence, 1);
+    assert!(acknowledge_all(&mut accumulator).is_empty());
+    accumulator.finish(retry, written());
+    let pipelined = (0..3).flat_map(|_| send(&mut accumulator, ms(0), ME));
+    assert_eq!(pipelined.count(), 3);
+}
+
+#[test]
 fn a_request_holds_no_more_than_its_limit_and_nobody_is_left_behind() {
     let mut accumulator = Accumulator::default();
     for index in 0..10 {

@@ -1,5 +1,7 @@
 //! Broker 1 loses its roles without closing its connections.
 
+use odeon_records::BatchHeader;
+
 use super::consumer::{poll_for, reader, serve_logs};
 use super::producer::{produced, record};
 use super::*;
@@ -33,6 +35,45 @@ fn the_producer_leaves_a_hung_leader() {
         producer.send(record()).await.unwrap();
         after_hang(&brokers, producer.send(record())).await.unwrap();
         assert_eq!(brokers.sent::<ProduceRequest>().pop().unwrap().broker, 2);
+    });
+}
+
+#[test]
+fn a_batch_in_flight_to_the_old_leader_is_not_duplicated_on_the_new_one() {
+    scripted(|brokers| async move {
+        brokers.respond::<ProduceRequest>([produced(ErrorCode::None)]);
+        let client = brokers.client().await;
+        let producer = client.producer(Default::default()).unwrap();
+        producer.send(record()).await.unwrap();
+        // Broker 1 replicates the second record, and hangs before it responds.
+        brokers.make_unresponsive(1);
+        producer.enqueue(record()).await.unwrap();
+        brokers.clock.sleep(5 * LATENCY).await;
+        let log = Arc::new(Mutex::new(vec![0..1, 1..2]));
+        let written = log.clone();
+        // Like Kafka, broker 2 remembers five batches. It accepts sequence 0 as the first of a new producer.
+        brokers.on(move |_, request: &ProduceRequest| {
+            let records = request.topic_data[0].partition_data[0].records.as_ref();
+            let header = BatchHeader::parse(records.unwrap()).unwrap();
+            let batch = header.base_sequence..header.base_sequence + header.record_count;
+            let mut log = written.lock().unwrap();
+            if batch.start == 0 || batch.start == log.last().unwrap().end {
+                log.push(batch);
+            } else if !log.iter().rev().take(5).any(|old| *old == batch) {
+                return produced(ErrorCode::OutOfOrderSequenceNumber);
+            }
+            produced(ErrorCode::None)
+        });
+        // Another user of the client finds the new leader.
+        brokers.respond::<MetadataRequest>([metadata(2, 1)]);
+        client.refresh_from_replicas(&[partition()]).await;
+        for _ in 0..10 {
+            producer.enqueue(record()).await.unwrap();
+            brokers.clock.sleep(5 * LATENCY).await;
+        }
+        producer.flush().await;
+        let count: usize = log.lock().unwrap().iter().map(|batch| batch.len()).sum();
+        assert_eq!((count, producer.metrics().failed_records), (12, 0));
     });
 }
 
