@@ -42,6 +42,12 @@ fn the_producer_leaves_a_hung_leader() {
 fn a_batch_in_flight_to_the_old_leader_is_not_duplicated_on_the_new_one() {
     scripted(|brokers| async move {
         brokers.respond::<ProduceRequest>([produced(ErrorCode::None)]);
+        brokers.respond::<InitProducerIdRequest>([7, 8].map(|producer_id| {
+            InitProducerIdResponse {
+                producer_id,
+                ..Default::default()
+            }
+        }));
         let client = brokers.client().await;
         let producer = client.producer(Default::default()).unwrap();
         producer.send(record()).await.unwrap();
