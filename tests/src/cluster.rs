@@ -518,10 +518,11 @@ impl TestCluster {
         Some((found.leader, found.leader_epoch))
     }
 
-    /// Creates a topic and waits until every partition is led and served.
+    /// Creates a topic and waits until every partition's leader serves it. Outside a simulation, it also waits until
+    /// every running node has the topic's metadata, and a log for each replica assigned to it.
     ///
     /// # Panics
-    /// It takes too long.
+    /// It takes too long, for example because a node is isolated.
     pub async fn create_topic(&self, name: &str, partitions: i32, copies: i16) -> TestTopic {
         TestTopic::create(self, name, partitions, copies, &[]).await
     }

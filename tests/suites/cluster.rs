@@ -49,14 +49,7 @@ fn three_nodes_become_one_cluster_and_spread_a_topic() {
         for via in cluster.ids() {
             let mut leaders = BTreeSet::new();
             for partition in 0..6 {
-                // The creation was answered when it was applied on one node; others follow.
-                let leader = loop {
-                    match client.find_leader(via, "orders", partition).await {
-                        Ok(leader) => break leader,
-                        Err(_) => tokio::time::sleep(Duration::from_millis(1)).await,
-                    }
-                };
-                leaders.insert(leader);
+                leaders.insert(client.find_leader(via, "orders", partition).await.unwrap());
             }
             assert_eq!(leaders.len(), 3, "as node {via} says");
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_model::{ErrorCode, NodeId};
+use odeon_model::{ErrorCode, NodeId, TopicPartition};
 
 use super::ops::{Tried, Trouble};
 use super::{ClusterClient, PATIENCE, TestCluster};
@@ -72,7 +72,30 @@ impl TestTopic {
         for partition in 0..partitions {
             topic.end(partition).await;
         }
+        // A simulation is deterministic, and may create a topic while a node is unreachable.
+        if !cluster.inner.builder.simulated {
+            for id in cluster.ids() {
+                let what = format!("the replicas of {name} on node {id}");
+                let mut tries = Tries::new(cluster, &what);
+                while topic.is_on(id) == Some(false) {
+                    tries.next().await;
+                }
+            }
+        }
         topic
+    }
+
+    /// Whether a node has the topic's metadata, and a log for each of its replicas. `None` if it is not running.
+    fn is_on(&self, id: NodeId) -> Option<bool> {
+        self.cluster.with_node(id, |node| {
+            let (image, logs) = (node.handle().image.get(), &node.handle().logs);
+            let has_log = |index| logs.get(&TopicPartition::new(&*self.name, index)).is_some();
+            let partitions = (0..).map_while(|index| image.partition(&self.name, index));
+            image.topic(&self.name).is_some()
+                && partitions
+                    .zip(0..)
+                    .all(|(partition, index)| !partition.replicas.contains(&id) || has_log(index))
+        })
     }
 
     /// Its name.
