@@ -31,23 +31,27 @@ async fn two_directories() -> (TestCluster, Arc<TestTopic>, ClusterClient) {
     (cluster, orders, client)
 }
 
-/// The directory of a replica, and of the copy that shall take its place.
+/// The directories of a replica, which must be listed exactly once, and of its future replica.
 async fn places(client: &mut ClusterClient, node: NodeId) -> (String, Option<String>) {
     let request = m::DescribeLogDirsRequest {
         topics: None,
         ..Default::default()
     };
     let answer = client.call(node, 4, &request).await.unwrap();
-    let (mut place, mut future) = (String::new(), None);
+    let (mut place, mut future) = (Vec::new(), None);
     for dir in answer.results {
         for topic in dir.topics.iter().filter(|topic| topic.name == "orders") {
-            match topic.partitions[0].is_future_key {
-                true => future = Some(dir.log_dir.clone()),
-                false => place.clone_from(&dir.log_dir),
+            for partition in &topic.partitions {
+                match partition.is_future_key {
+                    true => future = Some(dir.log_dir.clone()),
+                    false => place.push(dir.log_dir.clone()),
+                }
             }
         }
     }
-    (place, future)
+    assert_eq!(place.len(), 1, "node {node} lists the replica in {place:?}");
+    assert_ne!(place.first(), future.as_ref());
+    (place.remove(0), future)
 }
 
 async fn move_to(client: &mut ClusterClient, node: NodeId, dir: &str) -> ErrorCode {
@@ -139,6 +143,24 @@ fn replicas_move_between_directories_while_they_are_written_and_nodes_know_where
         stop.store(true, Ordering::Relaxed);
         let sent = (&mut load).await.expect("no panic");
         assert_eq!(orders.fetch(0, 0).await, sent);
+        cluster.shutdown().await;
+    });
+}
+
+#[test]
+fn a_replica_is_listed_once_while_its_move_completes() {
+    threads(async {
+        let builder = ClusterBuilder::new(1).set("log.dirs", &DIRS.join(","));
+        let cluster = builder.start().await;
+        cluster.create_topic("orders", 1, 1).await;
+        let mut client = cluster.client("admin");
+        for to in DIRS.repeat(100) {
+            assert_eq!(move_to(&mut client, 1, to).await, ErrorCode::None);
+            // Without a backoff, so that a request overlaps the end of the move.
+            let moved = async { while places(&mut client, 1).await != (to.to_owned(), None) {} };
+            let moved = tokio::time::timeout(Duration::from_secs(60), moved).await;
+            moved.expect("the move completes");
+        }
         cluster.shutdown().await;
     });
 }

@@ -55,10 +55,18 @@ pub async fn handle(
     let (node, has_tags) = (context.node().clone(), context.api_version >= 2);
     let results = context.node().blocking.run(move || {
         let (logs, moves) = (node.logs.logs(), node.logs.moves());
+        // A move can complete meanwhile. Read each log's directory once, so that each replica is listed exactly once.
+        let directories: BTreeMap<_, _> = logs
+            .iter()
+            .map(|log| (log.partition(), log.directory()))
+            .collect();
         node.logs
             .directories()
             .map(|dir| {
-                let is_here = |log: &Log| Arc::ptr_eq(&log.directory(), dir);
+                let is_here = |log: &Log| {
+                    let found = directories.get(log.partition());
+                    found.is_some_and(|found| Arc::ptr_eq(found, dir))
+                };
                 let mine = logs.iter().filter(|log| is_here(log));
                 let lost = mine
                     .clone()
@@ -69,7 +77,9 @@ pub async fn handle(
                     value: lost.into(),
                 });
                 let mine = mine.map(|log| (log, None));
-                let coming = moves.iter().filter(|one| is_here(&one.future));
+                let coming = moves.iter().filter(|one| {
+                    Arc::ptr_eq(&one.future.directory(), dir) && !is_here(&one.current)
+                });
                 let coming = coming.map(|one| (&one.future, Some(&one.current)));
                 let offline = dir.is_offline();
                 let (free, total) = node.logs.space_bytes(dir).unwrap_or((u64::MAX, u64::MAX));
