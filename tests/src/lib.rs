@@ -6,6 +6,7 @@
 pub mod cluster;
 pub mod damage;
 pub mod node;
+mod polling;
 pub mod process;
 pub mod proxy;
 pub mod raw;
@@ -14,5 +15,6 @@ pub mod requests;
 
 pub use cluster::{ClusterBuilder, ClusterClient, TestCluster};
 pub use node::{NodeBuilder, TestNode};
+pub use polling::poll;
 pub use proxy::Proxy;
 pub use raw::{RawConnection, frame_of};

@@ -29,15 +29,8 @@ mod supervision;
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Polls until `check` returns `Ok`. On timeout it panics with the last `Err`.
-async fn until<T, E: std::fmt::Debug>(mut check: impl AsyncFnMut() -> Result<T, E>) -> T {
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    loop {
-        match check().await {
-            Ok(found) => return found,
-            Err(last) if tokio::time::Instant::now() > deadline => panic!("timed out at {last:?}"),
-            Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-        }
-    }
+async fn until<T, E: std::fmt::Debug>(check: impl AsyncFnMut() -> Result<T, E>) -> T {
+    odeon_tests::poll("a state of Connect", TIMEOUT, check).await
 }
 
 /// A worker's REST API, without HTTP.

@@ -84,12 +84,8 @@ fn number(partition: i32, value: i64) -> Record {
 }
 
 async fn until(condition: impl AsyncFn() -> bool) {
-    let waiting = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, waiting).await.unwrap();
+    let check = async || condition().await.then_some(()).ok_or(false);
+    odeon_tests::poll("a state of the subscription", TIMEOUT, check).await;
 }
 
 async fn committed(client: &Client, group: &str) -> i64 {

@@ -187,6 +187,7 @@ async fn write(client: Client, is_written: Arc<AtomicBool>) -> i64 {
     }
     producer.flush().await;
     assert_eq!(producer.metrics().failed_records, 0);
+    producer.close().await;
     number
 }
 
@@ -316,22 +317,18 @@ async fn give_away(client: &Client) {
 
 /// Waits until each group has committed the offset `records` for each partition.
 async fn until_read(client: &Client, records: i64) {
-    let since = Instant::now();
-    for (group, _) in COPIES {
-        loop {
+    odeon_tests::poll("the copies", LIMIT, async || {
+        for (group, _) in COPIES {
             let offsets = client.admin().group_offsets(group).await;
             let offsets = offsets.expect("the coordinator responds").into_values();
             let offsets = Vec::from_iter(offsets.map(|one| one.offset));
-            if offsets == [records; PARTITIONS as usize] {
-                break;
+            if offsets != [records; PARTITIONS as usize] {
+                return Err(format!("group {group} committed {offsets:?} of {records}"));
             }
-            assert!(
-                since.elapsed() < LIMIT,
-                "group {group} committed {offsets:?} of {records} records"
-            );
-            sleep(MOMENT).await;
         }
-    }
+        Ok(())
+    })
+    .await;
 }
 
 /// Each partition has the numbers from 0 on, each once and in order.

@@ -52,13 +52,8 @@ fn fetch_of(topic: &str, max_wait_ms: i32) -> FetchRequest {
 
 /// Waits for something to become true that nothing announces.
 async fn until(what: &str, condition: impl AsyncFn() -> bool) {
-    for _ in 0..4_000 {
-        if condition().await {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    panic!("{what} did not happen");
+    let check = async || condition().await.then_some(()).ok_or(false);
+    odeon_tests::poll(what, Duration::from_secs(30), check).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

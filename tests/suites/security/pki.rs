@@ -109,12 +109,6 @@ pub async fn round_trip(client: &Client, topic: &str, values: &[Vec<u8>]) {
 
 /// Polls until `condition` holds.
 pub async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let polling = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(LIMIT, polling)
-        .await
-        .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
+    let check = async || condition().await.then_some(()).ok_or(false);
+    odeon_tests::poll(what, LIMIT, check).await;
 }

@@ -13,16 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Polls until `check` returns a value.
 pub async fn eventually<T>(what: &str, mut check: impl AsyncFnMut() -> Option<T>) -> T {
-    let poll = async {
-        loop {
-            match check().await {
-                Some(value) => return value,
-                None => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
-        }
-    };
-    let result = tokio::time::timeout(TIMEOUT, poll).await;
-    result.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
+    odeon_tests::poll(what, TIMEOUT, async || check().await.ok_or("no value")).await
 }
 
 /// Reads a partition from its start to its high watermark, or to its last stable offset.

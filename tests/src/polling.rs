@@ -1,0 +1,27 @@
+//! Waits in real time for a state that no event announces.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+/// Calls `check` until it succeeds.
+///
+/// # Panics
+/// After `limit`, even during a call of `check`. The message has `what` and the last error.
+pub async fn poll<T, E: Debug>(
+    what: &str,
+    limit: Duration,
+    mut check: impl AsyncFnMut() -> Result<T, E>,
+) -> T {
+    let mut last = None;
+    let polling = async {
+        loop {
+            match check().await {
+                Ok(value) => return value,
+                Err(error) => last = Some(error),
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let result = tokio::time::timeout(limit, polling).await;
+    result.unwrap_or_else(|_| panic!("timed out waiting for {what:?}; last state: {last:?}"))
+}
