@@ -90,11 +90,11 @@ impl TestTopic {
         self.cluster.with_node(id, |node| {
             let (image, logs) = (node.handle().image.get(), &node.handle().logs);
             let has_log = |index| logs.get(&TopicPartition::new(&*self.name, index)).is_some();
-            let partitions = (0..).map_while(|index| image.partition(&self.name, index));
-            image.topic(&self.name).is_some()
-                && partitions
-                    .zip(0..)
-                    .all(|(partition, index)| !partition.replicas.contains(&id) || has_log(index))
+            image.topic(&self.name).is_some_and(|topic| {
+                let mut partitions = topic.partitions.iter();
+                partitions
+                    .all(|(index, partition)| !partition.replicas.contains(&id) || has_log(*index))
+            })
         })
     }
 

@@ -53,7 +53,7 @@ fn fetch_of(topic: &str, max_wait_ms: i32) -> FetchRequest {
 /// Waits for something to become true that nothing announces.
 async fn until(what: &str, condition: impl AsyncFn() -> bool) {
     let check = async || condition().await.then_some(()).ok_or(false);
-    odeon_tests::poll(what, Duration::from_secs(30), check).await;
+    odeon_tests::poll(what, Duration::from_secs(20), check).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
