@@ -1,4 +1,4 @@
-//! Relative links in the Markdown files lead to files, and to headings, that exist.
+//! Relative links in the Markdown files lead to files, and to headings, that exist. The index links every page once.
 
 use std::path::Path;
 
@@ -75,4 +75,23 @@ fn every_relative_link_resolves() {
         }
     }
     assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
+}
+
+#[test]
+fn the_index_links_every_page_once() {
+    let docs = page::root().join("docs");
+    let index = docs.join("README.md");
+    let targets = relative_targets(&page::read(&index));
+    let mut wrong = Vec::new();
+    for path in page::all() {
+        let Ok(name) = path.strip_prefix(&docs) else {
+            continue;
+        };
+        let links = targets.iter().filter(|target| Path::new(target) == name);
+        let count = links.count();
+        if count != 1 && path != index {
+            wrong.push(format!("{}: {count} links", name.display()));
+        }
+    }
+    assert!(wrong.is_empty(), "in docs/README.md:\n{}", wrong.join("\n"));
 }
