@@ -167,6 +167,16 @@ pub fn is_internal(topic: &str) -> bool {
     )
 }
 
+/// Whether a topic has users' records, and not the state of the brokers, the schema registry, Connect or singletons.
+///
+/// The console and the CLI call all other topics internal: they hide them, or put them last. Kafka's protocol marks
+/// only those that [`is_internal`] names.
+pub fn is_user_topic(topic: &str) -> bool {
+    !(is_internal(topic)
+        || topic.starts_with(CONTROL_TOPIC_PREFIX)
+        || matches!(topic, "_schemas" | "connect-offsets" | "odeon-singletons"))
+}
+
 impl fmt::Display for TopicPartition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)

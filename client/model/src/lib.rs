@@ -14,7 +14,7 @@ mod topic_name;
 pub use error_code::ErrorCode;
 pub use ids::{
     BrokerEpoch, CONTROL_TOPIC_PREFIX, LeaderEpoch, NodeId, Offset, PartitionId, ProducerEpoch,
-    ProducerId, TopicId, TopicPartition, Uuid, is_internal,
+    ProducerId, TopicId, TopicPartition, Uuid, is_internal, is_user_topic,
 };
 pub use loss::{LossKind, RecordLoss};
 pub use properties::{PropertiesError, parse_properties};

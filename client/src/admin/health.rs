@@ -122,7 +122,7 @@ pub struct HealthProblem {
     pub message: String,
     /// The nodes concerned.
     pub nodes: Vec<NodeId>,
-    /// The partitions concerned.
+    /// The partitions concerned, with those of internal topics last.
     pub partitions: Vec<TopicPartition>,
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
 
-use odeon_model::{LossKind, NodeId, TopicPartition};
+use odeon_model::{LossKind, NodeId, TopicPartition, is_user_topic};
 
 use super::{HealthProblem, ProblemKind, is_unauthorized};
 use crate::{LogDir, LogDirs, QuorumReplica, QuorumState, RegisteredBroker, Topic};
@@ -120,9 +120,12 @@ impl Observations<'_> {
             for loss in losses.filter(|loss| loss.kind == kind) {
                 nodes.insert(*node);
                 partitions.insert(loss.partition.clone());
-                places.push(format!("{loss} on node {node}"));
+                let is_internal = !is_user_topic(&loss.partition.topic);
+                places.push((is_internal, format!("{loss} on node {node}")));
             }
         }
+        places.sort_by_key(|(is_internal, _)| *is_internal);
+        let places: Vec<_> = places.into_iter().map(|(_, place)| place).collect();
         let (kind, symptom) = match kind {
             LossKind::Corrupt => (
                 ProblemKind::CorruptReplica,
@@ -142,7 +145,7 @@ impl Observations<'_> {
             list(&places)
         );
         (!places.is_empty()).then(|| HealthProblem {
-            partitions: Vec::from_iter(partitions),
+            partitions: user_topics_first(Vec::from_iter(partitions)),
             ..problem(kind, message, Vec::from_iter(nodes))
         })
     }
@@ -199,16 +202,22 @@ impl Affected {
         };
         let nodes: Vec<NodeId> = self.nodes.into_iter().collect();
         let plural = if nodes.len() == 1 { "" } else { "s" };
+        let partitions = user_topics_first(self.partitions);
         let message = format!(
             "{count} {symptom}: {}. Check node{plural} {}.",
-            list(&self.partitions),
+            list(&partitions),
             list(&nodes)
         );
         Some(HealthProblem {
-            partitions: self.partitions,
+            partitions,
             ..problem(kind, message, nodes)
         })
     }
+}
+
+fn user_topics_first(mut partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
+    partitions.sort_by_key(|one| !is_user_topic(&one.topic));
+    partitions
 }
 
 fn of_log_dir(node: NodeId, dir: &LogDir) -> Option<HealthProblem> {

@@ -93,6 +93,32 @@ fn each_partition_counts_for_its_worst_problem_and_the_worst_problem_comes_first
 }
 
 #[test]
+fn a_problem_names_user_topics_before_internal_ones() {
+    let mut facts = Facts::new(&[(&[1, 2], &[1])]);
+    let names = [
+        "__consumer_offsets",
+        "_schemas",
+        "connect-offsets",
+        "odeon-connect-etl",
+        "odeon-singletons",
+        "odeon-trial",
+        "orders",
+    ];
+    let named = |name: &str| Topic {
+        name: name.into(),
+        ..Topic::clone(&facts.topics[0])
+    };
+    facts.topics = names.map(named).map(Arc::new).into();
+    let problem = &facts.observations().problems()[0];
+    assert_eq!(
+        problem.message,
+        "7 partitions have a replica that is out of sync: odeon-trial-0, orders-0, __consumer_offsets-0, \
+         _schemas-0, connect-offsets-0 and 2 more. Check node 2."
+    );
+    assert_eq!(problem.partitions[1], TopicPartition::new("orders", 0));
+}
+
+#[test]
 fn a_replica_that_is_being_added_is_not_a_problem() {
     let facts = Facts::new(&[(&[4, 1], &[1]), (&[4, 2, 3, 1], &[1, 2])]);
     let adding = [0, 1].map(|index| (TopicPartition::new("t", index), vec![4]));
