@@ -23,6 +23,7 @@ x-settings: &settings
   KAFKA_MIN_INSYNC_REPLICAS: 2
   KAFKA_ODEON_CLUSTER_SECRET: ${ODEON_CLUSTER_SECRET:?generate one with openssl rand -hex 32}
   KAFKA_ODEON_HTTP_CONSOLE_OPEN: "true"
+  KAFKA_ODEON_REGISTRY_LISTENER: 0.0.0.0:8081
 
 services:
   odeon-1:
@@ -31,7 +32,7 @@ services:
       <<: *settings
       KAFKA_NODE_ID: 1
       KAFKA_ADVERTISED_LISTENERS: INTERNAL://odeon-1:9092,HOST://127.0.0.1:9092
-    ports: ["127.0.0.1:9092:9094", "127.0.0.1:9644:9644"]
+    ports: ["127.0.0.1:9092:9094", "127.0.0.1:9644:9644", "127.0.0.1:8081:8081"]
     volumes: ["data-1:/var/lib/odeon"]
   odeon-2:
     <<: *node

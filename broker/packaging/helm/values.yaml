@@ -15,6 +15,26 @@ config:
   default.replication.factor: 3
   min.insync.replicas: 2
 
+# Opens the schema registry at port 8081 of the Service. Like Kafka's port, it has TLS and logins only with tlsSecret.
+registry:
+  enabled: false
+# Opens Connect's REST API at port 8083 of the Service. Needs tlsSecret.
+connectRest:
+  enabled: false
+
+# The pods' account, to which a cloud attaches the role for a bucket. By default, that of the whole namespace.
+serviceAccount:
+  # An existing account, or the name of the one to create (default: the release's name).
+  name: ""
+  create: false
+  # For the created account, such as eks.amazonaws.com/role-arn.
+  annotations: {}
+
+# Additions to each pod, in Kubernetes' format: AWS_* variables, a private CA, or a directory that all nodes share.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
 storage:
   size: 20Gi
   # Empty selects the default class.
@@ -28,6 +48,9 @@ resources:
 topologyKey: kubernetes.io/hostname
 # The time that a restarted node gets to catch up before an update or a drain stops the next one.
 catchUpSeconds: 30
+# Lets Kubernetes replace the pods, instead of rollout.sh. It may then stop a node while another is down, unless
+# its feature gate MaxUnavailableStatefulSet is on.
+rollingUpdate: false
 clusterDomain: cluster.local
 
 # Runs the pods without their nodes, for offline commands such as `odeon cluster recover`.

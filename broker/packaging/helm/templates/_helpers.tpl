@@ -2,6 +2,37 @@
 {app.kubernetes.io/name: odeon, app.kubernetes.io/instance: {{ quote .Release.Name }}}
 {{- end }}
 
+{{/* `helm upgrade --reuse-values` omits the values that the installed chart lacks, so each of those may be nil. */}}
+{{- define "odeon.serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ .name | default (.create | default false | ternary $.Release.Name "") }}{{ end }}
+{{- end }}
+
+{{/* The REST APIs that other pods can reach, and their ports. */}}
+{{- define "odeon.restPorts" -}}
+{{- if (.Values.registry).enabled }}
+registry: 8081
+{{- end }}
+{{- if (.Values.connectRest).enabled }}
+connect: 8083
+{{- end }}
+{{- end }}
+
+{{/*
+Adds the names of the Services to those that a Host header may have. Ports with a login accept every name unless there
+is a list, so they get none.
+*/}}
+{{- define "odeon.allowedHosts" -}}
+{{- $own := get (.Values.config | default dict) "odeon.http.allowed.hosts" }}
+{{- if and (include "odeon.restPorts" .) (or $own (not .Values.tlsSecret)) }}
+{{- $hosts := compact (list $own) }}
+{{- range $name := list .Release.Name (printf "$(POD_NAME).%s-nodes" .Release.Name) }}
+{{- $short := printf "%s.%s" $name $.Release.Namespace }}
+{{- $hosts = concat $hosts (list $name $short (print $short ".svc") (print $short ".svc." $.Values.clusterDomain)) }}
+{{- end }}
+odeon.http.allowed.hosts: {{ join "," $hosts | quote }}
+{{- end }}
+{{- end }}
+
 {{/* The broker settings. Kubernetes replaces $(NAME), and the node replaces ${secret:DIRECTORY:FILE}. */}}
 {{- define "odeon.settings" -}}
 {{- $name := .Release.Name }}
@@ -15,6 +46,13 @@ controller.listener.names: CONTROLLER
 inter.broker.listener.name: CLIENT
 controller.quorum.bootstrap.servers: {{ range until 3 }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $domain }}:9093{{ end }}
 odeon.cluster.secret.file: /run/odeon/cluster-secret
+{{- if (.Values.registry).enabled }}
+odeon.registry.listener: 0.0.0.0:8081
+{{- end }}
+{{- if (.Values.connectRest).enabled }}
+{{- if not .Values.tlsSecret }}{{ fail "connectRest.enabled needs tlsSecret, for the API's logins" }}{{ end }}
+odeon.connect.listeners: http://0.0.0.0:8083
+{{- end }}
 {{- if .Values.tlsSecret }}
 listener.security.protocol.map: CLIENT:SASL_SSL,CONTROLLER:SSL
 config.providers: secret

@@ -9,6 +9,9 @@ spec:
   ports:
     - {name: kafka, port: 9092}
     - {name: console, port: 9644}
+    {{- range $name, $port := include "odeon.restPorts" . | fromYaml }}
+    - {name: {{ $name }}, port: {{ $port }}}
+    {{- end }}
 ---
 # The nodes' own names. They must resolve before a node is ready, because readiness needs a quorum.
 apiVersion: v1

@@ -1,4 +1,5 @@
-{{- if lt (int .Values.replicas) 3 }}{{ fail "replicas must be at least 3" }}{{ end -}}
+{{- if lt (int .Values.replicas) 3 }}{{ fail "replicas must be at least 3" }}{{ end }}
+{{- define "odeon.statefulSet" }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -9,6 +10,7 @@ spec:
   replicas: {{ .Values.replicas }}
   # No node is ready until a quorum runs.
   podManagementPolicy: Parallel
+  updateStrategy: {{ .strategy }}
   selector:
     matchLabels: {{ include "odeon.labels" . }}
   template:
@@ -18,6 +20,9 @@ spec:
       # A service named kafka would add KAFKA_* variables.
       enableServiceLinks: false
       automountServiceAccountToken: false
+      {{- with include "odeon.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       terminationGracePeriodSeconds: {{ ternary 1 120 .Values.maintenance }}
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
       securityContext:
@@ -58,7 +63,14 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_INDEX
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
-            {{- range $key, $value := mergeOverwrite (include "odeon.settings" . | fromYaml) .Values.config }}
+            # Profiles of the CLI and Kerberos' replay cache need directories that are writable.
+            - {name: HOME, value: /var/lib/odeon}
+            - {name: KRB5RCACHEDIR, value: /tmp}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+            {{- $settings := mergeOverwrite (include "odeon.settings" . | fromYaml) .Values.config }}
+            {{- range $key, $value := mergeOverwrite $settings (include "odeon.allowedHosts" . | fromYaml) }}
             {{- if or (kindIs "map" $value) (kindIs "slice" $value) }}
             {{- fail (printf "config.%s must be one value; with --set, escape the dots in a setting's name" $key) }}
             {{- end }}
@@ -70,6 +82,9 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: controller, containerPort: 9093}
             - {name: console, containerPort: 9644}
+            {{- range $name, $port := include "odeon.restPorts" . | fromYaml }}
+            - {name: {{ $name }}, containerPort: {{ $port }}}
+            {{- end }}
           resources: {{ toJson .Values.resources }}
           securityContext:
             allowPrivilegeEscalation: false
@@ -78,7 +93,16 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/odeon}
             - {name: secrets, mountPath: /run/odeon, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
+        # For the S3 sink's spool and the working directories of Singer taps.
+        - {name: tmp, emptyDir: {}}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
         - name: secrets
           projected:
             sources:
@@ -99,3 +123,28 @@ spec:
         resources:
           requests:
             storage: {{ .Values.storage.size }}
+{{- end }}
+
+{{- /*
+A rolling update of parallel pods stops the highest outdated one even while a lower one is down, and ignores the
+disruption budget. So the default is OnDelete, and rollout.sh evicts the pods.
+
+OnDelete is invalid while the set has the rollingUpdate that Kubernetes gives it by default. A patch (Helm 3) removes
+that with null. A server-side apply (Helm 4) removes only what it has set itself, so such a set is applied twice: first
+with a partition that stops no pod.
+*/}}
+{{- $strategies := list "{type: OnDelete, rollingUpdate: null}" }}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- if .Values.rollingUpdate }}
+{{- $strategies = list "{type: RollingUpdate, rollingUpdate: {partition: 0}}" }}
+{{- else if dig "spec" "updateStrategy" "rollingUpdate" nil $live }}
+{{- range dig "metadata" "managedFields" list $live }}
+{{- if eq .operation "Apply" }}
+{{- $strategies = list "{type: RollingUpdate, rollingUpdate: {partition: 2147483647}}" "{type: OnDelete}" }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- range $strategies }}
+---
+{{- include "odeon.statefulSet" (dict "strategy" . "Release" $.Release "Values" $.Values) }}
+{{- end }}
