@@ -145,4 +145,13 @@ mod tests {
             producer.close().await;
         });
     }
+
+    #[test]
+    fn a_client_works_after_its_first_runtime_has_shut_down() {
+        let broker = broker();
+        let runtime = || Runtime::new().unwrap();
+        let connected = runtime().block_on(Client::connect(broker.bootstrap()));
+        let client = connected.unwrap();
+        runtime().block_on(client.admin().cluster()).unwrap();
+    }
 }

@@ -184,12 +184,3 @@ async fn a_connect_error_names_the_address() {
         "{error}"
     );
 }
-
-#[test]
-fn a_client_works_after_its_first_runtime_has_shut_down() {
-    let broker = odeon_testing::broker();
-    let runtime = || tokio::runtime::Runtime::new().unwrap();
-    let connected = runtime().block_on(crate::Client::connect(broker.bootstrap()));
-    let client = connected.unwrap();
-    runtime().block_on(client.admin().cluster()).unwrap();
-}

@@ -4,12 +4,15 @@
 //! |---|---|
 //! | layers | a layer of `odeon-log` or `odeon-connect` uses only the layers below it |
 //! | dependencies | every published crate is listed here and uses only the crates listed for it |
+//! | features | `cargo run` and the tests of one crate use the libraries that the whole workspace is built with |
 //! | locations | no new top-level entries; no `mod.rs` |
 //! | libraries | some libraries, such as the Raft library, are used in one directory only |
 //! | biased | every `select!` in a node is `biased`, so that a simulation repeats from its seed |
 //! | handlers | a handler `NN_api.rs` starts with its table of versions |
 //! | sizes | limits on lines and columns |
 //! | paths | no file contains a path of a developer's machine |
+
+mod features;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -189,6 +192,7 @@ pub(crate) fn run() -> Result<(), String> {
     let files = tracked_files()?;
     let mut faults = Vec::new();
     arrows(&mut faults)?;
+    features::check(&mut faults).map_err(|error| error.to_string())?;
     for file in &files {
         owner(file, &mut faults);
         let Ok(text) = fs::read_to_string(file) else {

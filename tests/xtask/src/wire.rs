@@ -1,7 +1,7 @@
 //! `cargo xtask wire`: a differential test against Kafka's own classes.
 //!
 //! The crates' tests write samples of every message in every version to a file; a small Java
-//! program has Kafka's jars read each and write it again, and compares.
+//! program has Kafka's jars read each and write it again, and compares. The crate `kafka-protocol` does the same.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,6 +16,9 @@ use crate::sh::{self, Result};
 const CRATES: [&str; 2] = ["odeon-schema", "odeon-protocol"];
 
 pub(crate) fn run() -> Result<()> {
+    let other = "test --quiet -p odeon-protocol -F kafka-protocol --test wire other_implementation";
+    sh::run_tests(&mut cargo::command(other))?;
+
     let folder = sh::target().join("wire");
     fs::create_dir_all(&folder)?;
     let mut jars = Vec::new();
