@@ -27,7 +27,7 @@ impl ListenerRole {
             (Self::Broker, _) => true,
             // Kafka's controllers replicate the metadata log with Fetch. Ours use the mesh.
             (Self::Controller, ApiKey::Fetch) => false,
-            // A node of release 0.1.0 sends Metadata before it asks a bootstrap server for the voters.
+            // A node of release 0.1.0-alpha sends Metadata before it asks a bootstrap server for the voters.
             (Self::Controller, ApiKey::Metadata) => true,
             (Self::Controller, _) => api.is_controller_api(),
         };

@@ -173,7 +173,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         command.env("ODEON_ELASTICSEARCH", major.to_string());
     }
     if suites.contains(&Suite::Upgrade) {
-        command.env("ODEON_RELEASED_BINARY", released::binary(released::LAST)?);
+        command.env(
+            "ODEON_RELEASED_BINARY",
+            released::binary(released::FIRST_WITH_CONNECT)?,
+        );
     }
     match command.status()?.success() {
         true => Ok(()),

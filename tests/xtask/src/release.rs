@@ -7,13 +7,14 @@ use std::process::Command;
 use crate::sh::{self, Result};
 use crate::{cargo, released};
 
-/// The crates with a public API. The first release had only the first three.
-const LIBRARIES: [&str; 5] = [
+/// The crates with a public API. Release 0.1.0-alpha had the first three, and 0.1.0 the first five.
+const LIBRARIES: [&str; 6] = [
     "odeon",
     "odeon-client",
     "odeon-testing",
     "odeon-connect",
     "odeon-streams",
+    "odeon-serdes",
 ];
 /// Built once, below the target directory.
 const DENY: (&str, &str) = ("cargo-deny", "0.22.2");
@@ -71,10 +72,10 @@ fn compare(since: &str) -> Result<()> {
         "CARGO_TARGET_DIR",
         std::path::absolute(sh::target().join("semver"))?,
     );
-    let count = if since == released::COMMITS[0] {
-        3
-    } else {
-        LIBRARIES.len()
+    let count = match released::COMMITS.iter().position(|commit| *commit == since) {
+        Some(0) => 3,
+        Some(1) => 5,
+        _ => LIBRARIES.len(),
     };
     for library in &LIBRARIES[..count] {
         check.args(["--package", library]);

@@ -9,9 +9,10 @@ use crate::cargo;
 use crate::compat::broker::fresh;
 use crate::sh::{self, Result};
 
-/// Every released commit, oldest first.
-pub(crate) const COMMITS: [&str; 2] = ["df8bc90", LAST];
-pub(crate) const LAST: &str = "2be55e4";
+/// The commits of releases 0.1.0-alpha, 0.1.0 and 0.1.1.
+pub(crate) const COMMITS: [&str; 3] = ["df8bc90", FIRST_WITH_CONNECT, LAST];
+pub(crate) const FIRST_WITH_CONNECT: &str = "2be55e4";
+const LAST: &str = "205f46aa";
 
 /// The crates that the released examples import.
 const IMPORTS: [&str; 12] = [

@@ -31,7 +31,7 @@ pub enum Wire {
 /// What the two ends of one connection may prove themselves with. The handshake succeeds if they share a key.
 #[derive(Debug, Clone, Default)]
 pub struct Keys {
-    /// The cluster's secrets, oldest first: nodes of release 0.1.0 check only the first.
+    /// The cluster's secrets, oldest first: nodes of release 0.1.0-alpha check only the first.
     pub secrets: Vec<Secret>,
     /// The user name and password of this node, if it is the dialler.
     pub login: Option<(String, Secret)>,

@@ -89,7 +89,7 @@ impl Hello {
 struct Proof {
     #[serde(with = "serde_bytes")]
     proof: [u8; 32],
-    /// The proofs under the dialler's further keys. Release 0.1.0 ignores them.
+    /// The proofs under the dialler's further keys. Release 0.1.0-alpha ignores them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     others: Vec<ByteArray<32>>,
     /// The user whose password is one of those keys.

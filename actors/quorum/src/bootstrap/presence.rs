@@ -27,7 +27,7 @@ pub enum Presence {
     Member {
         /// The id of its cluster.
         cluster_id: String,
-        /// The voters and their addresses according to its log. Release 0.1.0 reports none.
+        /// The voters and their addresses according to its log. Release 0.1.0-alpha reports none.
         voters: Vec<(i32, String)>,
     },
 }

@@ -81,7 +81,7 @@ pub(crate) struct Standing {
     /// The voters it is configured with, while it looks for its cluster.
     #[serde(rename = "v", default)]
     pub(crate) voters: Vec<i32>,
-    /// The voters in its log, and their addresses. Release 0.1.0 does not send them.
+    /// The voters in its log, and their addresses. Release 0.1.0-alpha does not send them.
     #[serde(rename = "e", default)]
     pub(crate) endpoints: Vec<(i32, String)>,
     /// Whether its replica runs and is not a voter in its own log. Older releases do not send it.
@@ -161,7 +161,7 @@ pub(super) enum Reply {
     Answer(Answer),
     /// The request is not for this replica, or it cannot answer.
     Refused(String),
-    /// The response to `Hello` of a node that is still looking for its cluster. Release 0.1.0 cannot decode it,
+    /// The response to `Hello` of a node that is still looking for its cluster. Release 0.1.0-alpha cannot decode it,
     /// and treats it as no response.
     Seeking(Presence),
 }

@@ -24,7 +24,7 @@ const MAX_FEATURES: usize = 100;
 /// The maximum length of a feature's name, in bytes.
 const MAX_NAME_BYTES: usize = 255;
 
-/// Returns the levels of release 0.1.0, which a voter supports even if it has not registered. Never extend this table.
+/// Returns the levels of release 0.1.0-alpha, which even an unregistered voter supports. Never extend this table.
 fn first_release_levels(name: &str) -> RangeInclusive<i16> {
     match name {
         METADATA_VERSION_FEATURE => 30..=30,

@@ -7,7 +7,7 @@
 //!                      log=7Cx2UbTNRrWm0cF3PkhEXg /disk2/odeon
 //! ```
 //!
-//! Release 0.1.0 and Apache Kafka ignore the file. It only guards the next start, so a node also runs without it.
+//! Release 0.1.0-alpha and Apache Kafka ignore the file. It only guards the next start, so a node also runs without it.
 
 use std::path::{Path, PathBuf};
 

@@ -34,7 +34,7 @@ use credentials::{Credentials, Rules};
 pub(in crate::node) use credentials::{SECRET, SECRET_FILE};
 
 const ALLOW_PLAINTEXT: &str = "odeon.cluster.allow.plaintext";
-/// How long TLS is tried before a plaintext connection. A node of release 0.1.0 that is starting does not respond.
+/// How long TLS is tried before a plaintext connection. A starting node of release 0.1.0-alpha does not respond.
 const FALLBACK_AFTER: Duration = Duration::from_secs(1);
 
 /// The security of the links that go to one listener, on this node or on others.
