@@ -1,5 +1,6 @@
 //! `cargo xtask containers`: renders the Compose file and the Helm chart with their own tools, and runs the resulting
-//! commands, environments, mounts and probes without a container engine.
+//! commands, environments, mounts and probes without a container engine. It also upgrades the released charts on a
+//! control plane of Kubernetes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,8 +11,10 @@ use serde_json::Value;
 
 use crate::compat::broker::fresh;
 use crate::connectors::install::{self, Server};
+use crate::released;
 use crate::sh::{self, Result};
 
+mod features;
 mod sandbox;
 
 use sandbox::{Container, Network, shell};
@@ -21,30 +24,40 @@ const INSIDE: &str = "XTASK_CONTAINERS_HOME";
 
 pub(crate) fn run() -> Result<()> {
     let binary = crate::compat::odeon("dev")?;
+    let servers = install::directory()?;
     if let Some(home) = std::env::var_os(INSIDE).map(PathBuf::from) {
         let mut network = Network::create(&home, &binary)?;
+        let mut upgrades = Command::new(servers.join("kubernetes-schemas/bin/python"));
+        upgrades.arg(sh::root().join("tests/xtask/src/containers/upgrades.py"));
+        sh::run(
+            upgrades
+                .args([sh::root(), servers.clone()])
+                .args(released::COMMITS),
+        )?;
+        let _store = features::start_store(&servers, &home)?;
         compose(&mut network, &home)?;
-        chart(&mut network, &home, "plain", "")?;
-        return chart(
-            &mut network,
-            &home,
-            "secured",
-            "--command-config admin.properties",
-        );
+        plain_chart(&mut network, &home)?;
+        return secured_chart(&mut network, &home);
     }
+    features::check_ignore_files()?;
     ["curl", "openssl", "socat"]
         .into_iter()
         .try_for_each(sh::need)?;
-    let servers = install::directory()?;
-    Server::ContainerTools.install(&servers)?;
-    Server::KubernetesSchemas.install(&servers)?;
+    for server in [
+        Server::ContainerTools,
+        Server::Kubernetes,
+        Server::KubernetesSchemas,
+        Server::Minio,
+    ] {
+        server.install(&servers)?;
+    }
     let home = fresh(&std::path::absolute(sh::target().join("containers"))?)?;
     let mut render = Command::new("bash");
     render.arg(sh::root().join("tests/xtask/src/containers/render.sh"));
     sh::run(
         render
             .arg(sh::root().join("broker/packaging"))
-            .arg(servers)
+            .arg(&servers)
             .current_dir(&home),
     )?;
     println!("the nodes' logs are in {}", home.display());
@@ -57,6 +70,7 @@ pub(crate) fn run() -> Result<()> {
         inside
             .env(INSIDE, &home)
             .env("ODEON_BINARY", binary)
+            .env("ODEON_SERVERS_DIR", servers)
             .current_dir(&home),
     )
 }
@@ -84,6 +98,7 @@ fn compose(network: &mut Network, home: &Path) -> Result<()> {
             arguments: list(&service["command"]).map(text).collect(),
             environment: serde_json::from_value(service["environment"].clone())?,
             mounts: list(&service["volumes"]).map(mount).collect(),
+            is_read_only: service["read_only"] == true,
             probe: list(&service["healthcheck"]["test"])
                 .skip(1)
                 .map(text)
@@ -109,11 +124,55 @@ fn compose(network: &mut Network, home: &Path) -> Result<()> {
     shell(
         "curl -fsS --noproxy '*' http://127.0.0.1:9644/api/v1/topics | grep -q orders",
         &[],
-    )
-    .map(drop)
+    )?;
+    features::registry("http://127.0.0.1:8081", "")?;
+    features::registry("http://odeon-2:8081", "")?;
+    features::connectors(&containers, "compose", |line| {
+        features::exec(&containers[0], line)
+    })
 }
 
-fn chart(network: &mut Network, home: &Path, release: &str, login: &str) -> Result<()> {
+fn plain_chart(network: &mut Network, home: &Path) -> Result<()> {
+    let (pods, _nodes) = chart(network, home, "plain", "")?;
+    let service = format!("--connect-to ::{}:", pods[1].name);
+    for name in ["plain", "plain.test.svc.cluster.local", "own.example.com"] {
+        features::registry(&format!("http://{name}:8081"), &service)?;
+    }
+    let odeon = |line: &str| features::exec(&pods[0], line);
+    features::connectors(&pods, "plain", odeon)?;
+    features::tiered_storage(&pods[0])?;
+    odeon("profile set local --bootstrap 127.0.0.1:9092").map(drop)
+}
+
+fn secured_chart(network: &mut Network, home: &Path) -> Result<()> {
+    const LOGIN: &str = "--command-config admin.properties";
+    let (pods, _nodes) = chart(network, home, "secured", LOGIN)?;
+    let service = format!("--connect-to ::{}: --cacert secrets/ca.crt", pods[1].name);
+    let login = format!("{service} --user admin:$(cat secrets/admin-password)");
+    features::registry("https://secured:8081", &login)?;
+    for path in ["8081/subjects", "8083/connectors"] {
+        let status = "--noproxy '*' -o /dev/null -w '%{http_code}'";
+        let status = shell(
+            &format!("curl -sS {status} {service} https://secured:{path}"),
+            &[],
+        )?;
+        if status != "401" {
+            return Err(format!("without a login, port {path} responds with {status}").into());
+        }
+    }
+    let url = format!("https://{}:8083", pods[0].name);
+    features::connectors(&pods, "secured", |line| {
+        shell(&format!("/run/bin/odeon {line} {LOGIN} --url {url}"), &[])
+    })
+}
+
+/// Starts and exercises the pods of a release that `render.sh` has rendered.
+fn chart(
+    network: &mut Network,
+    home: &Path,
+    release: &str,
+    login: &str,
+) -> Result<(Vec<Container>, Vec<Process>)> {
     let set: Value = serde_json::from_slice(&fs::read(home.join(format!("{release}.json")))?)?;
     let replicas = set["spec"]["replicas"]
         .as_u64()
@@ -122,12 +181,12 @@ fn chart(network: &mut Network, home: &Path, release: &str, login: &str) -> Resu
         .map(|index| pod(home, &set, index))
         .collect::<Result<Vec<_>>>()?;
     let addresses = Vec::from_iter(pods.iter().map(|pod| format!("{}:9092", pod.name)));
-    exercise(
+    let nodes = exercise(
         network,
         &pods,
         &format!("-b {} {login}", addresses.join(",")),
-    )
-    .map(drop)
+    )?;
+    Ok((pods, nodes))
 }
 
 /// Derives a pod from a stateful set, as Kubernetes does.
@@ -149,10 +208,9 @@ fn pod(home: &Path, set: &Value, index: u64) -> Result<Container> {
         text(&ready["path"])
     );
     let mount = |mount: &Value| {
-        let source = if mount["name"] == "secrets" {
-            "secrets"
-        } else {
-            &host
+        let source = match text(&mount["name"]) {
+            name if name == "secrets" => name,
+            name => format!("{host}-{name}"),
         };
         (home.join(source), text(&mount["mountPath"]))
     };
@@ -160,6 +218,7 @@ fn pod(home: &Path, set: &Value, index: u64) -> Result<Container> {
         name,
         arguments: list(&spec["args"]).map(text).collect(),
         mounts: list(&spec["volumeMounts"]).map(mount).collect(),
+        is_read_only: spec["securityContext"]["readOnlyRootFilesystem"] == true,
         probe: vec!["sh".to_owned(), "-c".to_owned(), probes],
         ..Container::default()
     };

@@ -24,6 +24,8 @@ pub(crate) enum Server {
     Sysbench,
     /// Helm and Docker Compose.
     ContainerTools,
+    /// The control plane of Kubernetes, kubectl and Helm 3.
+    Kubernetes,
     /// A validator that includes the schemas of Kubernetes.
     KubernetesSchemas,
     /// Not a server: it reads the S3 sink's Parquet objects.
@@ -65,7 +67,12 @@ impl Server {
             Self::ContainerTools => (
                 "container-tools",
                 conda_forge,
-                "kubernetes-helm docker-compose",
+                "kubernetes-helm=4 docker-compose",
+            ),
+            Self::Kubernetes => (
+                "kubernetes",
+                conda_forge,
+                "kubernetes-server=1.33 kubernetes-client=1.33 etcd kubernetes-helm=3",
             ),
             Self::KubernetesSchemas => ("kubernetes-schemas", pypi, "kubernetes-validate==1.33.1"),
             Self::Prometheus => ("prometheus", debian, "prometheus"),

@@ -12,7 +12,7 @@ done
 certificate() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes "$@"; }
 certificate -subj /CN=authority -keyout ca.key -out secrets/ca.crt
 certificate -subj /CN=nodes -keyout secrets/tls.key -out secrets/tls.crt -CA secrets/ca.crt -CAkey ca.key \
-  -addext basicConstraints=CA:FALSE -addext 'subjectAltName=DNS:*.secured-nodes.test.svc.cluster.local'
+  -addext basicConstraints=CA:FALSE -addext 'subjectAltName=DNS:secured,DNS:*.secured-nodes.test.svc.cluster.local'
 # Kubernetes mounts each key as a symbolic link.
 chmod 644 secrets/*
 (cd secrets && mkdir ..data && mv ./* ..data && ln -s ..data/* .)
@@ -34,6 +34,24 @@ render() {
   helm template "$release" "${options[@]}" --show-only templates/statefulset.yaml |
     python -c 'import json, sys, yaml; json.dump(yaml.safe_load(sys.stdin), sys.stdout)' >"$release.json"
 }
-render plain --set replicas=4 --set-json 'config={"log.retention.ms": 2592000000}'
-render secured --set tlsSecret=tls
-render maintenance --set maintenance=true,topologyKey=,storage.className=fast
+cat >plain-values.yaml <<END
+replicas: 4
+registry: {enabled: true}
+extraEnv:
+  - {name: AWS_ACCESS_KEY_ID, value: testkey}
+  - {name: AWS_SECRET_ACCESS_KEY, value: testsecret}
+config:
+  log.retention.ms: 2592000000
+  odeon.http.allowed.hosts: own.example.com
+  remote.log.storage.system.enable: true
+  log.retention.check.interval.ms: 1000
+  rsm.config.storage.s3.bucket.name: tiers
+  rsm.config.storage.s3.region: us-east-1
+  rsm.config.storage.s3.endpoint.url: http://192.0.2.1:9000
+  rsm.config.storage.aws.credentials.provider.class: DefaultCredentialsProvider
+END
+render plain --values plain-values.yaml
+render secured --set tlsSecret=tls,registry.enabled=true,connectRest.enabled=true,serviceAccount.create=true
+render maintenance --set maintenance=true,topologyKey=,storage.className=fast,rollingUpdate=true \
+  --set-json 'extraVolumes=[{"name": "shared", "persistentVolumeClaim": {"claimName": "shared"}}]' \
+  --set-json 'extraVolumeMounts=[{"name": "shared", "mountPath": "/mnt/shared"}]'

@@ -33,6 +33,8 @@ pub(super) struct Container {
     pub(super) environment: BTreeMap<String, String>,
     /// Directories, and where the container sees them.
     pub(super) mounts: Vec<(PathBuf, String)>,
+    /// Whether only the mounts are writable.
+    pub(super) is_read_only: bool,
     /// A command that succeeds when the container is ready.
     pub(super) probe: Vec<String>,
 }
@@ -44,6 +46,12 @@ impl Container {
         let mut script = format!("hostname {host}; mount -t tmpfs -o mode=755 none /var/lib; ");
         for (_, target) in &self.mounts {
             script += &format!("mkdir -p {target}; mount --bind \"$1\" {target}; shift; ");
+        }
+        // The user can write nowhere else in the image.
+        for directory in ["/tmp", "/var/tmp"] {
+            if self.is_read_only && self.mounts.iter().all(|(_, target)| target != directory) {
+                script += &format!("mount -t tmpfs -o ro none {directory}; ");
+            }
         }
         script += &format!(
             "cd {WORKDIR}; exec setpriv --reuid {USER} --regid {USER} --clear-groups \"$@\""
