@@ -346,7 +346,7 @@ impl Node {
         let monitors = start::monitors(
             &options.mesh,
             cluster,
-            health,
+            health.clone(),
             &grown,
             &disk,
             &system.handle,
@@ -372,7 +372,7 @@ impl Node {
             system,
         };
         let ready = async {
-            node.until_ready(&clock).await?;
+            node.until_ready(&health).await?;
             tls::apply_stored(&node.gateway).await
         };
         if let Err(error) = ready.await {

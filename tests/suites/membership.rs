@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use crate::cli::odeon;
 
 mod recovery;
+mod rejections;
 
 /// Nodes that are configured with bootstrap servers. Dropping it kills them.
 struct Cluster {

@@ -22,7 +22,7 @@ use super::logs::set_aside;
 use super::reconcile::{Action, Which, actions, is_stray, renewed};
 use super::session::Session;
 use super::{directories, log_reports, suspension};
-use crate::controller::ControllerHandle;
+use crate::controller::{ControllerHandle, Refusal};
 use crate::coordinators::Coordinators;
 use crate::partition::replication::fetcher::{self, Fetchers};
 use crate::partition::replication::server::ReplicaServer;
@@ -67,6 +67,8 @@ pub struct BrokerStatus {
     pub may_stop: bool,
     /// Whether the controller has acted on a report that a disk hangs.
     pub disk_hung: bool,
+    /// Why the controller last rejected the registration, until it accepts one.
+    pub rejection: Option<Refusal>,
 }
 
 /// The actor. See [`super`].

@@ -19,10 +19,6 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(2), Duration::from_mi
 /// The heartbeat interval during a controlled shutdown.
 const STOPPING_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The interval between two warnings about a rejected registration. The first comes after the same time, because a
-/// registration is rejected until the session of the previous process has expired.
-const WARN_INTERVAL: Duration = Duration::from_secs(10);
-
 /// A session that begins with the next registration.
 #[derive(Debug)]
 pub(super) struct Session {
@@ -31,8 +27,6 @@ pub(super) struct Session {
     stopping: watch::Receiver<bool>,
     /// When the controller last responded to a heartbeat.
     last_response_at: Duration,
-    /// When a registration that is still rejected is logged.
-    warn_at: Option<Duration>,
 }
 
 impl Session {
@@ -42,7 +36,6 @@ impl Session {
             arguments,
             broker_epoch: -1,
             last_response_at: Duration::ZERO,
-            warn_at: None,
         }
     }
 
@@ -104,6 +97,7 @@ impl Session {
                 let status = (*arguments.status.get()).clone();
                 arguments.status.publish(BrokerStatus {
                     broker_epoch: epoch,
+                    rejection: None,
                     ..status
                 });
                 // Before the first heartbeat, which lets this broker lead.
@@ -111,7 +105,6 @@ impl Session {
                     return false;
                 }
                 self.broker_epoch = epoch;
-                self.warn_at = None;
                 tracing::info!(
                     broker_epoch = epoch,
                     "broker registered with the controller"
@@ -120,15 +113,17 @@ impl Session {
             }
             Err(refusal) => {
                 tracing::debug!(%refusal, "broker registration failed; retrying");
-                // The node reports a missing controller itself.
+                // The node reports a missing controller itself, and decides whether a rejection ends its start.
                 let is_rejected = !matches!(
                     refusal.code,
                     ErrorCode::NotController | ErrorCode::RequestTimedOut
                 );
-                let now = arguments.clock.monotonic();
-                if is_rejected && now >= *self.warn_at.get_or_insert(now + WARN_INTERVAL) {
-                    self.warn_at = Some(now + WARN_INTERVAL);
-                    tracing::warn!(%refusal, "the controller rejects this broker's registration; retrying");
+                let status = arguments.status.get();
+                if is_rejected && status.rejection.as_ref() != Some(&refusal) {
+                    arguments.status.publish(BrokerStatus {
+                        rejection: Some(refusal),
+                        ..(*status).clone()
+                    });
                 }
                 false
             }
@@ -156,6 +151,7 @@ impl Session {
                     unfenced: !reply.is_fenced,
                     may_stop: stopping && reply.should_shut_down,
                     disk_hung,
+                    rejection: None,
                 };
                 if *arguments.status.get() != status {
                     arguments.status.publish(status);

@@ -23,7 +23,7 @@ pub enum NodeError {
     /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The configuration requires a feature that this node does not support.
+    /// The configuration requires a feature that this node does not support, or the cluster rejects the node.
     #[error("{0}")]
     Unsupported(String),
     /// The node found signs of an existing cluster that it cannot join, such as partitions without a metadata log,

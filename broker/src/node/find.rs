@@ -201,7 +201,7 @@ impl Search<'_> {
         }
     }
 
-    /// Requests the voters as a Kafka client. Nodes of release 0.1.0 report their addresses only this way, and a
+    /// Requests the voters as a Kafka client. Nodes of release 0.1.0-alpha report their addresses only this way, and a
     /// listener for clients accepts nothing else.
     async fn describe_quorum(&self) -> Result<Voters, ClientError> {
         // Such nodes have no secured listeners, and a plaintext response would bypass this node's settings.
@@ -227,6 +227,6 @@ fn server(probes: &Probes, address: &str, configured: &Voters) -> Server {
     Server {
         address: address.to_owned(),
         node: listed.map(|(id, _)| *id).or(probes.node_at(address)),
-        problem: probes.problem_at(address),
+        problem: probes.problem_at(address).map(ToString::to_string),
     }
 }

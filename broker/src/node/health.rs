@@ -9,10 +9,14 @@ use odeon_gateway::Listening;
 use odeon_kernel::locks::lock;
 use odeon_kernel::{SharedClock, TaskGuard, Watch};
 use odeon_mesh::Mesh;
+use odeon_metadata::MetadataImage;
 use odeon_quorum::{Quorum, Timers};
 
+use super::NodeError;
 use super::disk_watchdog::HungDirs;
-use super::probes::linked_nodes;
+use super::probes::{linked_nodes, links};
+
+mod rejection;
 
 /// How long a problem lasts before it is logged. Starts and elections are usually faster.
 const FIRST_REPORT: Duration = Duration::from_secs(2);
@@ -130,6 +134,8 @@ pub(super) struct Health {
     led_at: Mutex<Option<Duration>>,
     /// The addresses at which no node was found, and why.
     unreachable: Mutex<BTreeMap<String, String>>,
+    /// A voter's address and the cluster there, while every address of another voter leads to another cluster.
+    other_cluster: Mutex<Option<(String, String)>>,
     pub(super) hung_dirs: HungDirs,
 }
 
@@ -147,12 +153,17 @@ impl Health {
             grace: timers.election_max * 2,
             led_at: Mutex::default(),
             unreachable: Mutex::default(),
+            other_cluster: Mutex::default(),
             hung_dirs: HungDirs::new(Default::default()),
         }
     }
 
     pub(super) fn set_unreachable(&self, problems: BTreeMap<String, String>) {
         *lock(&self.unreachable) = problems;
+    }
+
+    pub(super) fn set_other_cluster(&self, found: Option<(String, String)>) {
+        *lock(&self.other_cluster) = found;
     }
 
     /// Whether this node has recently led the quorum or heard from its leader.
@@ -191,6 +202,8 @@ impl Health {
             self.quorum_problem()
         } else if status.may_stop {
             "the node is shutting down".to_owned()
+        } else if let Some(rejection) = &status.rejection {
+            rejection::describe(rejection)
         } else if status.broker_epoch < 0 {
             "waiting for the controller to accept this broker's registration".to_owned()
         } else {
@@ -198,14 +211,54 @@ impl Health {
         })
     }
 
+    /// Returns the error that ends a start because waiting cannot help. A rejected broker keeps running for as long as
+    /// other nodes need its vote.
+    pub(super) fn fatal(&self, status: &BrokerStatus, image: &MetadataImage) -> Option<NodeError> {
+        let Some(rejection) = &status.rejection else {
+            return self.other_cluster(image.cluster_id());
+        };
+        let (own, links) = (self.mesh.node_id(), links(&*self.mesh));
+        let must_end = rejection::is_permanent(rejection)
+            && !rejection::is_vote_needed(own, &self.voters(), image, &links);
+        must_end.then(|| NodeError::Unsupported(rejection::describe(rejection)))
+    }
+
+    /// Returns the error that ends a start after `limit`.
+    pub(super) fn timed_out(&self, status: &BrokerStatus, limit: Duration) -> NodeError {
+        match &status.rejection {
+            // Not an error of the configuration, after which a service manager would not bring the voter back.
+            Some(rejection) if rejection::is_permanent(rejection) => {
+                NodeError::Failed(rejection::describe(rejection))
+            }
+            _ => {
+                if let Some(reason) = self.problem(status) {
+                    tracing::error!("this node stops because it is not ready: {reason}");
+                }
+                NodeError::NotReady(limit)
+            }
+        }
+    }
+
+    /// Returns an error if this node lacks a quorum, and another cluster has every address where it could find one.
+    fn other_cluster(&self, own: &str) -> Option<NodeError> {
+        let (address, other) = lock(&self.other_cluster).clone()?;
+        let is_lost = !self.has_leader() && !reaches_majority(&self.quorum, &*self.mesh);
+        is_lost.then(|| {
+            NodeError::Failed(format!(
+                "this node's data belongs to cluster {own}, but the voter at {address} belongs to cluster {other}. \
+                 Correct --data (log.dirs), or the addresses in --cluster (controller.quorum.voters or \
+                 controller.quorum.bootstrap.servers)"
+            ))
+        })
+    }
+
+    fn voters(&self) -> Vec<i32> {
+        let voters = self.quorum.status().voters;
+        voters.iter().map(|one| one.node_id).collect()
+    }
+
     fn quorum_problem(&self) -> String {
-        let voters: Vec<_> = self
-            .quorum
-            .status()
-            .voters
-            .iter()
-            .map(|one| one.node_id)
-            .collect();
+        let voters = self.voters();
         let mut linked = linked_nodes(&*self.mesh);
         linked.insert(self.mesh.node_id());
         let missing: Vec<_> = voters.iter().filter(|id| !linked.contains(id)).collect();

@@ -50,8 +50,9 @@ impl Locator {
             .iter()
             .filter(|_| quorum.voters.is_empty());
         let checks = servers.map(async |server| {
-            if let Err(IdentifyError::Incompatible(reason)) = self.mesh.identify(&server.to_string()).await {
-                tracing::warn!(%server, reason, "a bootstrap server is not part of this node's cluster");
+            let found = self.mesh.identify(&server.to_string()).await;
+            if let Err(reason @ (IdentifyError::Incompatible(_) | IdentifyError::OtherCluster(_))) = found {
+                tracing::warn!(%server, %reason, "a bootstrap server is not part of this node's cluster");
             }
         });
         join_all(checks).await;
@@ -65,8 +66,10 @@ impl Locator {
             .collect();
         let is_settled = |node: NodeId| node == self.config.node_id || seen.contains(&node);
         let status = self.quorum.status();
-        let members = status.voters.into_iter().chain(status.observers);
-        let mut wanted: Vec<_> = members.map(|one| (one.node_id, one.endpoint)).collect();
+        let members = status.voters.iter().chain(&status.observers);
+        let mut wanted: Vec<_> = members
+            .map(|one| (one.node_id, one.endpoint.clone()))
+            .collect();
         let has_leader = self.health.has_leader();
         if has_leader && wanted.iter().all(|(node, _)| is_settled(*node)) {
             return;
@@ -83,10 +86,16 @@ impl Locator {
         for (node, address) in probes.probe(addresses.iter(), is_settled).await {
             self.quorum.add_contact(node, &address);
         }
+        let is_isolated = seen.iter().all(|node| *node == self.config.node_id);
+        let is_observer =
+            |address: &String| status.observers.iter().any(|one| one.endpoint == *address);
+        let of_voters = addresses.iter().filter(|address| !is_observer(address));
+        let other_cluster = probes.other_cluster(of_voters).filter(|_| is_isolated);
+        self.health.set_other_cluster(other_cluster);
         let problem = |address: String| {
             probes
                 .problem_at(&address)
-                .map(|problem| (address, problem))
+                .map(|problem| (address, problem.to_string()))
         };
         self.health.set_unreachable(
             addresses

@@ -13,7 +13,7 @@ use odeon_metadata::MetadataImage;
 use odeon_model::Uuid;
 use odeon_model::config::{BrokerConfig, Listener};
 use odeon_quorum::bootstrap::{self, Applicant, Founding};
-use odeon_quorum::{MeshPeers, Peers, Quorum, QuorumConfig, Timers};
+use odeon_quorum::{MeshPeers, Peers, Quorum, QuorumConfig, StartError, Timers};
 
 use super::address::own_endpoint;
 use super::directories::metadata_log;
@@ -238,13 +238,22 @@ async fn agree(parts: &QuorumParts, directory_id: Uuid) -> Result<Founding, Node
     loop {
         tokio::select! {
             biased;
-            founding = &mut agreed => return Ok(founding?),
+            founding = &mut agreed => return founding.map_err(with_advice),
             Ok(()) = changes.changed() => {
                 let missing = changes.borrow_and_update().clone();
                 parts.startup.waiting(waiting_for(&voters, &missing));
             }
         }
     }
+}
+
+fn with_advice(error: StartError) -> NodeError {
+    NodeError::Quorum(match error {
+        StartError::Foreign(why) => StartError::Foreign(format!(
+            "{why}. Check odeon.cluster.id, --data (log.dirs) and --cluster (controller.quorum.voters)"
+        )),
+        other => other,
+    })
 }
 
 fn waiting_for(voters: &[(i32, String)], missing: &[i32]) -> String {

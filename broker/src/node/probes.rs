@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use odeon_kernel::SharedClock;
-use odeon_mesh::{ClusterMesh, IdentifyError, Identity, LinkEvent, Mesh};
+use odeon_mesh::{ClusterMesh, IdentifyError, Identity, Incarnation, LinkEvent, Mesh};
 use odeon_model::NodeId;
 
 /// The backoff for an address at which nothing listens.
@@ -13,16 +13,21 @@ const UNREACHABLE_BACKOFF: Duration = Duration::from_millis(200);
 /// The backoff for any other address. The server there may log each probe.
 const BACKOFF: Duration = Duration::from_secs(5);
 
-/// Returns the nodes to which a link is up.
-pub(super) fn linked_nodes(mesh: &dyn Mesh) -> BTreeSet<NodeId> {
-    let (mut events, mut nodes) = (mesh.links(), BTreeSet::new());
+/// Returns the nodes to which a link is up, with their incarnations.
+pub(super) fn links(mesh: &dyn Mesh) -> BTreeMap<NodeId, Incarnation> {
+    let (mut events, mut nodes) = (mesh.links(), BTreeMap::new());
     while let Ok(event) = events.try_recv() {
         match event {
-            LinkEvent::Up(node, _) => nodes.insert(node),
+            LinkEvent::Up(node, incarnation) => nodes.insert(node, incarnation),
             LinkEvent::Down(node, _) | LinkEvent::Dead(node, _) => nodes.remove(&node),
         };
     }
     nodes
+}
+
+/// Returns the nodes to which a link is up.
+pub(super) fn linked_nodes(mesh: &dyn Mesh) -> BTreeSet<NodeId> {
+    links(mesh).into_keys().collect()
 }
 
 /// The latest probe of each address.
@@ -88,8 +93,24 @@ impl Probes {
         Some(self.latest.get(address)?.result.as_ref().ok()?.node)
     }
 
-    pub(super) fn problem_at(&self, address: &str) -> Option<String> {
-        Some(self.latest.get(address)?.result.as_ref().err()?.to_string())
+    pub(super) fn problem_at(&self, address: &str) -> Option<&IdentifyError> {
+        self.latest.get(address)?.result.as_ref().err()
+    }
+
+    /// Returns one of the addresses and the cluster there, if all but this node's own belong to other clusters.
+    pub(super) fn other_cluster<'a>(
+        &self,
+        addresses: impl Iterator<Item = &'a String>,
+    ) -> Option<(String, String)> {
+        let mut found = None;
+        for address in addresses {
+            match &self.latest.get(address)?.result {
+                Err(IdentifyError::OtherCluster(id)) => found = Some((address.clone(), id.clone())),
+                Ok(identity) if identity.is_self => {}
+                _ => return None,
+            }
+        }
+        found
     }
 
     /// Whether some address can be reached only as a Kafka client.

@@ -2,29 +2,41 @@
 
 use std::time::Duration;
 
-use odeon_kernel::SharedClock;
+use odeon_actors::broker::BrokerStatus;
+use odeon_actors::node::NodeHandle;
+use odeon_kernel::Watch;
 use odeon_kernel::supervisor::RootExit;
 use odeon_metadata::MetadataImage;
-use odeon_quorum::Quorum;
 
+use super::health::Health;
 use super::{NEVER, Node, NodeError};
 
-impl Node {
-    /// Completes after `limit`. The time starts again while the metadata log is waiting for disk space.
-    async fn registration_timeout(quorum: &Quorum, clock: &SharedClock, limit: Duration) {
-        let mut left = limit;
-        while !left.is_zero() {
-            let step = left.min(Duration::from_secs(1));
-            clock.sleep(step).await;
-            left = if quorum.is_out_of_space() {
-                limit
-            } else {
-                left - step
-            };
+/// Completes when waiting cannot help, or after `limit`. The time starts again while the metadata log is waiting for
+/// disk space.
+async fn give_up(
+    node: &NodeHandle,
+    health: &Health,
+    status: &Watch<BrokerStatus>,
+    limit: Duration,
+) -> NodeError {
+    let mut left = limit;
+    while !left.is_zero() {
+        let step = left.min(Duration::from_secs(1));
+        node.clock.sleep(step).await;
+        if let Some(error) = health.fatal(&status.get(), &node.image.get()) {
+            return error;
         }
+        left = if node.quorum.is_out_of_space() {
+            limit
+        } else {
+            left - step
+        };
     }
+    health.timed_out(&status.get(), limit)
+}
 
-    pub(super) async fn until_ready(&mut self, clock: &SharedClock) -> Result<(), NodeError> {
+impl Node {
+    pub(super) async fn until_ready(&mut self, health: &Health) -> Result<(), NodeError> {
         let (mut status, mut image) = (self.status.clone(), self.handle.image.clone());
         let own = self.handle.node_id;
         let is_broker = self.handle.config.roles.broker;
@@ -64,7 +76,7 @@ impl Node {
             })),
             // The views close only when the quorum or the tree ends, and those report the reason.
             Ok(()) = ready => Ok(()),
-            () = Self::registration_timeout(&self.handle.quorum, clock, limit) => Err(NodeError::NotReady(limit)),
+            error = give_up(&self.handle, health, &self.status, limit) => Err(error),
         }
     }
 }

@@ -124,6 +124,7 @@ pub(super) async fn start_tree(
         unfenced: !is_broker,
         may_stop: !is_broker,
         disk_hung: false,
+        rejection: None,
     }));
     let stopping = Arc::new(watch::Sender::new(false));
     let watch = status.watch();

@@ -23,7 +23,10 @@ pub enum IdentifyError {
          standalone node, which accepts others once it has odeon.cluster.secret"
     )]
     NoMesh,
-    /// The node has another secret, another cluster id, or the id of this node.
+    /// The node has another secret or the id of this node, or a disaster recovery separates their clusters.
     #[error("{0}")]
     Incompatible(String),
+    /// The node knows the secret, and belongs to the unrelated cluster with this id.
+    #[error("it belongs to another cluster, {0}")]
+    OtherCluster(String),
 }

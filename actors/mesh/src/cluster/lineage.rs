@@ -34,6 +34,12 @@ pub fn is_successor(id: &str, replaced: &str) -> bool {
     id != replaced && is_recovered(id) && id.starts_with(&successor_prefix(replaced))
 }
 
+/// Returns whether both ids are known and differ, and neither cluster has replaced the other.
+pub(super) fn is_unrelated(own: &str, other: &str) -> bool {
+    let differ = !own.is_empty() && !other.is_empty() && own != other;
+    differ && !is_successor(own, other) && !is_successor(other, own)
+}
+
 fn is_recovered(id: &str) -> bool {
     let digits = id.get(MARKER.len()..PREFIX_BYTES);
     id.starts_with(MARKER)
@@ -66,6 +72,8 @@ mod tests {
         let id = successor_id("abc", Uuid::ONE);
         assert_eq!(id, "recoveredba781AAAAAAAQ");
         assert!(is_successor(&id, "abc") && !is_successor(&id, "abd"));
+        assert!(is_unrelated(&id, "abd") && !is_unrelated(&id, "") && !is_unrelated("", &id));
+        assert!(!is_unrelated(&id, "abc") && !is_unrelated("abc", &id));
         let admits = |own: &str, cluster: &str, is_new| {
             let mut peer = Hello::new(2, 1, cluster.to_owned(), Purpose::Link);
             peer.is_new = is_new;

@@ -142,6 +142,9 @@ pub(in crate::cluster) async fn identify(
     };
     let probed = timeout(&*inner.clock, inner.options.handshake_limit, probe).await;
     let peer = probed.map_err(|_| IdentifyError::Unreachable("no response".to_owned()))??;
+    if lineage::is_unrelated(&inner.cluster_id(), &peer.cluster) {
+        return Err(IdentifyError::OtherCluster(peer.cluster));
+    }
     let is_self = inner.is_self(&peer);
     if !is_self {
         inner
