@@ -1,4 +1,4 @@
-//! Sets `ODEON_BUILD`, which `odeon --version` prints after the version.
+//! Sets `ODEON_BUILD`, which `odeon --version` prints after the version, and `ODEON_OPT_LEVEL`.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,6 +11,8 @@ fn main() {
         _ => format!("commit {}", commit().as_deref().unwrap_or("unknown")),
     };
     println!("cargo::rustc-env=ODEON_BUILD={build}");
+    let level = std::env::var("OPT_LEVEL").expect("Cargo sets OPT_LEVEL");
+    println!("cargo::rustc-env=ODEON_OPT_LEVEL={level}");
 }
 
 fn commit() -> Option<String> {

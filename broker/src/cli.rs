@@ -3,6 +3,7 @@
 //! Results go to standard output and everything else to standard error. Exit codes: 0 for success, 1 for a
 //! failure, 2 for an invalid command line or configuration, 130 when interrupted. `cluster health` adds 3 and 4.
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -38,6 +39,7 @@ mod schema;
 mod secure;
 mod selection;
 mod signal;
+mod spellings;
 mod start;
 mod text_file;
 mod text_stream;
@@ -147,8 +149,12 @@ pub fn run_with(plugins: impl IntoIterator<Item = Plugin>) -> ExitCode {
     run_command(plugins.into_iter().collect())
 }
 
+fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
+    Cli::try_parse_from(spellings::translate(words)).map_err(spellings::without_value_tip)
+}
+
 fn run_command(plugins: Vec<Plugin>) -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match parse(std::env::args_os().collect()) {
         Ok(cli) => cli,
         Err(error) => {
             // The one place it could go to is closed.
@@ -203,6 +209,15 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
         Command::Secure(command) => secure::run(command),
         Command::DumpLog(args) => dump_log::run(&args),
         Command::Completions(args) => completions::run(&args),
+    }
+}
+
+/// Warns on standard error if this binary is unoptimized. A release build has the level `s` or `3`.
+fn warn_if_unoptimized() {
+    if env!("ODEON_OPT_LEVEL") == "0" {
+        output::note(
+            "note: this build is unoptimized and slow; use `cargo run --release` for production and for measuring",
+        );
     }
 }
 

@@ -29,8 +29,8 @@ pub(crate) enum Rest {
     /// At `listeners`, or nowhere.
     #[default]
     IfConfigured,
-    /// At `listeners`, or at the first free port from 8083.
-    Default,
+    /// At `listeners`, or at the first free port from this one.
+    Default(u16),
     /// At `listeners`, or at any free port.
     AnyPort,
     /// Here, whatever `listeners` says.
@@ -53,12 +53,10 @@ impl Rest {
             (Self::Off, _) | (Self::IfConfigured, None) => return Ok(None),
             (Self::At(address), _) | (_, Some(address)) => (&address.host, vec![address.port]),
             (Self::AnyPort, None) => (HOST, vec![0]),
-            (Self::Default, None) => (
-                HOST,
-                (DEFAULT_PORT..DEFAULT_PORT + DEFAULT_PORTS)
-                    .chain([0])
-                    .collect(),
-            ),
+            (Self::Default(first), None) => {
+                let ports = *first..first.saturating_add(DEFAULT_PORTS);
+                (HOST, ports.chain([0]).collect())
+            }
         };
         let mut ports = ports.into_iter().peekable();
         while let Some(port) = ports.next() {

@@ -153,3 +153,18 @@ fn a_consumer_with_an_end_fails_when_its_broker_is_gone() {
         "{error}"
     );
 }
+
+#[test]
+fn only_an_unoptimized_build_says_so_and_only_on_standard_error() {
+    let is_debug = stdout(&["--version"], b"").contains("debug build");
+    let notes = |text: &str| text.matches("`cargo run --release`").count();
+    // The node's first line of output has parsed as JSON.
+    let node = NodeProcess::start(&[]);
+    assert_eq!(notes(&node.log()), usize::from(is_debug));
+    let line = format!("bench --json --max-bytes 1KiB -p 1 -b {}", node.address());
+    let bench = crate::cli::odeon(&Vec::from_iter(line.split(' ')), "");
+    let errors = String::from_utf8_lossy(&bench.stderr);
+    assert_eq!(notes(&errors), usize::from(is_debug), "{errors}");
+    let result: Value = serde_json::from_slice(&bench.stdout).unwrap();
+    assert_eq!(result["records"], 1);
+}

@@ -96,6 +96,7 @@ fn parse_record_size(text: &str) -> Result<usize, String> {
 }
 
 pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
+    super::warn_if_unoptimized();
     let mut interrupts = Interrupts::new()?;
     let client = tokio::select! {
         biased;

@@ -37,7 +37,12 @@ pub(super) struct ConnectArgs {
     #[arg(long, short = 'c', value_name = "FILE")]
     config: Option<PathBuf>,
     /// The brokers to connect to (bootstrap.servers) [default: localhost:9092].
-    #[arg(long, short = 'b', value_name = "HOST:PORT,...")]
+    #[arg(
+        long,
+        alias = "bootstrap-server",
+        short = 'b',
+        value_name = "HOST:PORT,..."
+    )]
     bootstrap: Option<String>,
     /// The address of the REST API (listeners), or `off` [default: 127.0.0.1, at the first free port from 8083].
     #[arg(long, short = 'l', value_name = "HOST:PORT|off")]
@@ -141,7 +146,7 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
         .map(|keys| WorkerTls::load(keys, &clock).map(Arc::new));
     let tls = tls.transpose().map_err(Failure::usage)?;
     let requires_certificate = tls.as_ref().is_some_and(|tls| tls.requires_certificate());
-    let listening = rest(args.listen.as_deref(), Rest::Default)?
+    let listening = rest(args.listen.as_deref(), Rest::Default(connect::DEFAULT_PORT))?
         .bind(&config, requires_certificate)
         .await
         .map_err(failed_start)?;

@@ -43,7 +43,12 @@ impl ConfigFileArgs {
 pub(super) struct ClusterArgs {
     /// Brokers to connect to first (bootstrap.servers). The client discovers the others from them [default:
     /// ODEON_BOOTSTRAP, those of the profile or of --command-config, or 127.0.0.1:9092].
-    #[arg(long, short = 'b', value_name = "HOST:PORT,...")]
+    #[arg(
+        long,
+        visible_alias = "bootstrap-server",
+        short = 'b',
+        value_name = "HOST:PORT,..."
+    )]
     bootstrap: Option<String>,
     #[command(flatten)]
     file: ConfigFileArgs,

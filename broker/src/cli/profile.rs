@@ -62,7 +62,12 @@ pub(super) struct SetArgs {
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
     /// Brokers to connect to first (bootstrap.servers).
-    #[arg(long, short = 'b', value_name = "HOST:PORT,...")]
+    #[arg(
+        long,
+        alias = "bootstrap-server",
+        short = 'b',
+        value_name = "HOST:PORT,..."
+    )]
     bootstrap: Option<String>,
     /// Log in as this user (sasl.username). Unless --set says otherwise, with SCRAM-SHA-512 over TLS.
     #[arg(long, value_name = "NAME")]

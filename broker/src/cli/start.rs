@@ -30,6 +30,7 @@ mod ports;
 mod settings;
 
 use environment::Environment;
+use ports::DefaultPorts;
 use settings::settings;
 pub(super) use settings::{address_with_default_port, console_address, read as read_properties};
 
@@ -80,6 +81,7 @@ pub(super) struct StartArgs {
     )]
     join: Option<String>,
     /// Position of this node in the --cluster list, starting at 1. With --join, a higher number that no node has.
+    /// Each further node on a host adds 1 to the default ports of the console and Connect, and 100 to the registry's.
     #[arg(long, short = 'n', value_name = "NUMBER", requires = "membership")]
     node: Option<u32>,
     /// Address of the HTTP console (health, metrics), or `off` [default: 127.0.0.1:9644, or a free port when
@@ -154,24 +156,28 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
     // Before the signals are caught, so that Ctrl-C ends a wait for a pipe.
     let settings = settings(&args, &Environment::of_process()?)?;
     let mut interrupts = Interrupts::new()?;
+    super::warn_if_unoptimized();
     if let Some(dir) = &args.tiered_storage {
         let created = RealDisk.create_dir_all(Path::new(dir));
         created.map_err(|error| Failure::new(format!("cannot create {dir}: {error}")))?;
     }
     let durability = durability(&settings.config);
-    let default_rest = match &args.listen {
+    let default_rest = |port| match &args.listen {
         _ if args.ephemeral => Rest::IfConfigured,
         // A node that asks the system to choose its ports must not take a well-known one.
         Some(listen) if listen.ends_with(":0") => Rest::AnyPort,
-        _ => Rest::Default,
+        _ => Rest::Default(port),
     };
     let registry = match args.registry.as_deref() {
         Some("off") => Rest::Off,
         Some(text) => Rest::At(address_with_default_port(text, registry::DEFAULT_PORT)?),
         None if args.config.is_some() => Rest::IfConfigured,
-        None => default_rest.clone(),
+        None => default_rest(settings.ports.registry),
     };
-    let rest = super::connect::rest(args.connect.as_deref(), default_rest)?;
+    let rest = super::connect::rest(
+        args.connect.as_deref(),
+        default_rest(settings.ports.connect),
+    )?;
     let connect = ConnectOptions {
         plugins,
         rest,
@@ -279,6 +285,9 @@ pub(super) fn failed_start(error: NodeError) -> Failure {
                  set the matching node.id and cluster id.",
         ),
         NodeError::ExistingCluster(_) => failure.hint("No file was changed."),
+        NodeError::NotReady(_) => failure.hint(
+            "The last error in the log gives the cause. initial.broker.registration.timeout.ms sets this limit.",
+        ),
         NodeError::Unsupported(_) => Failure::usage(text),
         _ => failure,
     }

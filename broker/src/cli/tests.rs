@@ -8,7 +8,7 @@ fn the_command_line_is_consistent() {
 }
 
 fn parse(line: &str) -> Result<Command, clap::Error> {
-    let cli = Cli::try_parse_from(line.split_whitespace())?;
+    let cli = super::parse(line.split_whitespace().map(OsString::from).collect())?;
     Ok(cli.command.unwrap_or(Command::Start(cli.start)))
 }
 

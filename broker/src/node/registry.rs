@@ -53,8 +53,8 @@ pub(super) async fn prepare(node: &NodeOptions, rest: &Rest) -> Result<Port, Nod
                 NodeError::Unsupported(format!("{LISTENER_KEY} must be HOST:PORT or off"))
             })?
         }
-        (Rest::Default, None) if node.config.roles.broker => {
-            return Ok(Port::Default(DEFAULT_PORT));
+        (Rest::Default(port), None) if node.config.roles.broker => {
+            return Ok(Port::Default(*port));
         }
         (Rest::AnyPort, None) if node.config.roles.broker => return Ok(Port::Default(0)),
         (_, None) => return Ok(Port::Off),

@@ -1,10 +1,52 @@
-//! The check that the nodes of `--cluster` use different ports.
+//! Keeps the nodes of `--cluster` and `--join` on different ports.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 
 use odeon_model::config::HostPort;
 
 use crate::cli::Failure;
+use crate::connect;
+use crate::node::registry;
+
+const CONSOLE_PORT: u16 = 9644;
+/// Connect's ports begin two above the registry's, so the registries cannot use consecutive ports.
+const REGISTRY_STEP: u16 = 100;
+/// A node with a higher position on its host, as with `--join --node 1001`, has the defaults of the first.
+const MAX_POSITION: u16 = 50;
+
+/// The HTTP ports that a node tries first, unless an option or a setting names others.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct DefaultPorts {
+    pub(super) console: u16,
+    pub(super) connect: u16,
+    pub(super) registry: u16,
+}
+
+impl DefaultPorts {
+    /// The ports follow from the node's position among the `nodes` on its host, so the start order does not matter.
+    /// A node of `--join` is on the host of `listen`, and comes after the list.
+    pub(super) fn new(nodes: &[HostPort], node: u32, listen: &HostPort) -> Self {
+        let index = (node as usize).saturating_sub(1);
+        let host = &nodes.get(index).unwrap_or(listen).host;
+        let is_local = |other: &&HostPort| {
+            other.host.eq_ignore_ascii_case(host)
+                || other.host.eq_ignore_ascii_case("localhost")
+                || other.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        };
+        let position = match nodes.iter().take(index).filter(is_local).count() {
+            0 => 0,
+            earlier => earlier + index.saturating_sub(nodes.len()),
+        };
+        let position = u16::try_from(position).ok();
+        let position = position.filter(|at| *at <= MAX_POSITION).unwrap_or(0);
+        Self {
+            console: CONSOLE_PORT + position,
+            connect: connect::DEFAULT_PORT + position,
+            registry: registry::DEFAULT_PORT + position * REGISTRY_STEP,
+        }
+    }
+}
 
 /// Rejects a list in which two nodes on one host need the same port. Each node also uses the next higher one.
 pub(super) fn check(nodes: &[HostPort]) -> Result<(), Failure> {

@@ -19,6 +19,7 @@ const CLUSTER_KEYS: [&str; 7] = [
 pub(super) struct Settings {
     pub(super) config: BrokerConfig,
     pub(super) console: Option<HostPort>,
+    pub(super) ports: DefaultPorts,
 }
 
 /// Returns the settings. From the weakest source to the strongest: the file or the defaults, the environment,
@@ -100,9 +101,14 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
         }
     })?;
     environment.check_sasl(&config)?;
+    let nodes = args.cluster.as_deref().or(args.join.as_deref());
+    let nodes = nodes.map(parse_addresses).transpose()?.unwrap_or_default();
+    let ports = DefaultPorts::new(&nodes, args.node.unwrap_or(1), &address);
+    let console_port = if address.port == 0 { 0 } else { ports.console };
     Ok(Settings {
         config,
-        console: console(args.console.as_deref(), Some(&address))?,
+        console: console(args.console.as_deref(), console_port)?,
+        ports,
     })
 }
 
@@ -200,17 +206,14 @@ fn additional_broker(
     Ok(properties)
 }
 
-fn console(text: Option<&str>, listen: Option<&HostPort>) -> Result<Option<HostPort>, Failure> {
+fn console(text: Option<&str>, default_port: u16) -> Result<Option<HostPort>, Failure> {
     match text {
         Some("off") => Ok(None),
         Some(text) => Ok(Some(console_address(text)?)),
-        None => {
-            let mut address = parse_address(DEFAULT_CONSOLE)?;
-            if listen.is_some_and(|listen| listen.port == 0) {
-                address.port = 0;
-            }
-            Ok(Some(address))
-        }
+        None => Ok(Some(HostPort {
+            port: default_port,
+            ..parse_address(DEFAULT_CONSOLE)?
+        })),
     }
 }
 

@@ -70,6 +70,31 @@ fn without_options_the_defaults_of_a_lone_node_hold() {
 }
 
 #[test]
+fn the_http_ports_follow_from_a_nodes_position_on_its_host() {
+    let ports = |line: &str| {
+        let local = "127.0.0.1:9092,localhost:9094,127.0.0.2:9096";
+        let line = line.replace("LOCAL", local);
+        let Settings { console, ports, .. } = start(&Vec::from_iter(line.split(' '))).unwrap();
+        [console.unwrap().port, ports.connect, ports.registry]
+    };
+    let first = [9644, 8083, 8081];
+    for (line, expected) in [
+        ("--listen 127.0.0.1:9094", first),
+        ("--cluster LOCAL --node 1", first),
+        ("--cluster LOCAL --node 2", [9645, 8084, 8181]),
+        ("--cluster LOCAL --node 3", [9646, 8085, 8281]),
+        ("--cluster LOCAL -n 3 --console a", [9644, 8085, 8281]),
+        ("--join LOCAL -n 5 -l 127.0.0.1:9100", [9648, 8087, 8481]),
+        ("--join LOCAL -n 1001 -l 127.0.0.1:9100", first),
+        ("--cluster a:9092,b:9092,c:9092 -n 3", first),
+        ("--cluster a:9092,b:9092,A:9094 -n 3", [9645, 8084, 8181]),
+        ("--join a:9092,b:9092,c:9092 -n 5 -l d:9092", first),
+    ] {
+        assert_eq!(ports(line), expected, "{line}");
+    }
+}
+
+#[test]
 fn options_replace_the_defaults_and_set_replaces_all() {
     let line = [
         "--listen",
