@@ -58,6 +58,8 @@ struct Position {
     next: Option<Offset>,
     /// The leader epoch of the record before `next`, or -1 if unknown.
     epoch: LeaderEpoch,
+    /// Whether `next` has passed transaction markers or aborted records since the last record that was returned.
+    has_skipped: bool,
     /// The end of the prefetched records, where the next fetch starts.
     ahead: Option<Place>,
     high_watermark: Option<Offset>,
@@ -87,6 +89,7 @@ impl Position {
             },
             start,
             epoch: -1,
+            has_skipped: false,
             ahead: None,
             high_watermark: None,
             last_stable_offset: None,

@@ -24,6 +24,7 @@ mod queue;
 mod rebalance;
 mod recreated;
 mod remote;
+mod transactions;
 mod typed;
 
 const TOPIC: &str = "orders";

@@ -29,6 +29,24 @@ impl Consumer {
         known.collect()
     }
 
+    /// Returns the positions that have passed transaction markers or aborted records after their last record, each
+    /// once. A caller that commits by record commits these too, or its group would keep a lag. `is_processed` selects
+    /// the partitions whose polled records the caller has all handled.
+    #[doc(hidden)]
+    pub fn take_skipped(
+        &mut self,
+        is_processed: impl Fn(&TopicPartition) -> bool,
+    ) -> Vec<(TopicPartition, Offset)> {
+        let mut skipped = Vec::new();
+        for (partition, position) in &mut self.positions {
+            if position.has_skipped && is_processed(partition) {
+                position.has_skipped = false;
+                skipped.extend(position.next.map(|next| (partition.clone(), next)));
+            }
+        }
+        skipped
+    }
+
     /// Commits the current positions, which marks all records returned by polls as processed.
     ///
     /// Cancel safe, but the commit may still take effect.

@@ -358,6 +358,10 @@ impl Consumer {
         }
         match read {
             Ok(read) => {
+                position.has_skipped = match read.records.last() {
+                    Some(last) => read.next > last.offset + 1,
+                    None => position.has_skipped || read.next > fetched.asked,
+                };
                 position.next = Some(read.next);
                 position.epoch = read.epoch.unwrap_or(position.epoch);
                 self.metrics.records += read.records.len() as u64;

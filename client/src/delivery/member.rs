@@ -153,6 +153,7 @@ impl Member {
     }
 
     async fn step(&mut self) -> Result<(), ClientError> {
+        self.acknowledge_skipped();
         self.commit().await?;
         let must_rebalance = self.consumer.must_rebalance();
         if !must_rebalance {
@@ -270,6 +271,21 @@ impl Member {
             self.acknowledged.insert(partition, reply.origin);
         }
         self.is_late &= self.outstanding.count > 0;
+    }
+
+    /// Acknowledges the transaction markers and aborted records that follow acknowledged batches.
+    fn acknowledge_skipped(&mut self) {
+        let waiting = self.waiting.as_slice().first().map(|one| &one.partition);
+        let is_processed =
+            |one: &TopicPartition| waiting != Some(one) && self.outstanding.is_acknowledged(one);
+        for (partition, next) in self.consumer.take_skipped(is_processed) {
+            let origin = Origin {
+                partition: partition.clone(),
+                topic_id: self.consumer.topic_id(&partition),
+                offsets: next..next,
+            };
+            self.acknowledged.insert(partition, origin);
+        }
     }
 
     /// The offsets to commit, without those of topics that were recreated since.

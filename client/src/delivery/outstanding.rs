@@ -28,8 +28,9 @@ pub(super) struct Reply {
 }
 
 pub(super) struct Outstanding {
-    /// The task of each partition's newest batch, which owns that of the batch before.
-    newest: BTreeMap<TopicPartition, TaskGuard<bool>>,
+    /// The sequence and the task of each partition's newest batch, until it is acknowledged. The task owns that of the
+    /// batch before.
+    newest: BTreeMap<TopicPartition, (u64, TaskGuard<bool>)>,
     sender: mpsc::UnboundedSender<Reply>,
     replies: mpsc::UnboundedReceiver<Reply>,
     sequence: u64,
@@ -55,7 +56,7 @@ impl Outstanding {
         let (previous, sender) = (self.newest.remove(&partition), self.sender.clone());
         let task = TaskGuard::spawn(async move {
             let may_start = match previous {
-                Some(mut previous) => previous.join().await == Some(true),
+                Some((_, mut previous)) => previous.join().await == Some(true),
                 None => true,
             };
             let result = match catch_panic(async { may_start && processed.await }).await {
@@ -71,7 +72,12 @@ impl Outstanding {
             });
             is_processed
         });
-        self.newest.insert(partition, task);
+        self.newest.insert(partition, (sequence, task));
+    }
+
+    /// Whether all batches of a partition are acknowledged.
+    pub(super) fn is_acknowledged(&self, partition: &TopicPartition) -> bool {
+        !self.newest.contains_key(partition)
     }
 
     /// Waits for the next outcome. Returns `None` if no batch is outstanding. Cancel safe.
@@ -79,8 +85,13 @@ impl Outstanding {
         if self.count == 0 {
             return None;
         }
-        let reply = self.replies.recv().await;
+        let reply = self.replies.recv().await?;
         self.count -= 1;
-        reply
+        let partition = &reply.origin.partition;
+        let newest = self.newest.get(partition).map(|(sequence, _)| *sequence);
+        if reply.result.is_ok() && newest == Some(reply.sequence) {
+            self.newest.remove(partition);
+        }
+        Some(reply)
     }
 }

@@ -103,8 +103,9 @@ pub trait Sink: Sized + Send + 'static {
 
     /// Makes the records durable, and returns the offsets that are safe to commit.
     ///
-    /// `offsets` covers everything delivered so far. A sink that still buffers some records returns lower offsets, or
-    /// leaves their partitions out. The default suits a sink whose `put` returns only when the records are durable.
+    /// `offsets` covers everything delivered so far, and the transaction markers and aborted records after it. A sink
+    /// that still buffers some records returns lower offsets, or leaves their partitions out. The default suits a
+    /// sink whose `put` returns only when the records are durable.
     /// It is called every `odeon.flush.interval.ms` (1 s) while records are uncommitted, and before a rebalance.
     fn flush(&mut self, offsets: Offsets) -> impl Future<Output = Result<Offsets>> + Send {
         async { Ok(offsets) }

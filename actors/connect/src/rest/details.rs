@@ -151,7 +151,7 @@ async fn sink_lag(
             starts.push((partition, start));
         }
     }
-    // A commit ends at the last record, and the transaction marker after it is no lag. Only a fetch tells them apart.
+    // Transaction markers are no lag, even before the sink has committed them. Only a fetch tells them from records.
     let mut consumer = client.consumer(ConsumerConfig {
         isolation: Isolation::ReadCommitted,
         reset: OffsetReset::Earliest,

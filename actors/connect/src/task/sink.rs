@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use odeon_client::{
     Client, ClientError, ConsumedRecord, Consumer, Delivery, GroupConfig, Producer, Rebalance,
-    RebalanceListener,
+    RebalanceListener, TopicPartition,
 };
 use odeon_kernel::clock;
 use odeon_kernel::sim::{Bug, is_planted};
@@ -60,7 +60,8 @@ struct Sink<'a> {
     errors: ErrorHandler,
     dead_letters: Option<Producer>,
     pending_dead_letters: Vec<Delivery>,
-    /// For each partition, the offset after everything that the sink has received.
+    /// For each partition, the offset after everything that the sink has received, and after the transaction markers
+    /// and aborted records that follow.
     delivered: Offsets,
     committed: Offsets,
     /// Records delivered since the last commit.
@@ -150,6 +151,9 @@ impl<'a> Sink<'a> {
         self.delivered.extend(moved);
         let is_idle = records.is_empty();
         self.deliver(records).await?;
+        // Each polled record is now delivered, or the consumer was moved back to it.
+        let may_read = |partition: &TopicPartition| run.rights.may_read(&partition.topic);
+        self.delivered.extend(self.consumer.take_skipped(may_read));
         if is_idle && self.records == 0 && self.is_caught_up() {
             run.task.update(|health| health.idle(None));
         }
