@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 mod actors;
 mod cluster;
+mod idle;
 mod latest;
 mod processes;
 mod rebalances;

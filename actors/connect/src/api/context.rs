@@ -109,7 +109,7 @@ impl TaskContext {
         self
     }
 
-    /// Describes long work, such as a snapshot, in `odeon connector describe`. An empty text clears it, and one of
+    /// Describes long work or a wait, such as a snapshot, in the task's status. An empty text clears it, and one of
     /// more than 500 bytes is truncated.
     pub fn set_progress(&self, text: impl Into<String>) {
         locks::lock(&self.report).set_progress(text.into());

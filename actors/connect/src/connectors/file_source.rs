@@ -44,6 +44,7 @@ const BYTES_PER_FILE: usize = 1024;
 
 #[derive(Debug)]
 pub(crate) struct FileSource {
+    task: TaskContext,
     config: FileSourceConfig,
     access: Arc<Access>,
     clock: SharedClock,
@@ -96,6 +97,7 @@ impl Source for FileSource {
             }
         }
         let mut source = Self {
+            task: task.clone(),
             parser: config.parser().map_err(ConnectError::fatal)?,
             output: Output::new(&config.topic, None),
             handles: Handles::new(Arc::clone(&access)),

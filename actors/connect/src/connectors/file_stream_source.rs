@@ -113,10 +113,12 @@ impl Source for FileStreamSource {
             .take()
             .map_or_else(|| self.open_file(), |it| Ok(Some(it)))?
         else {
+            self.report_missing(true);
             return Ok(SourceBatch::new());
         };
         // The successor is examined first: once it has data, the writer has finished the open file.
         let successor = fs::metadata(self.task.access().absolute(&self.name));
+        self.report_missing(matches!(&successor, Err(it) if it.kind() == ErrorKind::NotFound));
         let metadata = file.metadata()?;
         let is_replaced = successor.is_ok_and(|it| {
             it.len() > 0 && (it.dev(), it.ino()) != (metadata.dev(), metadata.ino())
@@ -154,6 +156,12 @@ impl Source for FileStreamSource {
 }
 
 impl FileStreamSource {
+    fn report_missing(&self, is_missing: bool) {
+        let path = is_missing.then(|| self.task.access().absolute(&self.name));
+        let text = path.map(|path| format!("waiting for the file {}", path.display()));
+        self.task.set_progress(text.unwrap_or_default());
+    }
+
     fn open_file(&mut self) -> Result<Option<File>> {
         let file = match self.task.access().open(&self.name) {
             Err(error) if error.kind() == ErrorKind::NotFound => {

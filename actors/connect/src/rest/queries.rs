@@ -60,12 +60,14 @@ pub(super) fn reports(worker: &Shared, name: &str) -> Vec<TaskReport> {
     status::tasks(&worker.state.borrow(), &dead, name)
 }
 
-/// The reports as `caller` may see them. An error can quote a record or a setting.
+/// The reports as `caller` may see them. An error or a progress text can quote a record or a setting.
 fn shown_reports(worker: &Shared, caller: &Rights, name: &str) -> Vec<TaskReport> {
     let mut reports = reports(worker, name);
     let record = connector(worker, name);
     if !record.is_ok_and(|record| permissions::may_alter(worker, caller, name, &record)) {
-        reports.iter_mut().for_each(|report| report.trace = None);
+        for report in &mut reports {
+            (report.trace, report.counters.report.progress) = (None, None);
+        }
     }
     reports
 }
@@ -84,6 +86,10 @@ fn task_json(report: &TaskReport, responsible: &str) -> Json {
         json!({"id": report.index, "state": report.state, "worker_id": worker, "version": VERSION});
     if let Some(trace) = &report.trace {
         task["trace"] = json!(trace);
+    }
+    // Kafka has no such field, but tools take a `trace` for a failure.
+    if let Some(progress) = &report.counters.report.progress {
+        task["progress"] = json!(progress);
     }
     task
 }

@@ -31,12 +31,23 @@ impl FileSource {
             self.scanned_at = Now::of(&self.clock);
             let listing = self.list()?;
             examined = listing.examined;
+            self.task.set_progress(self.progress(&listing));
             if self.listing.as_ref() == Some(&listing) || !self.reconcile(listing)? {
                 self.queue_families();
                 break;
             }
         }
         Ok(examined)
+    }
+
+    /// Names the globs while no file matches them. Otherwise it is empty.
+    fn progress(&self, listing: &Listing) -> String {
+        if !listing.entries.is_empty() {
+            return String::new();
+        }
+        let absolute = |glob| self.access.absolute(glob).display().to_string();
+        let globs: Vec<_> = self.config.path.iter().map(absolute).collect();
+        format!("waiting for a file that matches {}", globs.join(" or "))
     }
 
     /// Lists the files that the globs select, and the files with a position that were renamed in their directory.
