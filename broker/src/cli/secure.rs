@@ -18,6 +18,7 @@ use super::{Failure, output, text_file};
 use crate::defaults::is_every_interface;
 
 mod add_node;
+mod gitignore;
 mod templates;
 
 const DEFAULT_DIRECTORY: &str = "odeon-secure";
@@ -307,7 +308,8 @@ fn failed(error: TlsError) -> Failure {
     Failure::new(error.to_string())
 }
 
-/// Writes files that only their owner can read. Writes none if one of them exists, and then gives `hint`.
+/// Writes files that only their owner can read, and makes Git ignore their secrets. Writes none if one of them exists,
+/// and then gives `hint`.
 fn write_all(dir: &str, files: &[(String, String)], hint: &str) -> Result<(), Failure> {
     let paths = files.iter().map(|(file, _)| Path::new(dir).join(file));
     if let Some(existing) = paths.clone().find(|path| path.symlink_metadata().is_ok()) {
@@ -317,6 +319,7 @@ fn write_all(dir: &str, files: &[(String, String)], hint: &str) -> Result<(), Fa
         ));
         return Err(failure.hint(hint));
     }
+    gitignore::protect(Path::new(dir))?;
     for (path, (_, text)) in paths.zip(files) {
         let write = || {
             DirBuilder::new()

@@ -256,3 +256,52 @@ fn files_are_private_and_never_overwritten() {
     }
     assert_eq!(shell.read("ca.key"), key);
 }
+
+#[test]
+fn git_stages_no_secret_and_all_of_the_users_files() {
+    for dir in ["new/keys", "config", "."] {
+        let shell = Shell(TempDir::new().unwrap());
+        let root = shell.0.path();
+        let git = |arguments: &[&str]| {
+            let mut git = Command::new("git");
+            let output = git.args(arguments).current_dir(root).output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8(output.stdout).unwrap()
+        };
+        fs::create_dir(root.join("config")).unwrap();
+        for own in ["config/app.toml", "main.rs", "build.log"] {
+            fs::write(root.join(own), "").unwrap();
+        }
+        fs::write(root.join(".gitignore"), "!*.key\n*.log").unwrap();
+        for command in [
+            "init --hosts a,b",
+            "add-node 3 --host c",
+            "issue alice",
+            "issue node-1 --hosts a",
+        ] {
+            shell.run(&format!("secure {command} --dir {dir}")).unwrap();
+        }
+        git(&["init"]);
+        git(&["add", "--all"]);
+        let staged = git(&["ls-files"]);
+        assert!(staged.contains("config/app.toml") && staged.contains("main.rs"));
+        assert!(!staged.contains("build.log"), "{dir}: {staged}");
+        for file in staged.lines() {
+            let text = fs::read_to_string(root.join(file)).unwrap();
+            let is_secret = text.contains("PRIVATE KEY") || text.contains("password=");
+            assert!(!is_secret && !file.ends_with(".secret"), "{dir}: {file}");
+        }
+        let rules = fs::read_to_string(root.join(dir).join(".gitignore")).unwrap();
+        assert_eq!(rules.matches("odeon secure").count(), 1, "{rules}");
+    }
+}
+
+#[test]
+fn no_key_is_written_beside_a_gitignore_that_git_would_not_read() {
+    let shell = Shell(TempDir::new().unwrap());
+    fs::create_dir(shell.path("")).unwrap();
+    std::os::unix::fs::symlink("../rules", shell.path(".gitignore")).unwrap();
+    let message = shell.run("secure init --dir secure").unwrap_err();
+    assert!(message.contains("not a regular file"), "{message}");
+    assert!(!fs::exists(shell.path("ca.key")).unwrap());
+}
