@@ -67,6 +67,30 @@ scenario("following adds matching records, and leaves an opened one open", async
   assert.equal(await page.locator(".record[open] .payload").innerText(), "live-1");
 });
 
+scenario("the filter finds decoded records, also live and in an export, and reports undecoded ones", async (page) => {
+  const schema = JSON.stringify({ type: "record", name: "Order", fields: [{ name: "id", type: "long" }] });
+  const versions = `${cluster.registryUrl}/subjects/avro-value/versions`;
+  await eventually(async () => assert.ok((await page.request.post(versions, { data: { schema } })).ok()));
+  await cluster.cli("topic create avro --partitions 1");
+  const encode = (lines) => cluster.cli(`produce avro --encode --registry ${cluster.registryUrl}`, lines);
+  await encode('{"id":70007}\n{"id":80008}');
+  await page.goto("/topics/avro");
+  await fill(page, { Filter: '"id": 7000' });
+  await click(page, "Show");
+  await shows(page, ['{"id":70007}']);
+  await click(page, "Follow live");
+  await encode('{"id":80009}\n{"id":70008}');
+  await shows(page, ['{"id":70008}', '{"id":70007}']);
+
+  await cluster.cli("produce avro --raw", "\0\0\0\0\x63unknown schema");
+  await see(page, "The filter could not decode 1 record");
+  const lines = (await exported(page, { "File type": "jsonl" })).trimEnd().split("\n");
+  assert.deepEqual(lines.map((line) => JSON.parse(line).offset), [3, 0]);
+  await see(page, "The filter could not decode 1 of the others.");
+  await page.goto("/topics/avro?filter=90009");
+  await see(page, "No match in what could be searched");
+});
+
 scenario("following says when it skips records", async (page) => {
   await page.goto("/topics/events");
   await cluster.cli("produce events", numbered(1000, 2000).join("\n"));

@@ -56,7 +56,7 @@ export async function exportRecords(fields) {
   const limit = Number(fields.text("count"));
   // Excel reads a file as UTF-8 only if it starts with a byte order mark.
   let file = new Blob(isCsv ? [`\ufeff${COLUMNS}\r\n`] : []);
-  let [count, scanned, hasMore, isCancelled] = [0, 0, true, false];
+  let [count, scanned, undecoded, hasMore, isCancelled] = [0, 0, 0, true, false];
   dialog.addEventListener("close", () => (isCancelled = true), { once: true });
   while (hasMore && count < limit) {
     parameters.set("limit", String(Math.min(limit - count, PAGE_RECORDS)));
@@ -66,13 +66,15 @@ export async function exportRecords(fields) {
     file = new Blob([file, page.records.map(line).join("")]);
     if (file.size > MAX_MIB << 20) throw new Error(`The file exceeds ${MAX_MIB} MiB. The first ${count} records fit.`);
     [count, scanned, hasMore] = [count + page.records.length, scanned + page.scanned, page.more];
+    undecoded += page.undecoded?.records ?? 0;
     find(dialog, "output", HTMLOutputElement).value = `Found ${count} of ${scanned} records searched.`;
     for (const name of ["from", "partition"]) parameters.delete(name);
     parameters.set("cursor", page.next);
   }
   save(file, `${fields.text("topic")}.${fields.text("type")}`);
   dialog.close();
-  toast(`Exported ${count} record${count === 1 ? "" : "s"}.${hasMore ? " The topic has more." : ""}`);
+  const missed = undecoded > 0 ? ` The filter could not decode ${undecoded} of the others.` : "";
+  toast(`Exported ${count} record${count === 1 ? "" : "s"}.${missed}${hasMore ? " The topic has more." : ""}`);
 }
 
 on("click", "#open-export", HTMLButtonElement, () => openDialog("export"));

@@ -28,6 +28,18 @@ function addRows(arrived) {
   }
 }
 
+/**
+ * Shows the warnings of a later page, which stay until other ones arrive: the records that it missed do not return.
+ * @param {HTMLElement} list
+ * @param {HTMLElement} next
+ */
+function showWarnings(list, next) {
+  const warnings = next.querySelectorAll(":scope > .notice");
+  if (warnings.length === 0) return;
+  for (const old of list.querySelectorAll(":scope > .notice, .empty")) old.remove();
+  list.prepend(...warnings);
+}
+
 /** @param {HTMLButtonElement} button */
 async function toggle(button) {
   const own = ++generation;
@@ -47,6 +59,7 @@ async function toggle(button) {
     if (next instanceof HTMLElement && next.dataset.next) {
       const isBehind = next.dataset.more === "true";
       list.dataset.follow = isBehind ? next.dataset.follow : next.dataset.next;
+      showWarnings(list, next);
       addRows(next.querySelectorAll(".record"));
       progress.textContent = "Following.";
       find(document, "#skipped", HTMLElement).hidden &&= !isBehind;

@@ -50,6 +50,8 @@ export class Cluster {
   admin;
   /** The address of Connect's REST API on node 1. */
   connectUrl;
+  /** The address of the schema registry on node 1. */
+  registryUrl;
   #firstPort;
   #nodes = new Map();
   #clients = [];
@@ -102,6 +104,7 @@ export class Cluster {
       ? ["--config", `odeon-secure/node-${id}/server.properties`]
       : ["--cluster", this.#addresses, "--node", `${id}`];
     const ports = ["--console", `127.0.0.1:${this.#port(id, 2)}`, "--connect", "127.0.0.1:0"];
+    if (id === 1) ports.push("--registry", "127.0.0.1:0");
     const overrides = [...this.#settings, ...settings].flatMap((setting) => ["--set", setting]);
     const log = path.join(this.directory, `${id}.log`);
     const node = spawn(BINARY, ["start", "--json", ...identity, ...ports, ...overrides], {
@@ -110,7 +113,8 @@ export class Cluster {
     });
     this.#nodes.set(id, node);
     for await (const line of readline.createInterface(node.stdout)) {
-      if (id === 1) this.connectUrl = `http://${JSON.parse(line).connect}`;
+      const { connect, registry } = JSON.parse(line);
+      if (id === 1) [this.connectUrl, this.registryUrl] = [`http://${connect}`, `http://${registry}`];
       return;
     }
     throw new Error(`node ${id} did not start:\n${fs.readFileSync(log, "utf8")}`);
@@ -155,8 +159,8 @@ export class Cluster {
   }
 
   /** Starts a command that runs until it is killed or the cluster stops. */
-  background(command) {
-    const options = { cwd: this.directory, stdio: ["pipe", "ignore", "ignore"] };
+  background(command, stdout = "ignore") {
+    const options = { cwd: this.directory, stdio: ["pipe", stdout, "ignore"] };
     const client = spawn(BINARY, this.#withConnection(command.split(" ")), options);
     client.stdin.on("error", () => {});
     this.#clients.push(client);

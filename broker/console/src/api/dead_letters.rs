@@ -53,7 +53,9 @@ pub(super) async fn list(call: &Call, name: &str) -> Outcome {
             .is_err_and(|one| one.status == 404 && one.code.is_some())
     });
     let mut page = page.transpose()?.unwrap_or_else(|| {
-        json!({"records": [], "next": null, "follow": null, "more": false, "scanned": 0, "warnings": []})
+        json!({
+            "records": [], "next": null, "follow": null, "more": false, "scanned": 0, "undecoded": null, "warnings": [],
+        })
     });
     page["topic"] = topic.into();
     Ok(page)

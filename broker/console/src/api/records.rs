@@ -18,10 +18,13 @@ use super::{ApiError, Call, MAX_FOLLOWERS, Outcome, schemas};
 
 mod batches;
 mod decode;
+mod filter;
 mod position;
 mod render;
 mod scan;
 
+use decode::Decoder;
+use filter::Filter;
 pub(super) use position::Place;
 use position::{Cursor, MAX_PARTITIONS};
 use scan::{Need, Scan};
@@ -32,6 +35,8 @@ const FETCH_VERSION: i16 = 12;
 const FETCH_BYTES: i32 = 4 << 20;
 /// A scan makes no further fetch after this time, and decodes no further partition after twice this time.
 const SCAN_TIME: Duration = Duration::from_secs(3);
+/// How long a filter waits for the schema registry in all. The rest of [`SCAN_TIME`] is left for the stored bytes.
+const REGISTRY_TIME: Duration = Duration::from_secs(2);
 /// The most headers that are returned of one record.
 const MAX_HEADERS: usize = 10_000;
 const MAX_WAIT_MS: usize = 30_000;
@@ -43,7 +48,6 @@ pub(super) struct Reader<'a> {
     call: &'a Call,
     topic: &'a str,
     limit: usize,
-    filter: &'a str,
     is_committed: bool,
 }
 
@@ -69,17 +73,29 @@ pub(super) async fn read(
     isolations.rotate_left(is_committed_by_default.into());
     let reader = Reader {
         limit: (target.number("limit", 1..=MAX_ITEMS)?).unwrap_or(DEFAULT_ITEMS),
-        filter: target.needle("filter")?,
         is_committed: target.choice("isolation", &isolations)? == "read_committed",
         ..Reader::new(call, topic)?
     };
     let truncate = target.number("truncate", 0..=i32::MAX as usize)?;
     let max_bytes = truncate.unwrap_or(usize::MAX);
-    let decodes = target.flag("decode")?;
+    let decodes = target.flag("decode")? && schemas::has_topic(call);
+    let needle = target.needle("filter")?;
+    let filter = (!needle.is_empty()).then(|| {
+        let decoder = decodes.then(|| Decoder::of(call, topic, REGISTRY_TIME));
+        let clock = call.gateway().node.clock.clone();
+        Filter::new(needle, decoder.map(|decoder| (decoder, clock)))
+    });
     let wait_ms = target.number("wait_ms", 0..=MAX_WAIT_MS)?.unwrap_or(0);
     let cursor = Box::pin(reader.first_cursor()).await?;
     let wait = Duration::from_millis(wait_ms as u64);
-    let Page { scan, follow } = Box::pin(reader.wait_for_page(cursor, wait)).await?;
+    let Page { mut scan, follow } = Box::pin(reader.wait_for_page(cursor, filter, wait)).await?;
+    let filter = scan.filter.take();
+    let (undecoded, failure) = filter.map_or((None, None), |one| (one.undecoded, one.failure));
+    if let Some(reason) = failure {
+        call.warn(format!(
+            "the filter may have missed records, because it could not decode them: {reason}"
+        ));
+    }
     let records = scan.taken.iter().map(|(partition, found)| {
         let record = &found.record;
         if record.headers.len() > MAX_HEADERS {
@@ -91,7 +107,7 @@ pub(super) async fn read(
         render::record_json(*partition, found, max_bytes)
     });
     let mut records: Vec<Value> = records.collect();
-    if decodes && schemas::has_topic(call) {
+    if decodes {
         decode::add_decoded(call, topic, &scan.taken, &mut records, max_bytes).await;
     }
     let records = records
@@ -103,6 +119,7 @@ pub(super) async fn read(
         "follow": follow.to_string(),
         "more": scan.has_more(),
         "scanned": scan.scanned_records,
+        "undecoded": undecoded.map(|(records, reason)| json!({"records": records, "reason": reason})),
     });
     page["records"] = records.collect();
     page["warnings"] = call.warnings().into();
@@ -120,7 +137,6 @@ impl<'a> Reader<'a> {
             call,
             topic,
             limit: 1,
-            filter: "",
             is_committed: true,
         })
     }
@@ -135,7 +151,7 @@ impl<'a> Reader<'a> {
             is_backward: false,
             offsets: [(partition, offset.max(0))].into(),
         };
-        let mut page = Box::pin(self.page(&cursor)).await?;
+        let mut page = Box::pin(self.page(&cursor, None)).await?;
         let found = page.scan.taken.pop().map(|(_, found)| found.record);
         found.filter(|one| one.offset == offset).ok_or_else(|| {
             let topic = self.topic;
@@ -234,11 +250,16 @@ impl<'a> Reader<'a> {
         Ok(Leaders::of(&self.call.client().await?.cluster(), ids))
     }
 
-    async fn wait_for_page(&self, mut cursor: Cursor, wait: Duration) -> Result<Page, ApiError> {
+    async fn wait_for_page(
+        &self,
+        mut cursor: Cursor,
+        mut filter: Option<Filter>,
+        wait: Duration,
+    ) -> Result<Page, ApiError> {
         let clock = &self.call.gateway().node.clock;
         let (deadline, mut follower) = (clock.monotonic() + wait, None);
         loop {
-            let page = self.page(&cursor).await?;
+            let page = self.page(&cursor, filter).await?;
             let left = deadline.saturating_sub(clock.monotonic());
             let is_idle = page.scan.taken.is_empty() && !page.scan.is_spent();
             if cursor.is_backward || !is_idle || left.is_zero() {
@@ -252,12 +273,12 @@ impl<'a> Reader<'a> {
                     )
                 })?);
             }
-            cursor = page.scan.cursor();
+            (cursor, filter) = (page.scan.cursor(), page.scan.filter);
             clock.sleep(left.min(POLL_INTERVAL)).await;
         }
     }
 
-    async fn page(&self, cursor: &Cursor) -> Result<Page, ApiError> {
+    async fn page(&self, cursor: &Cursor, filter: Option<Filter>) -> Result<Page, ApiError> {
         let (call, topic) = (self.call, self.call.topic(self.topic).await?);
         let leaders = self
             .leaders(&topic, &cursor.offsets.keys().copied().collect())
@@ -275,7 +296,7 @@ impl<'a> Reader<'a> {
             is_backward: false,
             offsets: cursor.offsets.keys().map(end).collect(),
         };
-        let mut scan = Scan::new(cursor, &bounds, self.limit, self.filter);
+        let mut scan = Scan::new(cursor, &bounds, self.limit, filter);
         scan.shows_aborted = !self.is_committed;
         let mut needs = scan.advance();
         if !needs.is_empty() {
@@ -340,10 +361,15 @@ impl<'a> Reader<'a> {
                 if scan.is_spent() || is_late {
                     continue;
                 }
+                let decodes = scan.filter.as_ref().is_some_and(Filter::decodes);
                 let mut moved = std::mem::take(scan);
                 let absorb = move || (moved.absorb(index, batches, aborted), moved);
                 let error;
-                (error, *scan) = Box::pin(gateway.decompress(Job::Small, absorb)).await;
+                (error, *scan) = match decodes {
+                    // Waiting for the registry must not take a turn from the producers' decompression.
+                    true => Box::pin(decode::run(self.call, absorb)).await,
+                    false => Box::pin(gateway.decompress(Job::Small, absorb)).await,
+                };
                 if let Some(error) = error {
                     self.call
                         .warn(format!("{}: skipped a batch: {error}", what()));

@@ -62,6 +62,13 @@ async fn records_are_decoded_and_versions_compared_with_the_users_rights() {
         assert!(error.contains(reason), "{error}");
     }
 
+    // Of the three records with the number 21, the user may not decode the last one.
+    let found = api.get(&format!("{path}&filter=21")).await;
+    assert_eq!(column(&found["records"], "/offset"), json!([0, 1]));
+    assert_eq!(found["undecoded"]["records"], 3);
+    let warning = found["warnings"][0].as_str().unwrap();
+    assert!(warning.contains("needs Describe"), "{warning}");
+
     let subjects = json!([{"name": "orders-value", "version": 2, "id": 2, "format": "AVRO"}]);
     assert_eq!(api.get("/schemas").await["items"], subjects);
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Merges the records of several partitions by timestamp, forwards or backwards. Does no I/O.
+//! Merges the records of several partitions by timestamp, forwards or backwards. Only its filter does I/O.
 //!
 //! Each partition is a lane with a buffer of matching records. A record is taken only when every lane that has more to
 //! read has one buffered, so the caller fetches for the empty lanes and takes records in turns. A log can only be read
@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
-use memchr::memmem::Finder;
 use odeon_model::PartitionId;
 use odeon_protocol::messages::fetch_response::AbortedTransaction;
 use odeon_records::{RecordView, RecordsError};
 
 use super::batches::{self, Batch, Transaction};
+use super::filter::Filter;
 use super::position::Cursor;
 
 /// The bytes that one request examines.
@@ -70,8 +70,7 @@ pub(super) struct Scan {
     is_backward: bool,
     pub(super) shows_aborted: bool,
     limit: usize,
-    /// In lower case.
-    filter: Option<Finder<'static>>,
+    pub(super) filter: Option<Filter>,
     lanes: BTreeMap<PartitionId, Lane>,
     /// The cursor's offsets of partitions whose leader did not report their bounds.
     unavailable: BTreeMap<PartitionId, i64>,
@@ -87,7 +86,7 @@ impl Scan {
         cursor: &Cursor,
         bounds: &BTreeMap<PartitionId, [i64; 3]>,
         limit: usize,
-        filter: &str,
+        filter: Option<Filter>,
     ) -> Self {
         let (mut lanes, mut unavailable) = (BTreeMap::new(), BTreeMap::new());
         let count = bounds.len().max(1);
@@ -116,8 +115,7 @@ impl Scan {
             is_backward: cursor.is_backward,
             shows_aborted: false,
             limit,
-            filter: (!filter.is_empty())
-                .then(|| Finder::new(&filter.to_ascii_lowercase()).into_owned()),
+            filter,
             lanes,
             unavailable,
             taken: Vec::new(),
@@ -261,7 +259,8 @@ impl Scan {
             let continues = record.offset + 1 < offsets.end;
             if offsets.contains(&record.offset) {
                 self.scanned_records += 1;
-                if matches(self.filter.as_ref(), &record, &mut scratch) {
+                if (self.filter.as_mut()).is_none_or(|filter| filter.matches(&record, &mut scratch))
+                {
                     headers += record.headers.len();
                     found.push_back(Found {
                         record,
@@ -291,6 +290,7 @@ impl Scan {
     /// Whether the scan has examined as much as it may.
     pub(super) fn is_spent(&self) -> bool {
         self.scanned_bytes >= MAX_SCANNED_BYTES
+            || self.filter.as_ref().is_some_and(Filter::is_spent)
     }
 
     /// Whether any partition has records after those that were taken.
@@ -334,18 +334,6 @@ impl Lane {
 
 fn weight(record: &RecordView) -> usize {
     record.size_bytes + OVERHEAD_BYTES * (1 + record.headers.len())
-}
-
-fn matches(filter: Option<&Finder<'_>>, record: &RecordView, scratch: &mut Vec<u8>) -> bool {
-    let Some(filter) = filter else { return true };
-    let headers = (record.headers.iter()).flat_map(|one| [Some(&one.key), one.value.as_ref()]);
-    let fields = [record.key.as_ref(), record.value.as_ref()].into_iter();
-    fields.chain(headers).flatten().any(|field| {
-        scratch.clear();
-        scratch.extend_from_slice(field);
-        scratch.make_ascii_lowercase();
-        filter.find(scratch).is_some()
-    })
 }
 
 /// Copies a record's data, so that it does not keep its batch in memory.

@@ -39,6 +39,7 @@ fn page(logs: &[Log], cursor: &Cursor, limit: usize, filter: &str) -> Scan {
     let bounds = (0..)
         .zip(logs)
         .map(|(index, log)| (index, [0, stable(log), end(log)]));
+    let filter = (!filter.is_empty()).then(|| Filter::new(filter, None));
     let mut scan = Scan::new(cursor, &bounds.collect(), limit, filter);
     for _round in 0..1_000 {
         let needs = scan.advance();
@@ -124,7 +125,8 @@ fn a_filter_without_matches_stops_at_the_limit_and_can_continue() {
         (offset + 1, batch.build().unwrap())
     };
     let cursor = Cursor::parse("f0:0").unwrap();
-    let mut scan = Scan::new(&cursor, &[(0, [0, 0, 1_000])].into(), 50, "needle");
+    let filter = Some(Filter::new("needle", None));
+    let mut scan = Scan::new(&cursor, &[(0, [0, 0, 1_000])].into(), 50, filter);
     scan.scanned_bytes = MAX_SCANNED_BYTES - 2_000_000;
     while let [need] = scan.advance()[..] {
         scan.absorb(0, batch(need.offset).1.into(), None);
