@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 
 import { click, fill, row, see, submit, suite } from "./support/browser.mjs";
+import { NODES } from "./support/cluster.mjs";
 
 const { cluster, scenario } = await suite();
 
@@ -100,4 +101,30 @@ scenario("a queue is marked in the list, and its start offset is reset", async (
   await submit(page, "Preview", { "Move to": "The beginning" });
   await submit(page, "Apply");
   await see(page, "lag 30");
+});
+
+scenario("every node shows a queue's records in flight, its dead letter topic and its settings", async (page) => {
+  const stat = (label) => page.locator(".stats > div", { hasText: label }).locator("dd");
+  await page.goto("/groups/workers");
+  await see(stat("Dead letter topic"), "None");
+  await see(stat("Records in flight"), /^\s*0\s*$/);
+
+  await cluster.cli("topic create scans --partitions 1");
+  await cluster.cli("topic create dlq.scans --config errors.deadletterqueue.group.enable=true");
+  for (const setting of ["errors.deadletterqueue.topic.name=dlq.scans", "share.auto.offset.reset=earliest"]) {
+    await cluster.cli(`group config scanners --set ${setting}`);
+  }
+  // The consumer holds the record while it waits for its output to be read.
+  await cluster.cli("produce scans", "x".repeat(900_000));
+  const consumer = cluster.background("consume scans --queue scanners", "pipe");
+  await once(consumer.stdout, "readable");
+  for (const node of NODES) {
+    await page.goto(`${cluster.url(node)}/groups/scanners?search=scans`);
+    await see(stat("Records in flight"), /^\s*1\s*$/);
+    await see(page.locator("#offsets td:nth-last-child(2)"), "1");
+    await stat("Dead letter topic").getByRole("link", { name: "dlq.scans" }).waitFor();
+    await see(row(page, "share.auto.offset.reset"), /^Set$/);
+  }
+  consumer.stdout.resume();
+  await see(stat("Records in flight"), /^\s*0\s*$/);
 });

@@ -83,3 +83,35 @@ scenario("a topic is deleted only after its name is typed", async (page) => {
   await see(page, "Deleted the topic orders.");
   await eventually(async () => assert.doesNotMatch(await cluster.cli("topic list"), /orders/));
 });
+
+scenario("the console and the CLI agree on internal topics, and lists sort numbers by value", async (page) => {
+  const names = (selector) => page.locator(selector).allInnerTexts();
+  await cluster.cli("topic delete payments");
+  await cluster.cli("topic create t10 t2 --partitions 11");
+  await cluster.cli("produce t2", "record");
+  for (const group of ["g10", "g2"]) await cluster.cli(`consume t2 --group ${group} --from beginning --max 1`);
+  await cluster.addFileSink("sink", { topics: "t10" });
+
+  const listed = async (options) => JSON.parse(await cluster.cli(`topic list --json${options}`));
+  assert.deepEqual((await listed("")).map((one) => one.topic), ["t10", "t2"]);
+  const internal = (await listed(" --internal")).slice(2);
+  assert.deepEqual(internal.filter((one) => one.user_topic), []);
+  assert.ok(internal.some((one) => one.topic.startsWith("odeon-connect-") && !one.internal));
+  const health = await cluster.cli("cluster health --ignore disk_almost_full --wait 1m");
+  assert.match(health, /22 partitions and \d+ internal/);
+  assert.match(await cluster.cli("cluster status"), /partitions +22 and \d+ internal/);
+
+  await page.goto("/");
+  await see(page.locator(".stats"), /^2 \+ \d internal/);
+  await see(page.locator(".stats"), /^22 \+ \d+ internal/);
+  await page.goto("/topics");
+  assert.deepEqual(await names("td.name a"), ["t2", "t10"]);
+  await page.goto("/topics?internal=true");
+  assert.deepEqual((await names("td.name a")).slice(0, 3), ["t2", "t10", "__consumer_offsets"]);
+  await page.goto("/groups?search=g");
+  assert.deepEqual(await names("td:first-child a"), ["g2", "g10"]);
+  await page.goto("/actors?node=1&search=Replicas");
+  const replicas = ["t2", "t10"].flatMap((topic) => Array.from({ length: 11 }, (_, index) => `${topic}-${index}`));
+  const actors = (await names("li[data-key=Replicas] li .name")).filter((name) => !name.startsWith("ReplicaFetcher"));
+  assert.deepEqual(actors.slice(0, 22), replicas);
+});

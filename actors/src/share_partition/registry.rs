@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use odeon_kernel::locks::lock;
 use odeon_kernel::supervisor::{ChildSpec, SupervisorHandle, spawn_counted};
 use odeon_metadata::MetadataImage;
-use odeon_model::Offset;
 use odeon_model::config::GroupConfig;
+use odeon_model::{Offset, TopicPartition};
 
 use super::actor::SharePartition;
 use super::dead_letters::DeadLetterWriter;
@@ -111,6 +111,18 @@ impl SharePartitions {
         // A failure drops the registration.
         let _ = self.supervisor.add_child_later(child);
         member
+    }
+
+    /// Returns how many records the members of a group hold, for the partitions that have a running actor.
+    pub fn locked_by(&self, group: &str) -> Vec<(TopicPartition, i64)> {
+        let running = lock(&self.running);
+        let views = running.values();
+        let views = views.filter(|view| *view.key.group == *group && !view.is_closed());
+        let locked = |view: &Arc<ShareView>| {
+            let partition = TopicPartition::new(view.log.topic.clone(), view.log.partition);
+            (partition, view.locked.load(Relaxed))
+        };
+        views.map(locked).collect()
     }
 
     /// Reads the counters, without a message to any actor.

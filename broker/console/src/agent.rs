@@ -3,7 +3,7 @@
 //! Every node has an agent, also one without a console port. Other nodes reach it through the mesh, which has
 //! authenticated them, so the agent trusts the principal that they name and applies its own node's ACLs to it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_gateway::http::{Caller, HttpAccess};
-use odeon_gateway::{GatewayState, Operation};
+use odeon_gateway::{GatewayState, Operation, Resource};
 use odeon_kernel::{SharedClock, SupervisorHandle, TaskGuard, clock, locks};
-use odeon_model::NodeId;
+use odeon_model::{ErrorCode, NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
@@ -41,7 +41,12 @@ pub(crate) enum Task {
     Status,
     /// The reply is the supervision tree as JSON.
     Actors(TreeFilter),
+    /// The reply is the [`LockedRecords`] of this share group as JSON. Release 0.1.1 rejects this task.
+    LockedRecords(String),
 }
+
+/// How many records the members of a share group hold on a node, by topic and partition. A missing one has none.
+pub(crate) type LockedRecords = BTreeMap<String, BTreeMap<PartitionId, i64>>;
 
 /// What a node reports of itself.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -155,6 +160,9 @@ impl NodeAgent {
                 access.authorize(caller, Operation::Describe)?;
                 serde_json::to_vec(&self.actors(&filter).await?)
             }
+            Task::LockedRecords(group) => {
+                serde_json::to_vec(&locked_records(&access, caller, &group)?)
+            }
         };
         json.map(Bytes::from).map_err(ApiError::internal)
     }
@@ -216,4 +224,22 @@ impl NodeAgent {
     fn unavailable(&self, reason: &str) -> ApiError {
         ApiError::new(503, format!("node {} {reason}", self.node_id))
     }
+}
+
+fn locked_records(
+    access: &HttpAccess,
+    caller: &Caller,
+    group: &str,
+) -> Result<LockedRecords, ApiError> {
+    if !access.allows(caller, Operation::Describe, Resource::group(group)) {
+        let what = format!("describe group '{group}'");
+        return Err(ApiError::of_code(what, ErrorCode::GroupAuthorizationFailed));
+    }
+    let mut locked = LockedRecords::new();
+    for (one, count) in access.gateway().shares.locked_by(group) {
+        let topic = locked.entry(one.topic.to_string()).or_default();
+        topic.insert(one.partition, count);
+    }
+    locked.retain(|topic, _| access.shows(caller, Operation::Describe, Resource::topic(topic)));
+    Ok(locked)
 }

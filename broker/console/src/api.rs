@@ -27,6 +27,7 @@ mod history;
 mod offsets;
 mod plugins;
 mod produce;
+mod queues;
 mod records;
 mod rights;
 mod routes;

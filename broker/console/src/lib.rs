@@ -44,6 +44,7 @@ mod kill;
 mod link;
 mod listen;
 mod metrics;
+mod order;
 mod pages;
 mod registry_rest;
 mod secrets;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use odeon_client::{Admin, ClientError, QuorumReplica, QuorumState, RegisteredBroker, Topic};
 use odeon_kernel::{Clock, SystemClock, TaskGuard};
-use odeon_model::NodeId;
+use odeon_model::{NodeId, is_user_topic};
 use serde_json::{Value, json};
 
 use super::reassignment::INTERRUPTED;
@@ -100,6 +100,30 @@ struct Counts {
     replicas: usize,
     leads: usize,
     out_of_sync: usize,
+}
+
+/// The number of partitions of all topics, and of users' topics.
+struct PartitionCount {
+    all: usize,
+    user: usize,
+}
+
+impl PartitionCount {
+    fn of(topics: &[Arc<Topic>]) -> Self {
+        let users = topics.iter().filter(|topic| is_user_topic(&topic.name));
+        Self {
+            all: topics.iter().map(|topic| topic.partitions.len()).sum(),
+            user: users.map(|topic| topic.partitions.len()).sum(),
+        }
+    }
+
+    /// The text that follows the number of users' partitions.
+    fn internal_note(&self) -> String {
+        match self.all - self.user {
+            0 => String::new(),
+            internal => format!(" and {internal} internal"),
+        }
+    }
 }
 
 impl Status {
@@ -212,7 +236,8 @@ impl Status {
     }
 
     fn heading(&self) -> String {
-        let partitions = self.partitions().count();
+        let partitions = PartitionCount::of(&self.topics);
+        let (user, internal) = (partitions.user, partitions.internal_note());
         let (offline, under) = (self.offline(), self.under_replicated());
         let verdict = match (offline, under) {
             (0, 0) => "all in sync".to_owned(),
@@ -220,7 +245,7 @@ impl Status {
             (offline, under) => format!("{offline} OFFLINE, {under} under-replicated"),
         };
         format!(
-            "cluster {}\n  partitions  {partitions}, {verdict}\n  \
+            "cluster {}\n  partitions  {user}{internal}, {verdict}\n  \
              metadata    led by node {} in epoch {}, committed up to {}\n  \
              actors      {} restarted\n",
             super::printable::printable(&self.cluster_id),
@@ -294,6 +319,7 @@ impl Status {
             "cluster_id": self.cluster_id,
             "partitions": {
                 "all": self.partitions().count(),
+                "user": PartitionCount::of(&self.topics).user,
                 "offline": self.offline(),
                 "under_replicated": self.under_replicated(),
             },

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use odeon_client::{Admin, ClientError, ConfigChange, NewTopic, Topic};
-use odeon_model::ErrorCode;
+use odeon_model::{ErrorCode, is_user_topic};
 use serde_json::{Value, json};
 
 use super::printable::printable;
@@ -200,11 +200,9 @@ fn shown((partitions, replicas): (i32, i16)) -> String {
 
 async fn list(args: ListArgs) -> Result<(), Failure> {
     let admin = args.cluster.connect().await?.admin();
-    let topics = admin.cluster().await?.topics();
-    let topics: Vec<_> = topics
-        .into_iter()
-        .filter(|topic| args.internal || !topic.internal)
-        .collect();
+    let mut topics = admin.cluster().await?.topics();
+    topics.retain(|topic| args.internal || is_user_topic(&topic.name));
+    topics.sort_by_key(|topic| !is_user_topic(&topic.name));
     if args.json {
         let topics = topics.iter().map(|topic| {
             json!({
@@ -213,6 +211,7 @@ async fn list(args: ListArgs) -> Result<(), Failure> {
                 "partitions": topic.partitions.len(),
                 "replication_factor": replication_factor(topic),
                 "internal": topic.internal,
+                "user_topic": is_user_topic(&topic.name),
             })
         });
         return output::json(&topics.collect());

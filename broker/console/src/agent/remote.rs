@@ -179,6 +179,10 @@ fn failure(node: NodeId, error: &MeshError) -> ApiError {
         }
         MeshError::Unreachable(_) | MeshError::LinkLost(_) => "cannot be reached".to_owned(),
         MeshError::DeadlineExceeded => "did not respond in time".to_owned(),
+        // The node cannot decode a task that was added after its release.
+        MeshError::Refused(reason) if reason.contains("unknown variant") => {
+            "runs an older release".to_owned()
+        }
         other => format!("failed to handle the request: {other}"),
     };
     ApiError::new(503, format!("node {node} {reason}"))

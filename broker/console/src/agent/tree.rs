@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::samples::rounded;
 use super::{NodeAgent, QUERY_TIMEOUT};
 use crate::api::ApiError;
+use crate::order;
 
 /// The most children of one supervisor that are examined.
 const MAX_CHILDREN: usize = 100_000;
@@ -124,14 +125,15 @@ impl View<'_> {
             || children.any(|child| self.matches(child, &path_of(path, child)))
     }
 
-    /// The matching children and their paths: the most notable ones, in the order of starting.
+    /// The matching children and their paths: the most notable ones, in the order of [`order::actors`].
     fn children<'t>(
         &self,
         actor: &'t ActorSnapshot,
         path: &str,
     ) -> (Vec<(usize, &'t ActorSnapshot, String)>, usize) {
-        let children = actor.children.iter().enumerate();
-        let mut children: Vec<_> = children
+        let mut children: Vec<_> = actor.children.iter().collect();
+        children.sort_by(|a, b| order::actors(&a.name, &b.name));
+        let mut children: Vec<_> = (children.into_iter().enumerate())
             .map(|(index, child)| (index, child, path_of(path, child)))
             .filter(|(_, child, path)| self.matches(child, path))
             .collect();

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::target::MAX_ITEMS;
 use super::{ApiError, Call, Outcome};
+use crate::order::natural;
 
 const MAX_NEAR_MISSES: usize = 10;
 
@@ -107,7 +108,9 @@ async fn all(call: &Call) -> Result<Vec<Acl>, ApiError> {
 pub(super) async fn list(call: &Call) -> Outcome {
     let (mut paging, mut acls) = (call.target.paging()?, all(call).await?);
     acls.retain(|acl| paging.matches(&acl.principal) || paging.matches(&acl.name));
-    acls.sort_by(|a, b| a.principal.cmp(&b.principal));
+    acls.sort_by(|a, b| {
+        natural(&a.principal, &b.principal).then_with(|| natural(&a.name, &b.name))
+    });
     let items = paging.select(&acls).iter().map(acl_json).collect();
     Ok(paging.json(items, Vec::new()))
 }

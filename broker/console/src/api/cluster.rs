@@ -6,7 +6,7 @@ use futures_util::future::{join, join_all};
 use odeon_client::{ClusterHealth, ConfigResource, HealthStatus, LogDir, ProblemKind};
 use odeon_gateway::{Operation, Resource};
 use odeon_kernel::locks;
-use odeon_model::{CONTROL_TOPIC_PREFIX, NodeId};
+use odeon_model::{CONTROL_TOPIC_PREFIX, NodeId, is_user_topic};
 use serde_json::{Value, json};
 
 use super::target::{DEFAULT_ITEMS, MAX_ITEMS};
@@ -210,14 +210,17 @@ pub(super) async fn overview(call: &Call) -> Outcome {
             .filter(|one| topics::state(one) == state)
             .count()
     };
+    let users = || topics.iter().filter(|topic| is_user_topic(&topic.name));
     let statuses = survey.statuses.values().flatten();
     Ok(json!({
         "health": survey.health_json(call).await,
         "totals": {
             "nodes": nodes.len(),
             "nodes_up": nodes.iter().filter(|node| node["state"] == "up").count(),
-            "topics": topics.iter().filter(|topic| !super::topics::is_internal(topic)).count(),
+            "topics": users().count(),
+            "internal_topics": topics.len() - users().count(),
             "partitions": partitions().count(),
+            "user_partitions": users().map(|topic| topic.partitions.len()).sum::<usize>(),
             "under_replicated": count(topics::UNDER_REPLICATED),
             "offline": count(topics::OFFLINE),
             "size_bytes": statuses.map(|status| status.size_bytes).sum::<u64>(),

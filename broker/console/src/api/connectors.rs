@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 use super::target::{MAX_ITEMS, lag_order};
 use super::{ApiError, Call, Outcome, history};
 use crate::agent::QUERY_TIMEOUT;
+use crate::order::natural;
 
 /// How many connectors of a list are described concurrently.
 const CONCURRENT_CONNECTORS: usize = 16;
@@ -94,6 +95,13 @@ async fn load(call: &Call, name: &str, status: &Value) -> Value {
         details["lag"].as_u64(),
         sum("records"),
     );
+    let mut topics = details["topics"].as_array().cloned().unwrap_or_default();
+    topics.sort_by(|a, b| {
+        natural(
+            a.as_str().unwrap_or_default(),
+            b.as_str().unwrap_or_default(),
+        )
+    });
     let allowed = ["describe", "alter_configs"];
     json!({
         "name": name,
@@ -106,7 +114,7 @@ async fn load(call: &Call, name: &str, status: &Value) -> Value {
         "skipped": sum("skipped"),
         "records_per_s": points.last().and_then(|point| point.records_per_s),
         "last_error": text("trace").or(text("last_error")),
-        "topics": details.get("topics").unwrap_or(&json!([])),
+        "topics": topics,
         "dead_letter_topic": dead_letter_topic(&details),
         "allowed": allowed[..1 + usize::from(may_alter)],
         "warnings": details.get("warnings").unwrap_or(&json!([])),
@@ -121,7 +129,7 @@ pub(super) async fn list(call: &Call) -> Outcome {
     let all = rest(call, "GET", "/connectors?expand=status", None).await?;
     let all = all.as_object().into_iter().flatten();
     let mut matching: Vec<_> = all.filter(|(name, _)| paging.matches(name)).collect();
-    matching.sort_by_key(|(name, _)| *name);
+    matching.sort_by(|a, b| natural(a.0, b.0));
     let by_lag = call.target.sorts_by_lag()?;
     let candidates = paging.candidates(&matching, by_lag, MAX_ITEMS)?;
     let mut items: Vec<Value> = futures_util::stream::iter(candidates)
@@ -162,12 +170,9 @@ pub(super) async fn problems(call: &Call) -> Result<Vec<Value>, ApiError> {
             json!({"kind": kind, "severity": "degraded", "message": message, "nodes": [], "connector": name}),
         )
     };
-    Ok(all
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter_map(problem)
-        .collect())
+    let mut all: Vec<_> = all.as_object().into_iter().flatten().collect();
+    all.sort_by(|a, b| natural(a.0, b.0));
+    Ok(all.into_iter().filter_map(problem).collect())
 }
 
 pub(super) async fn describe(call: &Call, name: &str) -> Outcome {

@@ -54,7 +54,7 @@ impl ApiError {
     }
 
     /// An error code in a response about `what`.
-    pub(super) fn of_code(what: impl Into<String>, code: ErrorCode) -> Self {
+    pub(crate) fn of_code(what: impl Into<String>, code: ErrorCode) -> Self {
         let (what, message) = (what.into(), None);
         ClientError::Refused {
             what,

@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 use super::offsets::{END, Leaders, Offsets, START};
 use super::records::Place;
 use super::target::{MAX_ITEMS, Paging, lag_order};
-use super::{ApiError, Call, Outcome, history, routes, topics};
+use super::{ApiError, Call, Outcome, history, queues, routes, topics};
+use crate::order;
 
 const LIST_GROUPS_VERSION: i16 = 5;
 /// How many groups of a list are described concurrently.
@@ -50,8 +51,17 @@ impl Group {
         })
     }
 
-    fn topics(&self) -> BTreeSet<&str> {
-        self.offsets.keys().map(|one| &*one.topic).collect()
+    fn partitions(&self) -> Vec<TopicPartition> {
+        let mut partitions: Vec<_> = self.offsets.keys().cloned().collect();
+        partitions.sort_by(order::partitions);
+        partitions
+    }
+
+    fn topics(&self) -> Vec<&str> {
+        let mut topics: Vec<_> = self.offsets.keys().map(|one| &*one.topic).collect();
+        topics.dedup();
+        topics.sort_by(|a, b| order::topics(a, b));
+        topics
     }
 
     /// Without a committed offset, a consumer may be anywhere in a partition, so only an empty one has a known lag.
@@ -130,7 +140,9 @@ async fn find(call: &Call, paging: &Paging) -> Result<Vec<ListedGroup>, ApiError
             .filter(|one| paging.matches(&one.group_id));
         listed.extend(matching.map(|group| (group.group_id.clone(), group)));
     }
-    Ok(listed.into_values().collect())
+    let mut listed: Vec<_> = listed.into_values().collect();
+    listed.sort_by(|a, b| order::natural(&a.group_id, &b.group_id));
+    Ok(listed)
 }
 
 /// The entries of a list. With `topic`, only those of its consumers, and with their lag in that topic.
@@ -204,15 +216,12 @@ pub(super) async fn describe(call: &Call, id: &str) -> Outcome {
     let group = Group::load(call, id).await?;
     let bounds = Bounds::of(call, &[&group]).await?;
     let member = |member: &GroupMember| {
-        let mut by_topic: BTreeMap<&str, BTreeSet<PartitionId>> = BTreeMap::new();
-        for one in &member.assignment {
-            by_topic
-                .entry(&one.topic)
-                .or_default()
-                .insert(one.partition);
-        }
-        let assignment = (by_topic.iter())
-            .map(|(topic, partitions)| json!({"topic": topic, "partitions": partitions}));
+        let mut assignment = member.assignment.clone();
+        assignment.sort_by(order::partitions);
+        let assignment = assignment.chunk_by(|a, b| a.topic == b.topic).map(|all| {
+            let partitions: BTreeSet<_> = all.iter().map(|one| one.partition).collect();
+            json!({"topic": all[0].topic, "partitions": partitions})
+        });
         json!({
             "member_id": member.member_id,
             "instance_id": member.instance_id,
@@ -226,46 +235,57 @@ pub(super) async fn describe(call: &Call, id: &str) -> Outcome {
             "assignment": assignment.collect::<Value>(),
         })
     };
-    let partitions: Vec<_> = group.offsets.keys().collect();
+    let mut members: Vec<_> = group.described.members.iter().collect();
+    members.sort_by(|a, b| order::natural(&a.client_id, &b.client_id));
+    let partitions = group.partitions();
     let topics = partitions
         .chunk_by(|a, b| a.topic == b.topic)
         .map(|partitions| {
-            let lag = group.total_lag(&mut partitions.iter().copied(), &bounds);
+            let lag = group.total_lag(&mut partitions.iter(), &bounds);
             json!({"topic": partitions[0].topic, "partitions": partitions.len(), "lag": lag})
         });
     let lag = group.total_lag(&mut group.offsets.keys(), &bounds);
     let points = history::record(call, "groups", id, lag, None);
     history::watch(call, "groups", id);
-    Ok(json!({
+    let mut json = json!({
         "id": id,
         "share": group.share_lags.is_some(),
         "state": group.described.state,
         "assignor": group.described.assignor,
         "lag": lag,
         "allowed": call.allowed(Resource::group(id)),
-        "members": group.described.members.iter().map(member).collect::<Value>(),
+        "members": members.into_iter().map(member).collect::<Value>(),
         "topics": topics.collect::<Value>(),
         "history": points.iter().map(history::Point::json).collect::<Value>(),
-        "warnings": call.warnings(),
-    }))
+        "in_flight": null,
+        "dead_letter_topic": null,
+        "configs": null,
+    });
+    if group.share_lags.is_some() && !call.is_background {
+        Box::pin(queues::add_details(call, id, partitions, &mut json)).await?;
+    }
+    json["warnings"] = call.warnings().into();
+    Ok(json)
 }
 
 pub(super) async fn offsets(call: &Call, id: &str) -> Outcome {
     let (mut paging, mut group) = (call.target.paging()?, Group::load(call, id).await?);
     group.offsets.retain(|one, _| paging.matches(&one.topic));
-    let mut matching: Vec<_> = group.offsets.keys().cloned().collect();
+    let mut matching = group.partitions();
     let by_lag = call.target.sorts_by_lag()?;
     if !by_lag {
-        let shown = paging.select(&matching);
-        group
-            .offsets
-            .retain(|one, _| shown.binary_search(one).is_ok());
+        let shown: BTreeSet<_> = paging.select(&matching).iter().collect();
+        group.offsets.retain(|one, _| shown.contains(one));
     }
     let bounds = Bounds::of(call, &[&group]).await?;
     if by_lag {
         matching.sort_by_cached_key(|one| lag_order(group.lag(one, &bounds)));
     }
     let shown = paging.select(&matching);
+    let in_flight = match group.share_lags {
+        Some(_) => Box::pin(queues::in_flight(call, id, shown.to_vec())).await?,
+        None => BTreeMap::new(),
+    };
     let mut owners = BTreeMap::<&TopicPartition, Vec<&GroupMember>>::new();
     for member in &group.described.members {
         for partition in &member.assignment {
@@ -281,6 +301,7 @@ pub(super) async fn offsets(call: &Call, id: &str) -> Outcome {
             "offset": group.offsets[partition],
             "end_offset": bounds.ends.get(partition),
             "lag": group.lag(partition, &bounds),
+            "in_flight": in_flight.get(partition),
             "members": readers.map_or(0, Vec::len),
             "member_id": owner.map(|member| &member.member_id),
             "client_id": owner.map(|member| &member.client_id),
@@ -367,7 +388,9 @@ pub(super) async fn reset(call: &Call, id: &str) -> Outcome {
         }
         call.check(Box::pin(admin.apply_offset_reset(&plan)).await)?;
     }
-    let changes = plan.changes.iter().map(|change| {
+    let mut changes: Vec<_> = plan.changes.iter().collect();
+    changes.sort_by(|a, b| order::partitions(&a.partition, &b.partition));
+    let changes = changes.iter().map(|change| {
         json!({
             "topic": change.partition.topic,
             "partition": change.partition.partition,

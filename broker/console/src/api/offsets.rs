@@ -34,6 +34,10 @@ impl Leaders {
         leaders
     }
 
+    pub(super) fn nodes(&self) -> impl Iterator<Item = (NodeId, &[TopicPartition])> {
+        (self.0.iter()).map(|(node, partitions)| (*node, &partitions[..]))
+    }
+
     /// Finds the offsets at a time, or at [`START`] or [`END`]. The offset is -1 if all records are older.
     pub(super) async fn offsets(&self, call: &Call, timestamp: i64, is_committed: bool) -> Offsets {
         let mut requests = Vec::new();

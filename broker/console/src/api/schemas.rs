@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{ApiError, Call, Outcome};
+use crate::order::natural;
 
 pub(super) fn has_topic(call: &Call) -> bool {
     call.gateway()
@@ -63,6 +64,7 @@ pub(super) async fn list(call: &Call) -> Outcome {
         false => Vec::new(),
     };
     names.retain(|name| paging.matches(name));
+    names.sort_by(|a, b| natural(a, b));
     let mut items = Vec::new();
     for name in paging.select(&names) {
         let latest = match version(call, name, None).await {

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use futures_util::future::join;
 use odeon_client::{ConfigChange, ConfigResource, NewTopic, Partition, Topic, TopicPartition};
 use odeon_gateway::{Operation, Resource};
-use odeon_model::{CONTROL_TOPIC_PREFIX, TieredStats};
+use odeon_model::{TieredStats, is_user_topic};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::offsets::{Leaders, Offsets};
 use super::{ApiError, Call, Outcome};
 use crate::agent::CHANGE_TIMEOUT;
+use crate::order;
 
 #[derive(Default)]
 struct Sizes {
@@ -59,7 +60,7 @@ impl Stats {
         let is_compacted = is_compacted(call, topic);
         json!({
             "name": topic.name,
-            "internal": is_internal(topic),
+            "internal": !is_user_topic(&topic.name),
             "partitions": topic.partitions.len(),
             "replication_factor": topic.partitions.iter().map(|one| one.replicas.len()).min(),
             "under_replicated": count(UNDER_REPLICATED),
@@ -129,11 +130,6 @@ pub(super) fn state(partition: &Partition) -> &'static str {
     }
 }
 
-/// Whether a topic belongs to the brokers or to Connect's workers. The pages hide it and offer no changes to it.
-pub(super) fn is_internal(topic: &Topic) -> bool {
-    topic.internal || topic.name.starts_with(CONTROL_TOPIC_PREFIX)
-}
-
 pub(super) async fn list(call: &Call) -> Outcome {
     let (target, mut paging) = (&call.target, call.target.paging()?);
     let (with_internal, only_unhealthy) = (target.flag("internal")?, target.flag("unhealthy")?);
@@ -141,7 +137,7 @@ pub(super) async fn list(call: &Call) -> Outcome {
     let admin = call.admin().await?;
     let mut topics: Vec<Arc<Topic>> = call.check(Box::pin(admin.cluster()).await)?.topics();
     topics.retain(|topic| {
-        (with_internal || !is_internal(topic))
+        (with_internal || is_user_topic(&topic.name))
             && paging.matches(&topic.name)
             && (!only_unhealthy || topic.partitions.iter().any(|one| state(one) != HEALTHY))
     });
@@ -149,6 +145,7 @@ pub(super) async fn list(call: &Call) -> Outcome {
         "size" => sizes(call, None).await?,
         _ => Sizes::default(),
     };
+    topics.sort_by(|a, b| order::topics(&a.name, &b.name));
     topics.sort_by_cached_key(|topic| {
         let weight = match sort {
             "size" => partitions_of(topic)
@@ -157,7 +154,7 @@ pub(super) async fn list(call: &Call) -> Outcome {
             "partitions" => topic.partitions.len() as u64,
             _ => 0,
         };
-        (Reverse(weight), topic.name.clone())
+        Reverse(weight)
     });
     let shown = paging.select(&topics);
     let partitions = shown.iter().flat_map(|topic| partitions_of(topic));
@@ -270,7 +267,7 @@ pub(super) async fn configs(call: &Call, name: &str) -> Outcome {
     Ok(json!({"items": items}))
 }
 
-/// The configs of a topic or a node.
+/// The configs of a topic, a group or a node.
 pub(super) async fn configs_of(call: &Call, resource: &ConfigResource) -> Outcome {
     let admin = call.admin().await?;
     let configs = call.check(Box::pin(admin.describe_configs(resource)).await)?;
@@ -278,6 +275,7 @@ pub(super) async fn configs_of(call: &Call, resource: &ConfigResource) -> Outcom
         let source = config.source.name();
         let is_set = match resource {
             ConfigResource::Topic(_) => source == "topic",
+            ConfigResource::Group(_) => source == "group",
             _ => source != "default",
         };
         let default = if is_set {

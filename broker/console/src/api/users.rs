@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{ApiError, Call, Outcome};
+use crate::order::natural;
 
 /// PBKDF2's iteration count, as in `odeon user`.
 const ITERATIONS: u32 = 4_096;
@@ -14,6 +15,7 @@ pub(super) async fn list(call: &Call) -> Outcome {
     let (mut paging, admin) = (call.target.paging()?, call.admin().await?);
     let mut credentials = call.check(Box::pin(admin.scram_credentials()).await)?;
     credentials.retain(|one| paging.matches(&one.user));
+    credentials.sort_by(|a, b| natural(&a.user, &b.user));
     let users: Vec<_> = credentials.chunk_by(|a, b| a.user == b.user).collect();
     let items = paging.select(&users).iter().map(|credentials| {
         let mechanisms: Vec<_> = credentials.iter().map(|one| one.hash.mechanism()).collect();

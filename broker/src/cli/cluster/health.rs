@@ -9,6 +9,7 @@ use odeon_kernel::clock::timeout;
 use odeon_kernel::{Clock, SystemClock};
 use serde_json::{Value, json};
 
+use super::PartitionCount;
 use crate::cli::printable::printable;
 use crate::cli::units::parse_duration;
 use crate::cli::{ClusterArgs, Failure, diagnosis, output};
@@ -119,26 +120,23 @@ fn report(result: Result<Checked, Failure>, as_json: bool) -> Result<(), Failure
     };
     let status = health.status();
     let nodes = health.brokers.iter().filter(|one| !one.fenced).count();
-    let partitions: usize = health
-        .cluster
-        .topics()
-        .iter()
-        .map(|one| one.partitions.len())
-        .sum();
+    let partitions = PartitionCount::of(&health.cluster.topics());
     if as_json {
         output::json(&json!({
             "status": status.name(),
             "live_nodes": nodes,
-            "partitions": partitions,
+            "partitions": partitions.all,
+            "user_partitions": partitions.user,
             "problems": problems_json(&health.problems),
             "ignored": problems_json(&ignored),
         }))?;
     } else {
-        let (nodes, partitions) = (
-            output::count(nodes, "live node"),
-            output::count(partitions, "partition"),
+        let (status, nodes) = (status.name(), output::count(nodes, "live node"));
+        let (user, internal) = (
+            output::count(partitions.user, "partition"),
+            partitions.internal_note(),
         );
-        output::line(&format!("{}: {nodes}, {partitions}", status.name()))?;
+        output::line(&format!("{status}: {nodes}, {user}{internal}"))?;
         for problem in &health.problems {
             output::line(&format!("  {}", printable(&problem.message)))?;
         }
