@@ -9,16 +9,23 @@ from collections.abc import Callable
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+DOCS = HERE.parents[1] / "docs"
 NODES = {"a": 1, "b": 2, "c": 3, "d": 4}
+
+
+def code(page: str) -> list[tuple[str, str, str]]:
+    """The heading, language and text of each code block of a page."""
+    current, found = "", []
+    for title, language, body in re.findall(r"(?ms)^#+ ([^\n]*)|^```([^\n]*)\n(.*?)^```", (DOCS / page).read_text()):
+        current = title or current
+        if body:
+            found.append((current, language, body))
+    return found
 
 
 def blocks(page: str, heading: str) -> list[str]:
     """The `sh` and `properties` blocks between a heading and the next one."""
-    text, current, found = (HERE.parents[1] / "docs" / page).read_text(), "", []
-    for title, language, body in re.findall(r"(?ms)^#+ ([^\n]*)|^```([^\n]*)\n(.*?)^```", text):
-        current = title or current
-        if current == heading and language in ("sh", "properties"):
-            found.append(body)
+    found = [body for title, language, body in code(page) if title == heading and language in ("sh", "properties")]
     assert found, f"{page} has no code under the heading {heading}"
     return found
 
@@ -32,7 +39,7 @@ def until(what: str, check: Callable[[], object]) -> None:
 
 def name_hosts(home: Path) -> None:
     """Gives each machine a loopback address."""
-    assert os.getpid() == 1, "this needs the namespaces that `cargo xtask procedures` creates"
+    assert os.getpid() == 1, "this needs the namespaces that `cargo xtask` creates"
     lines = [f"127.0.0.{node} {host}\n" for host, node in NODES.items()]
     (home / "hosts").write_text("127.0.0.1 localhost\n" + "".join(lines))
     subprocess.run(["mount", "--bind", home / "hosts", "/etc/hosts"], check=True)

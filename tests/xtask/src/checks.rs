@@ -39,6 +39,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("steady --blocked-disk", "--minutes 1"),
     ("powercut", "--seeds 10"),
     ("slow-tests", ""),
+    ("manual", ""),
     ("procedures", ""),
     ("monitoring", ""),
     ("console", ""),

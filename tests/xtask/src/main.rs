@@ -99,6 +99,8 @@ enum Command {
     Monitoring(monitoring::Arguments),
     /// Run short forms of crash, chaos and steady, and a rolling restart, with librdkafka, which it installs
     CrashQuick,
+    /// Run the README's commands and the first steps of the manual's pages from their own text, in reading order
+    Manual,
     /// Run the manual's procedures from its own text, on a secured cluster with clients and a connector
     Procedures(procedures::Arguments),
     /// Log in with Kerberos: the Java client and librdkafka, against a KDC on the loopback interface
@@ -247,6 +249,7 @@ fn main() -> ExitCode {
         Command::Streams(suite) => streams::run(&suite),
         Command::StreamsTwin { crash } => streams::twin(crash),
         Command::Monitoring(arguments) => monitoring::run(&arguments),
+        Command::Manual => procedures::manual(),
         Command::Procedures(arguments) => procedures::run(&arguments),
         Command::Kerberos(arguments) => kerberos::run(&arguments),
         Command::Adopt => adopt::run(),

@@ -1,5 +1,7 @@
-//! `cargo xtask procedures`: runs the manual's procedures from its own text. The runner is in `tests/procedures`.
+//! `cargo xtask procedures` and `cargo xtask manual`: run the manual's commands from its own text. The runners are in
+//! `tests/procedures`.
 
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::compat;
@@ -15,7 +17,20 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let home = std::path::absolute(sh::target().join("procedures"))?;
+    sh::run(runner("run.py", &home()?)?.args(&arguments.procedures))
+}
+
+pub(crate) fn manual() -> Result<()> {
+    let (home, fetch) = (home()?, sh::root().join("tests/procedures/clients.sh"));
+    sh::run(Command::new(fetch).arg(home.join("clients")))?;
+    sh::run(&mut runner("manual.py", &home)?)
+}
+
+fn home() -> Result<PathBuf> {
+    Ok(std::path::absolute(sh::target().join("procedures"))?)
+}
+
+fn runner(script: &str, home: &Path) -> Result<Command> {
     let (odeon, python) = (compat::odeon("dev")?, home.join("venv/bin/python"));
     if !python.exists() {
         sh::run(
@@ -31,6 +46,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     runner
         .arg(python)
         .arg("-B")
-        .arg(sh::root().join("tests/procedures/run.py"));
-    sh::run(runner.arg(odeon).arg(home).args(&arguments.procedures))
+        .arg(sh::root().join("tests/procedures").join(script));
+    runner.arg(odeon).arg(home);
+    Ok(runner)
 }
