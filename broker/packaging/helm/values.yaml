@@ -16,6 +16,7 @@ config:
   min.insync.replicas: 2
 
 # Opens the schema registry at port 8081 of the Service. Like Kafka's port, it has TLS and logins only with tlsSecret.
+# Without it, any name for the console but the Services' must then be in odeon.http.allowed.hosts, in config.
 registry:
   enabled: false
 # Opens Connect's REST API at port 8083 of the Service. Needs tlsSecret.
