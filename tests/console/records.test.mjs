@@ -87,6 +87,7 @@ scenario("the filter finds decoded records, also live and in an export, and repo
   const lines = (await exported(page, { "File type": "jsonl" })).trimEnd().split("\n");
   assert.deepEqual(lines.map((line) => JSON.parse(line).offset), [3, 0]);
   await see(page, "The filter could not decode 1 of the others.");
+  assert.equal(await exported(page, { "File type": "jsonl", "The filter searches": "" }), "");
   await page.goto("/topics/avro?filter=90009");
   await see(page, "No match in what could be searched");
 });

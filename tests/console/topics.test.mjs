@@ -90,16 +90,21 @@ scenario("the console and the CLI agree on internal topics, and lists sort numbe
   await cluster.cli("topic create t10 t2 --partitions 11");
   await cluster.cli("produce t2", "record");
   for (const group of ["g10", "g2"]) await cluster.cli(`consume t2 --group ${group} --from beginning --max 1`);
+  await cluster.cli("topic create connect-offsets --config cleanup.policy=compact");
   await cluster.addFileSink("sink", { topics: "t10" });
 
   const listed = async (options) => JSON.parse(await cluster.cli(`topic list --json${options}`));
-  assert.deepEqual((await listed("")).map((one) => one.topic), ["t10", "t2"]);
+  assert.match(await cluster.cli("topic list"), /^TOPIC.*\nt10 .*\nt2 .*\n?$/);
   const internal = (await listed(" --internal")).slice(2);
   assert.deepEqual(internal.filter((one) => one.user_topic), []);
   assert.ok(internal.some((one) => one.topic.startsWith("odeon-connect-") && !one.internal));
+  assert.deepEqual((await listed("")).slice(2), internal.filter((one) => !one.internal));
   const health = await cluster.cli("cluster health --ignore disk_almost_full --wait 1m");
   assert.match(health, /22 partitions and \d+ internal/);
   assert.match(await cluster.cli("cluster status"), /partitions +22 and \d+ internal/);
+
+  const { items } = await (await page.request.get("/api/v1/topics")).json();
+  assert.deepEqual(items.map((one) => one.name), ["t2", "t10", "connect-offsets"]);
 
   await page.goto("/");
   await see(page.locator(".stats"), /^2 \+ \d internal/);

@@ -51,6 +51,7 @@ export async function exportRecords(fields) {
   const dialog = find(document, "#export", HTMLDialogElement);
   const [path, query] = (fields.form.dataset.url ?? "").split("?");
   const parameters = new URLSearchParams(query);
+  if (fields.text("decode")) parameters.set("decode", "true");
   const isCsv = fields.text("type") === "csv";
   const line = isCsv ? csvLine : (/** @type {unknown} */ record) => `${JSON.stringify(record)}\n`;
   const limit = Number(fields.text("count"));

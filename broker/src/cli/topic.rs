@@ -201,7 +201,9 @@ fn shown((partitions, replicas): (i32, i16)) -> String {
 async fn list(args: ListArgs) -> Result<(), Failure> {
     let admin = args.cluster.connect().await?.admin();
     let mut topics = admin.cluster().await?.topics();
-    topics.retain(|topic| args.internal || is_user_topic(&topic.name));
+    // Scripts rely on getting every topic that lacks Kafka's flag.
+    let is_shown = |topic: &Topic| !topic.internal && (args.json || is_user_topic(&topic.name));
+    topics.retain(|topic| args.internal || is_shown(topic));
     topics.sort_by_key(|topic| !is_user_topic(&topic.name));
     if args.json {
         let topics = topics.iter().map(|topic| {

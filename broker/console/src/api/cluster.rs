@@ -217,7 +217,8 @@ pub(super) async fn overview(call: &Call) -> Outcome {
         "totals": {
             "nodes": nodes.len(),
             "nodes_up": nodes.iter().filter(|node| node["state"] == "up").count(),
-            "topics": users().count(),
+            "topics": topics.iter().filter(|topic| !super::topics::is_protected(topic)).count(),
+            "user_topics": users().count(),
             "internal_topics": topics.len() - users().count(),
             "partitions": partitions().count(),
             "user_partitions": users().map(|topic| topic.partitions.len()).sum::<usize>(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::join;
 use odeon_client::{ConfigChange, ConfigResource, NewTopic, Partition, Topic, TopicPartition};
 use odeon_gateway::{Operation, Resource};
-use odeon_model::{TieredStats, is_user_topic};
+use odeon_model::{CONTROL_TOPIC_PREFIX, TieredStats, is_user_topic};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -60,7 +60,8 @@ impl Stats {
         let is_compacted = is_compacted(call, topic);
         json!({
             "name": topic.name,
-            "internal": !is_user_topic(&topic.name),
+            "internal": is_protected(topic),
+            "user_topic": is_user_topic(&topic.name),
             "partitions": topic.partitions.len(),
             "replication_factor": topic.partitions.iter().map(|one| one.replicas.len()).min(),
             "under_replicated": count(UNDER_REPLICATED),
@@ -130,14 +131,22 @@ pub(super) fn state(partition: &Partition) -> &'static str {
     }
 }
 
+/// Whether a topic belongs to the brokers or to Connect's workers. The API calls these `internal`, and the pages offer
+/// no changes to them. [`is_user_topic`] decides what the pages hide.
+pub(super) fn is_protected(topic: &Topic) -> bool {
+    topic.internal || topic.name.starts_with(CONTROL_TOPIC_PREFIX)
+}
+
 pub(super) async fn list(call: &Call) -> Outcome {
     let (target, mut paging) = (&call.target, call.target.paging()?);
     let (with_internal, only_unhealthy) = (target.flag("internal")?, target.flag("unhealthy")?);
+    let only_users = target.flag("user_topic")?;
     let sort = target.choice("sort", &["name", "partitions", "size"])?;
     let admin = call.admin().await?;
     let mut topics: Vec<Arc<Topic>> = call.check(Box::pin(admin.cluster()).await)?.topics();
     topics.retain(|topic| {
-        (with_internal || is_user_topic(&topic.name))
+        (with_internal || !is_protected(topic))
+            && (!only_users || is_user_topic(&topic.name))
             && paging.matches(&topic.name)
             && (!only_unhealthy || topic.partitions.iter().any(|one| state(one) != HEALTHY))
     });
@@ -175,6 +184,7 @@ pub(super) async fn describe(call: &Call, name: &str) -> Outcome {
 
 pub(super) async fn partitions(call: &Call, name: &str) -> Outcome {
     let (mut paging, only_unhealthy) = (call.target.paging()?, call.target.flag("unhealthy")?);
+    let only_users = target.flag("user_topic")?;
     let topic = call.topic(name).await?;
     let matching: Vec<_> = (topic.partitions.iter())
         .filter(|one| !only_unhealthy || state(one) != HEALTHY)

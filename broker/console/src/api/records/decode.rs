@@ -181,9 +181,18 @@ impl Decoder {
         payload: &[u8],
     ) -> Result<(String, Format), RegistryError> {
         let subject = format!("{}-{part}", self.topic);
-        let resolved = self.schema(part, id, &subject)?;
-        // A 64-bit number above 16 million looks like a small id and three bytes of data.
-        if matches!(id, SchemaId::Id(_)) && payload.len() == 3 {
+        let Some(resolved) = self.schema(part, id, &subject)? else {
+            let reason = format!(
+                "schema {id} was not looked up, because {MAX_FAILED_LOOKUPS} other lookups failed"
+            );
+            // Keys and numbers often only look like ids, but any other value may well be decodable.
+            return Err(if part == Part::Key || may_be_number(id, payload) {
+                RegistryError::Rejected(reason)
+            } else {
+                RegistryError::Unavailable(reason)
+            });
+        };
+        if may_be_number(id, payload) {
             let is_in_subject = self.in_subject.entry((part, id)).or_insert_with(|| {
                 let version = self.client.version_of(&subject, &resolved.definition);
                 Ok(version.map_err(shortened)?.is_some())
@@ -200,26 +209,30 @@ impl Decoder {
         Ok((text, resolved.definition.format))
     }
 
+    /// Returns `None` if too many lookups have failed.
     fn schema(
         &mut self,
         part: Part,
         id: SchemaId,
         subject: &str,
-    ) -> Result<Arc<Resolved>, RegistryError> {
+    ) -> Result<Option<Arc<Resolved>>, RegistryError> {
         if let Some(known) = self.client.cached(id, subject) {
-            return Ok(known);
+            return Ok(Some(known));
         }
         let failures = self.failures.entry(part).or_default();
         if let Some(error) = failures.get(&id) {
             return Err(error.clone());
         } else if failures.len() >= MAX_FAILED_LOOKUPS {
-            return Err(RegistryError::Rejected(format!(
-                "schema {id} was not looked up, because {MAX_FAILED_LOOKUPS} other lookups failed"
-            )));
+            return Ok(None);
         }
-        let result = self.client.schema(id, subject).map_err(shortened);
+        let result = self.client.schema(id, subject).map(Some).map_err(shortened);
         result.inspect_err(|error| drop(failures.insert(id, error.clone())))
     }
+}
+
+/// Whether the data may be a 64-bit number, which looks like a small id and three bytes of payload.
+pub(super) fn may_be_number(id: SchemaId, payload: &[u8]) -> bool {
+    matches!(id, SchemaId::Id(_)) && payload.len() == 3
 }
 
 fn shortened(error: RegistryError) -> RegistryError {

@@ -9,7 +9,7 @@ use odeon_records::RecordView;
 use serde::de::IgnoredAny;
 
 use super::SCAN_TIME;
-use super::decode::{Decoder, framed};
+use super::decode::{Decoder, framed, may_be_number};
 
 /// How much indented JSON is searched at a time.
 const WINDOW_BYTES: usize = 64 << 10;
@@ -99,9 +99,13 @@ impl Filter {
             return Some(Err(RegistryError::Unavailable(reason)));
         }
         let started = clock.monotonic();
+        let is_number = matches!(&framed, Ok((id, payload)) if may_be_number(*id, payload));
         let decoded = framed.and_then(|(id, payload)| decoder.decode(part, id, &payload));
         self.decoding_time += clock.monotonic().saturating_sub(started);
-        Some(decoded.map(|(json, _)| json))
+        match decoded {
+            Err(RegistryError::Rejected(_)) if is_number => None,
+            decoded => Some(decoded.map(|(json, _)| json)),
+        }
     }
 
     fn is_in(&self, data: &mut [u8]) -> bool {

@@ -33,7 +33,7 @@ impl Transport for Registry {
         let id = path.trim_start_matches("/schemas/ids/").split('?').next();
         let (status, body) = match id.unwrap().parse::<i32>().unwrap() {
             UNAVAILABLE_ID => return Err("no leader".to_owned()),
-            UNKNOWN_ID => (404, json!({"error_code": 40403, "message": "not found"})),
+            UNKNOWN_ID.. => (404, json!({"error_code": 40403, "message": "not found"})),
             id => {
                 let (format, text) = SCHEMAS[id as usize];
                 (200, json!({"schemaType": format, "schema": text}))
@@ -131,6 +131,18 @@ fn data_that_is_not_decoded_is_searched_as_bytes_and_reported() {
     let (count, reason) = filter.undecoded.unwrap();
     assert!(count == 2 && reason.contains("not found"), "{reason}");
     assert!(filter.failure.unwrap().contains("no leader"));
+}
+
+#[test]
+fn numbers_are_not_reported_but_a_value_whose_schema_was_not_looked_up_is() {
+    let mut filter = decoding("paid", Duration::ZERO);
+    for id in 5..30_i64 {
+        let number = (id << 24).to_be_bytes();
+        assert!(!matches(&mut filter, &number, &number, &[]));
+    }
+    assert!(filter.undecoded.is_none() && filter.failure.is_none());
+    assert!(!matches(&mut filter, b"", &order(0), &[]));
+    assert!(filter.failure.unwrap().contains("not looked up"));
 }
 
 #[test]
