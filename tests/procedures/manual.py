@@ -135,7 +135,7 @@ def security(reader: Reader) -> None:
     for text in ("odeon produce", "user add", "secure issue", "connector create"):
         reader.run(reader.block(text))
     reader.watch("cat odeon-files/orders.txt", "^hello$")
-    reader.run("! odeon topic list --timeout 1")
+    reader.run("! odeon topic list --timeout 1", "TLS")
 
 
 def sasl(reader: Reader) -> None:

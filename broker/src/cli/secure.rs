@@ -134,6 +134,12 @@ fn init(args: &InitArgs) -> Result<(), Failure> {
         ]);
         let config = quoted(&format!("{dir}/{name}/server.properties"));
         commands += &format!("  odeon start --config {config}    # on {}\n", node.host);
+        let data = templates::data_directory(number);
+        if Path::new(&data).exists() {
+            commands += &format!(
+                "    {data} has an earlier node's data. For a new cluster, add --data NEW_DIRECTORY.\n"
+            );
+        }
     }
     let hint = "To add a node to this cluster, run `odeon secure add-node`. For another cluster, choose another --dir.";
     write_all(dir, &files, hint)?;

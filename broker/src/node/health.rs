@@ -211,8 +211,8 @@ impl Health {
         })
     }
 
-    /// Returns the error that ends a start because waiting cannot help. A rejected broker keeps running for as long as
-    /// other nodes need its vote.
+    /// Returns the error that ends a start because waiting cannot help. A rejected broker keeps running, up to the
+    /// registration timeout, while other nodes need its vote.
     pub(super) fn fatal(&self, status: &BrokerStatus, image: &MetadataImage) -> Option<NodeError> {
         let Some(rejection) = &status.rejection else {
             return self.other_cluster(image.cluster_id());

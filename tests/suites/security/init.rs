@@ -258,6 +258,15 @@ fn files_are_private_and_never_overwritten() {
 }
 
 #[test]
+fn the_data_of_an_earlier_node_is_pointed_out() {
+    let shell = Shell(TempDir::new().unwrap());
+    fs::create_dir(shell.0.path().join("odeon-data-2")).unwrap();
+    let printed = shell.run("secure init --hosts a,b,c").unwrap();
+    assert!(printed.contains("odeon-data-2 has"), "{printed}");
+    assert_eq!(printed.matches("--data").count(), 1, "{printed}");
+}
+
+#[test]
 fn git_stages_no_secret_and_all_of_the_users_files() {
     for dir in ["new/keys", "config", "."] {
         let shell = Shell(TempDir::new().unwrap());

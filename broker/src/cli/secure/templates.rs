@@ -13,6 +13,11 @@ pub(super) struct Passwords {
     pub(super) connect: String,
 }
 
+/// Returns the `log.dirs` of node `number`. An unsecured node with `--node` has the same default.
+pub(super) fn data_directory(number: usize) -> String {
+    format!("odeon-data-{number}")
+}
+
 /// Returns the `server.properties` of node `number`, whose files are in `dir`, or `None` if a port is out of range.
 pub(super) fn node(
     nodes: &[HostPort],
@@ -20,7 +25,7 @@ pub(super) fn node(
     dir: &str,
     passwords: &Passwords,
 ) -> Option<String> {
-    let mut properties = cluster_properties(nodes, number, &format!("odeon-data-{number}"))?;
+    let mut properties = cluster_properties(nodes, number, &data_directory(number))?;
     let listeners = properties.get_mut("listeners")?;
     *listeners = listeners.replacen("PLAINTEXT://", "SASL_SSL://", 1);
     let general: String = properties

@@ -39,8 +39,8 @@ pub(super) fn describe(rejection: &Refusal) -> String {
 
 /// Whether other nodes would lose the metadata quorum without the vote of `own`.
 ///
-/// Another voter counts only if its running process is a controller or an unfenced broker. Otherwise it may be
-/// rejected too, and both would leave at the same time.
+/// Another voter counts only if its running process is a controller, or an unfenced broker that is not shutting
+/// down. Otherwise both could leave at the same time.
 pub(super) fn is_vote_needed(
     own: NodeId,
     voters: &[NodeId],
@@ -51,7 +51,8 @@ pub(super) fn is_vote_needed(
         links
             .get(id)
             .is_some_and(|linked| match image.broker(**id) {
-                Some(broker) => !broker.fenced && incarnation_of(broker.incarnation_id) == *linked,
+                Some(broker) if broker.fenced || broker.in_controlled_shutdown => false,
+                Some(broker) => incarnation_of(broker.incarnation_id) == *linked,
                 None => image.controllers().any(|one| one.id == **id),
             })
     };
