@@ -27,12 +27,14 @@ const ACTIONS: [&str; 6] = [
 
 /// A command, Kafka's option and its replacement. `*` stands for a value that does not start with `-`: negative
 /// numbers have other meanings in Kafka's tools.
-const OPTIONS: [(&str, &str, &str); 23] = [
+const OPTIONS: [(&str, &str, &str); 26] = [
+    ("topic list", "--exclude-internal", ""),
     ("topic create", "--topic *", "*"),
     ("topic describe", "--topic *", "*"),
     ("topic alter", "--topic *", "*"),
     ("topic delete", "--topic *", "*"),
     ("produce", "--topic *", "*"),
+    ("produce", "--broker-list *", "--bootstrap *"),
     ("produce", "--compression-codec *", "--compression *"),
     ("produce", "--producer.config *", "--command-config *"),
     ("consume", "--topic *", "*"),
@@ -47,6 +49,7 @@ const OPTIONS: [(&str, &str, &str); 23] = [
     ("group delete", "--group *", "*"),
     ("group reset-offsets", "--group *", "*"),
     ("group reset-offsets", "--all-topics", ""),
+    ("group reset-offsets", "--dry-run", ""),
     ("group reset-offsets", "--to-earliest", "--to beginning"),
     ("group reset-offsets", "--to-latest", "--to end"),
     ("group reset-offsets", "--to-offset *", "--to *"),
@@ -58,10 +61,13 @@ pub(super) fn translate(mut words: Vec<OsString>) -> Vec<OsString> {
     let literals = words.iter().position(|word| word == "--");
     let literals = words.split_off(literals.unwrap_or(words.len()));
     let command = translate_command(&mut words);
+    // With `--execute`, `--dry-run` is left for the parser to reject.
+    let executes = words.iter().any(|word| word == "--execute");
+    let applies = |of: &str, kafka: &str| of == command && !(executes && kafka == "--dry-run");
     let mut translated = Vec::new();
     let mut rest = &words[..];
     while let Some(word) = rest.first() {
-        let mut options = OPTIONS.iter().filter(|(of, ..)| *of == command);
+        let mut options = OPTIONS.iter().filter(|(of, kafka, _)| applies(of, kafka));
         let found = options.find_map(|(_, kafka, own)| replace(rest, kafka, own));
         let (count, replacement) = found.unwrap_or_else(|| (1, vec![word.clone()]));
         translated.extend(replacement);
@@ -149,6 +155,10 @@ mod tests {
             ),
             ("groups --describe --group g", "group describe g"),
             (
+                "groups --reset-offsets --group g --all-topics --to-earliest --dry-run",
+                "group reset-offsets g --to beginning",
+            ),
+            (
                 "consumer-groups --group g --topic t:0,1 --reset-offsets --to-offset 7 --execute",
                 "group reset-offsets g -t t:0,1 --to 7 --execute",
             ),
@@ -174,6 +184,7 @@ mod tests {
             "consume t --from-beginning=false",
             "consume t --max-messages -1 --isolation-level other --topic",
             "topic list --delete",
+            "group reset-offsets g --to end --dry-run --execute",
             "group reset-offsets g --topic t --to-offset -1",
         ] {
             assert_eq!(translate(words(line)), words(line));
