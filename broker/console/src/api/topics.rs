@@ -184,7 +184,6 @@ pub(super) async fn describe(call: &Call, name: &str) -> Outcome {
 
 pub(super) async fn partitions(call: &Call, name: &str) -> Outcome {
     let (mut paging, only_unhealthy) = (call.target.paging()?, call.target.flag("unhealthy")?);
-    let only_users = target.flag("user_topic")?;
     let topic = call.topic(name).await?;
     let matching: Vec<_> = (topic.partitions.iter())
         .filter(|one| !only_unhealthy || state(one) != HEALTHY)
