@@ -107,8 +107,8 @@ pub(crate) struct Inner {
 
 struct Peer {
     actor: Slot<PeerMessage>,
-    /// Where it is reached; kept for the restarts of its supervisor.
-    address: Arc<Mutex<Option<String>>>,
+    /// Its address. A supervisor that starts or restarts later still receives it.
+    address: watch::Sender<Option<String>>,
 }
 
 static STARTED: AtomicBool = AtomicBool::new(false);
@@ -312,11 +312,10 @@ impl Mesh for ClusterMesh {
         if node == self.inner.options.node {
             return;
         }
-        let peer = self.inner.peer(node);
-        let known = lock(&peer.address).replace(address.to_owned());
-        if known.as_deref() != Some(address) {
-            let _ = peer.actor.cast(PeerMessage::Learned(address.to_owned()));
-        }
+        let replace = |known: &mut Option<String>| {
+            known.replace(address.to_owned()).as_deref() != Some(address)
+        };
+        self.inner.peer(node).address.send_if_modified(replace);
     }
 }
 
@@ -339,7 +338,7 @@ impl Inner {
         let new = || {
             let peer = Peer {
                 actor: Slot::new(self.clock.clone()),
-                address: Arc::default(),
+                address: watch::Sender::new(None),
             };
             let spec = peer::spec(self, node, &peer);
             let supervisor = self.supervisor.clone();
@@ -354,7 +353,7 @@ impl Inner {
         let peer = peers.entry(node).or_insert_with(new);
         Peer {
             actor: peer.actor.clone(),
-            address: Arc::clone(&peer.address),
+            address: peer.address.clone(),
         }
     }
 

@@ -6,14 +6,14 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use odeon_kernel::TaskGuard;
 use odeon_kernel::clock::timeout;
 use odeon_kernel::locks::lock;
 use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
+use odeon_kernel::{TaskGuard, watch};
 use odeon_model::NodeId;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use ractor_cluster::NodeServerMessage;
@@ -67,11 +67,11 @@ pub(super) enum PeerMessage {
 impl ractor::Message for PeerMessage {}
 
 pub(super) fn spec(inner: &Arc<Inner>, node: NodeId, peer: &Peer) -> ChildSpec {
-    let (inner, address) = (Arc::clone(inner), Arc::clone(&peer.address));
+    let (inner, address) = (Arc::clone(inner), peer.address.clone());
     let backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
     let name = format!("Link {node}");
     ChildSpec::actor(name, Restart::Permanent, &peer.actor, move || {
-        let arguments = (Arc::clone(&inner), node, Arc::clone(&address));
+        let arguments = (Arc::clone(&inner), node, address.subscribe());
         (LinkSupervisor, arguments)
     })
     .backoff(backoff)
@@ -96,14 +96,14 @@ struct Shell {
     held: HashMap<u64, (Held, Incarnation, Secret)>,
     links: HashMap<u64, Arc<Link>>,
     dial: Option<TaskGuard<()>>,
-    _beat: TaskGuard<()>,
+    _tasks: [TaskGuard<()>; 2],
 }
 
 #[async_trait::async_trait]
 impl Actor for LinkSupervisor {
     type Msg = PeerMessage;
     type State = Box<Shell>;
-    type Arguments = (Arc<Inner>, NodeId, Arc<Mutex<Option<String>>>);
+    type Arguments = (Arc<Inner>, NodeId, watch::Receiver<Option<String>>);
 
     async fn pre_start(
         &self,
@@ -133,9 +133,7 @@ impl Actor for LinkSupervisor {
                 }
             }
         };
-        if let Some(address) = lock(&address).clone() {
-            myself.cast(PeerMessage::Learned(address))?;
-        }
+        let addresses = TaskGuard::spawn(forward_addresses(address, myself.clone()));
         let state = PeerState::new(inner.options.node, node);
         Ok(Box::new(Shell {
             inner,
@@ -145,7 +143,7 @@ impl Actor for LinkSupervisor {
             held: HashMap::new(),
             links: HashMap::new(),
             dial: None,
-            _beat: TaskGuard::spawn(beat),
+            _tasks: [TaskGuard::spawn(beat), addresses],
         }))
     }
 
@@ -157,6 +155,22 @@ impl Actor for LinkSupervisor {
     ) -> Result<(), ActorProcessingErr> {
         shell.handle(message);
         Ok(())
+    }
+}
+
+/// Sends the supervisor the node's current address and each later one.
+async fn forward_addresses(
+    mut address: watch::Receiver<Option<String>>,
+    supervisor: ActorRef<PeerMessage>,
+) {
+    loop {
+        let current = address.borrow_and_update().clone();
+        if let Some(current) = current {
+            let _ = supervisor.cast(PeerMessage::Learned(current));
+        }
+        if address.changed().await.is_err() {
+            return;
+        }
     }
 }
 
