@@ -65,7 +65,8 @@ async fn records_are_decoded_and_versions_compared_with_the_users_rights() {
     // Of the three records with the number 21, the user may not decode the last one.
     let found = api.get(&format!("{path}&filter=21")).await;
     assert_eq!(column(&found["records"], "/offset"), json!([0, 1]));
-    assert_eq!(found["undecoded"]["records"], 3);
+    // The keys are numbers, and only the last two values are rejected.
+    assert_eq!(found["undecoded"]["records"], 2);
     let warning = found["warnings"][0].as_str().unwrap();
     assert!(warning.contains("needs Describe"), "{warning}");
 
