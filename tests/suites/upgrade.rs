@@ -55,7 +55,7 @@ impl Release {
         has_services: true,
     };
 
-    /// The release of [`released_binary`]. Both print the same version, so their commands tell them apart.
+    /// The release of [`released_binary`]. The first two print the same version, so their commands tell them apart.
     pub fn of_binary() -> Self {
         let help = Command::new(released_binary())
             .args(["acl", "--help"])

@@ -1,5 +1,7 @@
 //! `cargo xtask upgrade`: runs the upgrade tests that need the released binary.
 
+use std::process::Command;
+
 use crate::sh::{self, Result};
 use crate::{crash, released};
 
@@ -12,11 +14,10 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let mut cargo = crash::suite(match arguments.write_fixture {
+    let tests = match arguments.write_fixture {
         true => "upgrade::write_fixture",
         false => "crash::upgrade",
-    });
-    cargo.arg("--ignored");
+    };
     let mut binaries = Vec::new();
     for commit in released::commits() {
         binaries.push(released::binary(commit)?);
@@ -24,6 +25,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     // A given binary replaces all of them.
     binaries.dedup();
     for binary in binaries {
+        let mut cargo = crash::suite(tests);
+        cargo.arg("--ignored");
+        // Releases after 0.1.0 have queues from the start.
+        if !sh::output(Command::new(&binary).arg("--version"))?.starts_with(b"odeon 0.1.0") {
+            cargo.args(["--skip", "queues_are_enabled"]);
+        }
         sh::run_tests(cargo.env("ODEON_RELEASED_BINARY", binary))?;
     }
     Ok(())
