@@ -1,4 +1,5 @@
 //! Copies each doc comment of `odeon-client` that has an example onto an empty module.
+#![allow(clippy::disallowed_methods, reason = "a build script reads real files")]
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

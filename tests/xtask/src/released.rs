@@ -15,7 +15,7 @@ pub(crate) const FIRST_WITH_CONNECT: &str = "2be55e4";
 const LAST: &str = "205f46aa";
 
 /// The crates that the released examples import.
-const IMPORTS: [&str; 12] = [
+const IMPORTS: [&str; 13] = [
     "actix",
     "actix_web",
     "odeon",
@@ -28,6 +28,7 @@ const IMPORTS: [&str; 12] = [
     "serde",
     "serde_json",
     "tokio",
+    "tracing_subscriber",
 ];
 
 /// The commits to compare with: all, or only the last in short mode.

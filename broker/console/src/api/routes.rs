@@ -72,7 +72,9 @@ fn find<'a>(
         ("GET", ["nodes", id]) => ("", cluster::node(call, id).boxed_local()),
         ("GET", ["actors"]) => ("node search children", cluster::actors(call).boxed_local()),
 
-        ("GET", ["topics"]) => ("search page per_page internal user_topic unhealthy sort", topics::list(call).boxed_local()),
+        ("GET", ["topics"]) => {
+            ("search page per_page internal user_topic unhealthy sort", topics::list(call).boxed_local())
+        }
         ("POST", ["topics"]) => ("", topics::create(call).boxed_local()),
         ("GET", ["topics", name]) => ("", topics::describe(call, name).boxed_local()),
         ("DELETE", ["topics", name]) => ("", topics::delete(call, name).boxed_local()),
