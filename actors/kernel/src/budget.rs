@@ -1,14 +1,14 @@
-//! Bytes in flight: the back-pressure in front of unbounded mailboxes.
+//! Byte budgets: limits on bytes in flight, which provide back-pressure in front of unbounded mailboxes.
 //!
-//! Bytes are taken from a [`ByteBudget`] before they are read from a socket (or asked of a peer)
-//! and given back when the [`Permit`] is dropped. Rules:
+//! Bytes are taken from a [`ByteBudget`] before they are read from a socket (or requested from a peer), and are
+//! returned when the [`Permit`] is dropped. The rules:
 //!
-//! - First come, first served: a small request does not overtake a large one that waits.
+//! - Requests are served in arrival order: a small request does not overtake a large one that is waiting.
 //! - A request larger than the whole budget is admitted alone: it is charged the whole budget.
-//! - A budget may have a parent (a connection's within the node's); both are charged, the inner
-//!   one first, so that one greedy connection queues on its own budget, not on the node's.
-//! - A permit may grow while its bytes arrive. Growers that hold what the others wait for would
-//!   wait for ever, so one of them at a time may overdraw until its permit is dropped.
+//! - A budget may have a parent, as a connection's budget has the node's. Both are charged, the child first, so that a
+//!   greedy connection queues on its own budget and not on the node's.
+//! - A permit may grow while its bytes arrive. Growing permits that hold each other's bytes would deadlock, so one of
+//!   them at a time may overdraw the budget, until it is dropped.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 #[cfg(test)]
 mod tests;
 
-/// A number of bytes that may be in flight. Clones are the same budget.
+/// A limit on the bytes in flight. Clones share the same budget.
 #[derive(Debug, Clone)]
 pub struct ByteBudget {
     inner: Arc<Inner>,
@@ -27,7 +27,7 @@ pub struct ByteBudget {
 struct Inner {
     capacity: u32,
     bytes: Arc<Semaphore>,
-    /// One token: the right to grow beyond the capacity.
+    /// A single token, whose holder may grow beyond the capacity.
     overdraft: Arc<Semaphore>,
     parent: Option<ByteBudget>,
 }
@@ -45,7 +45,7 @@ impl ByteBudget {
 
     fn build(capacity_bytes: u64, parent: Option<Self>) -> Self {
         let capacity = u32::try_from(capacity_bytes.max(1)).unwrap_or(u32::MAX);
-        // A 32-bit semaphore holds fewer permits than that; no such machine runs a broker.
+        // A semaphore on a 32-bit target holds fewer permits than `u32::MAX`, but brokers do not run on such targets.
         let permits = usize::try_from(capacity)
             .unwrap_or(usize::MAX)
             .min(Semaphore::MAX_PERMITS);
@@ -65,12 +65,12 @@ impl ByteBudget {
         u64::from(self.inner.capacity)
     }
 
-    /// What is free now; 0 while anyone waits.
+    /// The bytes that are free now; 0 while any request is waiting.
     pub fn available_bytes(&self) -> u64 {
         self.inner.bytes.available_permits() as u64
     }
 
-    /// Whether more than half of it is taken.
+    /// Whether more than half of the budget is in use.
     pub fn is_scarce(&self) -> bool {
         self.available_bytes() < self.capacity_bytes() / 2
     }
@@ -84,9 +84,9 @@ impl ByteBudget {
         root
     }
 
-    /// Waits until `bytes` are free here and in all parents, and takes them. 0 is always free.
+    /// Waits until `bytes` are free in this budget and in all its parents, and takes them. 0 bytes are always free.
     ///
-    /// Cancel safe: whoever gives up gives back what it had and loses its place.
+    /// Cancel safe: dropping the future returns the bytes taken so far and loses its position in the queue.
     pub async fn acquire(&self, bytes: u64) -> Permit {
         let mut permit = Permit {
             shares: Vec::with_capacity(2),
@@ -105,7 +105,7 @@ impl ByteBudget {
         permit
     }
 
-    /// Takes `bytes` if they are free now and nobody waits for them.
+    /// Takes `bytes` if they are free now and no earlier request is waiting.
     pub fn try_acquire(&self, bytes: u64) -> Option<Permit> {
         let mut permit = Permit {
             shares: Vec::with_capacity(2),
@@ -158,17 +158,16 @@ struct Share {
 }
 
 impl Permit {
-    /// The bytes asked for, growth included.
+    /// The bytes requested, including growth.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Takes `more` bytes on top, waiting for them. A permit that has grown to a whole budget is
-    /// charged no more of it; and while others hold the rest, one permit of a budget at a time
-    /// overdraws it, so that growers cannot block each other for ever.
+    /// Adds `more` bytes to the permit, waiting until they are free. A permit is never charged more than a budget's
+    /// capacity. If other permits hold the rest of a budget, one permit at a time overdraws it, so that growing permits
+    /// cannot deadlock.
     ///
-    /// Cancel safe: the permit keeps what it had before; part of the growth may be kept until it
-    /// is dropped.
+    /// Cancel safe: the permit keeps its earlier bytes, and may keep part of the growth until it is dropped.
     pub async fn grow(&mut self, more: u64) {
         for share in &mut self.shares {
             share.grow(more).await;
@@ -176,7 +175,7 @@ impl Permit {
         self.bytes = self.bytes.saturating_add(more);
     }
 
-    /// Takes `more` bytes on top if they are free now; otherwise changes nothing.
+    /// Adds `more` bytes to the permit if they are free now; otherwise changes nothing.
     pub fn try_grow(&mut self, more: u64) -> bool {
         let mut taken = Vec::with_capacity(self.shares.len());
         for share in &self.shares {
@@ -192,8 +191,8 @@ impl Permit {
         true
     }
 
-    /// Makes a permit of its own of `bytes`, at most all; of an oversize one, the same part of what it was
-    /// charged. What it has overdrawn goes with them.
+    /// Moves `bytes`, or all if there are fewer, into a new permit. A permit that was charged less than its size passes
+    /// on the same fraction of its charge. Any overdraft moves to the new permit.
     pub fn split(&mut self, bytes: u64) -> Self {
         let (bytes, all) = (bytes.min(self.bytes), self.bytes.max(1));
         let split = |share: &mut Share| {
@@ -212,7 +211,7 @@ impl Permit {
 }
 
 impl Share {
-    /// `more`, as far as it is not beyond the whole budget.
+    /// Limits `more` so that the share does not exceed the budget's capacity.
     fn growth(&self, more: u64) -> u64 {
         let held = self.bytes.num_permits() as u64;
         more.min(self.budget.capacity_bytes().saturating_sub(held))

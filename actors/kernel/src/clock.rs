@@ -1,4 +1,4 @@
-//! Time: the one place that asks the operating system what time it is.
+//! Time. This is the only module that reads the operating system's clocks.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -6,29 +6,29 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A source of time. A simulation brings its own.
+/// A source of time. A simulation injects its own implementation.
 pub trait Clock: Send + Sync + Debug + 'static {
     /// Wall-clock time in milliseconds since the Unix epoch. It may jump.
     fn now_ms(&self) -> i64;
 
-    /// Time since an arbitrary fixed point. It never goes back.
+    /// Time since an arbitrary fixed point. It never decreases.
     fn monotonic(&self) -> Duration;
 
-    /// Completes once `duration` has passed. Cancel safe: dropping it forgets the timer.
+    /// Completes once `duration` has passed. Cancel safe: dropping the future cancels the timer.
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 }
 
-/// A shared clock, as it is passed around.
+/// A shared handle to a clock.
 pub type SharedClock = Arc<dyn Clock>;
 
-/// The time ran out before the work was done.
+/// The timeout expired before the work completed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("timed out")]
 pub struct Elapsed;
 
-/// Runs `work` for at most `limit`. Work that is ready at the limit wins.
+/// Runs `work` for at most `limit`. If `work` is ready when the limit expires, its output is returned.
 ///
-/// As cancel safe as `work`, which is dropped when the time is over.
+/// As cancel safe as `work`, which is dropped on a timeout.
 ///
 /// # Errors
 /// [`Elapsed`] when `work` was not done in time.
@@ -40,7 +40,7 @@ pub async fn timeout<F: Future>(
     tokio::select! {
         biased;
         output = work => Ok(output),
-        // Made only when it is polled: what is ready needs no timer.
+        // The timer is created on the first poll, so work that is ready immediately needs none.
         () = async { clock.sleep(limit).await } => Err(Elapsed),
     }
 }

@@ -1,8 +1,8 @@
-//! Files and directories behind a seam, so that a simulation can tear, lose and fail them.
+//! Files and directories behind a trait, so that a simulation can inject torn writes, lost writes and I/O errors.
 //!
-//! Paths are absolute or relative to the process; a [`Disk`] does not interpret them. Nothing is
-//! durable before it is synced: file bytes and length by [`DiskFile::sync_data`], creations,
-//! renames and removals by [`Disk::sync_dir`] on the parent.
+//! Paths are absolute or relative to the working directory; a [`Disk`] does not interpret them. Nothing is durable
+//! until it is synced. [`DiskFile::sync_data`] syncs a file's bytes and length. [`Disk::sync_dir`] on the parent
+//! directory syncs creations, renames and removals.
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
@@ -21,39 +21,39 @@ pub use memory::MemoryDisk;
 pub use real::{RealDisk, sync_durations};
 pub use reserve::{SpaceReserve, is_out_of_space};
 
-/// A shared disk, as it is passed around.
+/// A shared handle to a disk.
 pub type SharedDisk = Arc<dyn Disk>;
 
 /// How a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpenMode {
-    /// It must exist; reading only.
+    /// Read-only. The file must exist.
     Read,
-    /// It must exist; reading and writing.
+    /// Read and write. The file must exist.
     ReadWrite,
-    /// Created when missing, never truncated; reading and writing.
+    /// Read and write. The file is created if it is missing, and is never truncated.
     Create,
-    /// Must not exist yet; reading and writing.
+    /// Read and write. The file is created, and must not exist yet.
     CreateNew,
 }
 
-/// A lock that holds until it is dropped.
+/// A lock that is held until it is dropped.
 pub trait DirLock: Send + Sync + Debug {}
 
-/// A file system as a whole, from the moment this was opened.
+/// A handle for syncing a whole file system.
 pub trait DiskTree: Send + Sync + Debug {
-    /// Makes everything durable that was written to the file system: bytes, lengths and names.
-    /// Fails if anything since this was opened could not be written.
+    /// Makes everything that was written to the file system durable: bytes, lengths and directory entries. Fails if any
+    /// write-back has failed since this handle was opened.
     fn sync_all(&self) -> io::Result<()>;
 }
 
-/// An empty file with reserved blocks and no name. Dropped like that, or with its process, it leaves nothing behind.
+/// An empty, unnamed file with preallocated blocks. It vanishes if it is dropped, or the process exits, while unnamed.
 pub trait SpareFile: Send + Sync + Debug {
-    /// Gives it a name where there is none yet: from then on it is as a file that was just created there.
+    /// Links the file at `path`, which must not exist. It then behaves like a file that was just created there.
     fn name(&self, path: &Path) -> io::Result<()>;
 }
 
-/// A name in a directory.
+/// A directory entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirEntry {
     /// The last component of the path.
@@ -66,7 +66,7 @@ pub struct DirEntry {
 pub trait Disk: Send + Sync + Debug + 'static {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
-    /// Makes a directory and its missing parents.
+    /// Creates a directory and its missing parents.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Restricts a directory, its files and the files that are created in it later to their owner. A disk without
     /// permissions does nothing.
@@ -79,19 +79,20 @@ pub trait Disk: Send + Sync + Debug + 'static {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes a directory and all it holds.
+    /// Removes a directory and its contents.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Makes creations, renames and removals in this directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// The same where a later change of names relies on it: it is never held back.
+    /// Like [`Disk::sync_dir`], but never deferred. Use it when a later creation, rename or removal depends on the
+    /// sync.
     fn sync_dir_now(&self, path: &Path) -> io::Result<()> {
         self.sync_dir(path)
     }
-    /// The file system that holds `path`; `None` if it can only be synced file by file.
+    /// Opens the file system that holds `path`; `None` if it can only be synced file by file.
     fn tree(&self, _path: &Path) -> io::Result<Option<Arc<dyn DiskTree>>> {
         Ok(None)
     }
-    /// A file to be named in `folder` later, with blocks for `size_bytes`; `Unsupported` where there are none such.
+    /// Preallocates `size_bytes` in an unnamed file, to be linked in `folder` later; `Unsupported` if the disk cannot.
     fn spare(&self, _folder: &Path, _size_bytes: u64) -> io::Result<Box<dyn SpareFile>> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -99,11 +100,11 @@ pub trait Disk: Send + Sync + Debug + 'static {
     fn needs_reserve(&self) -> bool {
         true
     }
-    /// Whether something is at `path`.
+    /// Whether a file or directory exists at `path`.
     fn exists(&self, path: &Path) -> bool;
-    /// Bytes free and bytes in all on the file system that holds `path`.
+    /// The free bytes and the total bytes of the file system that holds `path`.
     fn space_bytes(&self, path: &Path) -> io::Result<(u64, u64)>;
-    /// Takes an exclusive lock by a file at `path`; `WouldBlock` when another process holds it.
+    /// Takes an exclusive lock on the file at `path`; `WouldBlock` if another process holds it.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>>;
 
     /// Reads a whole file.
@@ -118,7 +119,7 @@ pub trait Disk: Send + Sync + Debug + 'static {
         self.put_in_place(path)
     }
 
-    /// The first half of [`Disk::write_atomic`], for who replaces many files with few syncs.
+    /// The first half of [`Disk::write_atomic`]: writes and syncs `path.tmp`. Lets a caller batch many files' syncs.
     fn write_aside(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let temporary = aside(path);
         if self.exists(&temporary) {
@@ -129,7 +130,7 @@ pub trait Disk: Send + Sync + Debug + 'static {
         file.sync_data()
     }
 
-    /// The second half, once what the first wrote is durable.
+    /// The second half: renames `path.tmp`, which must be durable by now, to `path` and syncs the directory.
     fn put_in_place(&self, path: &Path) -> io::Result<()> {
         self.rename(&aside(path), path)?;
         match path.parent() {
@@ -145,11 +146,11 @@ fn aside(path: &Path) -> PathBuf {
     temporary.into()
 }
 
-/// An open file. Positions are explicit, so that readers and the writer share it freely.
+/// An open file. Reads and writes take explicit offsets, so readers and the writer can share one handle.
 pub trait DiskFile: Send + Sync + Debug {
-    /// Fills `buf` from `offset` on; returns less only at the end of the file.
+    /// Fills `buf` starting at `offset`, and returns the number of bytes read. It is short only at the end of the file.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// Reads all there is.
+    /// Reads the whole file.
     fn read(&self) -> io::Result<Vec<u8>> {
         let len = usize::try_from(self.len()?).map_err(io::Error::other)?;
         let mut bytes = vec![0; len];
@@ -157,7 +158,7 @@ pub trait DiskFile: Send + Sync + Debug {
         bytes.truncate(read);
         Ok(bytes)
     }
-    /// As [`DiskFile::read_at`] if all of it is in memory, and `None` if the read might wait for a device. Async
+    /// Like [`DiskFile::read_at`] if the whole range is in memory; `None` if the read might wait for a device. Async
     /// threads call this. The default suits disks that never wait.
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
         self.read_at(buf, offset).map(Some)
@@ -166,12 +167,12 @@ pub trait DiskFile: Send + Sync + Debug {
     fn can_send(&self) -> bool {
         false
     }
-    /// Has a socket take up to `len` bytes from `offset` on, past this process. Returns how many it took,
-    /// 0 only at the end of the file; a socket that does not block and has no room is `WouldBlock`.
+    /// Sends up to `len` bytes starting at `offset` to a socket, without copying them through this process. Returns the
+    /// number sent, which is 0 only at the end of the file. A full non-blocking socket gives `WouldBlock`.
     fn send_at(&self, _socket: BorrowedFd<'_>, _offset: u64, _len: usize) -> io::Result<usize> {
         Err(io::ErrorKind::Unsupported.into())
     }
-    /// Writes all slices one behind the other from `offset` on.
+    /// Writes all slices consecutively, starting at `offset`.
     fn write_all_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
     /// Makes the bytes and the length durable.
     fn sync_data(&self) -> io::Result<()>;
@@ -180,7 +181,7 @@ pub trait DiskFile: Send + Sync + Debug {
     fn write_back(&self) -> io::Result<()> {
         Ok(())
     }
-    /// Cuts or extends (with zeros) the file.
+    /// Truncates the file, or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// The length in bytes.
     fn len(&self) -> io::Result<u64>;
@@ -188,9 +189,9 @@ pub trait DiskFile: Send + Sync + Debug {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Reserves blocks behind `offset` without changing the length. A disk may ignore it.
+    /// Preallocates blocks for `len` bytes starting at `offset`, without changing the length. A disk may ignore it.
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()>;
-    /// Roughly how much is reserved behind the end; [`DiskFile::set_len`] gives it back.
+    /// The approximate number of bytes preallocated beyond the end of the file. [`DiskFile::set_len`] releases them.
     fn reserved_bytes(&self) -> io::Result<u64> {
         Ok(0)
     }

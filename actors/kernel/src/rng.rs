@@ -2,11 +2,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bytes from the operating system that nobody can predict: for nonces and keys. Not repeatable, so
-/// nothing that a simulation covers may use it.
+/// Unpredictable bytes from the operating system, for nonces and keys. They are not reproducible, so code that a
+/// simulation covers must not call this.
 ///
 /// # Panics
-/// Without a source of randomness in the operating system.
+/// If the operating system has no source of randomness.
 pub fn unpredictable<const BYTES: usize>() -> [u8; BYTES] {
     let mut bytes = [0; BYTES];
     getrandom::fill(&mut bytes).expect("the operating system has randomness");
@@ -22,7 +22,7 @@ pub struct Rng {
 }
 
 impl Rng {
-    /// A generator whose whole sequence follows from `seed`.
+    /// A generator whose whole sequence is determined by `seed`.
     pub fn from_seed(seed: u64) -> Self {
         Self {
             state: AtomicU64::new(seed),

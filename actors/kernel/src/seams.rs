@@ -1,4 +1,4 @@
-//! What a node touches the world through, handed over as one thing.
+//! The dependencies that are injected into a node, so that a simulation can replace them.
 
 use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
@@ -8,7 +8,7 @@ use crate::disk::{RealDisk, SharedDisk};
 use crate::rng::Rng;
 use crate::task::Blocking;
 
-/// Time, disk, randomness and threads of a node.
+/// A node's disk, clock, random generator and threads.
 #[derive(Debug, Clone)]
 pub struct Seams {
     /// The disk.
@@ -17,14 +17,14 @@ pub struct Seams {
     pub clock: SharedClock,
     /// The source of all randomness.
     pub rng: Arc<Rng>,
-    /// Where blocking work goes.
+    /// Where blocking work runs.
     pub blocking: Blocking,
-    /// The runtime of the parts that nothing may stall; `None` for one of their own.
+    /// The runtime for components that other work must never stall. With `None`, the node creates one.
     pub system: Option<tokio::runtime::Handle>,
 }
 
 impl Seams {
-    /// The machine itself.
+    /// The real disk, clock, entropy and blocking pool.
     pub fn real() -> Self {
         Self {
             disk: Arc::new(RealDisk),
@@ -36,8 +36,8 @@ impl Seams {
     }
 }
 
-/// A clock and a source of randomness for code that cannot be handed any: a library whose runtime
-/// is a type, not a value.
+/// A clock and a random generator for code that cannot receive them as arguments, such as a library that takes its
+/// runtime as a type parameter.
 #[derive(Debug, Clone)]
 pub struct Ambient {
     /// The clock.
@@ -51,7 +51,7 @@ thread_local! {
 }
 
 impl Ambient {
-    /// The machine's own, unless a simulation has entered its own on this thread.
+    /// The real clock and generator, unless a simulation has installed its own on this thread.
     pub fn current() -> Self {
         static REAL: OnceLock<Ambient> = OnceLock::new();
         let entered = ENTERED.with_borrow(Clone::clone);
@@ -64,14 +64,14 @@ impl Ambient {
         })
     }
 
-    /// Makes this the current one of this thread until the guard is dropped.
+    /// Installs this clock and generator on the current thread until the guard is dropped.
     #[must_use]
     pub(crate) fn enter(self) -> Entered {
         Entered(ENTERED.replace(Some(self)))
     }
 }
 
-/// As long as it lives, an [`Ambient`] is the current one of the thread.
+/// A guard that keeps an [`Ambient`] installed on the thread, and restores the previous one when dropped.
 #[derive(Debug)]
 pub(crate) struct Entered(Option<Ambient>);
 

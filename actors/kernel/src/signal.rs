@@ -1,17 +1,17 @@
-//! A wake-up from many to one: how a parked fetch waits on several partitions.
+//! Lets one task wait for any of several notifications, as a delayed fetch waits on several partitions.
 //!
-//! A [`Signal`] belongs to a thing that changes; a [`Waiter`] to someone who waits for any of
-//! several things. The order that loses no wake-up:
+//! A [`Signal`] belongs to state that changes. A [`Waiter`] belongs to a task that waits for any of several signals.
+//! This order loses no wake-up:
 //!
 //! ```text
-//! waiter                                    the changing thing
+//! waiter                                    owner of the state
 //! register with every signal                make the change visible
-//! loop { look at all; enough? done          notify()
+//! loop { check all state; enough? done      notify()
 //!        wait() }
 //! ```
 //!
-//! Whoever registers before looking either sees a change or is woken by it. A registration stays
-//! until the waiter is dropped, so a loop registers once. A wake-up may be spurious.
+//! A waiter that registers before it checks the state either sees a change or is woken by it. A registration lasts
+//! until the waiter is dropped, so a loop registers only once. A wake-up may be spurious.
 //!
 //! A [`ChangeQueue`] also reports which signals were notified.
 
@@ -29,8 +29,8 @@ mod tests;
 
 pub use changes::{ChangeQueue, Subscription};
 
-/// Rings all registered [`Waiter`]s. Clones are the same signal. A signal that was never waited
-/// on owns no memory beyond itself.
+/// Wakes all registered [`Waiter`]s. Clones share the same signal. It allocates no storage for registrations until the
+/// first one.
 #[derive(Clone, Default)]
 pub struct Signal {
     inner: Arc<Inner>,
@@ -43,7 +43,7 @@ struct Inner {
     slots: Mutex<Slots>,
 }
 
-/// Registrations by slot, so that leaving costs the same however many wait.
+/// Registrations by slot, so that deregistering takes constant time.
 #[derive(Default)]
 struct Slots {
     listeners: Vec<Option<Listener>>,
@@ -56,20 +56,20 @@ enum Listener {
     Once(changes::Once),
 }
 
-/// Slots that stay allocated once nobody waits any more.
+/// The most slots that stay allocated after the last waiter deregisters.
 const KEEP_SLOTS: usize = 8;
 
 impl Signal {
-    /// A signal nobody waits on.
+    /// A signal with no waiters.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Wakes all who are registered. The change must be visible before the call. Without a waiter
-    /// this is a fence and one atomic load.
+    /// Wakes all registered waiters. The change must be visible before the call. With no waiters, this costs a fence
+    /// and one atomic load.
     #[inline]
     pub fn notify(&self) {
-        // Pairs with the fence in `register`: either we see the registration or it sees the change.
+        // Pairs with the fence in `register`: either this sees the registration, or the waiter sees the change.
         fence(Ordering::SeqCst);
         if self.inner.registered.load(Ordering::Relaxed) != 0 {
             self.notify_registered();
@@ -128,7 +128,7 @@ impl Signal {
         slots.listeners[slot] = None;
         slots.free.push(slot);
         if self.inner.registered.fetch_sub(1, Ordering::Relaxed) == 1 {
-            // Keep a little room for the next waiter, but not a crowd's.
+            // Keep a small allocation for the next waiter, but free a large one.
             if slots.listeners.len() > KEEP_SLOTS {
                 *slots = Slots::default();
             }
@@ -146,7 +146,7 @@ impl fmt::Debug for Signal {
     }
 }
 
-/// Waits on any of several [`Signal`]s. Dropping it leaves them all.
+/// Waits on any of several [`Signal`]s. Dropping it deregisters from all of them.
 #[derive(Default)]
 pub struct Waiter {
     notify: Arc<Notify>,
@@ -154,12 +154,12 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    /// A waiter that is registered nowhere.
+    /// A waiter with no registrations.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A waiter with room for `signals` registrations.
+    /// A waiter with capacity for `signals` registrations.
     pub fn with_capacity(signals: usize) -> Self {
         Self {
             notify: Arc::default(),
@@ -167,13 +167,13 @@ impl Waiter {
         }
     }
 
-    /// Is woken by `signal` from now on. Look at the thing itself only afterwards.
+    /// Registers with `signal`. To lose no wake-up, check the state that it signals only after this call.
     pub fn register(&mut self, signal: &Signal) {
         let slot = signal.register(Listener::Waiter(Arc::clone(&self.notify)));
         self.registrations.push((signal.clone(), slot));
     }
 
-    /// Completes when a signal rang since the last time this completed. Cancel safe.
+    /// Completes when any signal has been notified since the previous completion. Cancel safe.
     pub async fn wait(&mut self) {
         self.notify.notified().await;
     }

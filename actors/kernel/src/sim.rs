@@ -1,4 +1,4 @@
-//! Simulated time and disks, for tests: what the real ones may do, on demand and reproducibly.
+//! Simulated time and disks for tests. They reproduce the behaviour and faults of real ones, deterministically.
 
 mod clock;
 mod disk;

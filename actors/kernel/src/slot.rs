@@ -1,7 +1,7 @@
-//! Replaceable handles to permanent actors.
+//! Handles to permanent actors that stay valid across restarts.
 //!
-//! A restarted actor is a new ractor actor with a new id, so a kept `ActorRef` goes stale. A
-//! [`Slot`] is what others keep instead: each start of the actor publishes itself there.
+//! A restarted actor is a new ractor actor with a new id, so a stored `ActorRef` becomes stale. Callers store a
+//! [`Slot`] instead, in which each incarnation of the actor is published when it starts.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::watch;
 #[cfg(test)]
 mod tests;
 
-/// A handle to whichever incarnation of an actor is alive. Clones are the same slot.
+/// A handle to the running incarnation of an actor. Clones share the same slot.
 pub struct Slot<M> {
     inner: Arc<Inner<M>>,
 }
@@ -26,22 +26,22 @@ struct Inner<M> {
     clock: SharedClock,
 }
 
-/// Why a message was not sent or not answered.
+/// Why a message was not sent or got no reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SlotError {
     /// No incarnation is alive: nothing was sent.
     #[error("the actor is not running")]
     Unavailable,
-    /// The actor ended before it answered: it may or may not have done the work.
+    /// The actor stopped before it replied. It may or may not have done the work.
     #[error("the actor stopped without replying")]
     NoReply,
-    /// No answer came in time: the actor may or may not do the work.
+    /// No reply arrived before the deadline. The actor may or may not do the work.
     #[error("the actor did not reply before the deadline")]
     DeadlineExceeded,
 }
 
 impl<M: Message> Slot<M> {
-    /// An empty slot whose deadlines run by `clock`.
+    /// An empty slot whose deadlines are measured with `clock`.
     pub fn new(clock: SharedClock) -> Self {
         Self {
             inner: Arc::new(Inner {
@@ -51,7 +51,7 @@ impl<M: Message> Slot<M> {
         }
     }
 
-    /// Puts a new incarnation in.
+    /// Makes `actor` the current incarnation.
     pub fn publish(&self, actor: ActorRef<M>) {
         self.inner.current.send_replace(Some(actor));
     }
@@ -75,8 +75,8 @@ impl<M: Message> Slot<M> {
         actor.cast(message).map_err(|_| SlotError::Unavailable)
     }
 
-    /// Sends the message that `build` makes of a reply port and waits for the answer, at most for
-    /// `deadline`. Cancel safe, but a message once sent stays sent.
+    /// Passes a reply port to `build`, sends the resulting message, and waits up to `deadline` for the reply. Cancel
+    /// safe, but cancelling does not withdraw a message that was already sent.
     ///
     /// # Errors
     /// See [`SlotError`].
@@ -92,7 +92,7 @@ impl<M: Message> Slot<M> {
         }
     }
 
-    /// Like [`Slot::call`] without a deadline of its own: the caller bounds it.
+    /// Like [`Slot::call`], but without a deadline. The caller must limit the wait.
     ///
     /// # Errors
     /// [`SlotError::Unavailable`] and [`SlotError::NoReply`].
@@ -112,7 +112,7 @@ impl<M: Message> Slot<M> {
         Ok(answer)
     }
 
-    /// Waits at most for `deadline` until an incarnation is alive. Cancel safe.
+    /// Waits up to `deadline` for an incarnation to be alive. Cancel safe.
     ///
     /// # Errors
     /// [`SlotError::Unavailable`] when none was published in time.

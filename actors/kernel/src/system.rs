@@ -1,4 +1,4 @@
-//! The machine the process runs on: its name, its limits, who started the process.
+//! The host and the process: host name, resource limits, scheduling priority and parent process.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
@@ -18,7 +18,7 @@ pub fn uses_linux_calls() -> bool {
     *USED
 }
 
-/// The machine's own name, `localhost` when it has none.
+/// The host name, or `localhost` if none is set.
 pub fn host_name() -> String {
     let name = rustix::system::uname()
         .nodename()
@@ -31,14 +31,14 @@ pub fn host_name() -> String {
     }
 }
 
-/// The process that started this one, or, when that one is gone, who looks after its orphans.
+/// The id of the parent process. After the original parent exits, this is the process that adopts its orphans.
 pub fn parent_process() -> Option<i32> {
     rustix::process::getppid().map(|id| id.as_raw_nonzero().get())
 }
 
-/// Lets the calling thread run before others that want the processor, where the system allows it to
-/// this process. For threads that are short of time and need little of it: on a machine with too much to
-/// do they would be late otherwise, and be taken for dead.
+/// Raises the scheduling priority of the calling thread, if the process is permitted to. Use it for threads that have
+/// tight deadlines and need little CPU time. On an overloaded machine they would otherwise miss their deadlines, and
+/// the node would be considered dead.
 pub fn prefer_this_thread() {
     // Elsewhere the call would apply to the whole process.
     if uses_linux_calls() {
@@ -47,10 +47,10 @@ pub fn prefer_this_thread() {
     }
 }
 
-/// How nice a preferred thread is to others.
+/// The nice value of a preferred thread.
 const PREFERRED: i32 = -10;
 
-/// Whether the other end of a pipe is still there; true for all that is no pipe.
+/// Whether the read end of a pipe is still open. Also true for a descriptor that is not a pipe.
 pub fn has_reader(pipe: &impl AsFd) -> bool {
     // macOS reports a closed pipe only when an event is requested, and as a hang-up.
     let mut asked = [PollFd::new(pipe, PollFlags::OUT)];
@@ -63,8 +63,8 @@ pub fn has_reader(pipe: &impl AsFd) -> bool {
     !(has_news && asked.iter().any(is_gone))
 }
 
-/// Has a TCP socket whose other end is on this machine send without pacing: there is no link to spare. Where a
-/// system paces all sockets (BBR), its timers cost as much as the sending itself.
+/// Disables pacing on a TCP socket whose peer is on this machine, where there is no network link to congest. If the
+/// system paces all sockets (BBR), the pacing timers cost as much as the sending itself.
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
 pub fn send_unpaced(socket: &impl AsFd) {
     #[cfg(target_os = "linux")]
@@ -99,15 +99,15 @@ pub fn descriptor_limit() -> usize {
     })
 }
 
-/// Whether a socket got one of the last descriptors, which a node's files need more than one client
-/// more. (The system always gives the lowest one that is free.)
+/// Whether a socket got one of the last file descriptors, which are reserved for the node's files and not for more
+/// clients. The system always assigns the lowest free descriptor, so a high number means that few are left.
 pub fn has_last_descriptor(socket: &impl AsFd) -> bool {
     let limit = descriptor_limit();
     let kept = (limit / 8).min(LAST_DESCRIPTORS);
     usize::try_from(socket.as_fd().as_raw_fd()).is_ok_and(|descriptor| descriptor >= limit - kept)
 }
 
-/// Descriptors that no client gets.
+/// The most file descriptors that are withheld from clients.
 const LAST_DESCRIPTORS: usize = 1000;
 
 /// Whether an operation failed only because the process, or the machine, has too many files open.

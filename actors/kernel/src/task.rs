@@ -1,4 +1,4 @@
-//! Where tasks start and where blocking work goes.
+//! Spawns tasks and runs blocking work.
 
 use std::any::Any;
 use std::future::Future;
@@ -11,8 +11,8 @@ use std::task::Poll;
 use crate::locks;
 use crate::sim::Pace;
 
-/// Starts a task on the current runtime. The task is not supervised: use it only for work whose
-/// owner keeps the handle or does not depend on its end.
+/// Starts a task on the current runtime. The task is not supervised: use it only if the caller keeps the handle or does
+/// not depend on the task's outcome.
 #[expect(clippy::disallowed_methods, reason = "this is the seam")]
 pub fn spawn<F>(future: F) -> tokio::task::JoinHandle<F::Output>
 where
@@ -42,12 +42,12 @@ impl<T: Send + 'static> TaskGuard<T> {
         }
     }
 
-    /// Waits for the end; `None` when the task was aborted or has panicked. Cancel safe.
+    /// Waits for the task's output; `None` if the task was aborted or panicked. Cancel safe.
     pub async fn join(&mut self) -> Option<T> {
         (&mut self.handle).await.ok()
     }
 
-    /// Aborts the task and waits until it has ended; what it returned if it was faster.
+    /// Aborts the task and waits until it has ended. Returns its output if it completed first.
     pub async fn abort(mut self) -> Option<T> {
         self.handle.abort();
         self.join().await
@@ -65,12 +65,11 @@ impl<T> Drop for TaskGuard<T> {
     }
 }
 
-/// Does `work` for each item on up to `threads` threads, the caller's among them, and returns what it
-/// returned, in the order of the items. Begins nothing more after a failure. Blocks; a panic goes on in
-/// the caller.
+/// Runs `work` on each item, on up to `threads` threads including the caller's, and returns the results in the order of
+/// the items. Starts no further items after a failure. Blocks. A panic is propagated to the caller.
 ///
 /// # Errors
-/// One that `work` returned.
+/// One of the errors that `work` returned.
 pub fn in_parallel<T, R, E>(
     threads: usize,
     items: Vec<T>,
@@ -148,16 +147,15 @@ pub enum Blocking {
     Pool,
     /// On the caller's thread, for a deterministic simulation.
     Inline,
-    /// On the caller's thread at some moment of the next milliseconds, and its end is heard of
-    /// some milliseconds later: a deterministic simulation in which others act meanwhile. How many
-    /// milliseconds is the pace of a machine.
+    /// On the caller's thread, with a random simulated delay before the work and another before it returns, so that
+    /// other tasks run in between. For a deterministic simulation. The machine's `Pace` bounds the delays.
     Delayed(Pace),
 }
 
 impl Blocking {
-    /// Runs `work` and returns what it returned. A panic inside `work` continues in the caller.
+    /// Runs `work` and returns its result. A panic in `work` is propagated to the caller.
     ///
-    /// Not cancel safe: the work goes on when the future is dropped.
+    /// Not cancel safe: the work continues if the future is dropped.
     #[expect(clippy::disallowed_methods, reason = "this is the seam")]
     pub async fn run<T, W>(self, work: W) -> T
     where
@@ -170,7 +168,7 @@ impl Blocking {
             Self::Pool => match tokio::task::spawn_blocking(work).await {
                 Ok(value) => value,
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                // The runtime is shutting down: nobody is left to read an answer.
+                // The runtime is shutting down, so no task is left to use the result.
                 Err(_) => std::future::pending().await,
             },
         }

@@ -1,10 +1,9 @@
-//! Read-only views: what an actor shows to everyone else.
+//! Read-only views of an actor's state.
 //!
-//! Only its actor changes a thing; a [`View`] is how it lets others see the result. The actor owns
-//! the `View` and publishes whole values; readers hold a [`Watch`], read the newest value without a
-//! message, and may wait for the next one. A reader may miss values between two reads, but never
-//! the last one. When the actor ends, its `View` is dropped and every `Watch` is closed; the last
-//! value stays readable.
+//! Only an actor changes its own state, and it exposes the result through a [`View`]. The actor owns the `View` and
+//! publishes complete values. Readers hold a [`Watch`], with which they read the latest value without sending a
+//! message, or wait for the next. A reader may miss intermediate values, but never the last one. When the actor stops,
+//! its `View` is dropped and every `Watch` is closed; the last value stays readable.
 
 use std::fmt::{self, Debug};
 use std::sync::Arc;
@@ -22,7 +21,7 @@ pub struct View<T> {
 }
 
 impl<T: Send + Sync + 'static> View<T> {
-    /// A view that shows `value`.
+    /// A view whose initial value is `value`.
     pub fn new(value: T) -> Self {
         Self {
             sender: watch::Sender::new(Arc::new(value)),
@@ -30,23 +29,23 @@ impl<T: Send + Sync + 'static> View<T> {
         }
     }
 
-    /// Shows `value` from now on and wakes all who wait.
+    /// Replaces the value and wakes all waiting readers.
     pub fn publish(&self, value: T) {
         self.publish_arc(Arc::new(value));
     }
 
-    /// Like [`View::publish`], for a value that is shared already.
+    /// Like [`View::publish`], for a value that is already in an `Arc`.
     pub fn publish_arc(&self, value: Arc<T>) {
         self.sender.send_replace(value);
         self.signal.notify();
     }
 
-    /// What is shown now.
+    /// The current value.
     pub fn get(&self) -> Arc<T> {
         Arc::clone(&self.sender.borrow())
     }
 
-    /// A reading end.
+    /// Creates a reader.
     pub fn watch(&self) -> Watch<T> {
         Watch {
             receiver: self.sender.subscribe(),
@@ -58,7 +57,7 @@ impl<T: Send + Sync + 'static> View<T> {
 
 impl<T> Drop for View<T> {
     fn drop(&mut self) {
-        // Close first, so that whom the signal wakes already sees it closed.
+        // Close the channel first, so that a reader that the signal wakes finds it closed.
         let (closed, _) = watch::channel(self.sender.borrow().clone());
         drop(std::mem::replace(&mut self.sender, closed));
         self.signal.notify();
@@ -71,12 +70,12 @@ impl<T: Debug> Debug for View<T> {
     }
 }
 
-/// The publisher is gone: no further value will come.
+/// The publisher was dropped, so no further value will be published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the publisher of this view has stopped")]
 pub struct ViewClosed;
 
-/// The reading end. Cheap to clone; a clone has seen what its original has seen.
+/// The reading end. Cheap to clone; a clone inherits which value was last seen.
 pub struct Watch<T> {
     receiver: watch::Receiver<Arc<T>>,
     signal: Signal,
@@ -94,12 +93,12 @@ impl<T: Send + Sync + 'static> Watch<T> {
         }
     }
 
-    /// The newest value, also after the publisher ended. It does not count as seen.
+    /// Returns the latest value, even after the publisher has stopped. Does not mark it as seen.
     pub fn get(&self) -> Arc<T> {
         Arc::clone(&self.receiver.borrow())
     }
 
-    /// The newest value, which counts as seen: [`Watch::changed`] waits for a later one.
+    /// Returns the latest value and marks it as seen, so that [`Watch::changed`] waits for a later one.
     pub fn see(&mut self) -> Arc<T> {
         Arc::clone(&self.receiver.borrow_and_update())
     }
@@ -114,7 +113,7 @@ impl<T: Send + Sync + 'static> Watch<T> {
         self.receiver.has_changed().is_err()
     }
 
-    /// Waits until there is a value that was not seen yet, sees it and returns it. Cancel safe.
+    /// Waits for a value that was not seen yet, marks it as seen and returns it. Cancel safe.
     ///
     /// # Errors
     /// [`ViewClosed`] when the publisher has ended and its last value was seen.
@@ -137,7 +136,7 @@ impl<T: Send + Sync + 'static> Watch<T> {
         }
     }
 
-    /// Rings at every publication and when the view closes; for waiting on many views at once.
+    /// A signal that is notified on every publication and when the view closes. Use it to wait on many views.
     pub fn signal(&self) -> &Signal {
         &self.signal
     }

@@ -1,7 +1,7 @@
 //! A value that one side changes and others wait on, like `tokio::sync::watch`.
 //!
-//! The difference: who waits is woken in the order of waiting. Tokio's draws lots between eight
-//! queues, which no simulation could repeat.
+//! Unlike tokio's, it wakes receivers in the order in which they began to wait. Tokio picks one of eight queues at
+//! random for each waiter, which a simulation could not reproduce.
 
 use std::fmt::{self, Debug};
 use std::ops::Deref;
@@ -39,7 +39,7 @@ impl<T> Shared<T> {
 
     async fn changed(&self, seen: &mut u64) -> Result<(), RecvError> {
         loop {
-            // Made before the look: a change after it wakes this, also before the first poll.
+            // Created before the check, so that any later change wakes it, even before its first poll.
             let notified = self.notify.notified();
             let closed = self.is_closed();
             let version = self.version.load(Ordering::SeqCst);
@@ -55,18 +55,18 @@ impl<T> Shared<T> {
     }
 }
 
-/// The side that changes the value. When its last clone is dropped, the receivers learn of it.
+/// The side that changes the value. Receivers are notified when the last clone is dropped.
 pub struct Sender<T> {
     shared: Arc<Shared<T>>,
 }
 
-/// The side that reads the value and waits. A clone has seen what its original has seen.
+/// The side that reads the value and waits for changes. A clone inherits which value was last seen.
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
     seen: u64,
 }
 
-/// The value, kept from changing while it is looked at: not to be held across an await.
+/// A read lock on the value. Do not hold it across an await.
 #[derive(Debug)]
 pub struct Ref<'a, T>(RwLockReadGuard<'a, T>);
 
@@ -78,7 +78,7 @@ impl<T> Deref for Ref<'_, T> {
     }
 }
 
-/// No receiver is left; the value comes back.
+/// No receiver is left. Contains the value that was not sent.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("no receiver is left")]
 pub struct SendError<T>(pub T);
@@ -94,7 +94,7 @@ impl<T> Debug for SendError<T> {
 #[error("no sender is left")]
 pub struct RecvError;
 
-/// Both sides of a value; the first value counts as seen.
+/// Creates a sender and a receiver. The initial value counts as seen.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let sender = Sender::new(value);
     let receiver = sender.subscribe();
@@ -115,7 +115,7 @@ impl<T> Sender<T> {
         }
     }
 
-    /// A receiver that has seen the value of now.
+    /// Creates a receiver for which the current value counts as seen.
     pub fn subscribe(&self) -> Receiver<T> {
         self.shared.receivers.fetch_add(1, Ordering::SeqCst);
         let value = self.shared.read();
@@ -132,7 +132,7 @@ impl<T> Sender<T> {
         Ref(self.shared.read())
     }
 
-    /// Changes the value, unless nobody could see it.
+    /// Changes the value, unless there is no receiver.
     ///
     /// # Errors
     /// [`SendError`] when there is no receiver.
@@ -158,7 +158,7 @@ impl<T> Sender<T> {
         });
     }
 
-    /// Changes the value in place, and wakes nobody if `modify` says that it did not.
+    /// Changes the value in place. Receivers are woken only if `modify` returns true.
     pub fn send_if_modified(&self, modify: impl FnOnce(&mut T) -> bool) -> bool {
         let mut value = self.shared.write();
         let modified = modify(&mut value);
@@ -197,7 +197,7 @@ impl<T> Receiver<T> {
         }
     }
 
-    /// Waits until there is a value that was not seen; it counts as seen then. Cancel safe.
+    /// Waits for a value that was not seen yet, and marks it as seen. Cancel safe.
     ///
     /// # Errors
     /// [`RecvError`] when no sender is left and its last value was seen.
@@ -205,10 +205,10 @@ impl<T> Receiver<T> {
         self.shared.changed(&mut self.seen).await
     }
 
-    /// Waits until the value is as wanted. Cancel safe.
+    /// Waits until the value satisfies `wanted`. Cancel safe.
     ///
     /// # Errors
-    /// [`RecvError`] when no sender is left and its last value is not as wanted.
+    /// [`RecvError`] when no sender is left and the last value does not satisfy `wanted`.
     pub async fn wait_for(
         &mut self,
         mut wanted: impl FnMut(&T) -> bool,

@@ -1,23 +1,23 @@
-//! Nodes in processes of their own, connected by `ractor_cluster`.
+//! The mesh between nodes that run in separate processes, built on `ractor_cluster`.
 //!
 //! ```text
-//! cluster.rs     the mesh: calls, services, who is told of links
-//! channel.rs     a connection, plain or encrypted, and the keys that count on it
-//! handshake.rs   who is at the other end of a connection
-//! peer.rs        a LinkSupervisor per node: dials, settles, notices ends;  peer/state.rs decides
-//! link.rs        one connection;  stream.rs  its bytes
+//! cluster.rs     the mesh: calls, services and link events
+//! channel.rs     a plain or encrypted connection, and the keys that are valid on it
+//! handshake.rs   authenticates the other end of a connection
+//! peer.rs        a LinkSupervisor per node: dials, picks the link, detects failures;  peer/state.rs decides
+//! link.rs        one connection's shared state;  stream.rs  its byte stream
 //! options.rs     settings and errors
-//! gate.rs        the one actor that other nodes address
-//! server.rs      the node server, hidden, and its events
+//! gate.rs        the only actor that other nodes address
+//! server.rs      ractor_cluster's node server and its events
 //! ```
 //!
-//! The node server carries bytes between actors and knows neither back-off nor bounds nor silence:
-//! connections are made and settled here and handed to it one per node; budgets, deadlines and
-//! sizes are kept before a message reaches it. Its own listener on a loopback port closes every
-//! connection.
+//! The node server carries bytes between actors, but has no backoff, back-pressure or idle detection. This module
+//! therefore makes the connections, picks one per node and hands that one to the server. It also enforces budgets,
+//! deadlines and size limits before a message reaches the server. The server's own listener, on a loopback port, closes
+//! every connection.
 //!
-//! Everything runs on the runtime that [`ClusterMesh::start`] is awaited on. Because the actor
-//! library's registries are process-wide, a process has one mesh in its whole life.
+//! Everything runs on the runtime on which [`ClusterMesh::start`] is awaited. The actor library's registries are
+//! process-wide, so a process can start only one mesh in its lifetime.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -61,14 +61,14 @@ use link::Link;
 pub use options::{ClusterError, ClusterOptions, LinkStatus, Secret};
 use peer::PeerMessage;
 
-/// A node's end of a mesh between processes. Clones are the same; the last one to go stops it.
+/// A node's endpoint in a mesh between processes. Clones share it, and dropping the last one stops the mesh.
 #[derive(Clone)]
 pub struct ClusterMesh {
     inner: Arc<Inner>,
     _stops: Arc<Stops>,
 }
 
-/// Stops the mesh when nobody holds it any more.
+/// Stops the mesh when the last handle is dropped.
 struct Stops(SupervisorHandle);
 
 impl Drop for Stops {
@@ -88,16 +88,16 @@ pub(crate) struct Inner {
     services: Services,
     /// The links that are up.
     links: Mutex<BTreeMap<NodeId, Arc<Link>>>,
-    /// All links that may carry messages.
+    /// All links that may carry messages, by connection number.
     numbers: Mutex<HashMap<u64, Arc<Link>>>,
     peers: Mutex<BTreeMap<NodeId, Peer>>,
-    /// The addresses that are inter-broker listeners. Any other is taken for a controller listener.
+    /// The addresses that are inter-broker listeners. Any other address is assumed to be a controller listener.
     brokers: Mutex<BTreeMap<NodeId, String>>,
     listeners: Mutex<Vec<mpsc::UnboundedSender<LinkEvent>>>,
     handshakes: Arc<Semaphore>,
     /// When a failed handshake was last logged, by its subject.
     warned: Mutex<BTreeMap<String, Duration>>,
-    /// The nodes that a test has cut off.
+    /// The nodes from which a test has partitioned this one.
     cut: watch::Sender<Vec<NodeId>>,
     server: Slot<ractor_cluster::NodeServerMessage>,
     supervisor: SupervisorHandle,
@@ -114,12 +114,11 @@ struct Peer {
 static STARTED: AtomicBool = AtomicBool::new(false);
 
 impl ClusterMesh {
-    /// Starts this process's mesh on the current runtime. It reaches nobody before it
-    /// [learns](Mesh::learn) of others, and nobody reaches it before connections are handed to
-    /// [`accept`](Self::accept).
+    /// Starts this process's mesh on the current runtime. It makes no connections until it [learns](Mesh::learn)
+    /// another node's address, and receives none until they are passed to [`accept`](Self::accept).
     ///
     /// # Errors
-    /// [`ClusterError::OneNodeOnly`] from the second time on.
+    /// [`ClusterError::OneNodeOnly`] on every call after the first.
     pub async fn start(clock: SharedClock, options: ClusterOptions) -> Result<Self, ClusterError> {
         if STARTED.swap(true, Ordering::SeqCst) {
             return Err(ClusterError::OneNodeOnly);
@@ -145,7 +144,7 @@ impl ClusterMesh {
             options,
             clock: clock.clone(),
         });
-        // A node server that ends takes the mesh along: its numbers would start over.
+        // If the node server stops, the whole mesh stops: a restarted server would reuse session numbers.
         let gate = {
             let inner = Arc::clone(&inner);
             let backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
@@ -178,8 +177,8 @@ impl ClusterMesh {
         *lock(&self.inner.cluster) = Some(cluster_id.to_owned());
     }
 
-    /// Takes over a connection from another node. `open` turns it into a channel from which the [`PREAMBLE`] has
-    /// been read. Returns at once.
+    /// Accepts a connection from another node. `open` turns it into a channel from which the [`PREAMBLE`] has been
+    /// read. Returns immediately.
     pub fn accept(
         &self,
         stream: TcpStream,
@@ -194,8 +193,8 @@ impl ClusterMesh {
         self.learn(node, address);
     }
 
-    /// Accepts connections from `listener` that begin with the preamble, for ever. For a node
-    /// without any other listener.
+    /// Accepts connections that begin with the preamble from `listener`, and never returns. For a node that has no
+    /// other listener.
     pub async fn serve(&self, listener: TcpListener) {
         accept::serve(&self.inner, listener).await;
     }
@@ -208,7 +207,7 @@ impl ClusterMesh {
         peer::identify(&self.inner, address).await
     }
 
-    /// Waits until the mesh has ended. Its node must end then, too. Cancel safe.
+    /// Waits until the mesh has stopped. The node must then stop too. Cancel safe.
     pub async fn ended(&self) -> RootExit {
         let mut over = self.inner.over.subscribe();
         let exit = over
@@ -235,13 +234,13 @@ impl ClusterMesh {
         links.values().map(status).collect()
     }
 
-    /// The supervisor of its actors.
+    /// The supervisor of the mesh's actors.
     pub fn supervisor(&self) -> &SupervisorHandle {
         &self.inner.supervisor
     }
 
-    /// For tests: from now on nothing passes between this node and `nodes`, silently, as in a
-    /// network that loses everything. An empty list repairs it. Each side must be told.
+    /// For tests: simulates a network partition that silently blocks all traffic between this node and `nodes`. An
+    /// empty list heals it. Call this on both sides.
     pub fn cut_off(&self, nodes: &[NodeId]) {
         self.inner.cut.send_replace(nodes.to_vec());
         for link in lock(&self.inner.numbers).values() {
@@ -298,7 +297,7 @@ impl Mesh for ClusterMesh {
 
     fn links(&self) -> LinkEvents {
         let (sender, receiver) = mpsc::unbounded_channel();
-        // In this order: whoever tells holds the listeners.
+        // Lock the listeners before the links, as `tell` does, so that no event is missed or duplicated.
         let mut listeners = lock(&self.inner.listeners);
         for link in lock(&self.inner.links).values() {
             let _ = sender.send(LinkEvent::Up(link.peer, link.life));
@@ -332,7 +331,7 @@ impl Inner {
         self.cut.borrow().contains(&node)
     }
 
-    /// The supervisor of the link to a node; it is started if it is the first time.
+    /// Returns the supervisor of the link to a node, and starts it on first use.
     fn peer(self: &Arc<Self>, node: NodeId) -> Peer {
         let mut peers = lock(&self.peers);
         let new = || {
@@ -342,7 +341,7 @@ impl Inner {
             };
             let spec = peer::spec(self, node, &peer);
             let supervisor = self.supervisor.clone();
-            // Actors live on the runtime that they are started on.
+            // An actor runs on the runtime that starts it, so start this one on the mesh's runtime.
             self.runtime.spawn(async move {
                 if let Err(error) = supervisor.add_child(spec).await {
                     tracing::warn!(node, %error, "failed to start the supervisor for the link to a node");
@@ -357,7 +356,7 @@ impl Inner {
         }
     }
 
-    /// Tells what has become of a link, and makes it so.
+    /// Applies a link event to the table of links, logs it and sends it to the subscribers.
     fn tell(&self, event: LinkEvent, link: Option<&Arc<Link>>) {
         let mut listeners = lock(&self.listeners);
         match (event, link) {

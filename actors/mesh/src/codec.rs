@@ -1,9 +1,9 @@
-//! Typed messages: MessagePack with named fields, so that structs can grow.
+//! Typed messages, encoded as MessagePack with named fields so that structs can gain fields.
 //!
-//! A field may be added with `#[serde(default)]`; one that is unknown is skipped. Payload bytes
-//! must be `serde_bytes` or use [`payload`](self::payload): a bare `Vec<u8>` is encoded number by
-//! number, a hundred times slower. A type that contains itself must do so through a struct with
-//! named fields, a sequence or a map: only those count as nesting.
+//! A new field needs `#[serde(default)]`, and unknown fields are skipped. Byte payloads must use `serde_bytes` or
+//! [`payload`](self::payload): a bare `Vec<u8>` is encoded element by element, a hundred times slower. A recursive type
+//! must recurse through a struct with named fields, a sequence or a map, because only those count towards the nesting
+//! limit.
 
 use std::future::Future;
 use std::io;
@@ -21,7 +21,7 @@ use crate::{Mesh, MeshError, handler};
 #[cfg(test)]
 mod tests;
 
-/// How deep messages may nest.
+/// The maximum nesting depth of a message.
 pub const MAX_NESTING: usize = 64;
 
 /// A message that cannot be encoded or decoded.
@@ -33,10 +33,10 @@ pub enum CodecError {
         /// The limit.
         max_bytes: usize,
     },
-    /// The type cannot be put into MessagePack.
+    /// The value cannot be encoded as MessagePack.
     #[error("cannot encode the message: {0}")]
     Encode(String),
-    /// The bytes are no such message.
+    /// The bytes are not a valid message of the expected type.
     #[error("cannot decode the message: {0}")]
     Decode(String),
 }
@@ -59,8 +59,8 @@ pub fn encode<T: Serialize + ?Sized>(message: &T, max_bytes: usize) -> Result<By
     }
 }
 
-/// Decodes a message from all of `bytes`. Unknown fields are skipped. Whatever the bytes are, it
-/// neither panics nor allocates much more than they take.
+/// Decodes a message that occupies all of `bytes`. Unknown fields are skipped. No input causes a panic, or an
+/// allocation much larger than the input.
 ///
 /// # Errors
 /// [`CodecError::TooLarge`] beyond `max_bytes`, [`CodecError::Decode`] otherwise.
@@ -79,7 +79,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], max_bytes: usize) -> Result<T, 
     }
 }
 
-/// A buffer that refuses to grow beyond a limit.
+/// A buffer whose writes fail beyond a size limit.
 struct Bounded {
     bytes: Vec<u8>,
     max_bytes: usize,
@@ -128,8 +128,8 @@ where
     decode(&reply, max_bytes).map_err(|error| MeshError::Failed(error.to_string()))
 }
 
-/// Offers a service with typed requests and replies of at most `max_bytes` each. A request that
-/// cannot be decoded is refused.
+/// Registers a service with typed requests and replies of at most `max_bytes` each. A request that cannot be decoded is
+/// rejected.
 pub fn serve<Q, R, F, A>(mesh: &dyn Mesh, service: &'static str, max_bytes: usize, answer: F)
 where
     Q: DeserializeOwned + Send + 'static,
@@ -149,12 +149,12 @@ where
     mesh.register(service, handler(bytes_in_bytes_out));
 }
 
-/// For `Bytes` fields: `#[serde(with = "odeon_mesh::payload")]` encodes them in one piece.
+/// For `Bytes` fields: `#[serde(with = "odeon_mesh::payload")]` encodes them as one binary value.
 pub mod payload {
     use bytes::Bytes;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    /// Encodes `bytes` in one piece.
+    /// Encodes `bytes` as one binary value.
     ///
     /// # Errors
     /// The serializer's.

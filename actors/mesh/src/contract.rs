@@ -1,7 +1,7 @@
-//! What every mesh must do, as tests that any implementation runs: [`mesh_contract!`](crate::mesh_contract) makes a
-//! test of each function here.
+//! The guarantees of every mesh, as tests that each implementation runs. [`mesh_contract!`](crate::mesh_contract)
+//! generates a test for each function here.
 //!
-//! The functions panic where the contract is broken.
+//! A function panics if the implementation violates the contract.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -18,26 +18,26 @@ use tokio::sync::Notify;
 
 use crate::{LinkEvent, MAX_MESSAGE_BYTES, Mesh, MeshError, handler};
 
-/// What changing a testbed returns.
+/// The future of an operation that changes a testbed.
 pub type Change<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Three nodes, 1 to 3, connected to each other, with messages up to [`MAX_MESSAGE_BYTES`].
 pub trait Testbed: Send + Sync {
-    /// The clock that deadlines run by.
+    /// The clock that measures deadlines.
     fn clock(&self) -> SharedClock;
-    /// The current life of a node.
+    /// The current incarnation of a node.
     fn mesh(&self, node: NodeId) -> Arc<dyn Mesh>;
-    /// Cuts two nodes from each other; when it returns, no message passes.
+    /// Partitions two nodes from each other. Once it completes, no message passes between them.
     fn cut(&self, a: NodeId, b: NodeId) -> Change<'_, ()>;
-    /// Repairs a cut; when it returns, messages pass.
+    /// Heals a partition. Once it completes, messages pass again.
     fn heal(&self, a: NodeId, b: NodeId) -> Change<'_, ()>;
-    /// Ends a node's life without warning.
+    /// Kills a node without a clean shutdown.
     fn crash(&self, node: NodeId) -> Change<'_, ()>;
-    /// Begins a new life of a crashed node; when it returns, others reach it.
+    /// Starts a new incarnation of a crashed node. Once it completes, the other nodes can reach it.
     fn restart(&self, node: NodeId) -> Change<'_, Arc<dyn Mesh>>;
 }
 
-/// Makes a test of each part of the contract. `$testbed` is an async expression that makes a
+/// Generates a test for each part of the contract. `$testbed` is an async expression that creates a
 /// [`Testbed`](crate::contract::Testbed).
 #[macro_export]
 macro_rules! mesh_contract {
@@ -91,7 +91,7 @@ async fn assert_echo(mesh: &dyn Mesh, to: NodeId) {
     );
 }
 
-/// See the name.
+/// A call reaches the requested service on the requested node, together with the caller's id.
 pub async fn a_call_is_answered_by_the_named_service_of_the_named_node(bed: &dyn Testbed) {
     for node in 1..=3 {
         for service in ["one", "two"] {
@@ -108,13 +108,13 @@ pub async fn a_call_is_answered_by_the_named_service_of_the_named_node(bed: &dyn
     }
 }
 
-/// See the name.
+/// A node can call its own services.
 pub async fn a_node_may_call_itself(bed: &dyn Testbed) {
     echo(&*bed.mesh(1));
     assert_echo(&*bed.mesh(1), 1).await;
 }
 
-/// See the name.
+/// An unreachable node and an unknown service give different errors.
 pub async fn absent_nodes_and_services_are_told_apart(bed: &dyn Testbed) {
     let mesh = bed.mesh(1);
     assert_eq!(ask(&*mesh, 99, "x").await, Err(MeshError::Unreachable(99)));
@@ -131,7 +131,7 @@ pub async fn absent_nodes_and_services_are_told_apart(bed: &dyn Testbed) {
     );
 }
 
-/// See the name.
+/// A handler's rejection reaches the caller with its reason.
 pub async fn a_refusal_reaches_the_caller_with_its_reason(bed: &dyn Testbed) {
     bed.mesh(2).register(
         "echo",
@@ -144,7 +144,7 @@ pub async fn a_refusal_reaches_the_caller_with_its_reason(bed: &dyn Testbed) {
     assert!(!refused.may_have_acted());
 }
 
-/// See the name.
+/// A panic in a handler fails only that call.
 pub async fn a_panicking_handler_fails_only_its_own_call(bed: &dyn Testbed) {
     echo(&*bed.mesh(2));
     bed.mesh(2).register(
@@ -158,7 +158,7 @@ pub async fn a_panicking_handler_fails_only_its_own_call(bed: &dyn Testbed) {
     }
 }
 
-/// See the name.
+/// A call to a handler that never replies fails at its deadline.
 pub async fn a_silent_handler_costs_the_caller_its_deadline(bed: &dyn Testbed) {
     bed.mesh(2)
         .register("never", handler(|_, _| std::future::pending()));
@@ -171,7 +171,7 @@ pub async fn a_silent_handler_costs_the_caller_its_deadline(bed: &dyn Testbed) {
     assert_echo(&*bed.mesh(1), 2).await;
 }
 
-/// See the name.
+/// Registering a handler replaces the previous one.
 pub async fn a_later_handler_replaces_an_earlier_one(bed: &dyn Testbed) {
     bed.mesh(2)
         .register("echo", handler(|_, _| async { Ok("old".into()) }));
@@ -180,7 +180,7 @@ pub async fn a_later_handler_replaces_an_earlier_one(bed: &dyn Testbed) {
     assert_eq!(ask(&*bed.mesh(1), 2, "x").await, Ok("new".into()));
 }
 
-/// See the name.
+/// A handler can call the node that called it.
 pub async fn a_handler_may_call_back(bed: &dyn Testbed) {
     echo(&*bed.mesh(1));
     let two = bed.mesh(2);
@@ -193,7 +193,7 @@ pub async fn a_handler_may_call_back(bed: &dyn Testbed) {
     assert_eq!(reply, Ok("ping".into()));
 }
 
-/// See the name.
+/// A call that is dropped before its first poll sends nothing.
 pub async fn nothing_is_sent_before_the_first_poll(bed: &dyn Testbed) {
     let handled = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&handled);
@@ -212,7 +212,7 @@ pub async fn nothing_is_sent_before_the_first_poll(bed: &dyn Testbed) {
     assert_eq!(handled.load(Ordering::Relaxed), 1);
 }
 
-/// See the name.
+/// Calls across a network partition fail, and succeed again once it heals.
 pub async fn a_cut_link_fails_calls_and_a_healed_one_carries_them(bed: &dyn Testbed) {
     (1..=3).for_each(|node| echo(&*bed.mesh(node)));
     bed.cut(1, 2).await;
@@ -232,7 +232,7 @@ pub async fn a_cut_link_fails_calls_and_a_healed_one_carries_them(bed: &dyn Test
     assert_echo(&*bed.mesh(2), 1).await;
 }
 
-/// See the name.
+/// Calls in flight fail when the peer crashes.
 pub async fn calls_under_way_end_when_the_peer_crashes(bed: &dyn Testbed) {
     let arrived = Arc::new(Notify::new());
     let bell = Arc::clone(&arrived);
@@ -259,7 +259,7 @@ pub async fn calls_under_way_end_when_the_peer_crashes(bed: &dyn Testbed) {
     );
 }
 
-/// See the name.
+/// A restarted node has a new incarnation and no services.
 pub async fn a_restarted_node_is_another_incarnation_without_services(bed: &dyn Testbed) {
     let old = bed.mesh(2);
     echo(&*old);
@@ -277,7 +277,7 @@ pub async fn a_restarted_node_is_another_incarnation_without_services(bed: &dyn 
     assert!(ask(&*old, 1, "x").await.is_err(), "the old life is over");
 }
 
-/// See the name.
+/// Oversized requests and replies are rejected, and the link stays usable.
 pub async fn messages_beyond_the_limit_are_refused_and_harm_nothing(bed: &dyn Testbed) {
     echo(&*bed.mesh(2));
     let large = Bytes::from(vec![1; MAX_MESSAGE_BYTES]);
@@ -308,7 +308,7 @@ pub async fn messages_beyond_the_limit_are_refused_and_harm_nothing(bed: &dyn Te
     assert_echo(&*bed.mesh(1), 2).await;
 }
 
-/// See the name.
+/// Each of many concurrent calls gets its own reply.
 pub async fn many_calls_at_once_each_get_their_own_reply(bed: &dyn Testbed) {
     (1..=3).for_each(|node| echo(&*bed.mesh(node)));
     let mut calls = Vec::new();
@@ -325,7 +325,7 @@ pub async fn many_calls_at_once_each_get_their_own_reply(bed: &dyn Testbed) {
     }
 }
 
-/// See the name.
+/// Bulk and small calls both complete on one link.
 pub async fn bulk_and_small_calls_share_a_link(bed: &dyn Testbed) {
     bed.mesh(2).register(
         "bulk",
@@ -344,7 +344,7 @@ pub async fn bulk_and_small_calls_share_a_link(bed: &dyn Testbed) {
     }
 }
 
-/// See the name.
+/// Dropped calls do not leak the link's budget.
 pub async fn forgotten_calls_leave_no_trace(bed: &dyn Testbed) {
     bed.mesh(2)
         .register("sink", handler(|_, request| async move { Ok(request) }));
@@ -362,7 +362,7 @@ pub async fn forgotten_calls_leave_no_trace(bed: &dyn Testbed) {
     );
 }
 
-/// See the name.
+/// A crash is reported as `Dead`, and a network partition at most as `Down`.
 pub async fn a_life_that_ended_is_told_apart_from_a_lost_link(bed: &dyn Testbed) {
     let (two, three) = (bed.mesh(2).incarnation(), bed.mesh(3).incarnation());
     let mut events = bed.mesh(1).links();

@@ -1,23 +1,21 @@
-//! Nodes talking to each other.
+//! Remote calls between the nodes of a cluster.
 //!
-//! A [`Mesh`] is one node's end of it: it calls services of other nodes by name and answers calls
-//! to its own. Arguments and replies are bytes, also between nodes of one process, so that whatever
-//! works in a test works between processes; [`encode`], [`decode`], [`call`] and [`serve`] put
-//! types on top.
+//! A [`Mesh`] is one node's endpoint. It calls other nodes' services by name and handles calls to its own. Requests and
+//! replies are bytes, even between nodes of one process, so that code that works in a test also works between
+//! processes. [`encode`], [`decode`], [`call`] and [`serve`] add typed messages.
 //!
-//! What every implementation promises, and [`contract`] checks:
-//! - A call ends at its deadline at the latest. Its error says whether the peer may have acted:
-//!   see [`MeshError::may_have_acted`].
-//! - A request is handled at most once. Nothing is promised about order.
+//! Every implementation gives these guarantees, which [`contract`] tests:
+//! - A call completes by its deadline. Its error shows whether the peer may have acted: see
+//!   [`MeshError::may_have_acted`].
+//! - A request is handled at most once. Requests may be handled in any order.
 //! - Dropping a call does not stop its handler.
-//! - A handler that refuses or panics fails its own call and no other.
-//! - Messages beyond the size limit are refused before they are sent, and do not harm the link.
-//! - The bytes outstanding on a link are bounded; who wants to send more waits, within its
-//!   deadline, and in the order of asking.
-//! - A life that is over is told apart from a link that is lost: see [`LinkEvent`].
+//! - A handler that rejects a request or panics fails only its own call.
+//! - A message that exceeds the size limit is rejected before it is sent, and the link stays usable.
+//! - The bytes in flight on a link are bounded. Further calls wait in arrival order, within their deadlines.
+//! - A peer's confirmed exit is distinguished from a lost link: see [`LinkEvent`].
 //!
-//! [`LocalNetwork`] connects any number of nodes within one process, with faults on demand;
-//! [`ClusterMesh`] connects processes.
+//! [`LocalNetwork`] connects any number of nodes within one process, and can inject faults. [`ClusterMesh`] connects
+//! processes.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -47,41 +45,41 @@ pub use local::{Cut, LinkFault, LocalMesh, LocalNetwork, LocalOptions};
 /// The largest request or reply, unless configured otherwise: 1 MiB.
 pub const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
-/// A node's life: a restarted node has another one. Never 0.
+/// Identifies one run of a node. It changes when the node restarts, and is never 0.
 pub type Incarnation = u64;
 
-/// The life that a process with this incarnation id lives in the mesh.
+/// Derives the mesh incarnation from a process's incarnation id.
 pub fn incarnation_of(incarnation_id: Uuid) -> Incarnation {
     let first = incarnation_id.0.iter().take(8);
     let first = first.fold(0, |all, byte| all << 8 | u64::from(*byte));
     first.max(1)
 }
 
-/// What became of the link to another node's life.
+/// A change in the link to one incarnation of another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkEvent {
-    /// That life can be reached.
+    /// The incarnation is reachable.
     Up(NodeId, Incarnation),
-    /// The link is lost. Whether that life goes on is not known.
+    /// The link is lost. The incarnation may or may not still be running.
     Down(NodeId, Incarnation),
-    /// That life is proved to be over: its address refuses connections after the link was lost, or
-    /// another life of the node answers there. Comes after `Down`.
+    /// The incarnation has provably exited: its address refuses connections after the link was lost, or another
+    /// incarnation of the node responds there. Follows `Down`.
     Dead(NodeId, Incarnation),
 }
 
-/// Link events as they happen, in order for each node.
+/// A stream of link events, ordered for each node.
 pub type LinkEvents = mpsc::UnboundedReceiver<LinkEvent>;
 
-/// The future of a call; it owns all it needs.
+/// The future of a call. It borrows nothing.
 pub type CallFuture = Pin<Box<dyn Future<Output = Result<Bytes, MeshError>> + Send>>;
 
-/// The future of an answer: the reply, or why the request is refused.
+/// A handler's future, which yields the reply or the reason for rejecting the request.
 pub type AnswerFuture = Pin<Box<dyn Future<Output = Result<Bytes, String>> + Send>>;
 
-/// Answers a service's requests. Called with the sender's node id, once per request, concurrently.
+/// Handles a service's requests. It is called once per request, concurrently, with the sender's node id.
 pub type Handler = Arc<dyn Fn(NodeId, Bytes) -> AnswerFuture + Send + Sync>;
 
-/// Makes a [`Handler`] of an async function.
+/// Wraps an async function as a [`Handler`].
 pub fn handler<F, A>(answer: F) -> Handler
 where
     F: Fn(NodeId, Bytes) -> A + Send + Sync + 'static,
@@ -96,22 +94,22 @@ pub enum MeshError {
     /// There is no link to the node: nothing was sent.
     #[error("node {0} cannot be reached")]
     Unreachable(NodeId),
-    /// The link broke, or the node ended, while the answer was awaited.
+    /// The link broke, or the node stopped, before the reply arrived.
     #[error("the link to node {0} was lost")]
     LinkLost(NodeId),
-    /// No answer came in time.
+    /// No reply arrived before the deadline.
     #[error("no response before the deadline")]
     DeadlineExceeded,
     /// The node does not offer this service.
     #[error("the node does not offer the service '{0}'")]
     UnknownService(String),
-    /// The service refused the request, and says why.
+    /// The service rejected the request, for this reason.
     #[error("rejected: {0}")]
     Refused(String),
-    /// The service failed on the request; it may have done a part of it.
+    /// The service failed while handling the request, and may have applied part of it.
     #[error("the service failed: {0}")]
     Failed(String),
-    /// The message is larger than a link carries.
+    /// The message exceeds the size limit.
     #[error("a message of {bytes} bytes is larger than {max_bytes}")]
     TooLarge {
         /// The message's size.
@@ -122,8 +120,7 @@ pub enum MeshError {
 }
 
 impl MeshError {
-    /// Whether the peer may have acted on the request. A caller may then only repeat what is
-    /// idempotent.
+    /// Whether the peer may have acted on the request. If so, the caller may retry only an idempotent request.
     pub fn may_have_acted(&self) -> bool {
         match self {
             Self::LinkLost(_) | Self::DeadlineExceeded | Self::Failed(_) => true,
@@ -135,22 +132,22 @@ impl MeshError {
     }
 }
 
-/// One node's end of the mesh.
+/// One node's endpoint in the mesh.
 pub trait Mesh: Send + Sync + Debug + 'static {
-    /// This node.
+    /// This node's id.
     fn node_id(&self) -> NodeId;
 
-    /// This node's life.
+    /// This node's incarnation.
     fn incarnation(&self) -> Incarnation;
 
-    /// Sends a request to a service of a node (this one is allowed) and waits for the reply, at
-    /// most for `deadline`. To be awaited on a tokio runtime.
+    /// Sends a request to a service of a node, which may be this node, and waits up to `deadline` for the reply. Must
+    /// be awaited on a tokio runtime.
     ///
-    /// Dropping the future forgets the reply; the request may be handled all the same. Nothing is
-    /// sent before the first poll.
+    /// Dropping the future discards the reply, but the request may still be handled. Nothing is sent before the first
+    /// poll.
     ///
-    /// The error is [`MeshError::TooLarge`] also when the reply was too large to be sent; the
-    /// request was handled then.
+    /// The error is also [`MeshError::TooLarge`] if the reply was too large to send. In that case the request was
+    /// handled.
     fn call(
         &self,
         to: NodeId,
@@ -159,20 +156,20 @@ pub trait Mesh: Send + Sync + Debug + 'static {
         deadline: Duration,
     ) -> CallFuture;
 
-    /// Answers requests to `service` by `handler` from now on, in place of an earlier handler.
+    /// Registers `handler` for requests to `service`, replacing any earlier handler.
     fn register(&self, service: &'static str, handler: Handler);
 
-    /// Offers `service` no more. Requests under way are still answered.
+    /// Removes the handler of `service`. Requests that are already being handled still get their replies.
     fn unregister(&self, service: &'static str);
 
-    /// Ends this node's life, where that is not its process's: it offers nothing any more, and the others
-    /// are told.
+    /// Ends this incarnation while its process keeps running, and removes all its services. A local network also
+    /// notifies the other nodes; between processes, they notice when the links close.
     fn leave(&self) {}
 
-    /// What becomes of the links from now on, beginning with an `Up` for each that is up.
+    /// Subscribes to link events. The stream begins with an `Up` for each link that is currently up.
     fn links(&self) -> LinkEvents;
 
-    /// Says where a node is reached: `host:port`. A link to it is kept up from now on. Meshes that
-    /// find their nodes by themselves ignore it.
+    /// Sets a node's address, as `host:port`, and maintains a link to it from now on. A mesh that discovers its nodes
+    /// by itself ignores this.
     fn learn(&self, node: NodeId, address: &str);
 }

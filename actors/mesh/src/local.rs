@@ -1,8 +1,8 @@
-//! Nodes of one process, with faults on demand.
+//! A mesh between the nodes of one process, with fault injection.
 //!
-//! Messages pass as bytes and in tasks of their own, so that nothing works here by accident that
-//! would not work between processes. Faults are set per direction: a request passes the link from
-//! caller to callee, its reply the other one.
+//! Messages are passed as bytes and in separate tasks, so that code cannot work here by accident and then fail between
+//! processes. Faults are set per direction: a request uses the link from caller to callee, and its reply uses the
+//! reverse link.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -30,13 +30,13 @@ pub use node::LocalMesh;
 pub struct LocalOptions {
     /// The largest request or reply.
     pub max_message_bytes: usize,
-    /// Bytes outstanding on a link, per direction; a larger message travels alone.
+    /// The most bytes in flight on a link, per direction. A larger message is sent alone.
     pub link_budget_bytes: u64,
-    /// Calls under way from one node to another; more wait.
+    /// The most calls in flight from one node to another. Further calls wait.
     pub max_calls_per_link: usize,
-    /// How long a message takes at most where nothing is wrong.
+    /// The maximum latency of a message on a healthy link.
     pub latency_max: Duration,
-    /// Decides about drops and delays.
+    /// The seed for random drops and delays.
     pub seed: u64,
 }
 
@@ -52,29 +52,29 @@ impl Default for LocalOptions {
     }
 }
 
-/// How a link is cut.
+/// The kind of a network partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cut {
-    /// Both ends know: calls fail at once, those under way included.
+    /// Both ends notice it: calls fail immediately, including those in flight.
     Known,
-    /// Messages disappear; callers hear nothing until their deadline.
+    /// Messages are dropped silently, so callers wait until their deadline.
     Silent,
 }
 
-/// What is wrong with one direction of a link.
+/// The faults in one direction of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct LinkFault {
-    /// Whether nothing passes.
+    /// The partition that blocks all messages, if any.
     pub cut: Option<Cut>,
     /// Every message takes at least this long.
     pub delay: Duration,
-    /// And up to this much longer, so that messages overtake each other.
+    /// The maximum random extra delay, which reorders messages.
     pub jitter: Duration,
-    /// The part of the messages that disappear, from 0 to 1.
+    /// The fraction of messages that are dropped, from 0 to 1.
     pub drop_probability: f64,
 }
 
-/// A network for any number of nodes of this process. Clones are the same network.
+/// A network for any number of nodes in this process. Clones share the same network.
 #[derive(Clone)]
 pub struct LocalNetwork {
     inner: Arc<Inner>,
@@ -95,21 +95,21 @@ struct State {
     sights: links::Sights,
 }
 
-/// One life of a node.
+/// One incarnation of a node.
 struct Node {
     id: NodeId,
     incarnation: Incarnation,
     services: Services,
-    /// Turns true when this life is over.
+    /// Becomes true when this incarnation ends.
     down: watch::Sender<bool>,
-    /// Who wants to hear of links.
+    /// The subscribers to link events.
     listeners: Mutex<Vec<mpsc::UnboundedSender<LinkEvent>>>,
 }
 
 /// One direction between two nodes.
 struct Link {
     fault: Mutex<LinkFault>,
-    /// Counts known cuts: who waits for a message from this link need wait no longer.
+    /// Counts `Cut::Known` partitions. Each increment fails the calls in flight on this link.
     breaks: watch::Sender<u64>,
     bytes: ByteBudget,
     calls: Arc<Semaphore>,
@@ -142,7 +142,7 @@ impl LocalNetwork {
         }
     }
 
-    /// Starts a node: a new life, without services. An earlier life of the same id ends.
+    /// Starts a new incarnation of a node, without services. Any earlier incarnation with the same id ends.
     pub fn node(&self, id: NodeId) -> LocalMesh {
         let incarnation = {
             let mut state = self.inner.lock();
@@ -169,8 +169,7 @@ impl LocalNetwork {
         LocalMesh::new(Arc::clone(&self.inner), node)
     }
 
-    /// Ends a node's life as `kill -9` does: its handlers stop where they are, calls from and to
-    /// it fail.
+    /// Kills a node as `kill -9` would: its handlers are cancelled, and calls from and to it fail.
     pub fn crash(&self, id: NodeId) {
         let node = self.inner.lock().nodes.get(&id).cloned();
         if let Some(node) = node {
@@ -178,7 +177,7 @@ impl LocalNetwork {
         }
     }
 
-    /// Sets what is wrong with the direction `from` → `to`.
+    /// Sets the faults in the direction `from` → `to`.
     pub fn set_fault(&self, from: NodeId, to: NodeId, fault: LinkFault) {
         let link = self.inner.link(from, to);
         *locks::lock(&link.fault) = fault;
@@ -188,7 +187,7 @@ impl LocalNetwork {
         self.inner.look_around();
     }
 
-    /// Cuts both directions between two nodes.
+    /// Partitions two nodes from each other, in both directions.
     pub fn cut(&self, a: NodeId, b: NodeId, cut: Cut) {
         let fault = LinkFault {
             cut: Some(cut),
@@ -198,20 +197,20 @@ impl LocalNetwork {
         self.set_fault(b, a, fault);
     }
 
-    /// Cuts a node off from all others that run now.
+    /// Partitions a node from all other nodes that are currently running.
     pub fn isolate(&self, id: NodeId, cut: Cut) {
         for other in self.nodes().into_iter().filter(|other| *other != id) {
             self.cut(id, other, cut);
         }
     }
 
-    /// Repairs both directions between two nodes.
+    /// Removes all faults between two nodes, in both directions.
     pub fn heal(&self, a: NodeId, b: NodeId) {
         self.set_fault(a, b, LinkFault::default());
         self.set_fault(b, a, LinkFault::default());
     }
 
-    /// Repairs everything but crashed nodes.
+    /// Removes all link faults. Crashed nodes stay down.
     pub fn heal_all(&self) {
         let links: Vec<_> = self.inner.lock().links.values().cloned().collect();
         for link in links {
@@ -220,7 +219,7 @@ impl LocalNetwork {
         self.inner.look_around();
     }
 
-    /// The nodes that run, in order.
+    /// The ids of the running nodes, sorted.
     pub fn nodes(&self) -> Vec<NodeId> {
         let mut nodes: Vec<_> = self.inner.lock().nodes.keys().copied().collect();
         nodes.sort_unstable();
@@ -257,7 +256,7 @@ impl Inner {
         Arc::clone(self.lock().links.entry((from, to)).or_insert_with(new))
     }
 
-    /// What becomes of a message that is put on a link now.
+    /// Decides whether a message that is sent now arrives, and after what delay.
     fn passage(&self, link: &Link) -> Passage {
         let fault = *locks::lock(&link.fault);
         match fault.cut {
@@ -281,7 +280,7 @@ impl Inner {
 }
 
 impl Inner {
-    /// Ends a node's life, unless a later one has taken its place.
+    /// Ends an incarnation, and removes the node unless a later incarnation has replaced it.
     fn leave(&self, node: &Arc<Node>) {
         let mut state = self.lock();
         let current = state.nodes.get(&node.id);
@@ -304,15 +303,15 @@ impl Node {
         *self.down.borrow()
     }
 
-    /// Completes when this life is over.
+    /// Completes when this incarnation ends.
     async fn ended(&self) {
-        // The sender is `self`: it cannot be gone.
+        // This cannot fail, because `self` owns the sender.
         drop(self.down.subscribe().wait_for(|down| *down).await);
     }
 }
 
 impl Link {
-    /// Completes at the next known cut after this call.
+    /// Completes at the first `Cut::Known` partition after this call.
     fn broken(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut breaks = self.breaks.subscribe();
         async move {

@@ -1,4 +1,4 @@
-//! What a node answers calls with.
+//! The handlers that a node has registered.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};
@@ -35,7 +35,7 @@ impl Services {
         self.lock().get(service).cloned()
     }
 
-    /// Runs a service; one that panics has failed.
+    /// Runs a service's handler. A panic becomes `MeshError::Failed`.
     pub(crate) async fn run(
         &self,
         from: NodeId,

@@ -1,14 +1,13 @@
-//! Who follows and who votes.
+//! The membership of the metadata quorum: its voters and learners.
 //!
-//! Changes of the membership are decided by the leader, one at a time, and are entries like others.
-//! Whoever wants one asks the leader, by way of the nodes it knows.
+//! The leader decides membership changes, one at a time, and commits them as ordinary log entries. A node that needs a
+//! change sends a request to the leader, which it finds through the nodes that it knows.
 //!
-//! - A replica that is not a member asks to follow: as a learner, without a vote.
+//! - A replica that is not a member requests to follow the log as a learner, which has no vote.
 //! - A learner that has caught up may become a voter.
-//! - A member whose address has changed asks to follow again, and the leader records the new address.
-//! - A voter that is removed goes on as a learner.
-//! - A learner that the leader has not heard of for [`GONE`] is dropped; it asks again when it is
-//!   back.
+//! - A member whose address has changed repeats that request, and the leader records the new address.
+//! - A voter that is removed continues as a learner.
+//! - A learner that has not responded to the leader for [`GONE`] is removed. It repeats its request when it returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -32,46 +31,47 @@ mod attend;
 
 pub(crate) use attend::Attendant;
 
-/// How long a change of the membership may take to be committed.
+/// The timeout for committing a membership change.
 const CHANGE: Duration = Duration::from_secs(5);
-/// How long an asked node may take, a change of the membership included.
+/// The timeout for a request to another node, including any membership change that it causes.
 const ANSWER: Duration = Duration::from_secs(6);
-/// A learner that was not heard of for so long is dropped.
+/// A learner that has not responded for this long is removed.
 const GONE: Duration = Duration::from_secs(300);
-/// The most members.
+/// The maximum number of members, including learners.
 const MAX_MEMBERS: usize = 1_000;
 /// The longest endpoint, in bytes.
 const MAX_ENDPOINT_BYTES: usize = 1_024;
-/// A learner that lacks no more entries than this has caught up.
+/// A learner has caught up if it lags the leader by at most this many entries.
 const MAX_LAG: u64 = 100;
 
-/// Why a question about the members was not answered, or a change of them not made.
+/// Why a membership query or change failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum MemberError {
-    /// No leader is known, or none answers.
+    /// No leader is known, or the leader does not respond.
     #[error("the metadata quorum has no active leader (last known: {leader:?})")]
     NoLeader {
-        /// The node that is said to lead.
+        /// The last reported leader.
         leader: Option<i32>,
     },
-    /// Another change is under way, or this one has not been committed in time: it may be later.
+    /// Retryable: another change is in progress, the replica has not caught up, or the change was not committed in
+    /// time. In the last case it may still be committed later.
     #[error("{0}")]
     NotNow(String),
-    /// The node has a vote already.
+    /// The node is already a voter.
     #[error("{0}")]
     DuplicateVoter(String),
-    /// There is no such voter, or no other one.
+    /// The replica is not a voter, or is the only voter.
     #[error("{0}")]
     VoterNotFound(String),
-    /// It is not allowed at all.
+    /// The request is invalid or exceeds a limit.
     #[error("{0}")]
     Refused(String),
 }
 
 type Change = ChangeMembers<ReplicaId, Endpoint>;
 
-/// Asks and answers questions about the members. Clones share it.
+/// Sends and handles membership requests. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Members {
     shared: Arc<Shared>,
@@ -116,7 +116,7 @@ impl Members {
         }
     }
 
-    /// The engine's own view of the moment.
+    /// A snapshot of the Raft engine's current metrics.
     pub(crate) fn metrics(&self) -> Metrics {
         let metrics = self.shared.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -142,7 +142,7 @@ impl Members {
         Answer::No(MemberError::NoLeader { leader })
     }
 
-    /// How far everybody is, as this node knows it.
+    /// The quorum's status, including each replica's progress, as this node knows it.
     pub(crate) fn status(&self) -> QuorumStatus {
         let shared = &self.shared;
         let mut status = role::status(
@@ -151,7 +151,7 @@ impl Members {
             &shared.caught_up.borrow(),
             shared.clock.now_ms(),
         );
-        // One that is cut off does not count as a leader.
+        // A leader that has lost contact with the majority is not reported as the leader.
         status.leader_id = shared.role.borrow().leader.unwrap_or(-1);
         status
     }
@@ -189,7 +189,7 @@ impl Members {
         last
     }
 
-    /// The nodes to ask, the best one last.
+    /// The nodes to query for the leader. The most likely one is last.
     fn whom_to_ask(&self) -> Vec<i32> {
         let metrics = self.metrics();
         let members = metrics.membership_config.membership();
@@ -199,7 +199,7 @@ impl Members {
         nodes
     }
 
-    /// Answers a question if this node leads.
+    /// Handles a request if this node is the leader, and otherwise returns `NoLeader`.
     pub(crate) async fn answer(&self, question: Question) -> Answer {
         if let Question::Describe = question {
             return match self.leads() {
@@ -208,7 +208,7 @@ impl Members {
             };
         }
         let _one_at_a_time = self.shared.change.lock().await;
-        // Looked at only now: the office may have been lost while others were served.
+        // Check after taking the lock: leadership may have been lost while earlier requests were handled.
         if !self.leads() {
             return self.not_leader();
         }
@@ -220,7 +220,7 @@ impl Members {
         }
     }
 
-    /// Makes a change and waits until it is committed.
+    /// Proposes a change and waits until it is committed.
     async fn commit(&self, change: Change, retain: bool) -> Answer {
         let work = self.shared.raft.change_membership(change, retain);
         let Ok(outcome) = timeout(&*self.shared.clock, CHANGE, work).await else {
@@ -242,8 +242,8 @@ impl Members {
     }
 }
 
-/// The change that a question asks for and whether removed voters go on as learners; `None` when
-/// everything is as it is asked for.
+/// Returns the change that a request needs, and whether removed voters continue as learners. Returns `None` if the
+/// membership already satisfies the request.
 fn decide(question: &Question, metrics: &Metrics) -> Result<Option<(Change, bool)>, MemberError> {
     let members = metrics.membership_config.membership();
     let voters: BTreeSet<ReplicaId> = members.voter_ids().collect();
@@ -275,7 +275,7 @@ fn decide(question: &Question, metrics: &Metrics) -> Result<Option<(Change, bool
                 return Err(MemberError::VoterNotFound(text));
             }
             let removed = BTreeSet::from([*replica]);
-            // A leader steps down only if it is no member at all; it follows again by itself.
+            // A leader steps down only if it is removed entirely. It then rejoins as a learner by itself.
             let stays = *replica != metrics.id;
             Ok(Some((ChangeMembers::RemoveVoters(removed), stays)))
         }
@@ -313,13 +313,13 @@ fn follow(
     Ok(Some((ChangeMembers::Batch(changes), true)))
 }
 
-/// Other replicas of the same node.
+/// The other replicas that have the same node id as `replica`.
 fn namesakes(of: impl Iterator<Item = ReplicaId>, replica: ReplicaId) -> BTreeSet<ReplicaId> {
     of.filter(|other| other.node_id == replica.node_id && *other != replica)
         .collect()
 }
 
-/// Refuses a replica that does not follow, or lacks much.
+/// Fails if the replica is not replicating, or lags by more than `MAX_LAG` entries.
 fn caught_up(metrics: &Metrics, replica: ReplicaId) -> Result<(), MemberError> {
     let matched = metrics.replication.as_ref();
     let matched = matched.and_then(|known| known.get(&replica)).copied();

@@ -1,7 +1,7 @@
-//! Frames: a signed 32-bit length in network order, then that many bytes.
+//! Reads request frames. A frame is a signed 32-bit big-endian length, followed by that many bytes.
 //!
-//! Bytes are charged to the node's budget as they arrive, not as they are announced: a client that
-//! announces 100 MiB and sends nothing holds one step of it, which is small when the budget is low.
+//! A frame is charged to the node's byte budget in steps as it arrives, not by its announced length. A client that
+//! announces 100 MiB and sends nothing holds only the first step, which is small when the budget is low.
 
 use std::future::poll_fn;
 use std::io;
@@ -30,16 +30,16 @@ const MAX_STEP_BYTES: usize = 8 << 20;
 const SCARCE_STEP_BYTES: usize = 16 << 10;
 /// Frames of these sizes get a recycled buffer. The allocator reuses smaller buffers by itself.
 const RECYCLED_BYTES: RangeInclusive<usize> = (128 << 10)..=(1 << 20);
-/// What is read at once with a frame's length: a small request, and perhaps those behind it.
+/// The most bytes read together with a frame's length: enough for a small request, and possibly the next ones.
 const AHEAD_BYTES: usize = 4 << 10;
 
 /// Why no further frame could be read.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
-    /// The peer closed between two frames.
+    /// The peer closed the connection between two frames.
     #[error("closed")]
     Closed,
-    /// The peer closed inside a frame, or the socket failed.
+    /// The peer closed the connection or stalled within a frame, or the socket failed.
     #[error("read failed: {0}")]
     Io(#[from] io::Error),
     /// The announced length is negative or over the limit.
@@ -52,23 +52,23 @@ pub enum FrameError {
     },
 }
 
-/// A frame's bytes and the budget they hold until it is dropped.
+/// A frame's bytes, and the permit that keeps them charged to the budget until it is dropped.
 #[derive(Debug)]
 pub struct Frame {
-    /// The bytes behind the length.
+    /// The bytes after the length prefix.
     pub bytes: Bytes,
-    /// The budget these bytes are charged to.
+    /// The permit for these bytes.
     pub permit: Permit,
 }
 
 impl Frame {
-    /// The API that is called, if there is such a one.
+    /// The request's API key; `None` if it is unknown or the frame is too short.
     pub(crate) fn api(&self) -> Option<ApiKey> {
         ApiKey::from_code(i16::from_be_bytes(*self.bytes.first_chunk()?))
     }
 }
 
-/// Bytes of a frame that give `permit` back once nobody holds any of them.
+/// Ties `permit` to `bytes`, so that it is held until the last clone or slice of the result is dropped.
 pub(crate) fn charged(bytes: Bytes, permit: Arc<Permit>) -> Bytes {
     Bytes::from_owner(Charged {
         bytes,
@@ -87,7 +87,7 @@ impl AsRef<[u8]> for Charged {
     }
 }
 
-/// How long a client may be silent in the middle of a frame: what it has sent holds room that others want.
+/// How long a client may send nothing in the middle of a frame. A partial frame holds budget that other clients need.
 const STALL: Duration = Duration::from_secs(30);
 
 /// Reads the frames of one client.
@@ -95,9 +95,9 @@ const STALL: Duration = Duration::from_secs(30);
 pub(crate) struct Frames<R> {
     reader: R,
     clock: SharedClock,
-    /// Whether a part of a frame is here.
+    /// Whether a frame is partially received.
     is_receiving: Arc<AtomicBool>,
-    /// What came together with an earlier frame.
+    /// Bytes that were read ahead and are not yet consumed.
     ahead: Bytes,
 }
 
@@ -111,12 +111,12 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         }
     }
 
-    /// Tells whether a part of a frame is here: then the client is not idle, however long it takes.
+    /// A flag that is set while a frame is partially received. The client is then not idle, however long that takes.
     pub(crate) fn is_receiving(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_receiving)
     }
 
-    /// The next frame. Not cancel safe: a dropped call loses what it has read.
+    /// Reads the next frame. Not cancel safe: dropping the future loses the bytes that it has read.
     pub(crate) async fn next(
         &mut self,
         limit_bytes: usize,
@@ -133,7 +133,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         frame
     }
 
-    /// A frame that is not here as a whole.
+    /// Reads a frame that is not entirely in the read-ahead buffer.
     async fn rest(&mut self, size: usize, budget: &ByteBudget) -> Result<Frame, FrameError> {
         let share = (budget.root().capacity_bytes() / STEPS_PER_BUDGET) as usize;
         let first = match budget.root().is_scarce() {
@@ -167,7 +167,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         }
     }
 
-    /// Reads until there is no room left.
+    /// Reads until `room` is full.
     async fn fill(&mut self, mut room: impl BufMut) -> io::Result<()> {
         while room.has_remaining_mut() {
             let read = timeout(&*self.clock, STALL, self.reader.read_buf(&mut room)).await;
@@ -178,7 +178,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         Ok(())
     }
 
-    /// The announced length, if it is allowed.
+    /// Reads the announced length and checks it against the limit.
     async fn length(&mut self, limit_bytes: usize) -> Result<usize, FrameError> {
         while self.ahead.len() < size_of::<i32>() {
             let more = read_some(&mut self.reader).await?;
@@ -199,7 +199,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             })
     }
 
-    /// At most `size` bytes of what has been read ahead.
+    /// Takes up to `size` bytes from the read-ahead buffer.
     fn take(&mut self, size: usize) -> Bytes {
         if size < self.ahead.len() {
             return self.ahead.split_to(size);
@@ -208,7 +208,8 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     }
 }
 
-/// Waits for room, but with what is small: what others hold while they send is no reason to keep it.
+/// Takes `size` bytes from the budget, waiting until they are free. A request of up to `AHEAD_BYTES` never waits: if
+/// the budget is exhausted it is admitted uncharged, so that other clients' large uploads do not delay it.
 pub(crate) async fn admit(budget: &ByteBudget, size: usize) -> Permit {
     match budget.try_acquire(size as u64) {
         Some(permit) => permit,
@@ -222,7 +223,7 @@ fn stalled(_: Elapsed) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, text)
 }
 
-/// What there is, up to [`AHEAD_BYTES`]; nothing at the end. Whoever waits holds no buffer.
+/// Reads the available bytes, up to [`AHEAD_BYTES`]; empty at the end of the stream. Holds no buffer while it waits.
 async fn read_some<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Bytes> {
     poll_fn(|context| {
         let mut space = [const { MaybeUninit::uninit() }; AHEAD_BYTES];

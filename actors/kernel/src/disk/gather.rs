@@ -1,11 +1,11 @@
-//! Many syncs as one: a start or a stop that touches thousands of files need not wait for each.
+//! Batches fsyncs, so that a startup or shutdown that touches thousands of files does not wait for each one.
 //!
 //! ```text
-//! hold --> syncs are noted and return at once --> settle: a few one by one, many as one
+//! hold --> syncs are recorded and return immediately --> settle: sync each file, or the whole file system if many
 //! ```
 //!
-//! Between the two nothing is durable, so whoever holds must neither acknowledge anything nor write
-//! a file that says so before it has settled.
+//! Deferred syncs are not durable until `settle` returns. Until then, the caller must neither acknowledge the data nor
+//! write a file that declares it durable.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -19,10 +19,10 @@ use crate::locks;
 #[cfg(test)]
 mod tests;
 
-/// From so many on, the whole tree is synced at once.
+/// With more deferred syncs than this, the whole file system is synced in one call.
 const MANY: usize = 64;
 
-/// A disk whose syncs can be held back and made good together.
+/// A disk whose syncs can be deferred and then performed as a batch.
 #[derive(Debug, Clone)]
 pub struct GatheringDisk {
     disk: SharedDisk,
@@ -39,9 +39,9 @@ struct Held {
 struct Owed {
     files: Vec<Arc<dyn DiskFile>>,
     dirs: Vec<PathBuf>,
-    /// More than [`MANY`], which are not remembered.
+    /// More than [`MANY`] syncs were deferred, so they are no longer recorded individually.
     many: bool,
-    /// The tree can be synced at once.
+    /// The whole file system can be synced in one call.
     tree: bool,
 }
 
@@ -57,7 +57,7 @@ impl Owed {
 }
 
 impl Held {
-    /// Notes a sync; false if it has to be done now.
+    /// Defers a sync. Returns false if syncs are not being deferred, so that the caller must sync now.
     fn note(&self, note: impl FnOnce(&mut Owed)) -> bool {
         if !self.on.load(Ordering::Acquire) {
             return false;
@@ -71,7 +71,7 @@ impl Held {
 }
 
 impl GatheringDisk {
-    /// Passes everything on to `disk`.
+    /// Wraps `disk`. Syncs are not deferred at first.
     pub fn new(disk: SharedDisk) -> Self {
         Self {
             disk,
@@ -79,8 +79,8 @@ impl GatheringDisk {
         }
     }
 
-    /// Holds back all syncs until [`GatheringDisk::settle`]. `tree` covers whatever is synced
-    /// meanwhile, and was opened before it was written; without it each sync is made up for.
+    /// Defers syncs until [`GatheringDisk::settle`]. `tree` must cover everything that is synced in between, and must
+    /// have been opened before that data was written. Without a `tree`, each deferred sync is performed individually.
     pub fn hold(&self, tree: Option<&dyn DiskTree>) {
         let mut owed = locks::lock(&self.held.owed);
         *owed = Owed {
@@ -90,10 +90,10 @@ impl GatheringDisk {
         self.held.on.store(true, Ordering::Release);
     }
 
-    /// Makes durable what was to be synced since [`GatheringDisk::hold`]. Blocks.
+    /// Performs the syncs that were deferred since [`GatheringDisk::hold`]. Blocks.
     ///
     /// # Errors
-    /// The disk's; which of the syncs failed is not known then.
+    /// The disk's error. It does not identify the sync that failed.
     pub fn settle(&self, tree: Option<&dyn DiskTree>) -> io::Result<()> {
         self.held.on.store(false, Ordering::Release);
         let owed = std::mem::take(&mut *locks::lock(&self.held.owed));

@@ -1,7 +1,7 @@
-//! A disk in memory, for nodes that keep nothing.
+//! An in-memory disk, for nodes that persist nothing.
 //!
-//! Syncs have nothing to do, for nothing outlives the process; power cuts and faults are
-//! [`SimDisk`](crate::sim::SimDisk)'s. As on Unix, a file that lost its name lives on while it is open.
+//! Syncs do nothing, because no data outlives the process. For power loss and I/O faults, use
+//! [`SimDisk`](crate::sim::SimDisk). As on Unix, a removed file remains usable while it is open.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
@@ -21,7 +21,7 @@ mod tests;
 
 use content::{Content, Room};
 
-/// A file system in this process's memory. Clones are the same one.
+/// A file system in this process's memory. Clones share the same files.
 #[derive(Clone)]
 pub struct MemoryDisk {
     clock: SharedClock,
@@ -31,7 +31,7 @@ pub struct MemoryDisk {
 
 #[derive(Default)]
 struct Names {
-    /// By whole path: what a directory holds lies behind it.
+    /// Keyed by full path, so a directory's contents sort directly after it.
     entries: BTreeMap<PathBuf, Entry>,
     locks: HashSet<PathBuf>,
 }
@@ -48,8 +48,8 @@ struct File {
 }
 
 impl MemoryDisk {
-    /// An empty disk that holds at most `capacity_bytes` of what is written; more is refused as by a
-    /// full disk. `clock` stamps modifications.
+    /// An empty disk that stores at most `capacity_bytes`. Further writes fail as on a full disk. `clock` provides
+    /// modification times.
     pub fn new(clock: SharedClock, capacity_bytes: u64) -> Self {
         Self {
             clock,
@@ -77,7 +77,7 @@ impl Names {
         found.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Whether something can be created at `path`: the directory that would hold it must be there.
+    /// Checks that the parent of `path` exists and is a directory.
     fn check_parent(&self, path: &Path) -> io::Result<()> {
         match path.parent() {
             Some(parent) if !is_root(parent) => match self.find(parent)? {
@@ -107,7 +107,7 @@ impl Names {
     }
 }
 
-/// Whether a path is the top of the disk, or the working directory: they are always there.
+/// Whether a path is the root or the working directory, both of which always exist.
 fn is_root(path: &Path) -> bool {
     path.as_os_str().is_empty() || path.parent().is_none()
 }

@@ -66,7 +66,7 @@ impl Disk for RealDisk {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             let kind = entry.file_type()?;
-            // A link to a folder is one: people move logs to larger disks like this.
+            // A symbolic link to a directory counts as a directory: operators use links to move logs to larger disks.
             let is_dir = kind.is_dir() || kind.is_symlink() && entry.path().is_dir();
             entries.push(DirEntry { name, is_dir });
         }

@@ -1,4 +1,4 @@
-//! A clock that stands still until a test moves it.
+//! A clock that advances only when a test advances it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use crate::task::TaskGuard;
 #[cfg(test)]
 mod tests;
 
-/// How often [`SimClock::settle`] lets all other tasks run before it calls them idle.
+/// How many times [`SimClock::settle`] yields to other tasks before it considers them idle.
 const SETTLE_ROUNDS: usize = 64;
 
 /// A manual clock. Timers fire in the order of their deadlines, equal ones in the order in which
@@ -51,8 +51,8 @@ impl SimClock {
         locks::lock(&self.state)
     }
 
-    /// Moves time on at once and fires what is due. A task that a timer wakes runs afterwards and
-    /// sees the new time; see [`SimClock::run_for`] for the other way.
+    /// Advances time in one jump and fires the timers that are due. A woken task runs afterwards and sees the new time.
+    /// [`SimClock::run_for`] advances timer by timer instead.
     pub fn advance(&self, duration: Duration) {
         let mut state = self.lock();
         let target = state.now.saturating_add(duration);
@@ -63,7 +63,7 @@ impl SimClock {
         due.into_values().for_each(Waker::wake);
     }
 
-    /// Moves time on to the next timer and fires all that are due then; `false` without a timer.
+    /// Advances time to the next timer and fires all timers that are then due. Returns `false` if there is no timer.
     pub fn step(&self) -> bool {
         match self.next_timer() {
             Some(deadline) => {
@@ -90,15 +90,15 @@ impl SimClock {
         state.wall_offset_ms = state.wall_offset_ms.saturating_add(by_ms);
     }
 
-    /// Lets all other tasks run until they wait. On a current-thread runtime without I/O and
-    /// blocking pool this is exact for chains of less than 64 wake-ups.
+    /// Lets all other tasks run until they are waiting. On a current-thread runtime without I/O or a blocking pool,
+    /// this is exact for chains of fewer than 64 wake-ups.
     pub async fn settle(&self) {
         for _ in 0..SETTLE_ROUNDS {
             tokio::task::yield_now().await;
         }
     }
 
-    /// Moves time on timer by timer and lets the woken tasks run in between.
+    /// Advances time by `duration`, one timer at a time, and lets the woken tasks run in between.
     pub async fn run_for(&self, duration: Duration) {
         let target = self.monotonic().saturating_add(duration);
         self.settle().await;
@@ -111,8 +111,8 @@ impl SimClock {
         self.settle().await;
     }
 
-    /// Moves time on whenever all other tasks wait, until the guard is dropped. For a
-    /// current-thread runtime without I/O and blocking pool.
+    /// Advances time whenever all other tasks are waiting, until the guard is dropped. Requires a current-thread
+    /// runtime without I/O or a blocking pool.
     pub fn run_by_itself(&self) -> TaskGuard<()> {
         let clock = self.clone();
         TaskGuard::spawn(async move {

@@ -1,21 +1,20 @@
-//! A disk in memory that loses what was not synced.
+//! An in-memory disk that can lose unsynced data, as a real disk does on power loss.
 //!
 //! # The model
-//! - A file's bytes change in sectors of 512 bytes. A sector that was written since the file's
-//!   last successful `sync_data` holds, after a power cut, any of its versions since then.
-//! - A file's length is, after a power cut, any of its lengths since the last sync, independently
-//!   of its bytes: bytes within the length that did not survive are zeros or old.
-//! - Names are changed by creations, removals and renames. Each of those since the last
-//!   `sync_dir` of its directory survives or not, whole (a rename is atomic), and not without
-//!   earlier ones of the same file. A rename across directories is durable once either directory
-//!   is synced. A synced file without a durable name is lost.
-//! - A failed `sync_data` drops its writes for good: they stay readable, later syncs succeed and
-//!   do not bring them to the device, as on Linux. Only writing them again does.
-//! - Nothing that was synced is ever lost, except to [`SimDisk::ignore_sync`], which plants that
-//!   bug, and [`SimDisk::corrupt`], which is bit rot.
-//! - Files that are open or locked when the power goes, or the process is killed, give errors.
+//! - A file's bytes change in sectors of 512 bytes. After a power loss, a sector that was written since the file's last
+//!   successful `sync_data` holds any of its versions since that sync.
+//! - After a power loss, a file has any of its lengths since the last sync, independently of its bytes. Bytes within
+//!   that length that did not survive are zeros or old data.
+//! - Creations, removals and renames change directory entries. Each one since its directory's last `sync_dir` survives
+//!   or is lost atomically, and survives only if the earlier ones on the same file do. A rename across directories is
+//!   durable once either directory is synced. A synced file without a durable directory entry is lost.
+//! - As on Linux, a failed `sync_data` abandons its writes permanently. They stay readable, and later syncs succeed
+//!   without writing them to the device. They become durable only if they are written again.
+//! - Synced data is never lost, except through [`SimDisk::ignore_sync`], which injects that bug, and
+//!   [`SimDisk::corrupt`], which simulates bit rot.
+//! - After a power loss or a process kill, files that were open return errors, and locks are released.
 //!
-//! Space is counted in bytes of files that have a name; `allocate` only checks it.
+//! Used space is the total length of the files that have a name. `allocate` only checks that there is enough space.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -40,7 +39,7 @@ use limits::Limits;
 pub use limits::SpaceLimit;
 use tree::{InodeId, Tree};
 
-/// What a disk is asked to do.
+/// A kind of disk operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "they are the methods of Disk and DiskFile")]
 pub enum DiskOp {
@@ -67,18 +66,18 @@ pub type DiskHook = Arc<dyn Fn(DiskOp, &Path) -> io::Result<()> + Send + Sync>;
 pub struct DiskFault {
     /// Which operation.
     pub op: DiskOp,
-    /// Only on paths that contain this; empty for all.
+    /// Only paths that contain this string are affected. An empty string matches all.
     pub path_contains: String,
-    /// So many of them pass first.
+    /// The number of matching operations that succeed before the first failure.
     pub skip: u64,
-    /// So many of them fail; then the fault is gone.
+    /// The number of matching operations that fail. The fault is then removed.
     pub times: u64,
-    /// How they fail.
+    /// The error that they fail with.
     pub error: io::ErrorKind,
 }
 
 impl DiskFault {
-    /// The next `op` on any path fails once, with an error of no special kind.
+    /// Makes the next `op` on any path fail once, with `ErrorKind::Other`.
     pub fn next(op: DiskOp) -> Self {
         let error = io::ErrorKind::Other;
         Self {
@@ -91,7 +90,7 @@ impl DiskFault {
     }
 }
 
-/// A promise that the disk does not keep, to see whether a test notices.
+/// A kind of sync that the disk silently skips, to check that a test detects the loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IgnoredSync {
     /// `sync_data` does nothing.
@@ -102,10 +101,10 @@ pub enum IgnoredSync {
     Renames,
 }
 
-/// Which paths a planted bug is about.
+/// Selects the paths that a planted bug affects.
 pub type PathFilter = Arc<dyn Fn(&Path) -> bool + Send + Sync>;
 
-/// A broken promise and where it is broken.
+/// A kind of sync that is skipped, and the paths for which it is.
 #[derive(Clone)]
 struct Ignored {
     what: IgnoredSync,
@@ -126,7 +125,7 @@ struct Shared {
 #[derive(Clone)]
 struct State {
     tree: Tree,
-    /// Counts power cuts and kills: files opened before are dead.
+    /// Counts power losses and process kills. Files that were opened in an earlier epoch return errors.
     epoch: u64,
     locks: HashSet<InodeId>,
     capacity_bytes: u64,
@@ -138,7 +137,7 @@ struct State {
 }
 
 impl SimDisk {
-    /// An empty disk of 1 TiB; `clock` stamps modifications.
+    /// An empty disk of 1 TiB. `clock` provides modification times.
     pub fn new(clock: SharedClock) -> Self {
         let state = State {
             tree: Tree::new(),
@@ -159,8 +158,7 @@ impl SimDisk {
         }
     }
 
-    /// A disk of its own with the same content and the same unsynced changes, so that several
-    /// power cuts can be tried on one state.
+    /// An independent copy with the same content and unsynced changes, to test several power losses on one state.
     #[must_use]
     pub fn fork(&self) -> Self {
         let state = Mutex::new(self.shared.lock().clone());
@@ -172,10 +170,10 @@ impl SimDisk {
         }
     }
 
-    /// Loses power: of what was not synced a random part survives. Open files and locks die.
+    /// Simulates a power loss. A random part of the unsynced changes survives. Open files and locks become invalid.
     pub fn power_cut(&self, seed: u64) {
         let rng = Rng::from_seed(seed);
-        // Different runs should favour the old or the new differently, not always be half-half.
+        // Bias some seeds towards the old data and some towards the new, so that not every run is an even mix.
         let bias = rng.below(4);
         self.cut(&mut |n| {
             let pick = rng.below(n as u64) as usize;
@@ -187,7 +185,7 @@ impl SimDisk {
         });
     }
 
-    /// Loses power, and everything that was not synced.
+    /// Simulates a power loss in which no unsynced change survives.
     pub fn power_cut_losing_all(&self) {
         self.cut(&mut |_| 0);
     }
@@ -198,7 +196,7 @@ impl SimDisk {
         state.tree.cut(choose);
     }
 
-    /// Ends the process, not the machine: open files and locks die, no change is lost.
+    /// Simulates a process kill without a power loss. Open files and locks become invalid, and no change is lost.
     pub fn kill_process(&self) {
         self.shared.lock().end_epoch();
     }
@@ -225,18 +223,18 @@ impl SimDisk {
         self.shared.lock().hook = Some(hook);
     }
 
-    /// Plants a bug: from now on this promise is broken.
+    /// Plants a bug: from now on, this kind of sync is skipped.
     pub fn ignore_sync(&self, what: IgnoredSync) {
         self.ignore_sync_of(what, Arc::new(|_| true));
     }
 
-    /// Plants a bug: from now on this promise is broken for some paths, which are those of the
-    /// synced file, the synced directory, or the old and the new name of what was renamed.
+    /// Plants a bug: from now on, this kind of sync is skipped for the paths that `of` selects. The filter receives the
+    /// synced file, the synced directory, or the old and the new path of a rename.
     pub fn ignore_sync_of(&self, what: IgnoredSync, of: PathFilter) {
         self.shared.lock().ignored.push(Ignored { what, of });
     }
 
-    /// Sets the size of the disk. Writes beyond it are done in part and fail.
+    /// Sets the size of the disk. A write that exceeds it is partial and fails.
     pub fn set_capacity_bytes(&self, capacity_bytes: u64) {
         self.shared.lock().capacity_bytes = capacity_bytes;
     }
@@ -256,12 +254,12 @@ impl SimDisk {
         Ok(())
     }
 
-    /// How many operations of a kind were asked for, failed ones included.
+    /// The number of operations of one kind that were attempted, including those that failed.
     pub fn count(&self, op: DiskOp) -> u64 {
         self.shared.lock().counts.get(&op).copied().unwrap_or(0)
     }
 
-    /// Whether a power cut now would lose nothing.
+    /// Whether a power loss now would lose nothing.
     pub fn is_synced(&self) -> bool {
         self.shared.lock().tree.is_synced()
     }
@@ -280,7 +278,7 @@ impl Shared {
         locks::lock(&self.state)
     }
 
-    /// Counts an operation and lets hook and faults have their way with it.
+    /// Counts an operation, calls the hook and applies any matching fault.
     fn begin(&self, op: DiskOp, path: &Path) -> io::Result<()> {
         super::pace::note_access(path);
         let hook = {
@@ -311,7 +309,7 @@ impl State {
                 fault.times -= 1;
                 return Err(io::Error::new(
                     fault.error,
-                    format!("{op:?} of {path}: a fault"),
+                    format!("{op:?} of {path}: injected fault"),
                 ));
             }
         }

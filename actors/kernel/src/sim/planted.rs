@@ -1,40 +1,40 @@
-//! Known bugs, put back on demand: a simulation that does not find them is worth little.
+//! Known bugs that a test can switch on, to prove that the simulation finds them.
 //!
-//! A bug holds on the thread that planted it, on which a simulation runs as a whole. Without debug
-//! assertions there are none.
+//! A bug is active on the thread that planted it, which is the thread that runs the whole simulation. Builds without
+//! debug assertions contain none of them.
 
 use std::cell::Cell;
 
-/// A bug that somebody has had.
+/// A known bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
-    /// The high watermark counts what followers have written and not synced.
+    /// The high watermark includes records that followers have written but not synced.
     UnsyncedFollowers,
-    /// A follower cuts its log to its high watermark, not to where the leader's history differs.
+    /// A follower truncates its log to its high watermark, not to the point where it diverges from the leader's.
     CutToWatermark,
-    /// The controller takes an ISR from any leader of any epoch.
+    /// The controller accepts an ISR change from any leader in any epoch.
     UncheckedEpochs,
-    /// What a log knows of its producers is not rebuilt from its records.
+    /// A log's producer state is not rebuilt from its records.
     ForgottenProducers,
-    /// A coordinator answers when its leader has written, not when the record is committed.
+    /// A coordinator responds when the partition leader has written the record, before it is committed.
     EarlyCommit,
-    /// A record is acknowledged once it is written, on leader and followers, not once it is synced.
+    /// A record is acknowledged once the leader and the followers have written it, before they sync it.
     EarlyAcknowledgement,
-    /// A leader of the quorum serves before it has applied its term's first entry.
+    /// A quorum leader serves requests before it has applied the first entry of its term.
     EagerLeader,
-    /// A leader of the quorum whom no majority answers any more goes on as if it led.
+    /// A quorum leader continues to act as leader after a majority has stopped responding.
     UncheckedLease,
-    /// A leader that its supervisor restarts has only what was on its disk, and leads on in its epoch.
+    /// A partition leader that its supervisor restarts loses its unsynced records, but keeps leading in the same epoch.
     RestartAfterCut,
-    /// A process that registers anew leads on in the epochs of the one before it.
+    /// A restarted broker that registers again keeps leading in the leader epochs of its previous incarnation.
     KeptEpoch,
-    /// What a replica says is for nobody if its leader does not know of it yet.
+    /// A replica's report is dropped, and not retried, if the leader does not know that replica yet.
     UnheardReplica,
-    /// A leader takes an alteration by which another leads for refused.
+    /// A leader treats an ISR change that elected another leader (`NEW_LEADER_ELECTED`) as rejected.
     RevertedIsr,
-    /// Compaction drops a tombstone at once: a replica that was away never hears of it.
+    /// Compaction removes a tombstone without waiting for `delete.retention.ms`.
     EagerTombstones,
-    /// A consumer group gives a partition to its next member before the last one has let go of it.
+    /// A consumer group assigns a partition to its next owner before the previous owner has revoked it.
     EagerHandover,
     /// A source task reads its positions before it fences its predecessor.
     PositionsBeforeFencing,
@@ -42,7 +42,7 @@ pub enum Bug {
     CommitUnflushed,
     /// A leader appends the schema registry's batch although the log has grown since the registry decided.
     UnconditionalAppend,
-    /// The schema registry reports an unknown id on the word of a leader that may be deposed.
+    /// The schema registry reports an id as unknown based on a leader that may have been deposed.
     UnconfirmedLeader,
     /// Recovery syncs the tail of a log without rewriting it, so pages whose fsync failed never reach the disk.
     TrustedPageCache,
@@ -78,11 +78,11 @@ pub fn is_planted(bug: Bug) -> bool {
     cfg!(debug_assertions) && PLANTED.get() == Some(bug)
 }
 
-/// As long as it lives, the bug is there.
+/// A guard that keeps the bug active until it is dropped.
 #[derive(Debug)]
 pub struct Planted(());
 
-/// Plants a bug on this thread, in place of another.
+/// Plants a bug on this thread, replacing any other.
 #[must_use]
 pub fn plant(bug: Bug) -> Planted {
     PLANTED.set(Some(bug));

@@ -1,4 +1,4 @@
-//! One thread on which everything runs, in simulated time.
+//! Runs a whole simulation on one thread, in simulated time.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -12,16 +12,15 @@ use crate::task::spawn;
 #[cfg(test)]
 mod tests;
 
-/// Runs `work` and all that it starts on this thread; time moves on, timer by timer, whenever
-/// everything waits. What still runs when `work` is done is dropped where it stands, as at the end
-/// of a process.
+/// Runs `work`, and every task that it spawns, on this thread. Whenever all tasks are waiting, time advances to the
+/// next timer. Tasks that are still running when `work` completes are dropped, as if the process had exited.
 ///
-/// What happens follows from `clock`, `rng` and the order in which tasks are started and woken. The
-/// runtime has neither sockets nor timers of its own: whoever reaches for those panics. Without a
-/// timer left to wait for, this never returns.
+/// The run is determined by `clock`, `rng` and the order in which tasks are spawned and woken. The runtime has no I/O
+/// or timer driver, so using tokio's sockets or timers panics. If all tasks wait and no timer is left, this never
+/// returns.
 ///
 /// # Panics
-/// When `work` panics, or no runtime can be made.
+/// If `work` panics, or the runtime cannot be built.
 pub fn run<F>(clock: &SimClock, rng: &Arc<Rng>, work: F) -> F::Output
 where
     F: Future + Send + 'static,
@@ -38,8 +37,8 @@ where
             timers.step();
         })
         .build();
-    let runtime = runtime.unwrap_or_else(|error| panic!("no runtime: {error}"));
-    // As a task: the outermost future is not looked at before the thread parks.
+    let runtime = runtime.unwrap_or_else(|error| panic!("cannot build a runtime: {error}"));
+    // Spawn `work` as a task: the thread would park, and advance time, without first polling the outermost future.
     let done = runtime.block_on(async move { spawn(work).await });
     match done {
         Ok(output) => output,

@@ -1,4 +1,4 @@
-//! Connections that others make.
+//! Incoming connections.
 
 use std::io;
 use std::sync::Arc;
@@ -22,12 +22,12 @@ const WARNINGS_MAX: usize = 256;
 
 type Open = Box<dyn FnOnce(TcpStream) -> Opening + Send>;
 
-/// Takes over a connection, which `open` turns into a channel whose preamble has been read.
+/// Starts the handshake on an incoming connection, which `open` turns into a channel whose preamble has been read.
 pub(super) fn accept(inner: &Arc<Inner>, stream: TcpStream, open: Open) {
     if let Some(place) = place(inner) {
         let here = Arc::clone(inner);
         inner.runtime.spawn(async move {
-            // A stream that was accepted on another runtime is driven by that one's thread.
+            // Re-register the socket here: otherwise the runtime that accepted it would drive its I/O.
             if let Ok(stream) = stream.into_std().and_then(TcpStream::from_std) {
                 run(&here, stream, place, open).await;
             }
@@ -35,7 +35,7 @@ pub(super) fn accept(inner: &Arc<Inner>, stream: TcpStream, open: Open) {
     }
 }
 
-/// Accepts for ever, whatever strangers do.
+/// Accepts connections indefinitely. No error and no unauthenticated peer ends the loop.
 pub(super) async fn serve(inner: &Arc<Inner>, listener: TcpListener) {
     loop {
         match listener.accept().await {
@@ -65,7 +65,7 @@ async fn read_preamble(mut stream: TcpStream, keys: Keys) -> io::Result<Channel>
     Ok(Channel { wire, keys })
 }
 
-/// A place among the handshakes under way.
+/// Takes one of the `max_handshakes` permits; `None` if all are in use.
 fn place(inner: &Inner) -> Option<OwnedSemaphorePermit> {
     let place = Arc::clone(&inner.handshakes).try_acquire_owned().ok();
     if place.is_none() && inner.may_warn("handshakes") {
@@ -110,7 +110,7 @@ async fn handshake(
     let hello = inner.hello(Purpose::Link);
     let proved = handshake::accept(&mut stream, &keys, &hello).await?;
     if inner.is_cut_off(proved.peer.node) {
-        // A test's cut: whatever it says is lost.
+        // A test has partitioned the two nodes, so the peer gets no response.
         return std::future::pending().await;
     }
     // A node probes its own address to find itself among its bootstrap servers.
@@ -134,13 +134,13 @@ async fn handshake(
     Ok(())
 }
 
-/// Leaves it to the link's supervisor.
+/// Passes an authenticated connection to the link's supervisor, which accepts or rejects it.
 fn offer(inner: &Arc<Inner>, stream: Wire, proved: Proved) {
     let peer = inner.peer(proved.peer.node).actor;
     let offer = Offer { stream, proved };
     let (clock, limit) = (inner.clock.clone(), inner.options.handshake_limit);
     inner.runtime.spawn(async move {
-        // It may just be starting.
+        // The supervisor may still be starting.
         drop(clock);
         if peer.ready(limit).await.is_ok() {
             let _ = peer.cast(PeerMessage::Offered(Box::new(offer)));
@@ -177,7 +177,7 @@ impl Inner {
         (peer.node, peer.incarnation) == (self.options.node, self.options.incarnation)
     }
 
-    /// Why a node that knows the secret is refused all the same.
+    /// Checks and records an authenticated node. Rejects one that has this node's id or belongs to another cluster.
     pub(super) fn admissible(&self, peer: &Hello) -> Result<(), String> {
         if peer.node == self.options.node {
             return Err(format!(

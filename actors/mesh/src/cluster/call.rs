@@ -14,7 +14,7 @@ use crate::MeshError;
 
 type Answer = Result<Bytes, MeshError>;
 
-/// The caller ends it at its deadline.
+/// Performs a call. The caller enforces the deadline by dropping the future.
 pub(super) async fn call(
     inner: &Arc<Inner>,
     to: NodeId,
@@ -54,7 +54,7 @@ pub(super) async fn call(
     }
 }
 
-/// Waits for a place among the calls under way and, for bulk, in the budget.
+/// Waits for a permit for one call in flight and, for a bulk message, for bytes from the link's budget.
 async fn admit(inner: &Inner, link: &Link, bytes: usize) -> tokio::sync::OwnedSemaphorePermit {
     let slot = Arc::clone(&link.calls).acquire_owned().await;
     let slot = slot.expect("the semaphore is never closed");
@@ -68,7 +68,7 @@ async fn admit(inner: &Inner, link: &Link, bytes: usize) -> tokio::sync::OwnedSe
 async fn call_here(inner: &Arc<Inner>, service: &'static str, request: Bytes) -> Answer {
     let (reply, answer) = oneshot::channel();
     let here = Arc::clone(inner);
-    // In a task of its own: the handler goes on when the caller gives up.
+    // Use a separate task, so that the handler continues if the caller drops the call.
     inner.runtime.spawn(async move {
         let answer = here.handle(here.options.node, service, request).await;
         drop(reply.send(answer));

@@ -1,6 +1,6 @@
-//! A connection on which the handshake can begin: its bytes, plain or encrypted, and the keys that count on it.
+//! A connection that is ready for the handshake: its plain or encrypted stream, and the keys that are valid on it.
 //!
-//! The mesh knows neither TLS nor listeners. The node supplies both through [`LinkSecurity`].
+//! The mesh does not implement TLS or listeners. The node supplies both through [`LinkSecurity`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,12 +15,12 @@ use tokio::net::TcpStream;
 
 use super::Secret;
 
-/// A byte stream in both directions.
+/// A bidirectional byte stream.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Duplex for S {}
 
-/// The bytes of a connection.
+/// The byte stream of a connection.
 pub enum Wire {
     /// A socket.
     Plain(TcpStream),
@@ -28,14 +28,14 @@ pub enum Wire {
     Encrypted(Box<dyn Duplex>),
 }
 
-/// What the two ends of one connection may prove themselves with. The handshake succeeds if they share a key.
+/// The credentials with which the two ends of a connection authenticate. The handshake succeeds if they share a key.
 #[derive(Debug, Clone, Default)]
 pub struct Keys {
     /// The cluster's secrets, oldest first: nodes of release 0.1.0-alpha check only the first.
     pub secrets: Vec<Secret>,
     /// The user name and password of this node, if it is the dialler.
     pub login: Option<(String, Secret)>,
-    /// The passwords of the users who count as nodes, if this node is the acceptor.
+    /// The passwords of the users that may connect as nodes, if this node is the acceptor.
     pub users: Arc<BTreeMap<String, Secret>>,
     /// A value that only the two ends of this encrypted connection know. It makes a proof useless on any other.
     pub binding: Option<[u8; 32]>,
@@ -54,9 +54,9 @@ impl Keys {
 /// A connection on which the handshake can begin.
 #[derive(Debug)]
 pub struct Channel {
-    /// Its bytes.
+    /// Its byte stream.
     pub wire: Wire,
-    /// The keys that count on it.
+    /// The keys that are valid on it.
     pub keys: Keys,
 }
 

@@ -1,11 +1,11 @@
-//! The one actor of a node that other nodes can address, and what is said to it.
+//! The gate, the only actor of a node that other nodes can address, and the format of its messages.
 //!
 //! ```text
 //! request  link 8 bytes | length of the service's name 1 byte | name | request
 //! reply    status 1 byte | reply or reason
 //! ```
 //!
-//! The link's number, which only its two ends know, says who asks. Numbers are big-endian.
+//! The link's number, which only its two ends know, identifies the caller. Numbers are big-endian.
 
 use std::sync::Arc;
 
@@ -22,15 +22,15 @@ use crate::{Incarnation, MeshError};
 mod tests;
 
 const SCOPE: &str = "odeon-mesh-1";
-/// The longest name of a service.
+/// The maximum length of a service name.
 const NAME_BYTES: usize = 255;
 
-/// What a gate is told.
+/// A message to a gate.
 #[derive(Debug)]
 pub(super) enum GateMessage {
-    /// A request, and where its reply goes.
+    /// A request and its reply port.
     Request(Vec<u8>, RpcReplyPort<Vec<u8>>),
-    /// The sender lives.
+    /// A heartbeat.
     Beat,
 }
 
@@ -65,7 +65,7 @@ impl ractor::Message for GateMessage {
     }
 }
 
-/// Answers other nodes' requests, each in a task of its own. It holds nothing: a restart costs the
+/// Handles other nodes' requests, each in a separate task. It has no state of its own, so a restart loses only the
 /// requests in its mailbox.
 #[derive(Debug)]
 pub(super) struct Gate;
@@ -104,18 +104,18 @@ fn group(node: NodeId, life: Incarnation) -> String {
     format!("gate {node}.{life}")
 }
 
-/// The gate of a node's life, as it is seen through a session of the node server.
+/// Finds the gate of a node's incarnation through one session of the node server.
 pub(super) fn find(node: NodeId, life: Incarnation, session: u64) -> Option<ActorRef<GateMessage>> {
     let members = pg::get_scoped_members(&SCOPE.to_owned(), &group(node, life));
     let through = |id: ActorId| matches!(id, ActorId::Remote { node_id, .. } if node_id == session);
     let gate = members
         .into_iter()
         .find(|member| through(member.get_id()))?;
-    // What is in a gate's group, behind a session of this cluster, is a gate.
+    // The cast is valid: only gates join a gate's group, and the session is with a node of this cluster.
     Some(gate.into())
 }
 
-/// A request as it travels.
+/// Encodes a request.
 pub(super) fn request(link: u64, service: &str, request: &[u8]) -> Vec<u8> {
     let name = service.as_bytes();
     debug_assert!(name.len() <= NAME_BYTES, "services have short names");
@@ -127,7 +127,7 @@ pub(super) fn request(link: u64, service: &str, request: &[u8]) -> Vec<u8> {
     body
 }
 
-/// The link's number, the service and the request.
+/// Decodes a request into the link's number, the service name and the payload.
 fn parse(body: &Bytes) -> Option<(u64, &str, Bytes)> {
     let (number, rest) = body.split_first_chunk::<8>()?;
     let (len, rest) = rest.split_first()?;
@@ -184,7 +184,7 @@ const REFUSED: u8 = 2;
 const FAILED: u8 = 3;
 const TOO_LARGE: u8 = 4;
 
-/// The longest reason that travels.
+/// The maximum length of the error text in a reply.
 const REASON_BYTES: usize = 4096;
 
 fn encode(answer: Result<Bytes, MeshError>) -> Vec<u8> {
@@ -210,7 +210,7 @@ fn encode(answer: Result<Bytes, MeshError>) -> Vec<u8> {
     }
 }
 
-/// What a reply says.
+/// Decodes a reply into its payload or error.
 pub(super) fn decode(reply: Vec<u8>) -> Result<Bytes, MeshError> {
     let reply = Bytes::from(reply);
     let unreadable = || MeshError::Failed("malformed reply".to_owned());

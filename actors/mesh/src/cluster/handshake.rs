@@ -1,4 +1,4 @@
-//! Who is at the other end of a connection: what both sides say before it is a link.
+//! The handshake, in which both ends of a connection identify and authenticate themselves before it becomes a link.
 //!
 //! ```text
 //! dialler                                   acceptor
@@ -6,8 +6,8 @@
 //!    |----------------------------------------->|
 //!    |                                    Hello |
 //!    |<-----------------------------------------|
-//!    | Proof                                    |   the dialler proves first: a stranger learns
-//!    |----------------------------------------->|   nothing that a guess could be tried on
+//!    | Proof                                    |   the dialler proves first, so an unauthenticated dialler
+//!    |----------------------------------------->|   gets no proof against which to test guesses offline
 //!    |                                  Verdict |   with the acceptor's own proof
 //!    |<-----------------------------------------|
 //! ```
@@ -35,8 +35,8 @@ use crate::{Incarnation, decode, encode};
 #[cfg(test)]
 mod tests;
 
-/// How a connection of the mesh begins. Read as the length of a Kafka frame it is negative, and
-/// neither TLS nor HTTP begins so. The last byte is the version.
+/// The first bytes of a mesh connection. They are negative when read as the length of a Kafka frame, and neither TLS
+/// nor HTTP begins with them. The last byte is the protocol version.
 pub const PREAMBLE: [u8; 8] = *b"\xf5Odeon\0\x01";
 
 /// The largest message of the handshake.
@@ -47,16 +47,16 @@ pub(super) const MAX_BYTES: usize = 1024;
 pub(super) enum Purpose {
     /// To become the link between the two nodes.
     Link,
-    /// To see who answers at an address; it is closed afterwards.
+    /// To identify the node at an address. The connection is closed afterwards.
     Probe,
 }
 
-/// What a node says of itself.
+/// A node's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hello {
     pub(super) node: NodeId,
     pub(super) incarnation: Incarnation,
-    /// Empty as long as it is not known.
+    /// The cluster id; empty while it is unknown.
     pub(super) cluster: String,
     /// Whether `cluster` is empty because the node has no metadata log. Older releases neither send nor read it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -97,7 +97,7 @@ struct Proof {
     user: Option<String>,
 }
 
-/// The acceptor's last word.
+/// The acceptor's final message.
 #[derive(Debug, Serialize, Deserialize)]
 struct Verdict {
     /// Absent when the dialler's proof was wrong.
@@ -122,20 +122,20 @@ pub(super) enum HandshakeError {
     RefusedByStranger(String),
 }
 
-/// What the dialler knows in the end.
+/// The result of the handshake for the dialler.
 #[derive(Debug)]
 pub(super) struct Answered {
-    /// Who answered; proved.
+    /// The authenticated acceptor.
     pub(super) peer: Hello,
     /// The connection's number, the same at both ends.
     pub(super) link: u64,
     /// The key that both ends have.
     pub(super) secret: Secret,
-    /// Why it is no link.
+    /// Why the acceptor rejected the connection as a link, if it did.
     pub(super) refused: Option<String>,
 }
 
-/// A connection whose dialler has proved who it is; it waits for the [verdict](Self::decide).
+/// A connection whose dialler is authenticated and is waiting for the [verdict](Self::decide).
 #[derive(Debug)]
 pub(super) struct Proved {
     pub(super) peer: Hello,
@@ -145,7 +145,7 @@ pub(super) struct Proved {
     proof: [u8; 32],
 }
 
-/// The dialler's part. Not cancel safe: the stream is of no use afterwards.
+/// Runs the dialler's side. Not cancel safe: the stream is unusable after a cancellation.
 pub(super) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     keys: &Keys,
@@ -186,7 +186,7 @@ pub(super) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     })
 }
 
-/// The acceptor's part up to the verdict, behind the preamble. Not cancel safe.
+/// Runs the acceptor's side, from after the preamble until before the verdict. Not cancel safe.
 pub(super) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     keys: &Keys,
@@ -222,7 +222,7 @@ pub(super) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
 }
 
 impl Proved {
-    /// Says whether the connection becomes a link, or why not.
+    /// Sends the verdict: the connection becomes a link, or is rejected with a reason.
     pub(super) async fn decide<S: AsyncWrite + Unpin>(
         &self,
         stream: &mut S,
@@ -234,7 +234,7 @@ impl Proved {
     }
 }
 
-/// The number by which both ends know a connection: each draws it from the acceptor's proof.
+/// The connection's number. Both ends derive it from the acceptor's proof.
 fn number(proof: &[u8; 32]) -> u64 {
     proof
         .iter()
@@ -242,7 +242,7 @@ fn number(proof: &[u8; 32]) -> u64 {
         .fold(0, |all, byte| all << 8 | u64::from(*byte))
 }
 
-/// A stranger's text, fit for a log line.
+/// Makes a peer's text safe to log: removes control characters and truncates it.
 fn shortened(text: String) -> String {
     text.chars().filter(|c| !c.is_control()).take(200).collect()
 }
@@ -295,7 +295,7 @@ impl Proofs {
         self.acceptor.clone().finalize().into_bytes().into()
     }
 
-    // In constant time, both.
+    // Both comparisons take constant time.
     fn is_dialler(&self, proof: &[u8; 32]) -> bool {
         self.dialler.clone().verify_slice(proof).is_ok()
     }
@@ -305,7 +305,7 @@ impl Proofs {
     }
 }
 
-/// A hello as both sides put it into their proofs, whatever fields a later version sends along.
+/// Encodes a hello for use in a proof. The encoding ignores any fields that a later version adds.
 fn encoded(hello: &Hello) -> Vec<u8> {
     let purpose = match hello.purpose {
         Purpose::Link => 0,

@@ -1,5 +1,5 @@
-//! One connection between two nodes, from the handshake to its end: what its stream, the calls over
-//! it and its supervisor share.
+//! One connection between two nodes, from the handshake until it closes: the state that its stream, its calls and its
+//! supervisor share.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,17 +16,17 @@ use super::gate::{self, GateMessage};
 use super::{ClusterOptions, Secret};
 use crate::Incarnation;
 
-/// Messages from this size on are charged to the link's budget; smaller ones overtake those that
-/// wait for it.
+/// Messages of at least this size are bulk messages, which are charged to the link's budget. Smaller messages overtake
+/// those that are waiting for the budget.
 pub(super) const BULK_BYTES: usize = 16 << 10;
-/// A charged message that was not seen leaving after this time never will.
+/// A charged message that has not been written within this time is assumed to have been discarded.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(5);
 
-/// Whether bytes pass.
+/// Whether a link carries traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Passage {
     Open,
-    /// A test's silent cut: nothing passes, nobody is told.
+    /// A test's network partition: no bytes pass, and neither end is notified.
     Stalled,
     Closed,
 }
@@ -39,13 +39,13 @@ pub(super) struct Link {
     /// The key that both ends proved.
     pub(super) secret: Secret,
     passage: watch::Sender<Passage>,
-    /// Whether the peer has answered at the address that this node knows.
+    /// Whether the peer has responded at the address that this node has for it.
     pub(super) seen: AtomicBool,
-    /// Calls from here that wait for their answer.
+    /// Limits the outgoing calls that are waiting for a reply.
     pub(super) calls: Arc<Semaphore>,
-    /// Calls from there that are being answered.
+    /// Limits the incoming calls that are being handled.
     pub(super) answers: Arc<Semaphore>,
-    /// Bulk that this side has sent and the socket has not taken.
+    /// Limits the bytes of bulk messages that this side has queued but not yet written to the socket.
     pub(super) budget: ByteBudget,
     queued: Mutex<VecDeque<(Duration, Permit)>>,
     /// The peer's gate and the node server's number of the session, once it is ready.
@@ -70,7 +70,7 @@ impl Link {
             passage: watch::Sender::new(Passage::Open),
             seen: AtomicBool::new(false),
             calls: Arc::new(Semaphore::new(options.max_calls_per_link)),
-            // Callers give up without telling: some of theirs may still be running.
+            // Twice the caller's limit: the handlers of calls that the peer abandoned may still be running.
             answers: Arc::new(Semaphore::new(options.max_calls_per_link.saturating_mul(2))),
             budget: ByteBudget::new(options.link_budget_bytes),
             queued: Mutex::default(),
@@ -80,7 +80,7 @@ impl Link {
         }
     }
 
-    /// Ends it: calls over it fail, its stream ends. Whether it was open.
+    /// Closes the link, which fails its calls and ends its stream. Returns false if it was already closed.
     pub(super) fn close(&self) -> bool {
         self.passage.send_replace(Passage::Closed) != Passage::Closed
     }
@@ -92,11 +92,11 @@ impl Link {
     /// Completes when it is closed.
     pub(super) async fn closed(&self) {
         let mut passage = self.passage.subscribe();
-        // The sender is `self`: it cannot be gone.
+        // This cannot fail, because `self` owns the sender.
         drop(passage.wait_for(|now| *now == Passage::Closed).await);
     }
 
-    /// Stalls or opens it again, unless it is closed.
+    /// Stalls or resumes the link, unless it is closed.
     pub(super) fn stall(&self, stalled: bool) {
         let next = if stalled {
             Passage::Stalled
@@ -116,7 +116,7 @@ impl Link {
         self.passage.subscribe()
     }
 
-    /// Finds the peer's gate behind this session; whether it is there.
+    /// Looks up the peer's gate through this session. Returns whether it was found.
     pub(super) fn find_gate(&self, session: u64) -> bool {
         let found = gate::find(self.peer, self.life, session);
         let mut gate = lock(&self.gate);
@@ -137,18 +137,18 @@ impl Link {
         Some(gate)
     }
 
-    /// Keeps what a bulk message was charged until it has left.
+    /// Holds a bulk message's permit until the message has been written.
     pub(super) fn queue(&self, now: Duration, permit: Permit) {
         lock(&self.queued).push_back((now, permit));
     }
 
-    /// A bulk message has left.
+    /// Releases the oldest permit, because a bulk message has been written.
     pub(super) fn left(&self) {
         lock(&self.queued).pop_front();
     }
 
-    /// Gives back what messages were charged that never left: their caller had given up when it
-    /// was their turn.
+    /// Releases the permits of messages that were never written, because their callers had given up by the time they
+    /// reached the front of the queue.
     pub(super) fn tidy(&self, now: Duration) {
         let mut queued = lock(&self.queued);
         while queued

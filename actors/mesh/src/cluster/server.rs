@@ -1,4 +1,5 @@
-//! The node server: hidden on the loopback, fed by this room's own connections, and listened to.
+//! `ractor_cluster`'s node server. It listens only on loopback, gets its connections from this crate, and reports its
+//! session events to the link supervisors.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Weak};
@@ -17,7 +18,7 @@ use super::peer::PeerMessage;
 use super::{ClusterError, ClusterOptions, Inner, Secret};
 use crate::Incarnation;
 
-/// What a frame holds besides the message.
+/// The allowance for a frame's overhead, in addition to the message.
 const FRAME_OVERHEAD_BYTES: u64 = 64 << 10;
 
 pub(super) fn spec(inner: &Arc<Inner>) -> ChildSpec {
@@ -91,7 +92,7 @@ impl Actor for Sessions {
 fn node_server(options: &ClusterOptions, secret: &Secret) -> NodeServer {
     let name = format!("{}.{}", options.node, options.incarnation);
     let mode = Some(NodeConnectionMode::Isolated);
-    // Host names tell nodes apart: two of the same name would not talk.
+    // The node server identifies nodes by host name, and two with the same name would not connect.
     NodeServer::new(0, secret.cookie(), name.clone(), name, None, mode)
         .with_listen_addr(IpAddr::V4(Ipv4Addr::LOCALHOST))
         .with_max_inbound_frame_size(options.max_message_bytes as u64 + FRAME_OVERHEAD_BYTES)
@@ -109,7 +110,7 @@ pub(super) fn subscribe(inner: &Arc<Inner>) -> Result<(), ClusterError> {
         .map_err(|error| ClusterError::Failed(error.to_string()))
 }
 
-/// How a connection is called in the node server's events.
+/// The label that identifies a connection in the node server's events.
 pub(super) fn label(node: NodeId, life: Incarnation, number: u64) -> String {
     format!("{node}.{life}#{number}")
 }

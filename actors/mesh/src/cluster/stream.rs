@@ -1,5 +1,5 @@
-//! The bytes of a link, as the node server reads and writes them: a large buffer in front of its
-//! small reads, an end when the peer goes silent, and counting.
+//! A link's byte stream, as the node server reads and writes it. It buffers the server's small reads, closes the link
+//! when the peer is idle for too long, and counts bytes.
 
 use std::io;
 use std::pin::Pin;
@@ -21,7 +21,7 @@ const READ_BUFFER_BYTES: usize = 256 << 10;
 
 type Boxed = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Told once when a link's bytes have ended.
+/// Called once when a link's stream ends.
 pub(super) type OnEnd = Box<dyn FnOnce() + Send>;
 
 /// A connection that has become a link.
@@ -30,7 +30,7 @@ pub(super) struct LinkStream {
     pub(super) link: Arc<Link>,
     pub(super) label: String,
     pub(super) clock: SharedClock,
-    /// A peer that is silent for so long is taken for lost.
+    /// The link is considered lost if nothing is received for this long.
     pub(super) idle_limit: Duration,
     pub(super) on_end: OnEnd,
 }
@@ -62,7 +62,7 @@ impl ClusterBidiStream for LinkStream {
     }
 }
 
-/// Whether bytes pass now, and being woken when that changes.
+/// Tracks whether the link carries traffic, and wakes the task when that changes.
 struct Door {
     passage: watch::Receiver<Passage>,
     change: Boxed,
@@ -75,7 +75,7 @@ impl Door {
         Self { passage, change }
     }
 
-    /// Ready when bytes may pass; an error when none ever will again.
+    /// Ready while the link is open, pending while it is stalled, and an error once it is closed.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             let now = *self.passage.borrow();
@@ -83,7 +83,7 @@ impl Door {
                 Passage::Closed => {
                     return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
                 }
-                // Also while bytes pass: a close must wake whoever waits for them.
+                // Register the waker even while the link is open: closing it must wake a task that is waiting for I/O.
                 Passage::Open if self.change.as_mut().poll(context).is_pending() => {
                     return Poll::Ready(Ok(()));
                 }
@@ -205,7 +205,7 @@ impl AsyncWrite for Writer {
     }
 }
 
-/// Follows the node server's frames: a length of 8 bytes, then so many bytes.
+/// Tracks the boundaries of the node server's frames, each of which is an 8-byte length and that many bytes.
 #[derive(Default)]
 struct Frames {
     head: [u8; 8],

@@ -1,5 +1,4 @@
-//! What the nodes of a local network know of each other: a network tells at once what a real one
-//! finds out by redialling.
+//! The link events of a local network. It reports immediately what a real network discovers by redialling.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +9,11 @@ use tokio::sync::mpsc;
 use super::{Cut, Inner, Node, State};
 use crate::{Incarnation, LinkEvent, LinkEvents};
 
-/// What each node last knew of each other one: the life, and whether the link to it was up.
+/// For each observer and peer: the peer's last known incarnation, and whether the link to it was up.
 pub(super) type Sights = BTreeMap<(NodeId, NodeId), (Incarnation, bool)>;
 
 impl Inner {
-    /// Tells every node what has changed in its sight.
+    /// Sends every node the link events for the changes that it can observe.
     pub(super) fn look_around(&self) {
         let mut state = self.lock();
         let mut ids: Vec<NodeId> = state.nodes.keys().copied().collect();
@@ -28,7 +27,7 @@ impl Inner {
         }
     }
 
-    /// A new listener of a node, told of the links that are up.
+    /// Subscribes to a node's link events, beginning with an `Up` for each link that is up.
     pub(super) fn listen(&self, node: &Node) -> LinkEvents {
         let (sender, receiver) = mpsc::unbounded_channel();
         let state = self.lock();

@@ -1,4 +1,4 @@
-//! One node of a local network: how a call travels.
+//! One node of a local network, and the delivery of its calls.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use tokio::sync::oneshot;
 use super::{Inner, Link, Node, Passage};
 use crate::{CallFuture, Handler, Incarnation, LinkEvents, Mesh, MeshError};
 
-/// What a message costs on a link beyond its bytes.
+/// The bytes that are charged to a link for each message, in addition to its payload.
 const OVERHEAD_BYTES: u64 = 64;
 
-/// One life of a node of a [`LocalNetwork`](super::LocalNetwork). Clones are the same.
+/// One incarnation of a node in a [`LocalNetwork`](super::LocalNetwork). Clones share it.
 #[derive(Clone)]
 pub struct LocalMesh {
     network: Arc<Inner>,
@@ -116,14 +116,14 @@ impl Call {
         let Some(callee) = self.network.running(to) else {
             return Err(MeshError::Unreachable(to));
         };
-        // Subscribed before the message leaves: no break is missed.
+        // Subscribe before sending, so that no partition is missed.
         let (there, back) = (Arc::clone(&self.there), Arc::clone(&self.back));
         let (broken_there, broken_back) = (there.broken(), back.broken());
         let (caller, peer) = (Arc::clone(&self.from), Arc::clone(&callee));
         let (reply, answer) = oneshot::channel();
         match self.network.passage(&self.there) {
             Passage::Refused => return Err(MeshError::Unreachable(to)),
-            // Lost at once, but the caller cannot know: it waits for its deadline.
+            // The request is dropped now, but the caller cannot know that and waits until its deadline.
             Passage::Lost => drop(reply),
             Passage::After(delay) => {
                 odeon_kernel::spawn(async move {
@@ -138,7 +138,7 @@ impl Call {
             biased;
             answer = answer => match answer {
                 Ok(answer) => answer,
-                // The reply was lost on its way.
+                // The request or the reply was dropped.
                 Err(_) => std::future::pending().await,
             },
             () = peer.ended() => Err(MeshError::LinkLost(to)),

@@ -1,4 +1,4 @@
-//! The bytes of a file, in blocks: a file grows without being copied, and its holes take no room.
+//! A file's bytes, stored in blocks, so that the file grows without being copied and sparse ranges use no memory.
 
 use std::io;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// A power of two.
 const BLOCK_BYTES: usize = 64 * 1024;
 
-/// What all files of a disk may hold together.
+/// The capacity that all files of a disk share.
 #[derive(Debug)]
 pub(super) struct Room {
     capacity_bytes: u64,
@@ -51,7 +51,7 @@ impl Room {
 pub(super) struct Content {
     room: Arc<Room>,
     size_bytes: u64,
-    /// What is missing at a block's end, or between blocks, is zeros.
+    /// Bytes that are missing from a block read as zeros.
     blocks: Vec<Vec<u8>>,
 }
 
@@ -68,7 +68,7 @@ impl Content {
         self.size_bytes
     }
 
-    /// Fills `buf` from `offset` on, as far as the file goes; how many bytes that are.
+    /// Fills `buf` starting at `offset`, up to the end of the file. Returns the number of bytes read.
     pub(super) fn read(&self, buf: &mut [u8], offset: u64) -> usize {
         let left = self.size_bytes.saturating_sub(offset);
         let wanted = usize::try_from(left).map_or(buf.len(), |left| left.min(buf.len()));
@@ -88,7 +88,7 @@ impl Content {
         wanted
     }
 
-    /// Writes all of `bytes`, or as much as there is room for.
+    /// Writes `bytes` at `offset`. If the disk fills up, the write is partial and fails.
     pub(super) fn write(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let (mut rest, mut offset) = (bytes, offset);
         while !rest.is_empty() {
@@ -136,10 +136,10 @@ impl Drop for Content {
     }
 }
 
-/// Which block an offset is in, and where there.
+/// The index of the block that contains `offset`, and the position within that block.
 fn place(offset: u64) -> (usize, usize) {
     let block = BLOCK_BYTES as u64;
-    // Offsets of what can be held in memory fit.
+    // The index fits for any file that fits in memory.
     let index = usize::try_from(offset / block).unwrap_or(usize::MAX);
     (index, (offset % block) as usize)
 }

@@ -26,7 +26,7 @@ const MEMORY_FILE_SYSTEMS: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 struct RealTree(File);
 
 impl DiskTree for RealTree {
-    // Linux reports to each open file the failures since it was opened.
+    // Linux reports to each descriptor the write-back errors that occurred since it was opened.
     fn sync_all(&self) -> io::Result<()> {
         Ok(super::timed(|| rustix::fs::syncfs(&self.0))?)
     }

@@ -1,11 +1,11 @@
-//! The bytes of one file: what is there, and what a power cut may leave of it.
+//! The bytes of one file: its current content, and the versions that may remain after a power loss.
 
 use std::collections::BTreeMap;
 
-/// What a device writes as a whole or not at all.
+/// The unit that a device writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
 
-/// Earlier versions of a sector that are kept; the durable one is always among them.
+/// The most earlier versions that are kept of a sector. The durable one is always among them.
 const MAX_VERSIONS: usize = 4;
 
 /// A sector's bytes; `None` is all zeros.
@@ -15,9 +15,9 @@ type Sector = Option<Box<[u8; SECTOR_BYTES]>>;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Content {
     bytes: Vec<u8>,
-    /// For each sector written since the last sync: what was there before, durable version first.
+    /// The earlier versions of each sector that was written since the last sync, durable version first.
     unsynced: BTreeMap<usize, Vec<Sector>>,
-    /// Sectors whose sync has failed: no later sync makes them durable, unless written again.
+    /// Sectors whose sync failed. No later sync makes them durable unless they are written again.
     stuck: BTreeMap<usize, Vec<Sector>>,
     /// The lengths since the last sync, durable one first; empty when it did not change.
     lengths: Vec<usize>,
@@ -91,7 +91,7 @@ impl Content {
         self.lengths.clear();
     }
 
-    /// The system gives up on what it could not write and calls it clean.
+    /// Simulates a failed sync: the operating system marks the unwritten pages as clean.
     pub(super) fn fail_sync(&mut self) {
         let unsynced = std::mem::take(&mut self.unsynced);
         self.stuck.extend(unsynced);
@@ -117,7 +117,7 @@ impl Content {
         self.unsynced.is_empty() && self.stuck.is_empty() && self.lengths.is_empty()
     }
 
-    /// Loses power. `choose(n)` picks a number below n; the highest means "the newest survives".
+    /// Simulates a power loss. `choose(n)` picks a number below n; the highest selects the newest version.
     pub(super) fn cut(&mut self, choose: &mut dyn FnMut(usize) -> usize) {
         let len_before = self.bytes.len();
         let lengths = std::mem::take(&mut self.lengths);
@@ -134,8 +134,8 @@ impl Content {
                 continue;
             }
             let survivor = if start >= len_before {
-                // The file had been cut before it, and the cut did not survive: nor did anything
-                // else happen to the sector.
+                // The file was truncated before this sector and the truncation was lost, so the sector keeps its last
+                // recorded version.
                 versions.len() - 1
             } else {
                 choose(versions.len() + 1)

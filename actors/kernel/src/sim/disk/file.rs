@@ -55,7 +55,7 @@ impl SimFile {
     fn state(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.shared.lock();
         if state.epoch != self.epoch {
-            return Err(io::Error::other("opened before the power went"));
+            return Err(io::Error::other("file was opened before a crash"));
         }
         Ok(state)
     }
@@ -67,7 +67,7 @@ impl SimFile {
         self.shared.begin(op, &self.path)
     }
 
-    /// Changes the content and keeps the books.
+    /// Changes the content, and updates the modification time and the disk's used bytes.
     fn change(&self, change: impl FnOnce(&mut Content)) -> io::Result<()> {
         let now_ms = self.shared.clock.now_ms();
         let mut state = self.state()?;

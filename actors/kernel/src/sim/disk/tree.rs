@@ -1,4 +1,4 @@
-//! Names and what they lead to, now and after a power cut.
+//! Directory entries and inodes, both current and as they may be after a power loss.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
@@ -6,7 +6,7 @@ use std::path::{Component, Path};
 
 use super::content::Content;
 
-/// A file or directory, however it is called.
+/// Identifies a file or directory independently of its name.
 pub(super) type InodeId = u64;
 
 const ROOT: InodeId = 0;
@@ -30,9 +30,9 @@ enum Inode {
 /// A creation, removal or rename that no sync has made durable.
 #[derive(Debug, Clone)]
 struct NameOp {
-    /// Directory, name, and what the name leads to afterwards.
+    /// The directory, the entry's name, and the entry's new inode (`None` removes the entry).
     changes: Vec<(InodeId, String, Option<InodeId>)>,
-    /// What is created, removed or renamed.
+    /// The inode that is created, removed or renamed.
     subject: InodeId,
 }
 
@@ -256,7 +256,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Makes the pending names of a directory durable, and with them what they build on; but no
+    /// Makes a directory's pending operations durable, together with the earlier ones that they depend on. Skips any
     /// rename from or to a name that is `ignored`.
     pub(super) fn sync_dir(
         &mut self,
@@ -310,11 +310,11 @@ impl Tree {
         self.pending.is_empty() && self.inodes.values().all(synced)
     }
 
-    /// Loses power. `choose(n)` picks a number below n; the highest means "the newest survives".
+    /// Simulates a power loss. `choose(n)` picks a number below n; the highest selects the newest version.
     pub(super) fn cut(&mut self, choose: &mut dyn FnMut(usize) -> usize) {
         let mut lost: HashSet<InodeId> = HashSet::new();
         for op in std::mem::take(&mut self.pending) {
-            // What happens to a thing later does not survive what happened to it earlier.
+            // An operation survives only if all earlier operations on the same inode did.
             if !lost.contains(&op.subject) && choose(2) == 1 {
                 self.make_durable(&op);
             } else {
@@ -337,7 +337,7 @@ impl Tree {
         }
     }
 
-    /// Drops what no durable name leads to.
+    /// Drops the inodes that are unreachable through durable directory entries.
     fn keep_reachable(&mut self) {
         let (mut reachable, mut todo) = (HashSet::new(), vec![ROOT]);
         while let Some(inode) = todo.pop() {

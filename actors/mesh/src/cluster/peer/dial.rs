@@ -1,4 +1,4 @@
-//! One dial: an address, a connection, a handshake.
+//! One dial: resolves an address, connects and runs the handshake.
 
 use std::io;
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use crate::cluster::channel::{Channel, Destination, Keys, Wire};
 use crate::cluster::handshake::{self, Answered, HandshakeError, Hello, Purpose};
 use crate::cluster::{IdentifyError, Identity, Inner, Secret, lineage};
 
-/// How it ended.
+/// The result of a dial.
 #[derive(Debug)]
 pub(in crate::cluster) enum Outcome {
-    /// Nobody listens at any of the address's places.
+    /// Every socket address that the address resolves to refused the connection.
     Refused,
-    /// It says nothing about who is there.
+    /// The dial failed in a way that does not show whether the node is running.
     Failed,
-    /// This life answered, but the connection becomes no link.
+    /// This incarnation responded, but did not accept the connection as a link.
     Declined(Incarnation),
-    /// This life took the connection as the link.
+    /// This incarnation accepted the connection as the link.
     Linked(Incarnation, u64, Wire, Secret),
 }
 
@@ -37,7 +37,7 @@ pub(super) async fn dial(
 ) -> Outcome {
     let (clock, limit) = (&*inner.clock, inner.options.handshake_limit);
     if inner.is_cut_off(node) {
-        // A test's cut: what is sent is lost.
+        // A test has partitioned the two nodes, so the dial times out.
         clock.sleep(limit).await;
         return Outcome::Failed;
     }
@@ -179,7 +179,7 @@ async fn shake(
 
 fn log(inner: &Inner, node: NodeId, address: &str, error: &HandshakeError) {
     match error {
-        // It is ending, or something in between is.
+        // The peer, or a proxy in between, is probably shutting down.
         HandshakeError::Io(error) => {
             tracing::debug!(node, address, %error, "handshake with a cluster node failed")
         }
@@ -190,7 +190,7 @@ fn log(inner: &Inner, node: NodeId, address: &str, error: &HandshakeError) {
     }
 }
 
-/// Tries the places of an address in turn. A refusal only if all refuse.
+/// Tries each socket address that `address` resolves to. Returns `ConnectionRefused` only if all of them refuse.
 async fn connect(address: &str) -> io::Result<TcpStream> {
     let mut last = None;
     for place in tokio::net::lookup_host(address).await? {
