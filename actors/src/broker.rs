@@ -22,4 +22,5 @@ mod suspension;
 mod tests;
 
 pub use actor::{BrokerActor, BrokerArguments, BrokerMsg, BrokerState, BrokerStatus};
-pub use suspension::Suspension;
+
+pub use crate::partition::Suspension;

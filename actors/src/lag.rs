@@ -19,7 +19,7 @@ use odeon_mesh::{MAX_MESSAGE_BYTES, Mesh};
 use odeon_metadata::{MetadataImage, NO_LEADER};
 use odeon_model::{NodeId, Offset, PartitionId, TopicId, Uuid};
 
-use crate::group::{GroupHandle, GroupProgress};
+use crate::group::GroupProgress;
 use crate::node::NodeHandle;
 use crate::partition::RoutingTable;
 
@@ -94,7 +94,7 @@ pub async fn measure(node: &NodeHandle) -> Lags {
     let coordinators = node.groups.all();
     let reading = coordinators
         .iter()
-        .map(|(_, coordinator)| timeout(&*node.clock, TIMEOUT, read_groups(coordinator)));
+        .map(|(_, coordinator)| timeout(&*node.clock, TIMEOUT, coordinator.progress()));
     let (mut groups, mut lags) = (Vec::new(), Lags::default());
     for read in join_all(reading).await {
         match read {
@@ -159,19 +159,6 @@ pub async fn high_watermarks(
         found.insert((Uuid(topic), index), offset);
     }
     found
-}
-
-/// Returns `None` if the coordinator is loading or does not respond.
-pub(crate) async fn read_groups(coordinator: &GroupHandle) -> Option<Vec<GroupProgress>> {
-    let mut groups: Vec<GroupProgress> = Vec::new();
-    loop {
-        let after = groups.last().map(|group| Arc::clone(&group.id));
-        let page = coordinator.progress(after).await.ok()?;
-        if page.is_empty() {
-            return Some(groups);
-        }
-        groups.extend(page);
-    }
 }
 
 /// All partitions of the topics in which the groups have offsets.

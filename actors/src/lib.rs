@@ -1,49 +1,37 @@
-//! The actors of a node, and the state that each of them owns.
+//! The actors of a node, in layers. A module uses only those above it in this table; `cargo xtask tidy` checks that.
 //!
-//! | module | actor | state it owns |
+//! | Modules | Actors | Crate |
 //! |---|---|---|
-//! | [`controller`] | ClusterController | pending metadata changes |
-//! | [`broker`] | BrokerActor | this node's registration and replicas |
-//! | [`partition`] | PartitionLeader | a partition's log end, acknowledgements, high watermark |
-//! | [`partition::follower`] | PartitionFollower | a replica of a partition that another node leads |
-//! | [`group`] | GroupCoordinator | members, assignments, committed offsets |
-//! | [`share_partition`] | SharePartition | a share group's locks and delivery counts in one partition |
-//! | [`transaction`] | TransactionCoordinator | transactional ids, their producers and transactions |
-//! | [`coordinators`] | - | which coordinators run here, and their logs |
-//! | [`mover`] | Mover | moves of replicas between log directories |
-//! | [`storage`] | Storage | the maintenance of the log directories |
-//! | [`cleaner`] | Cleaner | compaction |
-//! | [`tiering`] | Archiver, RemoteCache | segments in remote storage |
-//! | [`internal_topics`] | - | the rules for the coordinators' topics |
-//! | [`schemas_topic`] | - | the rules for the schema registry's topic |
-//! | [`lag`] | - | the lag of consumer groups, for metrics |
-//! | [`client_metrics`] | - | which clients push which metrics |
-//! | [`quorum_guard`] | QuorumGuard | the supervision of the Raft engine |
+//! | [`internal_topics`], [`schemas_topic`], [`settings`], [`quota`], [`client_metrics`] | | `actors/controller` |
+//! | [`controller`], [`producer_ids`] | ClusterController | `actors/controller` |
+//! | [`partition`] | PartitionLeader, PartitionFollower, ReplicaFetcher | `actors/partition` |
+//! | [`storage`], [`cleaner`], [`mover`] | Storage, Cleaner, Mover | `actors/partition` |
+//! | [`coordinators`], [`group`], [`transaction`] | GroupCoordinator, TransactionCoordinator | `actors/group` |
+//! | [`tiering`], [`share_partition`] | Archiver, RemoteCache, OffsetArchiver, SharePartition | this one |
+//! | [`quorum_guard`], [`peer_links`], [`broker`] | QuorumGuard, BrokerActor | this one |
+//! | [`node`], [`lag`] | None: the handles and measurements for the network layer | this one |
 //!
-//! This crate does not parse or encode HTTP or Kafka requests.
+//! No layer parses or encodes HTTP or Kafka requests.
 
 pub mod broker;
-pub mod cleaner;
-pub mod client_metrics;
-pub mod controller;
-pub mod coordinators;
-pub mod group;
-pub mod internal_topics;
 pub mod lag;
-pub mod mover;
 pub mod node;
-pub mod partition;
 pub mod peer_links;
-pub mod producer_ids;
 pub mod quorum_guard;
-pub mod quota;
-pub mod schemas_topic;
-pub mod settings;
 pub mod share_partition;
-pub mod shell;
-pub mod storage;
 pub mod tiering;
-pub mod transaction;
 
-#[cfg(test)]
-mod test_logs;
+pub use odeon_actors_controller::{
+    client_metrics, controller, internal_topics, producer_ids, quota, schemas_topic, settings,
+    shell,
+};
+pub use odeon_actors_group::{group, transaction};
+pub use odeon_actors_partition::{cleaner, mover, partition, storage};
+
+/// The coordinators that run on a node, and the code that they share.
+pub mod coordinators {
+    pub use odeon_actors_group::coordinators::*;
+    pub use odeon_actors_group::group::GroupRouter;
+    pub use odeon_actors_group::routers::Coordinators;
+    pub use odeon_actors_group::transaction::TransactionRouter;
+}

@@ -8,24 +8,21 @@ use odeon_kernel::supervisor::Counters;
 use odeon_kernel::{Blocking, SharedClock, Waiter, Watch};
 use odeon_log::LogManager;
 use odeon_mesh::Mesh;
-use odeon_metadata::{ConfigResource, MetadataImage, NO_LEADER, PartitionImage};
-use odeon_model::config::{
-    BrokerConfig, BrokerLayers, ConfigMap, DescribedConfig, TopicConfig, describe_topic,
-};
+use odeon_metadata::{MetadataImage, NO_LEADER, PartitionImage};
+use odeon_model::config::{BrokerConfig, ConfigMap, DescribedConfig, TopicConfig};
 use odeon_model::{NodeId, PartitionId, TopicId, Uuid};
 use odeon_quorum::Quorum;
 pub use odeon_quorum::{MemberError, QuorumStatus, ReplicaId, ReplicaProgress};
 
 use crate::controller::{ControllerHandle, InternalTopic};
-use crate::coordinators::{GroupRouter, TransactionRouter};
+use crate::group::GroupRouter;
+pub use crate::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::partition::RoutingTable;
 use crate::producer_ids::ProducerIds;
 use crate::settings;
-
-/// The name of the topic that keeps the groups' state.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// The name of the topic that keeps the transactions' state.
-pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+use crate::share_partition::ShareContext;
+use crate::tiering::{RemoteStorage, TieringContext};
+use crate::transaction::TransactionRouter;
 
 /// A shared handle to a node's [`NodeParts`]. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -66,7 +63,7 @@ pub struct NodeParts {
     /// The producer ids that this node may hand out.
     pub producer_ids: Arc<ProducerIds>,
     /// Tiered storage, if the node has a store.
-    pub tiering: Option<crate::tiering::RemoteStorage>,
+    pub tiering: Option<RemoteStorage>,
     /// The event counters of this node's actors.
     pub actors: Arc<Counters>,
 }
@@ -100,20 +97,45 @@ impl NodeHandle {
 
     /// Describes all settings of a topic with these overrides, using the cluster's defaults.
     pub fn describe_topic(&self, overrides: &ConfigMap) -> Vec<DescribedConfig> {
-        let dynamic_default = self
-            .image
-            .get()
-            .config_map(&ConfigResource::default_broker());
-        let layers = BrokerLayers {
-            dynamic_default: &dynamic_default,
-            ..BrokerLayers::of_statics(&self.properties)
-        };
-        describe_topic(overrides, layers)
+        settings::describe_topic(&self.image.get(), &self.properties, overrides)
     }
 
     /// A topic's effective settings on this node.
     pub fn topic_config(&self, topic: &str) -> TopicConfig {
         settings::topic_config(&self.image.get(), self.node_id, &self.properties, topic)
+    }
+
+    /// The handles that tiered storage uses.
+    pub fn tiering_context(&self) -> TieringContext {
+        TieringContext {
+            node_id: self.node_id,
+            cluster_id: self.cluster_id.clone(),
+            incarnation_id: self.incarnation_id,
+            properties: self.properties.clone(),
+            clock: self.clock.clone(),
+            blocking: self.blocking,
+            image: self.image.clone(),
+            routing: self.routing.clone(),
+            controller: self.controller.clone(),
+            groups: self.groups.clone(),
+            quorum: self.quorum.clone(),
+        }
+    }
+
+    /// The handles that share partitions use.
+    pub fn share_context(&self) -> ShareContext {
+        ShareContext {
+            node_id: self.node_id,
+            properties: self.properties.clone(),
+            clock: self.clock.clone(),
+            blocking: self.blocking,
+            image: self.image.clone(),
+            routing: self.routing.clone(),
+            controller: self.controller.clone(),
+            groups: self.groups.clone(),
+            mesh: self.mesh.clone(),
+            tiering: self.tiering.clone(),
+        }
     }
 }
 

@@ -15,12 +15,14 @@
 
 mod actor;
 mod attempts;
+mod context;
 mod dead_letters;
 mod load;
 mod member;
 mod registry;
 mod state;
 
+pub use context::ShareContext;
 pub use dead_letters::check_dead_letter_topic;
 pub use member::{ReadSizes, ShareMember, Turn};
 pub use registry::{SharePartitions, ShareStatistics};

@@ -7,6 +7,7 @@ mod archiver;
 mod cache;
 mod chunks;
 mod commit;
+mod context;
 mod deletion;
 mod envelope;
 mod error;
@@ -32,6 +33,7 @@ mod upload;
 mod worker;
 
 pub use commit::RemotePartition;
+pub use context::TieringContext;
 pub use error::TieringError;
 pub use fuzz::fuzz_objects;
 pub use handle::{RemoteStorage, TieringCounters};

@@ -127,7 +127,7 @@ fn report(
         lost_tail: log.lost_tail(),
         is_corrupt: log.damage().is_some(),
         is_verified,
-        has_conflict: followed.view.loss.conflict().is_some(),
+        has_conflict: followed.view.has_conflict(),
     };
     let has_leader = image.partition_by_id(topic_id, partition)?.has_leader();
     (!has_leader || report.has_conflict || !report.is_whole()).then_some(report)

@@ -14,44 +14,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use odeon_mesh::{LinkEvent, MAX_MESSAGE_BYTES, MeshError, decode, encode, handler};
-use odeon_metadata::{MetadataImage, PartitionImage};
+use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
 
 use super::actor::BrokerArguments;
 use super::reconcile::{Action, Which};
-use crate::partition::RoutingTable;
+use crate::partition::{RoutingTable, Suspension};
 use crate::settings::liveness;
 
 /// A mesh service. If the caller is fenced or unregistered, it returns the index of the metadata that shows this.
 const FENCED_AT: &str = "fenced-at";
 /// How often a broker without a session asks the other brokers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-
-/// Why a broker has stopped replicas that its metadata assigns to it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Suspension {
-    /// The controller has removed this broker from every ISR that has other members.
-    DiskHung,
-    /// Neither the controller nor these brokers respond, so they may have taken over.
-    Unreachable(BTreeSet<NodeId>),
-    /// Another broker has newer metadata, in which this broker is fenced.
-    Fenced,
-}
-
-impl Suspension {
-    /// Whether broker `own` must stop its replica of `partition`.
-    pub fn covers(&self, own: NodeId, partition: &PartitionImage) -> bool {
-        match self {
-            Self::Fenced => true,
-            Self::DiskHung => partition.isr != [own],
-            Self::Unreachable(brokers) if partition.leader == own => {
-                let mut successors = partition.isr.iter().chain(&partition.elr);
-                successors.any(|id| brokers.contains(id))
-            }
-            Self::Unreachable(brokers) => brokers.contains(&partition.leader),
-        }
-    }
-}
 
 /// For each running replica that is now suspended, the action that starts it again.
 pub(super) fn actions(own: NodeId, routing: &RoutingTable, image: &MetadataImage) -> Vec<Action> {

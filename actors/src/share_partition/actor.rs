@@ -28,7 +28,7 @@ use super::state::{
     Acknowledgement, Acquired, DeadLetter, Deliveries, Demand, Owner, Scan, not_locked,
 };
 use crate::controller::Refusal;
-use crate::coordinators::time::{Alarm, Now};
+use crate::coordinators::{Alarm, Now};
 use crate::group::share::StateVersion;
 
 /// How long an actor with unfinished records outlives its last member. In-flight batches are not stored, and a

@@ -17,9 +17,9 @@ use tokio::sync::Semaphore;
 use super::member::ShareView;
 use super::state::DeadLetter;
 use crate::controller::NewTopic;
-use crate::node::NodeHandle;
 use crate::partition::PartitionView;
 use crate::settings::validation_rules;
+use crate::share_partition::ShareContext;
 
 mod batch;
 mod transfer;
@@ -38,7 +38,7 @@ const ENABLE_KEY: &str = "errors.deadletterqueue.group.enable";
 ///
 /// # Errors
 /// A sentence that names the setting which prevents it.
-pub fn check_dead_letter_topic(node: &NodeHandle, name: &str) -> Result<(), String> {
+pub fn check_dead_letter_topic(node: &ShareContext, name: &str) -> Result<(), String> {
     const PREFIX_KEY: &str = "errors.deadletterqueue.topic.name.prefix";
     let prefix = node.broker_text(PREFIX_KEY).unwrap_or_default();
     if !name.starts_with(&prefix) {
@@ -57,7 +57,7 @@ pub fn check_dead_letter_topic(node: &NodeHandle, name: &str) -> Result<(), Stri
 /// Writes the dead letters of all share partitions of a node.
 #[derive(Debug)]
 pub(super) struct DeadLetterWriter {
-    node: NodeHandle,
+    node: ShareContext,
     transfer: Arc<Transfer>,
     attempts: Semaphore,
     /// One attempt at a time may decompress records.
@@ -67,7 +67,7 @@ pub(super) struct DeadLetterWriter {
 
 impl DeadLetterWriter {
     /// Creates the writer, and accepts the batches of other nodes.
-    pub(super) fn serve(node: NodeHandle) -> Self {
+    pub(super) fn serve(node: ShareContext) -> Self {
         Self {
             transfer: Transfer::serve(node.clone()),
             node,

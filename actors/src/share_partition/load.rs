@@ -13,8 +13,8 @@ use super::member::ShareView;
 use super::registry::SharePartitions;
 use super::state::Deliveries;
 use crate::group::share::StateVersion;
-use crate::node::NodeHandle;
 use crate::partition::PartitionView;
+use crate::share_partition::ShareContext;
 
 /// How long after the start of a successful write an actor may deliver records. A successor waits this long after its
 /// load has fenced such writes, so a deposed leader cannot deliver what the successor has finished.
@@ -73,7 +73,7 @@ pub(super) async fn load(
 }
 
 async fn first_offset(
-    node: &NodeHandle,
+    node: &ShareContext,
     log: &Arc<PartitionView>,
     reset: ShareOffsetReset,
 ) -> Result<Offset, String> {

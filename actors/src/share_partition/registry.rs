@@ -18,9 +18,9 @@ use super::dead_letters::DeadLetterWriter;
 use super::member::{ShareMember, ShareView};
 use super::state::Deliveries;
 use crate::group::share::{ShareKey, ShareStateStore};
-use crate::node::NodeHandle;
 use crate::partition::PartitionView;
 use crate::settings::group_config;
+use crate::share_partition::ShareContext;
 
 /// Totals over the share partitions of a node.
 #[derive(Debug, Clone, Copy)]
@@ -44,7 +44,7 @@ pub struct ShareStatistics {
 /// Finds or starts the actor of a group and a partition.
 #[derive(Debug)]
 pub struct SharePartitions {
-    pub(super) node: NodeHandle,
+    pub(super) node: ShareContext,
     pub(super) store: ShareStateStore,
     pub(super) dead_letters: DeadLetterWriter,
     pub(super) acknowledged: [AtomicI64; 4],
@@ -57,7 +57,7 @@ pub struct SharePartitions {
 
 impl SharePartitions {
     /// Creates an empty registry, and accepts dead letters from other nodes.
-    pub fn new(node: NodeHandle) -> Arc<Self> {
+    pub fn new(node: ShareContext) -> Arc<Self> {
         Arc::new(Self {
             store: ShareStateStore {
                 mesh: node.mesh.clone(),

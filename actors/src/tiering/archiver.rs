@@ -20,8 +20,8 @@ use super::handle::Published;
 use super::throttle::Throttle;
 use super::worker::Worker;
 use super::{RemoteStorage, deletion, store_check};
-use crate::node::NodeHandle;
 use crate::partition::{PartitionView, Route};
+use crate::tiering::TieringContext;
 
 const TICK: Duration = Duration::from_secs(1);
 /// The shortest time between two ticks, while this node becomes the leader of many partitions.
@@ -39,7 +39,7 @@ impl ractor::Message for Tick {}
 /// What the workers share.
 #[derive(Debug)]
 pub(super) struct Context {
-    pub(super) node: NodeHandle,
+    pub(super) node: TieringContext,
     pub(super) storage: RemoteStorage,
     pub(super) uploads: Throttle,
     /// Limits all other work, so that a new leader's manifest never waits behind uploads.
@@ -154,7 +154,7 @@ impl ArchiverState {
     }
 }
 
-async fn send_ticks(node: NodeHandle, archiver: ActorRef<Tick>) {
+async fn send_ticks(node: TieringContext, archiver: ActorRef<Tick>) {
     let mut added = Waiter::new();
     added.register(&node.routing.added);
     loop {
@@ -168,7 +168,7 @@ async fn send_ticks(node: NodeHandle, archiver: ActorRef<Tick>) {
 impl Actor for Archiver {
     type Msg = Tick;
     type State = ArchiverState;
-    type Arguments = (NodeHandle, RemoteStorage);
+    type Arguments = (TieringContext, RemoteStorage);
 
     async fn pre_start(
         &self,

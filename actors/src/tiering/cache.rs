@@ -24,8 +24,8 @@ use super::chunks::{CHUNK_BYTES, Chunk, Chunks, Key, State};
 use super::span::{Downloaded, Span};
 use super::throttle::Throttle;
 use super::{Manifest, RemoteSegment, RemoteStorage, SegmentMeta, StoreError, TieringError};
-use crate::node::NodeHandle;
 use crate::partition::PartitionView;
+use crate::tiering::TieringContext;
 
 const TICK: Duration = Duration::from_secs(1);
 const READ_AHEAD_BYTES: usize = 4 * CHUNK_BYTES;
@@ -314,7 +314,7 @@ impl Cache {
 impl Actor for RemoteCache {
     type Msg = Tick;
     type State = CacheState;
-    type Arguments = (NodeHandle, RemoteStorage);
+    type Arguments = (TieringContext, RemoteStorage);
 
     async fn pre_start(
         &self,

@@ -12,14 +12,14 @@ use odeon_model::{LeaderEpoch, PartitionId, TopicId, Uuid};
 
 use super::{RemotePartition, RemoteStorage, SharedStore, TieringError};
 use crate::controller::remote_deletions;
-use crate::node::NodeHandle;
+use crate::tiering::TieringContext;
 
 /// The time between two passes over a topic, and before a retry.
 const PAUSE: Duration = Duration::from_secs(2);
 const CONCURRENT_TOPICS: usize = 8;
 
 /// Performs the recorded deletions, indefinitely.
-pub(super) async fn run(node: NodeHandle, storage: RemoteStorage) {
+pub(super) async fn run(node: TieringContext, storage: RemoteStorage) {
     let mut changed = Waiter::new();
     changed.register(node.image.signal());
     loop {
@@ -48,7 +48,7 @@ pub(super) async fn run(node: NodeHandle, storage: RemoteStorage) {
     }
 }
 
-fn assigned(node: &NodeHandle) -> Vec<(TopicId, Uuid)> {
+fn assigned(node: &TieringContext) -> Vec<(TopicId, Uuid)> {
     let image = node.image.get();
     let lowest = image
         .brokers()
@@ -62,7 +62,7 @@ fn assigned(node: &NodeHandle) -> Vec<(TopicId, Uuid)> {
 }
 
 async fn complete(
-    node: &NodeHandle,
+    node: &TieringContext,
     storage: &RemoteStorage,
     topic: (TopicId, Uuid),
 ) -> Result<(), TieringError> {

@@ -14,8 +14,8 @@ use odeon_model::{LeaderEpoch, Offset, PartitionId, TieredStats, TopicId, Uuid};
 use super::archiver::Archiver;
 use super::cache::{Cache, RemoteCache};
 use super::{Manifest, RemotePartition, SegmentMeta, SharedStore, TieringError};
-use crate::node::NodeHandle;
 use crate::partition::{Archived, PartitionView};
+use crate::tiering::TieringContext;
 
 /// A node's remote storage. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -77,7 +77,7 @@ impl RemoteStorage {
     }
 
     /// Returns the Archiver and the RemoteCache, for their supervisor.
-    pub fn children(&self, node: &NodeHandle) -> Vec<ChildSpec> {
+    pub fn children(&self, node: &TieringContext) -> Vec<ChildSpec> {
         let arguments = (node.clone(), self.clone());
         let archiver = ChildSpec::actor(
             "Archiver",

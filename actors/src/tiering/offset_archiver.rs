@@ -18,8 +18,7 @@ use super::group_offsets::GroupOffsets;
 use super::{SharedStore, TieringError, envelope};
 use crate::controller::owner_of;
 use crate::group::GroupProgress;
-use crate::lag::read_groups;
-use crate::node::NodeHandle;
+use crate::tiering::TieringContext;
 
 /// The checksum of each object of one coordinator, by key. It is `None` if the last write has an unknown outcome.
 type Written = BTreeMap<String, Option<u64>>;
@@ -27,7 +26,7 @@ type Written = BTreeMap<String, Option<u64>>;
 /// The actor.
 #[derive(Debug, Clone)]
 pub struct OffsetArchiver {
-    node: NodeHandle,
+    node: TieringContext,
     store: SharedStore,
 }
 
@@ -39,7 +38,7 @@ impl ractor::Message for Panicked {}
 
 impl OffsetArchiver {
     /// Describes the actor to its supervisor.
-    pub fn child_spec(node: &NodeHandle, store: &SharedStore) -> ChildSpec {
+    pub fn child_spec(node: &TieringContext, store: &SharedStore) -> ChildSpec {
         let slot = Slot::new(node.clock.clone());
         let actor = Self {
             node: node.clone(),
@@ -69,7 +68,7 @@ impl OffsetArchiver {
             for (partition, coordinator) in coordinators {
                 // Taken first, so that a deleted topic's offsets are not stored for a new topic of the same name.
                 let image = self.node.image.get();
-                let Some(groups) = read_groups(&coordinator).await else {
+                let Some(groups) = coordinator.progress().await else {
                     continue;
                 };
                 let objects = objects(&image, partition, groups);

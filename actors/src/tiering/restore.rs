@@ -19,7 +19,7 @@ use super::{
     Manifest, RemotePartition, RemoteSegment, SharedStore, TieringError, TopicFile, envelope,
 };
 use crate::controller::{NewTopic, TopicOrigin, owner_of};
-use crate::node::NodeHandle;
+use crate::tiering::TieringContext;
 
 mod configs;
 mod message;
@@ -33,13 +33,6 @@ type Result<T> = std::result::Result<T, TieringError>;
 
 fn other(reason: impl ToString) -> TieringError {
     TieringError::Other(reason.to_string())
-}
-
-fn store_of(node: &NodeHandle) -> Result<&SharedStore> {
-    let store = node.tiering.as_ref().map(|tiering| tiering.store());
-    store.ok_or_else(|| {
-        other("the broker has no tiered storage; start it with the settings of the store")
-    })
 }
 
 /// Makes `count` requests, a few at a time, and returns their results in order.
@@ -66,9 +59,8 @@ async fn topic_file(store: &SharedStore, id: TopicId) -> Result<TopicFile> {
 /// Lists the topics in the store.
 ///
 /// # Errors
-/// The node has no store, or a request to it fails.
-pub async fn list(node: &NodeHandle) -> Result<Listing> {
-    let store = store_of(node)?;
+/// A request to the store fails.
+pub async fn list(store: &SharedStore) -> Result<Listing> {
     let names = store.list("").await?;
     let ids: Vec<TopicId> = names.iter().filter_map(|name| name.parse().ok()).collect();
     let entries = concurrently(ids.len(), |index| listed(store, ids[index]).boxed()).await?;
@@ -98,11 +90,12 @@ async fn partition_count(store: &SharedStore, id: TopicId) -> Result<PartitionId
 ///
 /// # Errors
 /// An object that the leaders need is missing or corrupt, a request fails, or the controller rejects the topic.
-pub async fn restore(node: &NodeHandle, options: &RestoreOptions) -> Result<StoredTopic> {
-    let (store, id) = (
-        store_of(node)?,
-        options.id.parse::<TopicId>().map_err(other)?,
-    );
+pub async fn restore(
+    node: &TieringContext,
+    store: &SharedStore,
+    options: &RestoreOptions,
+) -> Result<StoredTopic> {
+    let id = options.id.parse::<TopicId>().map_err(other)?;
     let file = topic_file(store, id).await?;
     let count = file.partitions.max(partition_count(store, id).await?);
     if count > MAX_PARTITIONS {
@@ -180,7 +173,7 @@ fn plan(
 
 /// All brokers of a cluster choose the same owner, so that concurrent restores agree. Two clusters may have the same
 /// id, but the ids of their voters' directories are random.
-fn new_owner(node: &NodeHandle, id: TopicId) -> Uuid {
+fn new_owner(node: &TieringContext, id: TopicId) -> Uuid {
     let directory = node
         .quorum
         .status()
@@ -198,7 +191,7 @@ fn new_owner(node: &NodeHandle, id: TopicId) -> Uuid {
 }
 
 async fn create(
-    node: &NodeHandle,
+    node: &TieringContext,
     topic: &StoredTopic,
     origin: TopicOrigin,
     owner: Uuid,

@@ -10,13 +10,13 @@ use odeon_kernel::locks::lock;
 use odeon_model::NodeId;
 
 use super::{RemoteStorage, Store, StoreError, TieringError};
-use crate::node::NodeHandle;
+use crate::tiering::TieringContext;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Checks the store until it passes, and again whenever the set of unfenced brokers changes.
-pub(super) async fn run(node: NodeHandle, storage: RemoteStorage) {
+pub(super) async fn run(node: TieringContext, storage: RemoteStorage) {
     let mut changed = Waiter::new();
     changed.register(node.image.signal());
     let mut logged_at: Option<Duration> = None;
@@ -49,7 +49,7 @@ pub(super) async fn run(node: NodeHandle, storage: RemoteStorage) {
 }
 
 /// Returns this broker and the other unfenced ones.
-fn brokers(node: &NodeHandle) -> Vec<NodeId> {
+fn brokers(node: &TieringContext) -> Vec<NodeId> {
     let image = node.image.get();
     let others = image
         .brokers()

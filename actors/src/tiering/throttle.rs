@@ -4,13 +4,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::node::NodeHandle;
 use crate::quota::BrokerQuota;
+use crate::tiering::TieringContext;
 
 /// The limits of either uploads or downloads.
 #[derive(Debug)]
 pub(super) struct Throttle {
-    node: NodeHandle,
+    node: TieringContext,
     concurrency_setting: &'static str,
     concurrency: AtomicUsize,
     permits: Semaphore,
@@ -21,7 +21,7 @@ pub(super) struct Throttle {
 
 impl Throttle {
     pub(super) fn new(
-        node: &NodeHandle,
+        node: &TieringContext,
         concurrency_setting: &'static str,
         rate_setting: &'static str,
     ) -> Self {

@@ -11,7 +11,7 @@ use odeon_model::config::{ConfigSource, REMOTE_OWNER};
 use serde::{Deserialize, Serialize};
 
 use super::{Store, StoreError, TieringError, envelope};
-use crate::node::NodeHandle;
+use crate::tiering::TieringContext;
 
 const BYTES_MAX: u64 = 1 << 20;
 
@@ -44,12 +44,15 @@ impl TopicFile {
     }
 
     /// Describes a topic as the metadata has it now.
-    pub(super) fn describe(node: &NodeHandle, topic_id: TopicId) -> Option<Self> {
+    pub(super) fn describe(node: &TieringContext, topic_id: TopicId) -> Option<Self> {
         let image = node.image.get();
         let topic = image.topic_by_id(topic_id)?;
         let first = topic.partition(0)?;
-        let mut settings =
-            node.describe_topic(&image.config_map(&ConfigResource::topic(topic.name.clone())));
+        let mut settings = crate::settings::describe_topic(
+            &image,
+            &node.properties,
+            &image.config_map(&ConfigResource::topic(topic.name.clone())),
+        );
         settings
             .retain(|one| one.source != ConfigSource::DefaultConfig && one.name != REMOTE_OWNER);
         Some(Self {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_actors::broker::{BrokerArguments, BrokerStatus};
-use odeon_actors::controller::{self, ControllerArguments, ControllerHandle, ControllerLink};
+use odeon_actors::controller::{self, ControllerHandle, ControllerLink};
 use odeon_actors::coordinators::Coordinators;
 use odeon_actors::node::{NodeHandle, NodeParts};
 use odeon_actors::partition::{IsrChanger, RoutingTable};
@@ -25,7 +25,7 @@ use odeon_gateway::telemetry::Telemetry;
 use odeon_gateway::tls::TlsListeners;
 use odeon_gateway::{GatewayState, Listener, ListenerConfig, Listening};
 use odeon_kernel::supervisor::{
-    Backoff, ChildSpec, Counters, Restart, RootSupervisor, Strategy, Supervisor, SupervisorHandle,
+    Backoff, ChildSpec, Restart, RootSupervisor, Strategy, Supervisor, SupervisorHandle,
     SupervisorOptions,
 };
 use odeon_kernel::{Blocking, ByteBudget, Rng, SharedClock, Slot, View, Watch, watch};
@@ -48,7 +48,7 @@ mod ground;
 mod roles;
 
 use ground::ground;
-use roles::{Roles, endpoints};
+use roles::{endpoints, roles};
 
 /// Request bytes in flight on one connection; a larger frame is admitted alone.
 const CONNECTION_BYTES: usize = 2 << 20;
@@ -101,94 +101,22 @@ pub(super) async fn start_tree(
     connect: Option<Prepared>,
     life: watch::Receiver<()>,
 ) -> Result<RunningTree, NodeError> {
-    let clock = parts.clock.clone();
+    let clock = &parts.clock;
     let new_handle = || SupervisorHandle::new(clock.clone());
-    let counters: Arc<Counters> = Arc::default();
-    let (replicas, coordinators) = (new_handle(), new_handle());
-    let link = ControllerLink {
-        mesh: parts.mesh.clone(),
-        role: parts.quorum.role(),
-        image: parts.image.clone(),
-        clock: clock.clone(),
-        rng: parts.rng.clone(),
-    };
-    let controller = ControllerHandle::new(Slot::new(clock.clone()), link);
-    controller::serve(&*parts.mesh, controller.slot().clone());
-    let producer_ids: Arc<ProducerIds> = Arc::default();
-    let coordinating =
-        self::coordinators::coordinators(&parts, &controller, &producer_ids, &coordinators);
-    // A node that is not a broker has nothing to wait for.
-    let is_broker = parts.config.roles.broker;
-    let status = Arc::new(View::new(BrokerStatus {
-        broker_epoch: -1,
-        unfenced: !is_broker,
-        may_stop: !is_broker,
-        disk_hung: false,
-        rejection: None,
-    }));
-    let stopping = Arc::new(watch::Sender::new(false));
-    let watch = status.watch();
-    let handle = NodeHandle::new(NodeParts {
-        node_id: parts.config.node_id,
-        cluster_id: parts.cluster_id.clone(),
-        incarnation_id: parts.incarnation_id,
-        config: parts.config.clone(),
-        properties: parts.config.properties.clone(),
-        clock: clock.clone(),
-        blocking: parts.blocking,
-        image: parts.image.clone(),
-        routing: parts.routing.clone(),
-        controller: controller.clone(),
-        groups: coordinating.groups.clone(),
-        transactions: coordinating.transactions.clone(),
-        logs: parts.logs.clone(),
-        quorum: parts.quorum.clone(),
-        mesh: parts.mesh.clone(),
-        producer_ids,
-        tiering: parts.tiering.clone(),
-        actors: counters.clone(),
-    });
+    let coordinators = new_handle();
+    let handle = node_handle(&parts, &coordinators);
     let gateway = Arc::new(gateway_state(&parts, handle.clone()));
     acls::load_after_catching_up(&gateway, life.clone());
     let properties = &parts.config.properties;
-    let quotas = ReplicationQuotas::new(parts.config.node_id, &parts.image, properties, &clock);
+    let quotas = ReplicationQuotas::new(parts.config.node_id, &parts.image, properties, clock);
     let options =
-        |name: &str| SupervisorOptions::new(name, clock.clone()).counters(counters.clone());
-    let broker = broker_arguments(
-        &parts,
-        &controller,
-        &replicas,
-        coordinating,
-        &quotas,
-        status,
-        stopping.clone(),
-    );
-    let roles = {
-        let parts = Roles {
-            broker,
-            is_broker,
-            node: handle.clone(),
-            controller: controller_arguments(&parts, &controller),
-            controller_handle: controller,
-            replicas: replicas.clone(),
-            coordinators: coordinators.clone(),
-            shares: gateway.shares.supervisor().clone(),
-            system: parts.system.clone(),
-            counters: counters.clone(),
-        };
-        Supervisor::child(
-            &new_handle(),
-            options("Roles"),
-            Restart::Permanent,
-            move || parts.children(),
-        )
-    };
-    let ground = ground(
-        &parts,
-        &quotas,
-        options("Ground").intensity(3, Duration::from_secs(60)),
-        &new_handle(),
-    );
+        |name: &str| SupervisorOptions::new(name, clock.clone()).counters(handle.actors.clone());
+    let broker = broker_arguments(&parts, &handle, &quotas);
+    let watch = broker.status.watch();
+    let stopping = broker.stopping.clone();
+    let roles = roles(&parts, &gateway, broker, coordinators, options("Roles"));
+    let ground_options = options("Ground").intensity(3, Duration::from_secs(60));
+    let ground = ground(&parts, &quotas, ground_options, &new_handle());
     // The root is needed by the console below it: its handle is known before it runs.
     let (root_handle, edge_handle) = (new_handle(), new_handle());
     let application = Application::new(&parts.actors, &gateway, &life);
@@ -216,24 +144,54 @@ pub(super) async fn start_tree(
     let root = Supervisor::start_root_as(root_handle, node, vec![ground, roles, edge])
         .await
         .map_err(|error| NodeError::Failed(error.to_string()))?;
-    let listeners = parts
-        .bound
-        .iter()
-        .map(|bound| (bound.listener.name.clone(), bound.listening.address()))
-        .collect();
-    let console = parts.console.as_ref().map(Listening::address);
+    let address = |bound: &Bound| (bound.listener.name.clone(), bound.listening.address());
     Ok(RunningTree {
         handle,
         gateway,
         metrics,
         application,
         root,
-        listeners,
-        console,
+        listeners: parts.bound.iter().map(address).collect(),
+        console: parts.console.as_ref().map(Listening::address),
         connect,
         registry,
         status: watch,
         stopping,
+    })
+}
+
+/// Creates the handles of the node's actors, before the actors run. `supervisor` will have the coordinators.
+fn node_handle(parts: &TreeArguments, supervisor: &SupervisorHandle) -> NodeHandle {
+    let link = ControllerLink {
+        mesh: parts.mesh.clone(),
+        role: parts.quorum.role(),
+        image: parts.image.clone(),
+        clock: parts.clock.clone(),
+        rng: parts.rng.clone(),
+    };
+    let controller = ControllerHandle::new(Slot::new(parts.clock.clone()), link);
+    controller::serve(&*parts.mesh, controller.slot().clone());
+    let producer_ids: Arc<ProducerIds> = Arc::default();
+    let coordinating = coordinators::coordinators(parts, &controller, &producer_ids, supervisor);
+    NodeHandle::new(NodeParts {
+        node_id: parts.config.node_id,
+        cluster_id: parts.cluster_id.clone(),
+        incarnation_id: parts.incarnation_id,
+        config: parts.config.clone(),
+        properties: parts.config.properties.clone(),
+        clock: parts.clock.clone(),
+        blocking: parts.blocking,
+        image: parts.image.clone(),
+        routing: parts.routing.clone(),
+        controller,
+        groups: coordinating.groups,
+        transactions: coordinating.transactions,
+        logs: parts.logs.clone(),
+        quorum: parts.quorum.clone(),
+        mesh: parts.mesh.clone(),
+        producer_ids,
+        tiering: parts.tiering.clone(),
+        actors: Arc::default(),
     })
 }
 
@@ -246,7 +204,7 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
     GatewayState {
         peer_links: PeerLinks::start(parts.mesh.clone(), parts.clock.clone()),
         registry: odeon_registry::Registry::new(node.clone()),
-        shares: odeon_actors::share_partition::SharePartitions::new(node.clone()),
+        shares: odeon_actors::share_partition::SharePartitions::new(node.share_context()),
         share_sessions: Default::default(),
         node,
         tls: parts.tls.clone(),
@@ -274,31 +232,20 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
     }
 }
 
-fn controller_arguments(
-    parts: &TreeArguments,
-    controller: &ControllerHandle,
-) -> ControllerArguments {
-    ControllerArguments {
-        quorum: parts.quorum.clone(),
-        mesh: parts.mesh.clone(),
-        controller: controller.clone(),
-        image: parts.image.clone(),
-        config: parts.config.clone(),
-        clock: parts.clock.clone(),
-        rng: parts.rng.clone(),
-        first_users: parts.sasl.first_users.clone(),
-    }
-}
-
 fn broker_arguments(
     parts: &TreeArguments,
-    controller: &ControllerHandle,
-    replicas: &SupervisorHandle,
-    coordinators: Coordinators,
+    node: &NodeHandle,
     quotas: &ReplicationQuotas,
-    status: Arc<View<BrokerStatus>>,
-    stopping: Arc<watch::Sender<bool>>,
 ) -> BrokerArguments {
+    // A node that is not a broker has nothing to wait for.
+    let is_broker = parts.config.roles.broker;
+    let status = Arc::new(View::new(BrokerStatus {
+        broker_epoch: -1,
+        unfenced: !is_broker,
+        may_stop: !is_broker,
+        disk_hung: false,
+        rejection: None,
+    }));
     BrokerArguments {
         data: tokio::runtime::Handle::current(),
         node_id: parts.config.node_id,
@@ -309,25 +256,28 @@ fn broker_arguments(
         properties: parts.config.properties.clone(),
         image: parts.image.clone(),
         mesh: parts.mesh.clone(),
-        controller: controller.clone(),
+        controller: node.controller.clone(),
         logs: parts.logs.clone(),
         routing: parts.routing.clone(),
-        replicas: replicas.clone(),
+        replicas: SupervisorHandle::new(parts.clock.clone()),
         fetchers: Arc::default(),
         tiering: parts.tiering.clone(),
         quotas: quotas.clone(),
         changer: IsrChanger::new(
             parts.config.node_id,
-            controller.clone(),
+            node.controller.clone(),
             parts.image.clone(),
             parts.clock.clone(),
         ),
         hung_dirs: parts.health.hung_dirs.subscribe(),
         leases: Arc::default(),
         rng: parts.rng.clone(),
-        coordinators,
+        coordinators: Coordinators {
+            groups: node.groups.clone(),
+            transactions: node.transactions.clone(),
+        },
         status,
-        stopping,
+        stopping: Arc::new(watch::Sender::new(false)),
         blocking: parts.blocking,
         clock: parts.clock.clone(),
     }
@@ -352,22 +302,7 @@ fn edge(
         (bound.listener.name.clone(), arguments)
     };
     let arguments: Vec<_> = parts.bound.iter().map(listener).collect();
-    let sources = Sources {
-        metrics,
-        clients: {
-            let gateway = gateway.clone();
-            Arc::new(move || {
-                let now = gateway.node.clock.monotonic();
-                gateway.telemetry.prometheus(now)
-            })
-        },
-        problem: {
-            let health = parts.health.clone();
-            Arc::new(move || health.problem(&status.get()))
-        },
-        tree: root.clone(),
-        may_kill: parts.config.developer_kill_actors,
-    };
+    let sources = sources(parts, gateway.clone(), metrics, root, status);
     let agent = NodeAgent::start(gateway, root.clone());
     let console = parts.console.as_ref().map(|listening| ConsoleArguments {
         agent,
@@ -410,6 +345,24 @@ fn edge(
             .chain(application.child_spec(&options))
             .collect()
     })
+}
+
+/// What the console reports.
+fn sources(
+    parts: &TreeArguments,
+    gateway: Arc<GatewayState>,
+    metrics: Metrics,
+    root: &SupervisorHandle,
+    status: Watch<BrokerStatus>,
+) -> Sources {
+    let health = parts.health.clone();
+    Sources {
+        metrics,
+        clients: Arc::new(move || gateway.telemetry.prometheus(gateway.node.clock.monotonic())),
+        problem: Arc::new(move || health.problem(&status.get())),
+        tree: root.clone(),
+        may_kill: parts.config.developer_kill_actors,
+    }
 }
 
 fn listener_config(gateway: &GatewayState, bound: &Bound) -> ListenerConfig {

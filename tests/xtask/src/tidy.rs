@@ -2,7 +2,7 @@
 //!
 //! | check | rule |
 //! |---|---|
-//! | layers | a layer of `odeon-log` or `odeon-connect` uses only the layers below it |
+//! | layers | a layer of `odeon-actors`, `odeon-log` or `odeon-connect` uses only the layers below it |
 //! | dependencies | every published crate is listed here and uses only the crates listed for it |
 //! | features | `cargo run` and the tests of one crate use the libraries that the whole workspace is built with |
 //! | locations | no new top-level entries; no `mod.rs` |
@@ -36,9 +36,50 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("odeon-quorum", &["kernel", "mesh", "model"]),
     (
-        "odeon-actors",
+        "odeon-actors-controller",
         &[
             "quorum", "metadata", "log", "mesh", "records", "kernel", "schema", "model",
+        ],
+    ),
+    (
+        "odeon-actors-partition",
+        &[
+            "actors-controller",
+            "metadata",
+            "log",
+            "mesh",
+            "records",
+            "kernel",
+            "model",
+        ],
+    ),
+    (
+        "odeon-actors-group",
+        &[
+            "actors-partition",
+            "actors-controller",
+            "metadata",
+            "mesh",
+            "records",
+            "kernel",
+            "schema",
+            "model",
+        ],
+    ),
+    (
+        "odeon-actors",
+        &[
+            "actors-group",
+            "actors-partition",
+            "actors-controller",
+            "quorum",
+            "metadata",
+            "log",
+            "mesh",
+            "records",
+            "kernel",
+            "schema",
+            "model",
         ],
     ),
     (
@@ -138,13 +179,24 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// The top-level modules of some crates, lowest first. A module may use itself and those before it.
-const LAYERS: &[(&str, &str)] = &[
+const LAYERS: &[(&[&str], &str)] = &[
     (
-        "actors/log/src/",
+        &[
+            "actors/controller/src/",
+            "actors/partition/src/",
+            "actors/group/src/",
+            "actors/src/",
+        ],
+        "refusal schemas_topic internal_topics settings quota pattern client_metrics shell controller producer_ids \
+         test_logs partition storage cleaner mover coordinators group transaction routers tiering share_partition \
+         quorum_guard peer_links broker node lag",
+    ),
+    (
+        &["actors/log/src/"],
         "config lease error format file_io partition directories tools",
     ),
     (
-        "actors/connect/src/",
+        &["actors/connect/src/"],
         "limits access api tls connectors registry failure plugin providers config reference authorization topics \
          positions control host shared rights task worker rest",
     ),
@@ -272,10 +324,15 @@ fn crate_dependencies<'a>(
 /// Checks the paths that start at the root of a layered crate. A re-export such as `crate::Log` is rejected too,
 /// because it hides the layer that it comes from.
 fn layers(name: &str, text: &str, faults: &mut Vec<String>) {
-    let Some((root, order)) = LAYERS.iter().find(|(root, _)| name.starts_with(root)) else {
+    let Some((path, order)) = LAYERS.iter().find_map(|(roots, order)| {
+        Some((
+            roots.iter().find_map(|root| name.strip_prefix(root))?,
+            order,
+        ))
+    }) else {
         return;
     };
-    let (path, order) = (&name[root.len()..], order.split(' ').collect::<Vec<_>>());
+    let order: Vec<_> = order.split(' ').collect();
     let module = path.split(['/', '.']).next().unwrap_or_default();
     if matches!(module, "lib" | "tests") {
         return;
@@ -437,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_layer_may_use_only_lower_layers() {
+    fn a_layer_may_use_only_lower_layers() {
         for (file, text, expected) in [
             ("partition/log.rs", "use crate::format::names;", 0),
             ("format/scan.rs", "/// See [`crate::Log`].", 0),
@@ -446,9 +503,17 @@ mod tests {
             ("format/scan.rs", "use super::super::partition::log;", 1),
             ("format/scan.rs", "let log = crate::Log::new();", 1),
             ("misc.rs", "", 1),
+            ("/src/tiering/read.rs", "use crate::partition::Route;", 0),
+            ("/src/tiering/read.rs", "use crate::node::NodeHandle;", 1),
+            ("/group/src/group.rs", "use crate::transaction::child;", 1),
         ] {
             let mut faults = Vec::new();
-            layers(&format!("actors/log/src/{file}"), text, &mut faults);
+            let root = if file.starts_with('/') {
+                ""
+            } else {
+                "/log/src/"
+            };
+            layers(&format!("actors{root}{file}"), text, &mut faults);
             assert_eq!(faults.len(), expected, "{file}: {text}: {faults:?}");
         }
     }

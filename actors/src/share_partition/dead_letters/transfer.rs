@@ -17,8 +17,8 @@ use odeon_records::{ValidationRules, validate};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
-use crate::node::NodeHandle;
 use crate::partition::{Acks, Origin};
+use crate::share_partition::ShareContext;
 
 const SERVICE: &str = "share-dead-letters";
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -37,13 +37,13 @@ struct Piece {
 
 #[derive(Debug)]
 pub(super) struct Transfer {
-    node: NodeHandle,
+    node: ShareContext,
     sending_pieces: Semaphore,
     incomplete: Mutex<BTreeMap<NodeId, Vec<u8>>>,
 }
 
 impl Transfer {
-    pub(super) fn serve(node: NodeHandle) -> Arc<Self> {
+    pub(super) fn serve(node: ShareContext) -> Arc<Self> {
         let transfer = Arc::new(Self {
             node,
             sending_pieces: Semaphore::new(1),

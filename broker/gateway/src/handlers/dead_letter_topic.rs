@@ -40,5 +40,5 @@ pub(super) fn check(
             "Dead letter topics need share.version 2.".to_owned(),
         ));
     }
-    check_dead_letter_topic(context.node(), name).map_err(invalid)
+    check_dead_letter_topic(&context.node().share_context(), name).map_err(invalid)
 }

@@ -44,16 +44,20 @@ async fn respond(context: &RequestContext, json: &[u8]) -> Result<Value, String>
     if json.len() > MAX_REQUEST_BYTES {
         return Err(format!("the request exceeds {MAX_REQUEST_BYTES} bytes"));
     }
+    let node = context.node();
+    let store = node.tiering.as_ref().map(|tiering| tiering.store());
+    let store =
+        store.ok_or("the broker has no tiered storage; start it with the settings of the store")?;
     let request = serde_json::from_slice::<RestoreRequest>(json);
     let result = match request.map_err(|error| format!("invalid request: {error}"))? {
-        RestoreRequest::List => restore::list(context.node()).await.map(|all| json!(all)),
+        RestoreRequest::List => restore::list(store).await.map(|all| json!(all)),
         RestoreRequest::Restore(options) => {
             if options.take_over {
                 context.audit("topic_restore_started", |event| {
                     event.with("topic_id", &options.id)
                 });
             }
-            let result = restore::restore(context.node(), &options).await;
+            let result = restore::restore(&node.tiering_context(), store, &options).await;
             if let Ok(topic) = &result
                 && options.take_over
                 && !topic.existed

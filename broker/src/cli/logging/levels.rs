@@ -13,6 +13,13 @@ const LISTED: &str = "root odeon odeon::node odeon_actors odeon_actors::broker o
     odeon_actors::transaction odeon_client odeon_connect odeon_connect_cdc odeon_connect_http odeon_connect_mqtt \
     odeon_connect_mysql odeon_connect_postgres odeon_connect_s3 odeon_connect_search odeon_connect_sql odeon_console \
     odeon_gateway odeon_kernel odeon_log odeon_mesh odeon_quorum odeon_security openraft ractor ractor_cluster";
+/// The crates that `odeon-actors` consists of. A logger `odeon_actors::MODULE` covers that module in any of them.
+const ACTOR_CRATES: [&str; 4] = [
+    "odeon_actors",
+    "odeon_actors_controller",
+    "odeon_actors_partition",
+    "odeon_actors_group",
+];
 /// Kafka's names. Rust has no level above `ERROR`, so `FATAL` logs nothing.
 const LEVELS: [(&str, LevelFilter); 7] = [
     ("OFF", LevelFilter::OFF),
@@ -70,6 +77,9 @@ impl Levels {
     pub(super) fn directives(&self) -> String {
         let levels = self.in_force().into_iter().map(|(name, level)| match name {
             ROOT_LOGGER => level.to_string(),
+            _ if let Some(module) = name.strip_prefix("odeon_actors::") => ACTOR_CRATES
+                .map(|of| format!("{of}::{module}={level}"))
+                .join(","),
             _ => format!("{name}={level}"),
         });
         let all: Vec<_> = levels.chain(self.other.iter().cloned()).collect();
@@ -116,6 +126,7 @@ impl Levels {
         let of_crate = name.split("::").next().unwrap_or_default();
         let mut known = LISTED
             .split_whitespace()
+            .chain(ACTOR_CRATES)
             .chain(self.initial.keys().map(|name| &**name));
         if name.len() > MAX_NAME_BYTES
             || !is_path
@@ -172,6 +183,8 @@ mod tests {
             levels.set(name, None, 10).unwrap();
         }
         assert_eq!(levels.directives(), initial);
+        let directives = Levels::new("odeon_actors::group=debug").directives();
+        assert!(directives.contains("odeon_actors_group::group=debug"));
     }
 
     #[test]

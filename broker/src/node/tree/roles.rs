@@ -1,15 +1,15 @@
 //! The roles of a node: controller, broker, and what the broker hosts.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_actors::broker::{BrokerActor, BrokerArguments};
-use odeon_actors::controller::{ClusterController, ControllerArguments, ControllerHandle};
+use odeon_actors::controller::{ClusterController, ControllerArguments};
 use odeon_actors::node::NodeHandle;
 use odeon_actors::tiering::OffsetArchiver;
+use odeon_gateway::GatewayState;
 use odeon_kernel::Slot;
 use odeon_kernel::supervisor::{
-    Child, ChildSpec, Counters, Restart, StopOrder, Strategy, Supervisor, SupervisorHandle,
+    Child, ChildSpec, Restart, StopOrder, Strategy, Supervisor, SupervisorHandle,
     SupervisorOptions, spawn_counted,
 };
 use odeon_metadata::Endpoint;
@@ -17,34 +17,58 @@ use odeon_metadata::Endpoint;
 use super::TreeArguments;
 
 /// What the roles are made of, kept for their restarts.
-pub(super) struct Roles {
-    pub(super) broker: BrokerArguments,
-    /// Whether there is a broker at all.
-    pub(super) is_broker: bool,
-    pub(super) node: NodeHandle,
-    pub(super) controller: ControllerArguments,
-    pub(super) controller_handle: ControllerHandle,
-    pub(super) replicas: SupervisorHandle,
-    pub(super) coordinators: SupervisorHandle,
-    pub(super) shares: SupervisorHandle,
-    pub(super) system: tokio::runtime::Handle,
-    /// Counts what happens to the actors of the whole node.
-    pub(super) counters: Arc<Counters>,
+struct Roles {
+    broker: BrokerArguments,
+    node: NodeHandle,
+    controller: ControllerArguments,
+    coordinators: SupervisorHandle,
+    shares: SupervisorHandle,
+    system: tokio::runtime::Handle,
+}
+
+/// Returns the supervisor of the node's roles.
+pub(super) fn roles(
+    parts: &TreeArguments,
+    gateway: &GatewayState,
+    broker: BrokerArguments,
+    coordinators: SupervisorHandle,
+    options: SupervisorOptions,
+) -> ChildSpec {
+    let roles = Roles {
+        broker,
+        node: gateway.node.clone(),
+        controller: ControllerArguments {
+            quorum: parts.quorum.clone(),
+            mesh: parts.mesh.clone(),
+            controller: gateway.node.controller.clone(),
+            image: parts.image.clone(),
+            config: parts.config.clone(),
+            clock: parts.clock.clone(),
+            rng: parts.rng.clone(),
+            first_users: parts.sasl.first_users.clone(),
+        },
+        coordinators,
+        shares: gateway.shares.supervisor().clone(),
+        system: parts.system.clone(),
+    };
+    let children = move || roles.children();
+    let handle = SupervisorHandle::new(parts.clock.clone());
+    Supervisor::child(&handle, options, Restart::Permanent, children)
 }
 
 impl Roles {
     /// The supervisors and actors of a node's roles.
-    pub(super) fn children(&self) -> Vec<ChildSpec> {
+    fn children(&self) -> Vec<ChildSpec> {
         let clock = &self.broker.clock;
         let many = |name: &str| {
             SupervisorOptions::new(name, clock.clone())
-                .counters(self.counters.clone())
+                .counters(self.node.actors.clone())
                 .stop_order(StopOrder::Concurrent)
                 .intensity(20, Duration::from_secs(60))
         };
         let controller = {
             let (system, arguments) = (self.system.clone(), self.controller.clone());
-            let slot = self.controller_handle.slot().clone();
+            let slot = self.node.controller.slot().clone();
             ChildSpec::new("ClusterController", Restart::Permanent, move |parent| {
                 on(
                     system.clone(),
@@ -71,10 +95,10 @@ impl Roles {
         };
         // The broker actor knows its replicas and coordinators: it starts over when they do.
         let hosts = SupervisorOptions::new("Broker", clock.clone())
-            .counters(self.counters.clone())
+            .counters(self.node.actors.clone())
             .strategy(Strategy::RestForOne)
             .intensity(5, Duration::from_secs(60));
-        let handles = (self.replicas.clone(), self.coordinators.clone());
+        let handles = (self.broker.replicas.clone(), self.coordinators.clone());
         let (replicas, coordinators) = (many("Replicas"), many("Coordinators"));
         let node = self.node.clone();
         let shares = (self.shares.clone(), many("Shares"));
@@ -93,20 +117,21 @@ impl Roles {
         };
         let handle = SupervisorHandle::new(clock.clone());
         let broker = Supervisor::child(&handle, hosts, Restart::Permanent, hosted);
-        let broker = self.is_broker.then_some(broker);
+        let broker = self.node.config.roles.broker.then_some(broker);
         [controller].into_iter().chain(broker).collect()
     }
 }
 
 /// Returns the supervisor of tiered storage, if the node has a store.
 fn tiering(node: &NodeHandle) -> Option<ChildSpec> {
-    let (storage, node) = (node.tiering.clone()?, node.clone());
+    let storage = node.tiering.clone()?;
+    let context = node.tiering_context();
     let handle = SupervisorHandle::new(node.clock.clone());
     let options =
         SupervisorOptions::new("Tiering", node.clock.clone()).counters(node.actors.clone());
     let children = move || {
-        let mut children = storage.children(&node);
-        children.push(OffsetArchiver::child_spec(&node, storage.store()));
+        let mut children = storage.children(&context);
+        children.push(OffsetArchiver::child_spec(&context, storage.store()));
         children
     };
     Some(Supervisor::child(

@@ -1,0 +1,103 @@
+//! The owners of tiered topics, and the record of the objects that must be deleted.
+//!
+//! A topic has an owner exactly while it is tiered, and only a restore chooses it. The metadata entry that removes an
+//! owner also records the deletion of its objects. The topic id cannot be tiered again until that has finished.
+
+use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage, TIERING_VERSION_FEATURE};
+use odeon_model::config::{ConfigMap, REMOTE_OWNER};
+use odeon_model::{ErrorCode, TopicId, Uuid};
+use odeon_schema::metadata::ConfigRecord;
+
+use super::{Decisions, Draft};
+use crate::controller::message::Refusal;
+
+/// The config resource that maps topic ids to owners. It is no legal topic name, so clients cannot read or change it.
+const DELETIONS: &str = "odeon:remote-deletions";
+
+/// Returns the ids and owners of the topics whose objects in the remote store must be deleted.
+pub fn remote_deletions(image: &MetadataImage) -> Vec<(TopicId, Uuid)> {
+    let pending = image.config_map(&ConfigResource::topic(DELETIONS));
+    let parse = |(id, owner): (String, String)| Some((id.parse().ok()?, owner.parse().ok()?));
+    pending.into_iter().filter_map(parse).collect()
+}
+
+/// Returns a topic's owner, or `None` if it is not tiered. The controller stores only valid ids.
+pub fn owner_of(image: &MetadataImage, topic: &str) -> Option<Uuid> {
+    let owner = image.config_value(&ConfigResource::topic(topic), REMOTE_OWNER)?;
+    owner.parse().ok()
+}
+
+fn set_deletion(draft: &mut Draft, topic_id: TopicId, owner: Option<String>) {
+    draft.push(ConfigRecord {
+        resource_type: ConfigResourceType::Topic.code(),
+        resource_name: DELETIONS.to_owned(),
+        name: topic_id.to_string(),
+        value: owner,
+        ..Default::default()
+    });
+}
+
+/// Records that a topic's objects must be deleted, if it is tiered. Call it before the topic or its owner is removed.
+pub(super) fn delete_objects(draft: &mut Draft, topic: &str) {
+    let topic_id = draft.image.topic(topic).map(|topic| topic.id);
+    if let Some((topic_id, owner)) = topic_id.zip(owner_of(&draft.image, topic)) {
+        set_deletion(draft, topic_id, Some(owner.to_string()));
+    }
+}
+
+/// Returns whether a topic is tiered, or objects are still to be deleted.
+pub(super) fn is_in_use(image: &MetadataImage) -> bool {
+    !remote_deletions(image).is_empty()
+        || image
+            .topics()
+            .any(|topic| owner_of(image, &topic.name).is_some())
+}
+
+impl Decisions {
+    /// Sets or removes the owner in a topic's `proposed` settings. `owner` is the one to keep, if there is one.
+    pub(super) fn assign_owner(
+        &self,
+        image: &MetadataImage,
+        topic_id: Option<TopicId>,
+        owner: Option<String>,
+        proposed: &mut ConfigMap,
+    ) -> Result<(), Refusal> {
+        proposed.remove(REMOTE_OWNER);
+        let enable = proposed.get("remote.storage.enable");
+        if !enable.is_some_and(|text| text.trim().eq_ignore_ascii_case("true")) {
+            return Ok(());
+        }
+        let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidConfig, message));
+        if image.feature(TIERING_VERSION_FEATURE) < 1 {
+            return invalid(
+                "Tiered storage needs odeon.tiering.version=1: configure the remote store on all brokers, and then \
+                 run `odeon cluster upgrade`",
+            );
+        }
+        if remote_deletions(image)
+            .iter()
+            .any(|(id, _)| Some(*id) == topic_id)
+        {
+            return invalid(
+                "The topic's earlier objects in remote storage are still being deleted; try again later",
+            );
+        }
+        let owner = owner.unwrap_or_else(|| Uuid::from_random(self.rng.bytes16()).to_string());
+        if owner.parse::<Uuid>().is_err() {
+            return invalid("odeon.remote.owner is not a valid id");
+        }
+        proposed.insert(REMOTE_OWNER.to_owned(), owner);
+        Ok(())
+    }
+
+    /// Removes the record of a deletion whose objects are gone.
+    pub(in crate::controller) fn finish_remote_deletion(
+        draft: &mut Draft,
+        topic_id: TopicId,
+        owner: Uuid,
+    ) {
+        if remote_deletions(&draft.image).contains(&(topic_id, owner)) {
+            set_deletion(draft, topic_id, None);
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! The lowest layers of `odeon-actors`, which exports them: shared types, settings and the ClusterController.
+
+pub mod client_metrics;
+pub mod controller;
+pub mod internal_topics;
+pub mod pattern;
+pub mod producer_ids;
+pub mod quota;
+pub mod refusal;
+pub mod schemas_topic;
+pub mod settings;
+pub mod shell;

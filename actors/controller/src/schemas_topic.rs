@@ -1,0 +1,62 @@
+//! The rules for `_schemas`. They apply only while the built-in registry owns the topic, because another registry may
+//! keep its schemas under the same name.
+
+use odeon_metadata::{ConfigResource, MetadataImage};
+use odeon_model::ErrorCode;
+use odeon_model::config::ConfigMap;
+
+use crate::refusal::Refusal;
+
+/// The topic's name.
+pub const NAME: &str = "_schemas";
+/// The topic config that hands the topic to the built-in registry.
+pub const OWNER: &str = "odeon.registry.owner";
+/// The configs without which an acknowledged schema could be lost, and its id given to another one.
+pub const REQUIRED_CONFIGS: [(&str, &str); 3] = [
+    ("cleanup.policy", "compact"),
+    ("odeon.acks.durability", "fsync"),
+    ("unclean.leader.election.enable", "false"),
+];
+
+fn has(configs: &ConfigMap, key: &str, value: &str) -> bool {
+    configs
+        .get(key)
+        .is_some_and(|text| text.trim().eq_ignore_ascii_case(value))
+}
+
+/// Whether `topic` belongs to the built-in registry.
+pub fn is_owned(image: &MetadataImage, topic: &str) -> bool {
+    topic == NAME
+        && has(
+            &image.config_map(&ConfigResource::topic(NAME)),
+            OWNER,
+            "true",
+        )
+}
+
+/// Rejects deleting the registry's topic, or adding partitions to it.
+pub(crate) fn check_change(image: &MetadataImage, topic: &str) -> Result<(), Refusal> {
+    if !is_owned(image, topic) {
+        return Ok(());
+    }
+    let message =
+        format!("{NAME} cannot be deleted or get more partitions while it has {OWNER}=true.");
+    Err(Refusal::new(ErrorCode::InvalidTopicException, message))
+}
+
+/// Rejects configs under which the registry could lose a schema.
+pub(crate) fn check_configs(topic: &str, proposed: &ConfigMap) -> Result<(), Refusal> {
+    let is_suitable = topic == NAME
+        && REQUIRED_CONFIGS
+            .iter()
+            .all(|(key, value)| has(proposed, key, value));
+    if is_suitable || !has(proposed, OWNER, "true") {
+        return Ok(());
+    }
+    let required = REQUIRED_CONFIGS
+        .map(|(key, value)| format!("{key}={value}"))
+        .join(", ");
+    let message =
+        format!("{OWNER}=true is valid only on the topic {NAME}, together with {required}.");
+    Err(Refusal::new(ErrorCode::InvalidConfig, message))
+}

@@ -1,0 +1,106 @@
+//! Rebuilding the groups from one partition of `__consumer_offsets`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use odeon_records::{BatchHeader, ControlRecord, Limits, records};
+
+use super::config::GroupConfig;
+use super::state::Groups;
+use crate::coordinators::TransactionVersion;
+use crate::coordinators::log::replay;
+use crate::coordinators::{CoordinatorLog, CoordinatorLogError};
+use crate::producer_ids::Producer;
+
+/// Rebuilds all groups from the log.
+pub(crate) async fn load(
+    partition: i32,
+    log: Arc<dyn CoordinatorLog>,
+    config: GroupConfig,
+) -> Result<Groups, CoordinatorLogError> {
+    let mut replayed = Replay {
+        partition,
+        groups: Groups::new(config),
+        ..Replay::default()
+    };
+    replay(&*log, |header, batch| replayed.batch(header, batch)).await?;
+    let Replay {
+        groups,
+        records,
+        skipped,
+        ..
+    } = replayed;
+    // The first group request creates 50 empty partitions, which are not worth a line each.
+    if records > 0 || skipped > 0 {
+        tracing::info!(
+            partition,
+            groups = groups.len(),
+            records,
+            skipped,
+            "group coordinator loaded a partition of __consumer_offsets"
+        );
+    }
+    Ok(groups)
+}
+
+/// The groups as far as the log was read.
+#[derive(Debug, Default)]
+struct Replay {
+    partition: i32,
+    groups: Groups,
+    records: u64,
+    skipped: u64,
+}
+
+impl Replay {
+    fn batch(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<(), CoordinatorLogError> {
+        let producer = Producer::new(header.producer_id, header.producer_epoch);
+        for record in records(batch, Limits::default()) {
+            let record = record?;
+            if header.is_control() {
+                let control = ControlRecord::parse(record.key.as_deref(), record.value.as_deref())?;
+                self.marker(header.max_timestamp, producer, control);
+            } else if let Some(key) = record.key {
+                let within = header.is_transactional().then_some(producer);
+                self.apply(&key, record.value.as_ref(), header.max_timestamp, within);
+            }
+        }
+        Ok(())
+    }
+
+    fn marker(&mut self, now_ms: i64, producer: Producer, control: ControlRecord) {
+        let (commit, coordinator_epoch) = match control {
+            ControlRecord::Commit { coordinator_epoch } => (true, coordinator_epoch),
+            ControlRecord::Abort { coordinator_epoch } => (false, coordinator_epoch),
+            ControlRecord::Other(_) => return,
+        };
+        // The log does not say which. What was guarded before it was read is refused anyway.
+        let version = TransactionVersion::Classic;
+        self.groups
+            .apply_marker(now_ms, producer, commit, coordinator_epoch, version);
+    }
+
+    /// A record that is not what its key says is left out, as one of an unknown kind is: the
+    /// groups of this partition are worth more than their consistency with something foreign.
+    fn apply(&mut self, key: &Bytes, value: Option<&Bytes>, now_ms: i64, within: Option<Producer>) {
+        self.records += 1;
+        let applied = match within {
+            None => self.groups.apply(key, value, now_ms),
+            Some(producer) => self
+                .groups
+                .apply_in_transaction(key, value, now_ms, producer),
+        };
+        match applied {
+            Ok(true) => {}
+            Ok(false) => self.skipped += 1,
+            Err(error) => {
+                self.skipped += 1;
+                tracing::warn!(
+                    %error,
+                    partition = self.partition,
+                    "skipped an unreadable record in __consumer_offsets"
+                );
+            }
+        }
+    }
+}

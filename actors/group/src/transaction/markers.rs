@@ -1,0 +1,204 @@
+//! The records that end a transaction in its partitions, written where those are led.
+//!
+//! ```text
+//! ending --> by leader --> this node: the PartitionLeader, or the GroupCoordinator of __consumer_offsets
+//!                      `-> others:    the mesh, service "transaction-markers", to the same
+//!        <-- not written, or nobody knows: again, with whoever leads then
+//! ```
+//!
+//! A marker that is written twice does no harm, so all that is not certain is done again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use odeon_kernel::{SharedClock, Watch, clock};
+use odeon_mesh::{MAX_MESSAGE_BYTES, Mesh};
+use odeon_metadata::{MetadataImage, NO_LEADER};
+use odeon_model::{ErrorCode, LeaderEpoch, NodeId, PartitionId, TopicPartition};
+use odeon_records::control_batch;
+
+use super::message::Ending;
+pub use crate::coordinators::Marker;
+use crate::group::GroupRouter;
+use crate::internal_topics::OFFSETS_TOPIC;
+use crate::partition::{Acks, Origin, RoutingTable};
+use crate::producer_ids::Producer;
+
+/// The service's name in the mesh.
+const SERVICE: &str = "transaction-markers";
+/// Partitions of one call: their names fit in a message.
+const PARTITIONS_AT_ONCE: usize = 1_000;
+/// How long a call may take: the in-sync replicas must have the marker.
+const DEADLINE: Duration = Duration::from_secs(10);
+/// The pause before what was not written is tried again, and how far it grows.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+
+/// Writes markers on this node, and through the others. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct MarkerWriter {
+    /// The way to the other nodes.
+    pub mesh: Arc<dyn Mesh>,
+    /// Who leads what.
+    pub image: Watch<MetadataImage>,
+    /// What is led here.
+    pub routing: Arc<RoutingTable>,
+    /// Who writes to `__consumer_offsets` here.
+    pub groups: Arc<GroupRouter>,
+    /// Time.
+    pub clock: SharedClock,
+}
+
+impl MarkerWriter {
+    /// Writes markers for coordinators on other nodes.
+    pub fn serve(&self) {
+        let writer = self.clone();
+        odeon_mesh::serve(
+            &*self.mesh,
+            SERVICE,
+            MAX_MESSAGE_BYTES,
+            move |_, marker: Marker| {
+                let writer = writer.clone();
+                async move { Ok(writer.write_here(&marker).await) }
+            },
+        );
+    }
+
+    /// Writes a marker to partitions that are led here; what became of each, in their order.
+    /// `NOT_LEADER_OR_FOLLOWER` also if nobody knows.
+    pub async fn write_here(&self, marker: &Marker) -> Vec<ErrorCode> {
+        let image = self.image.get();
+        let writing = marker
+            .partitions
+            .iter()
+            .map(|(topic, partition)| self.write_one(&image, marker, topic, *partition));
+        // One whose replicas do not follow shall not hold up the others, nor have the caller give up. It may be
+        // written all the same.
+        let writing = writing.map(|one| clock::timeout(&*self.clock, DEADLINE / 2, one));
+        let written = join_all(writing).await.into_iter();
+        let code = |written| match written {
+            Ok(Ok(())) => ErrorCode::None,
+            Ok(Err(code)) => code,
+            Err(clock::Elapsed) => ErrorCode::RequestTimedOut,
+        };
+        written.map(code).collect()
+    }
+
+    async fn write_one(
+        &self,
+        image: &MetadataImage,
+        marker: &Marker,
+        topic: &str,
+        partition: PartitionId,
+    ) -> Result<(), ErrorCode> {
+        let found = image
+            .topic(topic)
+            .filter(|found| found.partition(partition).is_some())
+            .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        if topic == OFFSETS_TOPIC {
+            return self.groups.end_transaction(partition, marker).await;
+        }
+        let route = self.routing.get(found.id, partition);
+        let route = route.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let Producer { id, epoch } = marker.producer;
+        let batch = control_batch(marker.record(), id, epoch, self.clock.now_ms())
+            .map_err(|_| ErrorCode::UnknownServerError)?;
+        let transaction_version = i8::try_from(marker.version.level()).unwrap_or(0);
+        let origin = Origin::Marker {
+            transaction_version,
+        };
+        let appended = route.leader.append(batch, Acks::All, origin).await;
+        let appended = appended.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+        appended.map(|_| ()).map_err(|error| error.code)
+    }
+
+    /// Writes a transaction's markers wherever its partitions are led, until each has one or is gone.
+    pub async fn write_all(self, ending: Ending, coordinator_epoch: LeaderEpoch) {
+        let mut left = ending.partitions.clone();
+        let (mut pause, longest) = PAUSES;
+        loop {
+            left = self.write_round(&ending, coordinator_epoch, left).await;
+            if left.is_empty() {
+                return;
+            }
+            self.clock.sleep(pause).await;
+            pause = longest.min(pause * 2);
+        }
+    }
+
+    /// Tries each partition once; which are left.
+    async fn write_round(
+        &self,
+        ending: &Ending,
+        coordinator_epoch: LeaderEpoch,
+        partitions: Vec<TopicPartition>,
+    ) -> Vec<TopicPartition> {
+        let image = self.image.get();
+        let mut leaders: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
+        for one in partitions {
+            // Of a partition that is gone nothing is left to end: the coordinator knew it when it
+            // was added, and metadata never goes back.
+            if let Some(found) = image.partition(&one.topic, one.partition) {
+                leaders.entry(found.leader).or_default().push(one);
+            }
+        }
+        let mut left = leaders.remove(&NO_LEADER).unwrap_or_default();
+        let calls = leaders.iter().flat_map(|(leader, partitions)| {
+            let chunks = partitions.chunks(PARTITIONS_AT_ONCE);
+            chunks.map(move |chunk| (*leader, chunk))
+        });
+        let writing = calls.map(|(leader, chunk)| async move {
+            let marker = Marker {
+                producer: ending.producer,
+                commit: ending.commit,
+                coordinator_epoch,
+                version: ending.version,
+                partitions: chunk
+                    .iter()
+                    .map(|one| (one.topic.clone(), one.partition))
+                    .collect(),
+            };
+            let codes = self.write_at(leader, &marker).await;
+            let unwritten = chunk.iter().enumerate().filter(|(index, one)| {
+                let code = codes.get(*index).copied();
+                !is_done(ending, one, code.unwrap_or(ErrorCode::NetworkException))
+            });
+            unwritten.map(|(_, one)| one.clone()).collect::<Vec<_>>()
+        });
+        left.extend(join_all(writing).await.into_iter().flatten());
+        left
+    }
+
+    async fn write_at(&self, leader: NodeId, marker: &Marker) -> Vec<ErrorCode> {
+        if leader == self.mesh.node_id() {
+            return self.write_here(marker).await;
+        }
+        let (mesh, max_bytes) = (&*self.mesh, MAX_MESSAGE_BYTES);
+        let written = odeon_mesh::call(mesh, leader, SERVICE, marker, DEADLINE, max_bytes).await;
+        written.unwrap_or_else(|error| {
+            tracing::debug!(%error, leader, "request to write transaction markers failed; the outcome is unknown");
+            Vec::new()
+        })
+    }
+}
+
+/// Whether a partition needs no marker any more.
+fn is_done(ending: &Ending, partition: &TopicPartition, code: ErrorCode) -> bool {
+    match code {
+        ErrorCode::None => true,
+        // Somebody has written with a newer epoch, which nobody gets before this transaction's end.
+        ErrorCode::InvalidProducerEpoch => {
+            tracing::warn!(
+                transactional_id = &*ending.transactional_id,
+                %partition,
+                "partition rejected a transaction marker because it has seen a newer epoch; not retrying"
+            );
+            true
+        }
+        code => {
+            tracing::debug!(%partition, code = code.name(), "failed to write a transaction marker; retrying");
+            false
+        }
+    }
+}

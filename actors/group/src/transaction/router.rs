@@ -1,0 +1,167 @@
+//! Which transaction coordinators run on this node, and the way to the others.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use odeon_kernel::supervisor::SupervisorHandle;
+use odeon_kernel::{SharedClock, Watch};
+use odeon_mesh::MAX_MESSAGE_BYTES;
+use odeon_metadata::{MetadataImage, NO_LEADER};
+use odeon_model::{ErrorCode, LeaderEpoch, NodeId, PartitionId, TopicPartition};
+
+use super::markers::MarkerWriter;
+use super::message::AddRequest;
+use super::{ClusterSurroundings, TransactionArguments, TransactionConfig, TransactionHandle};
+use crate::coordinators::coordinator_for;
+use crate::coordinators::leader_log::LeaderLog;
+use crate::coordinators::running::Running;
+use crate::internal_topics::TRANSACTIONS_TOPIC;
+use crate::partition::Route;
+
+/// The service's name in the mesh.
+const SERVICE: &str = "transaction-partitions";
+/// How long another node's coordinator may take to write partitions down.
+const DEADLINE: Duration = Duration::from_secs(10);
+
+/// The transaction coordinators that run on this node. Written by the broker actor, read by everyone.
+#[derive(Debug)]
+pub struct TransactionRouter {
+    running: Running<TransactionHandle>,
+    surroundings: Arc<ClusterSurroundings>,
+    clock: SharedClock,
+}
+
+impl TransactionRouter {
+    /// A router without coordinators; those to come are children of `supervisor`.
+    pub fn new(
+        supervisor: SupervisorHandle,
+        config: TransactionConfig,
+        surroundings: ClusterSurroundings,
+        clock: SharedClock,
+    ) -> Self {
+        Self {
+            running: Running::new(super::KIND, supervisor, config),
+            surroundings: Arc::new(surroundings),
+            clock,
+        }
+    }
+
+    /// Lets other nodes ask the coordinators here, and have markers written here.
+    pub fn serve(self: &Arc<Self>) {
+        let router = self.clone();
+        odeon_mesh::serve(
+            &*self.markers().mesh,
+            SERVICE,
+            MAX_MESSAGE_BYTES,
+            move |_, request: AddRequest| {
+                let router = router.clone();
+                async move {
+                    let missing = router.add_here(request).await;
+                    Ok(missing.map(|all| all.into_iter().map(name_of).collect::<Vec<_>>()))
+                }
+            },
+        );
+        self.markers().serve();
+    }
+
+    /// Who writes the markers that end transactions.
+    pub fn markers(&self) -> &MarkerWriter {
+        &self.surroundings.markers
+    }
+
+    /// The coordinator of a transactional id.
+    ///
+    /// # Errors
+    /// `COORDINATOR_NOT_AVAILABLE` while there is no `__transaction_state`, `NOT_COORDINATOR` when
+    /// another node leads the id's partition.
+    pub fn coordinator(&self, id: &str) -> Result<TransactionHandle, ErrorCode> {
+        let (partition, _) = self.place(id)?;
+        self.running.get(partition).ok_or(ErrorCode::NotCoordinator)
+    }
+
+    /// All coordinators that run here, by partition.
+    pub fn all(&self) -> Vec<(PartitionId, TransactionHandle)> {
+        self.running.all()
+    }
+
+    /// AddPartitionsToTxn with the coordinator wherever it is: for partitions' leaders, which must
+    /// know that a transaction is open before they take its first record. Which partitions are not in
+    /// it, if it was only asked.
+    ///
+    /// # Errors
+    /// The code for all partitions.
+    pub async fn add(&self, request: AddRequest) -> Result<Vec<TopicPartition>, ErrorCode> {
+        let (_, leader) = self.place(&request.transactional_id)?;
+        let mesh = &*self.markers().mesh;
+        if leader == mesh.node_id() {
+            return self.add_here(request).await;
+        }
+        if leader == NO_LEADER {
+            return Err(ErrorCode::CoordinatorNotAvailable);
+        }
+        let asked =
+            odeon_mesh::call(mesh, leader, SERVICE, &request, DEADLINE, MAX_MESSAGE_BYTES).await;
+        let missing: Result<Vec<(Arc<str>, PartitionId)>, ErrorCode> =
+            asked.unwrap_or_else(|error| {
+                tracing::debug!(%error, leader, "a transaction coordinator did not respond");
+                Err(ErrorCode::CoordinatorNotAvailable)
+            });
+        let missing = missing?.into_iter();
+        Ok(missing
+            .map(|(topic, partition)| TopicPartition::new(topic, partition))
+            .collect())
+    }
+
+    /// AddPartitionsToTxn with a coordinator of this node.
+    ///
+    /// # Errors
+    /// The code for all partitions. `UNKNOWN_TOPIC_OR_PARTITION` for one that is not known here: a
+    /// coordinator must know where markers go.
+    pub async fn add_here(&self, request: AddRequest) -> Result<Vec<TopicPartition>, ErrorCode> {
+        let image = self.image().get();
+        let mut partitions = request.partitions.iter();
+        if partitions.any(|(topic, partition)| image.partition(topic, *partition).is_none()) {
+            return Err(ErrorCode::UnknownTopicOrPartition);
+        }
+        self.coordinator(&request.transactional_id)?
+            .add(request)
+            .await
+    }
+
+    /// The partition that a transactional id lives in, and who leads it.
+    fn place(&self, id: &str) -> Result<(PartitionId, NodeId), ErrorCode> {
+        let image = self.image().get();
+        let topic = image
+            .topic(TRANSACTIONS_TOPIC)
+            .ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        let partition = coordinator_for(id, topic.partition_count());
+        let leader = topic.partition(partition).map(|found| found.leader);
+        Ok((partition, leader.unwrap_or(NO_LEADER)))
+    }
+
+    fn image(&self) -> &Watch<MetadataImage> {
+        &self.markers().image
+    }
+
+    pub(crate) fn running(&self) -> &Running<TransactionHandle> {
+        &self.running
+    }
+
+    /// Starts the coordinator of a partition that is led here now, in place of an older epoch's.
+    pub(crate) async fn lead(&self, partition: PartitionId, route: Route) {
+        let coordinator_epoch: LeaderEpoch = route.view.leader_epoch;
+        let child = super::child(TransactionArguments {
+            partition,
+            coordinator_epoch,
+            log: Arc::new(LeaderLog(route)),
+            surroundings: self.surroundings.clone(),
+            clock: self.clock.clone(),
+            config: self.running.config(),
+        });
+        self.running.start(partition, child).await;
+    }
+}
+
+fn name_of(partition: TopicPartition) -> (Arc<str>, PartitionId) {
+    (partition.topic, partition.partition)
+}

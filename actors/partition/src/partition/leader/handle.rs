@@ -1,0 +1,152 @@
+//! The handle through which other components send messages to a PartitionLeader. It outlives the actor's restarts.
+
+use std::sync::Arc;
+
+use odeon_kernel::Slot;
+use odeon_model::config::TopicConfig;
+use odeon_model::{ErrorCode, NodeId, Offset, Uuid};
+use odeon_records::PreparedBatch;
+use ractor::ActorRef;
+use tokio::sync::oneshot;
+
+use super::message::{Acks, AppendError, Appended, LeaderMsg, LeaderStatus, Origin};
+use super::replicas::Report;
+use crate::partition::batching::Batcher;
+use crate::partition::newest::Settings;
+
+/// A handle to the current incarnation of a leader. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct LeaderHandle {
+    slot: Slot<LeaderMsg>,
+    settings: Settings,
+    batcher: Batcher,
+}
+
+impl LeaderHandle {
+    pub(super) fn new(slot: Slot<LeaderMsg>, settings: Settings, batcher: Batcher) -> Self {
+        Self {
+            slot,
+            settings,
+            batcher,
+        }
+    }
+
+    /// Directs all further messages to a new incarnation.
+    pub(super) fn attach(&self, leader: ActorRef<LeaderMsg>) {
+        self.slot.publish(leader);
+    }
+
+    /// Queues a batch after those queued before it. The reply comes when `acks` is satisfied. If the receiver closes
+    /// without a reply, the batch may or may not be written.
+    pub fn append(
+        &self,
+        batch: PreparedBatch,
+        acks: Acks,
+        origin: Origin,
+    ) -> oneshot::Receiver<Result<Appended, AppendError>> {
+        let (reply, receiver) = oneshot::channel();
+        // A failed send drops the reply, which means that the outcome is unknown. The client retries.
+        let _ = self.slot.cast(LeaderMsg::Append {
+            ticket: self.batcher.ticket_for(batch.size_bytes()),
+            batch: Box::new(batch),
+            acks,
+            origin,
+            reply,
+        });
+        receiver
+    }
+
+    /// Moves the log start offset to `before_offset`, or to the high watermark for -1, and waits until it is durable on
+    /// all replicas that are live or could be elected. Returns the low watermark. Cancel safe; the log start stays
+    /// moved.
+    ///
+    /// # Errors
+    /// `OFFSET_OUT_OF_RANGE` beyond the high watermark, `NOT_LEADER_OR_FOLLOWER` when no leader runs.
+    pub async fn delete_records(&self, before_offset: Offset) -> Result<Offset, ErrorCode> {
+        self.delete_records_until(before_offset, std::future::pending())
+            .await
+    }
+
+    /// As [`LeaderHandle::delete_records`]. `timeout` ends the wait for the followers, but not for the leader's write.
+    ///
+    /// # Errors
+    /// Also `REQUEST_TIMED_OUT`.
+    pub async fn delete_records_until(
+        &self,
+        before_offset: Offset,
+        timeout: impl Future<Output = ()>,
+    ) -> Result<Offset, ErrorCode> {
+        let ((saving, saved), (reply, mut replied)) = (oneshot::channel(), oneshot::channel());
+        let _ = self.slot.cast(LeaderMsg::DeleteRecords {
+            before_offset,
+            saving,
+            reply,
+        });
+        let _ = saved.await;
+        tokio::select! {
+            biased;
+            result = &mut replied => result.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
+            () = timeout => replied.try_recv().unwrap_or(Err(ErrorCode::RequestTimedOut)),
+        }
+    }
+
+    /// Waits until all committed records are on disk on every in-sync replica, also in `page-cache` mode. Cancel safe.
+    ///
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER` when the leader stops first.
+    pub async fn sync_committed(&self) -> Result<(), ErrorCode> {
+        let synced = self.ask(LeaderMsg::Barrier).await;
+        synced.ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// The leader's status, or `None` if no leader runs.
+    pub async fn status(&self) -> Option<LeaderStatus> {
+        self.ask(LeaderMsg::Status).await
+    }
+
+    /// Reports that a committed manifest of `owner` has the log up to `end`. A restart of the leader loses the message.
+    pub fn set_tiered_end(&self, owner: Uuid, end: Offset) {
+        let _ = self.slot.cast(LeaderMsg::TieredEnd(owner, end));
+    }
+
+    /// Requests log maintenance.
+    pub(crate) fn maintain(&self) {
+        let _ = self.slot.cast(LeaderMsg::Maintain);
+    }
+
+    /// Applies changed settings, which also hold after a restart of the actor.
+    pub fn configure(&self, config: Arc<TopicConfig>, producer_id_expiration_ms: i64) {
+        self.settings.put(config.clone(), producer_id_expiration_ms);
+        let _ = self.slot.cast(LeaderMsg::Configure {
+            config,
+            producer_id_expiration_ms,
+        });
+    }
+
+    /// Reports the replicas and the ISR that the controller has committed.
+    pub fn set_replicas(&self, all: Vec<NodeId>, isr: Vec<NodeId>, partition_epoch: i32) {
+        let _ = self.slot.cast(LeaderMsg::SetReplicas {
+            all,
+            isr,
+            partition_epoch,
+        });
+    }
+
+    /// Makes the leader check whether its ISR should change.
+    pub fn check_isr(&self) {
+        let _ = self.slot.cast(LeaderMsg::CheckIsr);
+    }
+
+    /// Reports a follower's position.
+    pub(crate) fn report(&self, follower: NodeId, report: Report) {
+        let _ = self
+            .slot
+            .cast(LeaderMsg::Report(follower, report, self.batcher.ticket()));
+    }
+
+    async fn ask<R>(&self, message: impl FnOnce(oneshot::Sender<R>) -> LeaderMsg) -> Option<R> {
+        let (reply, receiver) = oneshot::channel();
+        self.slot.cast(message(reply)).ok()?;
+        receiver.await.ok()
+    }
+}
