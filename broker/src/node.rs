@@ -1,8 +1,8 @@
 //! A whole node: opens the directories, binds the sockets, builds the supervision tree.
 //!
-//! `ARCHITECTURE.md` shows the tree. The quorum, the controller and the heartbeats run on the `system` runtime, whose
-//! one thread nothing else can stall. Connectors and the user's actors have threads of their own. Everything else runs
-//! on the caller's runtime.
+//! `node/start.rs` has the phases of a start, and `ARCHITECTURE.md` shows the tree. The quorum, the controller and the
+//! heartbeats run on the `system` runtime, whose one thread nothing else can stall. Connectors and the user's actors
+//! have threads of their own. Everything else runs on the caller's runtime.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -12,13 +12,10 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use odeon_actors::broker::BrokerStatus;
 use odeon_actors::node::NodeHandle;
-use odeon_actors::partition::RoutingTable;
-use odeon_actors::tiering::SharedStore;
 use odeon_gateway::login::PasswordCheck;
-use odeon_gateway::{AllowAll, Authorizer, GatewayState, Listening};
+use odeon_gateway::{AllowAll, Authorizer, GatewayState};
 use odeon_kernel::supervisor::{RootExit, RootSupervisor, SupervisorHandle};
 use odeon_kernel::{Blocking, MemoryDisk, Rng, Seams, SharedDisk, TaskGuard, Watch, watch};
-use odeon_model::Uuid;
 use odeon_model::config::BrokerConfig;
 
 mod address;
@@ -217,178 +214,18 @@ impl Node {
             seams.disk = Arc::new(MemoryDisk::new(seams.clock.clone(), capacity_bytes));
         }
         let seams = (seams, None);
-        let node = Self::start_bound(options, seams, bound, console, connect, sasl, actors).await?;
+        let node = start::run(options, seams, bound, console, connect, sasl, actors).await?;
         Box::pin(node.serve_registry(registry)).await
     }
 
     /// Starts a node without listeners, on the given disk, clock and runtime. Clients connect through
     /// [`Node::serve`]. Use it in a simulation, or in a service that accepts connections itself. It runs no
-    /// Connect worker.
+    /// Connect worker. The fields of [`Seams`] and [`Seams::real`] stay compatible, although their crate is internal.
     ///
     /// # Errors
     /// See [`NodeError`]. Nothing is left running after an error.
     pub async fn start_on(seams: Seams, options: NodeOptions) -> Result<Self, NodeError> {
         Self::start_on_with_store(seams, options, None).await
-    }
-
-    async fn start_bound(
-        options: NodeOptions,
-        (seams, store): (Seams, Option<SharedStore>),
-        mut bound: Vec<open::Bound>,
-        console: Option<Listening>,
-        connect: Option<connect::Prepared>,
-        sasl: sasl::Prepared,
-        actors: Vec<application::Definition>,
-    ) -> Result<Self, NodeError> {
-        let Seams {
-            disk,
-            clock,
-            rng,
-            blocking,
-            system,
-        } = seams;
-        let started = clock.monotonic();
-        supported::warn_of_ignored(&options.config);
-        let authorization = acls::Authorization::new(&options, &clock)?;
-        let config = Arc::new(options.config);
-        let startup = health::Startup::new(&clock);
-        let starting_console = console.as_ref().map(|console| startup.serve(console));
-        let stored = start::inspect(&config, &disk, blocking).await?;
-        let tls = tls::load(&config, &clock, &authorization.audit, blocking).await?;
-        let tiering = tiering::open(&config, store, &stored, &clock, &rng).await?;
-        let system = SystemRuntime::start(system)?;
-        // The process's life in the cluster and in the mesh are one.
-        let incarnation_id = Uuid::from_random(rng.bytes16());
-        let entry = mesh::Entry {
-            config: &config,
-            incarnation_id,
-            clock: &clock,
-            disk: &disk,
-            system: &system.handle,
-            tls: &tls,
-            bound: &mut bound,
-        };
-        let joined = mesh::join(options.mesh.clone(), entry).await?;
-        let membership = mesh::Membership::new(&joined.mesh);
-        let search = find::Search {
-            config: &config,
-            stored: &stored,
-            source: &options.mesh,
-            joined: &joined,
-            startup: &startup,
-            clock: &clock,
-            blocking,
-        };
-        let plan = start::find_cluster(search, &disk, &rng).await?;
-        let mesh::Joined { mesh, cluster } = joined;
-        let data_dirs: Vec<PathBuf> = config.log_dirs.iter().map(PathBuf::from).collect();
-        let logs = {
-            let (config, clock, rng) = (config.clone(), clock.clone(), rng.clone());
-            let disk = disk.clone();
-            blocking
-                .run(move || open::logs(blocking, &config, &disk, clock, rng))
-                .await?
-        };
-        let parts = open::QuorumParts {
-            config: config.clone(),
-            disk: disk.clone(),
-            clock: clock.clone(),
-            rng: rng.clone(),
-            blocking,
-            logs: logs.clone(),
-            mesh: mesh.clone(),
-            plan,
-            startup,
-            observer: authorization.observer(config.node_id, incarnation_id),
-        };
-        let open::Opened {
-            cluster_id,
-            quorum,
-            image,
-        } = open::quorum_on(&system.handle, parts).await?;
-        open::check_lone(&options.mesh, &quorum, config.node_id)?;
-        if let Some(cluster) = &cluster {
-            cluster.set_cluster_id(&cluster_id);
-        }
-        let health = health::Health::new(&quorum, &mesh, &clock, &open::timers(&config));
-        let health = Arc::new(health);
-        let routing = Arc::new(RoutingTable::default());
-        let first_users = sasl.first_users.clone();
-        let tree = tree::TreeArguments {
-            config: config.clone(),
-            cluster_id: cluster_id.clone(),
-            incarnation_id,
-            clock: clock.clone(),
-            rng: rng.clone(),
-            blocking,
-            logs,
-            image,
-            quorum,
-            mesh: mesh.clone(),
-            cluster: cluster.clone(),
-            actors,
-            health: health.clone(),
-            routing,
-            tiering,
-            bound,
-            console,
-            tls,
-            request_log: options.request_log,
-            sasl,
-            authorization,
-            system: system.handle.clone(),
-        };
-        let life = watch::Sender::new(());
-        let grown = tree::start_tree(tree, connect, life.subscribe()).await?;
-        if let Some(console) = starting_console {
-            console.stop().await;
-        }
-        let monitors = start::monitors(
-            &options.mesh,
-            cluster,
-            health.clone(),
-            &grown,
-            &disk,
-            &system.handle,
-        );
-        let mut node = Self {
-            handle: grown.handle,
-            gateway: grown.gateway,
-            metrics: grown.metrics,
-            application: grown.application,
-            root: grown.root,
-            listeners: grown.listeners,
-            console: grown.console,
-            data_dirs,
-            status: grown.status,
-            stopping: grown.stopping,
-            connect: grown.connect,
-            registry: grown.registry,
-            life,
-            membership,
-            monitors,
-            disk,
-            rng,
-            system,
-        };
-        let ready = async {
-            node.until_ready(&health).await?;
-            tls::apply_stored(&node.gateway).await
-        };
-        if let Err(error) = ready.await {
-            // In order: what was closed cleanly before is so again.
-            Box::pin(node.abandon()).await;
-            return Err(error);
-        }
-        node.record_directories().await;
-        sasl::report_first_users(&first_users, &node.handle.image.get());
-        tracing::info!(
-            node_id = config.node_id,
-            cluster_id = &*cluster_id,
-            elapsed_ms = (clock.monotonic() - started).as_millis(),
-            "node is ready"
-        );
-        Ok(node)
     }
 
     /// Returns each listener's name and bound address.
@@ -421,18 +258,20 @@ impl Node {
         self.data_dirs.clone()
     }
 
-    /// Returns the handles of the node's actors and their published state.
+    /// Returns the handles of the node's actors and their published state. Every field remains in later versions, but
+    /// only the types of the ids, `config`, `properties` and `clock` stay compatible.
     pub fn handle(&self) -> &NodeHandle {
         &self.handle
     }
 
-    /// Returns the state that connections share, such as the authorizer and the request counters.
+    /// Returns the state that connections share. Only its fields `node` and `authorizer` stay compatible.
     pub fn gateway(&self) -> &Arc<GatewayState> {
         &self.gateway
     }
 
     /// Returns the root of the supervision tree. Add your own actors with [`NodeBuilder::actor`] instead: a child of
-    /// this supervisor runs on the broker's threads, and stops the node if it crashes repeatedly.
+    /// this supervisor runs on the broker's threads, and stops the node if it crashes repeatedly. Only
+    /// `which_children`, `add_child` and `remove_child` stay compatible.
     pub fn supervisor(&self) -> &SupervisorHandle {
         self.root.handle()
     }

@@ -1,62 +1,263 @@
-//! The steps of a start that decide which cluster a node belongs to, and that keep it in touch with that cluster.
+//! The phases of a node's start, once its sockets are bound. [`run`] calls them in order.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use odeon_kernel::{Blocking, Rng, SharedDisk, TaskGuard};
+use odeon_actors::tiering::{RemoteStorage, SharedStore};
+use odeon_gateway::Listening;
+use odeon_gateway::tls::TlsListeners;
+use odeon_kernel::{Seams, SharedDisk, TaskGuard, watch};
+use odeon_log::LogManager;
 use odeon_mesh::ClusterMesh;
+use odeon_model::Uuid;
 use odeon_model::config::BrokerConfig;
 use odeon_quorum::{MeshPeers, bootstrap};
 
+use super::application::Definition;
 use super::directories::{self, State, Stored};
 use super::find::{Plan, Search};
-use super::health::Health;
+use super::health::{Health, StartingConsole, Startup};
 use super::locate::Locator;
-use super::tree::RunningTree;
-use super::{MeshSource, Node, NodeError};
+use super::mesh::{self, Joined, Membership};
+use super::open::{self, Bound, Opened};
+use super::tree::{self, RunningTree, TreeArguments};
+use super::{MeshSource, Node, NodeError, NodeOptions, SystemRuntime};
+use super::{acls, connect, sasl, supported, tiering, tls};
 
-/// Finds out what the node has stored, without changing a file.
-pub(super) async fn inspect(
-    config: &Arc<BrokerConfig>,
-    disk: &SharedDisk,
-    blocking: Blocking,
-) -> Result<Stored, NodeError> {
-    let (config, disk) = (config.clone(), disk.clone());
-    blocking
-        .run(move || directories::inspect(&config, &disk))
-        .await
+/// Starts a node, and returns when it is ready.
+pub(super) async fn run(
+    options: NodeOptions,
+    (seams, store): (Seams, Option<SharedStore>),
+    mut bound: Vec<Bound>,
+    console: Option<Listening>,
+    connect: Option<connect::Prepared>,
+    sasl: sasl::Prepared,
+    actors: Vec<Definition>,
+) -> Result<Node, NodeError> {
+    let started = seams.clock.monotonic();
+    let request_log = options.request_log;
+    let start = Start::prepare(options, seams, store, console.as_ref()).await?;
+    let joined = start.join_mesh(&mut bound).await?;
+    let membership = Membership::new(&joined.mesh);
+    let plan = start.find_cluster(&joined).await?;
+    let logs = start.open_logs().await?;
+    let opened = start.open_quorum(plan, &logs, &joined).await?;
+    let timers = open::timers(&start.config);
+    let health = Health::new(&opened.quorum, &joined.mesh, &start.seams.clock, &timers);
+    let first_users = sasl.first_users.clone();
+    let tree = TreeArguments {
+        config: start.config.clone(),
+        cluster_id: opened.cluster_id,
+        incarnation_id: start.incarnation_id,
+        clock: start.seams.clock.clone(),
+        rng: start.seams.rng.clone(),
+        blocking: start.seams.blocking,
+        logs,
+        image: opened.image,
+        quorum: opened.quorum,
+        mesh: joined.mesh,
+        cluster: joined.cluster,
+        actors,
+        health: Arc::new(health),
+        routing: Arc::default(),
+        tiering: start.tiering.clone(),
+        bound,
+        console,
+        tls: start.tls.clone(),
+        request_log,
+        sasl,
+        authorization: start.authorization.clone(),
+        system: start.system.handle.clone(),
+    };
+    let node = Box::pin(start.start_actors(tree, connect, membership)).await?;
+    node.record_directories().await;
+    sasl::report_first_users(&first_users, &node.handle.image.get());
+    tracing::info!(
+        node_id = node.handle.node_id,
+        cluster_id = &*node.handle.cluster_id,
+        elapsed_ms = (node.handle.clock.monotonic() - started).as_millis(),
+        "node is ready"
+    );
+    Ok(node)
 }
 
-/// Waits until the node knows its cluster. Only then may its directories be changed.
-pub(super) async fn find_cluster(
-    search: Search<'_>,
-    disk: &SharedDisk,
-    rng: &Arc<Rng>,
-) -> Result<Plan, NodeError> {
-    if let Some(mesh) = &search.joined.cluster {
-        // A node without a metadata log accepts any peer, so that the search can report a wrong cluster.
-        let cluster_id = search
-            .stored
-            .cluster_id
-            .as_deref()
-            .filter(|_| search.stored.state == State::Member);
-        mesh.set_cluster_id(cluster_id.unwrap_or_default());
+/// What the phases share.
+struct Start {
+    /// Identifies this run of the node, both in the cluster and in the mesh.
+    incarnation_id: Uuid,
+    system: SystemRuntime,
+    tiering: Option<RemoteStorage>,
+    tls: Arc<TlsListeners>,
+    stored: Stored,
+    console: Option<StartingConsole>,
+    startup: Startup,
+    authorization: acls::Authorization,
+    config: Arc<BrokerConfig>,
+    source: MeshSource,
+    seams: Seams,
+}
+
+impl Start {
+    /// Loads what the settings refer to, and finds out what the node has stored without changing it.
+    async fn prepare(
+        options: NodeOptions,
+        seams: Seams,
+        store: Option<SharedStore>,
+        console: Option<&Listening>,
+    ) -> Result<Self, NodeError> {
+        supported::warn_of_ignored(&options.config);
+        let authorization = acls::Authorization::new(&options, &seams.clock)?;
+        let config = Arc::new(options.config);
+        let startup = Startup::new(&seams.clock);
+        let console = console.map(|console| startup.serve(console));
+        let (settings, disk) = (config.clone(), seams.disk.clone());
+        let inspect = move || directories::inspect(&settings, &disk);
+        let stored = seams.blocking.run(inspect).await?;
+        Ok(Self {
+            tls: tls::load(&config, &seams.clock, &authorization.audit, seams.blocking).await?,
+            tiering: tiering::open(&config, store, &stored, &seams.clock, &seams.rng).await?,
+            system: SystemRuntime::start(seams.system.clone())?,
+            incarnation_id: Uuid::from_random(seams.rng.bytes16()),
+            stored,
+            console,
+            startup,
+            authorization,
+            config,
+            source: options.mesh,
+            seams,
+        })
     }
-    let plan = search.run().await?;
-    if search.stored.state != State::New {
-        let (config, disk, rng) = (search.config.clone(), disk.clone(), rng.clone());
-        let stored = search.stored.clone();
-        let repair = move || directories::repair(&config, &stored, &disk, &rng);
-        search.blocking.run(repair).await?;
+
+    async fn join_mesh(&self, bound: &mut [Bound]) -> Result<Joined, NodeError> {
+        let entry = mesh::Entry {
+            config: &self.config,
+            incarnation_id: self.incarnation_id,
+            clock: &self.seams.clock,
+            disk: &self.seams.disk,
+            system: &self.system.handle,
+            tls: &self.tls,
+            bound,
+        };
+        mesh::join(self.source.clone(), entry).await
     }
-    if search.stored.state == State::Member {
-        bootstrap::announce_loading(&MeshPeers(search.joined.mesh.clone()));
+
+    /// Waits until the node knows its cluster. Only then may its directories be changed.
+    async fn find_cluster(&self, joined: &Joined) -> Result<Plan, NodeError> {
+        let is_member = self.stored.state == State::Member;
+        if let Some(mesh) = &joined.cluster {
+            // A node without a metadata log accepts any peer, so that the search can report a wrong cluster.
+            let cluster_id = self.stored.cluster_id.as_deref().filter(|_| is_member);
+            mesh.set_cluster_id(cluster_id.unwrap_or_default());
+        }
+        let search = Search {
+            config: &self.config,
+            stored: &self.stored,
+            source: &self.source,
+            joined,
+            startup: &self.startup,
+            clock: &self.seams.clock,
+            blocking: self.seams.blocking,
+        };
+        let plan = search.run().await?;
+        if self.stored.state != State::New {
+            let (config, stored) = (self.config.clone(), self.stored.clone());
+            let Seams { disk, rng, .. } = self.seams.clone();
+            let repair = move || directories::repair(&config, &stored, &disk, &rng);
+            self.seams.blocking.run(repair).await?;
+        }
+        if is_member {
+            bootstrap::announce_loading(&MeshPeers(joined.mesh.clone()));
+        }
+        Ok(plan)
     }
-    search.startup.working("loading the partition logs");
-    Ok(plan)
+
+    async fn open_logs(&self) -> Result<Arc<LogManager>, NodeError> {
+        self.startup.working("loading the partition logs");
+        let config = self.config.clone();
+        let seams = self.seams.clone();
+        let open = move || open::logs(seams.blocking, &config, &seams.disk, seams.clock, seams.rng);
+        self.seams.blocking.run(open).await
+    }
+
+    async fn open_quorum(
+        &self,
+        plan: Plan,
+        logs: &Arc<LogManager>,
+        joined: &Joined,
+    ) -> Result<Opened, NodeError> {
+        let node_id = self.config.node_id;
+        let parts = open::QuorumParts {
+            config: self.config.clone(),
+            disk: self.seams.disk.clone(),
+            clock: self.seams.clock.clone(),
+            rng: self.seams.rng.clone(),
+            blocking: self.seams.blocking,
+            logs: logs.clone(),
+            mesh: joined.mesh.clone(),
+            plan,
+            startup: self.startup.clone(),
+            observer: self.authorization.observer(node_id, self.incarnation_id),
+        };
+        let opened = open::quorum_on(&self.system.handle, parts).await?;
+        open::check_lone(&self.source, &opened.quorum, node_id)?;
+        if let Some(cluster) = &joined.cluster {
+            cluster.set_cluster_id(&opened.cluster_id);
+        }
+        Ok(opened)
+    }
+
+    /// Starts the supervision tree, and waits until the node serves.
+    async fn start_actors(
+        self,
+        tree: TreeArguments,
+        connect: Option<connect::Prepared>,
+        membership: Membership,
+    ) -> Result<Node, NodeError> {
+        let health = tree.health.clone();
+        let cluster = tree.cluster.clone();
+        let life = watch::Sender::new(());
+        let grown = tree::start_tree(tree, connect, life.subscribe()).await?;
+        if let Some(console) = self.console {
+            console.stop().await;
+        }
+        let Seams { disk, rng, .. } = self.seams;
+        let system = &self.system.handle;
+        let monitors = monitors(&self.source, cluster, health.clone(), &grown, &disk, system);
+        let mut node = Node {
+            handle: grown.handle,
+            gateway: grown.gateway,
+            metrics: grown.metrics,
+            application: grown.application,
+            root: grown.root,
+            listeners: grown.listeners,
+            console: grown.console,
+            data_dirs: self.config.log_dirs.iter().map(PathBuf::from).collect(),
+            status: grown.status,
+            stopping: grown.stopping,
+            connect: grown.connect,
+            registry: grown.registry,
+            life,
+            membership,
+            monitors,
+            disk,
+            rng,
+            system: self.system,
+        };
+        let ready = async {
+            node.until_ready(&health).await?;
+            tls::apply_stored(&node.gateway).await
+        };
+        if let Err(error) = ready.await {
+            // An orderly stop keeps the directories that were closed cleanly before in that state.
+            Box::pin(node.abandon()).await;
+            return Err(error);
+        }
+        Ok(node)
+    }
 }
 
 /// Starts the tasks that a node with peers needs.
-pub(super) fn monitors(
+fn monitors(
     source: &MeshSource,
     cluster: Option<ClusterMesh>,
     health: Arc<Health>,
@@ -86,7 +287,7 @@ pub(super) fn monitors(
 
 impl Node {
     /// Records the directories of a node whose metadata log has entries, for the next start to check.
-    pub(super) async fn record_directories(&self) {
+    async fn record_directories(&self) {
         let (config, disk) = (self.handle.config.clone(), self.disk.clone());
         let record = move || directories::record(&config, &disk);
         self.handle.blocking.run(record).await;

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use odeon_actors::settings::memory_limit_bytes;
 use odeon_actors::tiering::{RemoteStorage, SharedStore};
 use odeon_kernel::{Rng, Seams, SharedClock};
 use odeon_model::config::{BrokerConfig, Value};
@@ -14,6 +15,7 @@ use super::{Node, NodeError, NodeOptions, sasl, supported};
 
 #[cfg(feature = "s3")]
 mod backend;
+mod cache;
 #[cfg(feature = "s3")]
 mod settings;
 #[cfg(feature = "s3")]
@@ -25,6 +27,21 @@ mod tests;
 pub(crate) const ENABLE: &str = "remote.log.storage.system.enable";
 pub(crate) const ROOT: &str = "rsm.config.storage.root";
 
+/// Returns the directory of a store, unless it looks like a URL, an ARN or `HOST:PORT`.
+pub(crate) fn parse_root(text: &str) -> Result<String, String> {
+    let (first, rest) = text.trim().split_once('/').unwrap_or((text, ""));
+    let lacks_colon = rest.starts_with('/')
+        && ["s3", "s3a", "gs", "http", "https"].contains(&first.to_lowercase().as_str());
+    if first.contains(':') || lacks_colon {
+        return Err(format!(
+            "expected a directory, not a URL or an address. For a bucket of S3 or a compatible store, set \
+             {ENABLE}=true, rsm.config.storage.s3.bucket.name and, unless it is Amazon's, \
+             rsm.config.storage.s3.endpoint.url. For a directory of this name, put ./ before it"
+        ));
+    }
+    Ok(text.to_owned())
+}
+
 impl Node {
     /// Like [`Node::start_on`], with a store that replaces the one of the `rsm.config.storage` settings.
     #[doc(hidden)]
@@ -35,7 +52,7 @@ impl Node {
     ) -> Result<Self, NodeError> {
         supported::check_supported(&options.config, &options.mesh)?;
         let sasl = sasl::prepare(&options.config, None, seams.blocking).await?;
-        Self::start_bound(
+        super::start::run(
             options,
             (seams, store),
             Vec::new(),
@@ -72,11 +89,10 @@ pub(super) async fn open(
         Some(store) => store,
         None => Box::pin(connect(config, stored.state == State::New, clock)).await?,
     };
-    let cache_bytes = config.layers().value("rsm.config.fetch.chunk.cache.size");
-    let cache_bytes = cache_bytes
-        .and_then(|value| value.as_i64())
-        .expect("the key has a default");
-    let cache_bytes = usize::try_from(cache_bytes).unwrap_or(usize::MAX);
+    let (cache_bytes, warning) = cache::size_bytes(config, memory_limit_bytes());
+    if let Some(warning) = warning {
+        tracing::warn!("{warning}");
+    }
     Ok(Some(RemoteStorage::new(
         store,
         cache_bytes,
