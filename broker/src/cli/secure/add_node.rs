@@ -11,6 +11,7 @@ use odeon_client::parse_address;
 use odeon_model::config::{ConfigMap, HostPort};
 use odeon_tls::{Usage, format_time};
 
+use super::templates::data_directory;
 use super::{CommonArgs, failed, names_of, nodes, print_json, quoted, templates, write_all};
 use crate::cli::{Failure, output, start, text_file};
 use crate::defaults::is_every_interface;
@@ -174,10 +175,7 @@ fn derive(
     for value in settings.values_mut() {
         *value = value
             .replace(&format!("/node-{model_id}/"), &format!("/node-{id}/"))
-            .replace(
-                &format!("odeon-data-{model_id}"),
-                &format!("odeon-data-{id}"),
-            );
+            .replace(&data_directory(model_id), &data_directory(id));
     }
     let all = listeners(model, &LISTENERS)?;
     let first_of = |is_controller, kind| {

@@ -14,7 +14,7 @@ pub(super) struct Passwords {
 }
 
 /// Returns the `log.dirs` of node `number`. An unsecured node with `--node` has the same default.
-pub(super) fn data_directory(number: usize) -> String {
+pub(super) fn data_directory(number: impl std::fmt::Display) -> String {
     format!("odeon-data-{number}")
 }
 
