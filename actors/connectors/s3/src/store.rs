@@ -3,6 +3,9 @@
 mod bucket;
 mod endpoint;
 mod errors;
+mod machine;
+#[cfg(test)]
+mod mock;
 mod role;
 mod transport;
 

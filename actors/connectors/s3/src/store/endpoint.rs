@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider};
+use object_store::aws::{AwsCredential, AwsCredentialProvider};
 use object_store::{HeaderMap, HeaderValue, StaticCredentialProvider};
 use odeon_connect::tls::{TlsOptions, Verification, rustls};
 use odeon_connect::{Access, ConfigError, Password};
@@ -10,7 +10,7 @@ use reqwest::{Proxy, Url};
 
 use crate::config::S3Config;
 
-const KEY_ID: &str = "aws.access.key.id";
+pub(super) const KEY_ID: &str = "aws.access.key.id";
 const SECRET: &str = "aws.secret.access.key";
 const TRUST_STORE: &str = "s3.ssl.truststore.location";
 const CANNED_ACLS: [&str; 7] = [
@@ -102,7 +102,7 @@ pub(super) fn service_url(
         .ok_or_else(|| invalid_url(key))
 }
 
-fn http_url(text: &str) -> Option<Url> {
+pub(super) fn http_url(text: &str) -> Option<Url> {
     Url::parse(text)
         .ok()
         .filter(|url| matches!(url.scheme(), "http" | "https"))
@@ -207,16 +207,10 @@ pub(super) fn credentials(
     config: &S3Config,
     access: &Access,
 ) -> Result<AwsCredentialProvider, ConfigError> {
-    if let Some(keys) = configured_keys(config, access)? {
-        return Ok(Arc::new(StaticCredentialProvider::new(keys)));
+    match configured_keys(config, access)? {
+        Some(keys) => Ok(Arc::new(StaticCredentialProvider::new(keys))),
+        None => super::machine::credentials(&config.s3_region),
     }
-    // Only the credentials come from the environment, not its endpoint or other settings.
-    let builder = AmazonS3Builder::from_env().with_bucket_name(&config.s3_bucket_name);
-    let machine = builder
-        .with_region(&config.s3_region)
-        .build()
-        .map_err(unusable)?;
-    Ok(Arc::clone(machine.credentials()))
 }
 
 /// The headers of a request that creates an object or starts its upload.

@@ -6,25 +6,39 @@ use object_store::client::HttpError;
 use object_store::path::Path;
 use odeon_connect::ConfigError;
 
+use super::endpoint::KEY_ID;
 use crate::config::S3Config;
 
 const BUCKET: &str = "s3.bucket.name";
-const KEY_ID: &str = "aws.access.key.id";
+const KMS_ACTIONS: &str = "kms:GenerateDataKey and kms:Decrypt on the KMS key";
 
 #[derive(Debug)]
 pub(super) struct Explainer {
     bucket: String,
+    arn: String,
     url: String,
+    /// Whether the configured keys sign the requests, and not a role or the machine's credentials.
+    signs_with_keys: bool,
+    uses_kms: bool,
 }
 
 impl Explainer {
     pub(super) fn new(config: &S3Config, url: &str) -> Self {
+        let partition = match &*config.s3_region {
+            region if region.starts_with("cn-") => "aws-cn",
+            region if region.starts_with("us-gov-") => "aws-us-gov",
+            _ => "aws",
+        };
         Self {
             bucket: config.s3_bucket_name.clone(),
+            arn: format!("arn:{partition}:s3:::{}", config.s3_bucket_name),
             url: match config.s3_proxy_url.is_empty() {
                 true => url.to_owned(),
                 false => format!("{url} through s3.proxy.url"),
             },
+            signs_with_keys: !config.aws_access_key_id.is_empty()
+                && config.s3_credentials_provider_sts_role_arn.is_empty(),
+            uses_kms: config.s3_ssea_name.starts_with("aws:kms"),
         }
     }
 
@@ -35,35 +49,79 @@ impl Explainer {
         path: &Path,
         error: &object_store::Error,
     ) -> ConfigError {
-        let causes = || std::iter::successors(Some(error as &dyn Error), |cause| (*cause).source());
-        if let Some(error) = causes().find_map(<dyn Error>::downcast_ref::<ConfigError>) {
+        if let Some(error) = causes(error).find_map(<dyn Error>::downcast_ref::<ConfigError>) {
             return error.clone();
         }
-        if causes().any(<dyn Error>::is::<HttpError>) {
-            return self.unreachable(&causes().last().map(ToString::to_string).unwrap_or_default());
+        if causes(error).any(<dyn Error>::is::<HttpError>) {
+            return self.unreachable(
+                &causes(error)
+                    .last()
+                    .map(ToString::to_string)
+                    .unwrap_or_default(),
+            );
         }
         // The library exposes the status and the body of a response only in its message.
-        let (text, bucket) = (error.to_string(), &self.bucket);
-        let element = |name| elements(&text, name).next().unwrap_or_default();
+        let text = error.to_string();
         let is_denied = matches!(error, object_store::Error::PermissionDenied { .. });
-        let (key, fix) = match element("Code") {
-            "NoSuchBucket" => (
-                BUCKET,
-                format!("the bucket {bucket} does not exist; create it, or correct {BUCKET}"),
-            ),
-            "InvalidAccessKeyId" => (
-                KEY_ID,
-                format!("the store does not know the access key; correct {KEY_ID}"),
-            ),
+        let (key, fix) = match element(&text, "Code") {
+            "AccessDenied" | "" if is_denied => {
+                self.denial(action, path, element(&text, "Message"))
+            }
+            code => self
+                .rejected_credentials(code)
+                .unwrap_or_else(|| self.rejection(action, path, &text)),
+        };
+        ConfigError::new(
+            key,
+            format!("S3 at {}: {fix} ({})", self.url, details(&text)),
+        )
+    }
+
+    fn denial(&self, action: &str, path: &Path, message: &str) -> (&'static str, String) {
+        // The names of a user or a bucket in the message may contain "KMS" too.
+        let names_kms = message.contains("kms:") || message.contains("KMS");
+        if names_kms && !message.contains("perform: s3:") {
+            let fix =
+                format!("access to KMS is denied; allow {KMS_ACTIONS}, in its key policy too");
+            return ("s3.sse.kms.key.id", fix);
+        }
+        let arn = &self.arn;
+        let needed = match action {
+            "s3:ListBucket" => format!("{action} on {arn}"),
+            _ if self.uses_kms => format!("{action} on {arn}/{path}, and {KMS_ACTIONS}"),
+            _ => format!("{action} on {arn}/{path}"),
+        };
+        (KEY_ID, format!("access is denied; allow {needed}"))
+    }
+
+    fn rejected_credentials(&self, code: &str) -> Option<(&'static str, String)> {
+        let (key, cause) = match code {
+            "InvalidAccessKeyId" => (KEY_ID, "the store does not know the access key; correct"),
             "SignatureDoesNotMatch" => (
                 "aws.secret.access.key",
-                "the secret does not match the key; correct aws.secret.access.key".into(),
+                "the secret does not match the key; correct",
             ),
             "ExpiredToken" | "InvalidToken" | "InvalidTokenId" => (
                 "aws.session.token",
-                "the session token is invalid or has expired; renew aws.session.token".into(),
+                "the session token is invalid or has expired; renew",
             ),
-            "AuthorizationHeaderMalformed" | "InvalidRegion" => (
+            _ => return None,
+        };
+        if self.signs_with_keys {
+            return Some((key, format!("{cause} {key}")));
+        }
+        let fix = "the store rejects the credentials of the machine or the role; check the AWS_* environment \
+            variables, the role, and that it is valid in s3.region";
+        Some((KEY_ID, fix.into()))
+    }
+
+    fn rejection(&self, action: &str, path: &Path, text: &str) -> (&'static str, String) {
+        match element(text, "Code") {
+            "NoSuchBucket" => (
+                BUCKET,
+                format!("the bucket {} does not exist; create it, or correct {BUCKET}", self.bucket),
+            ),
+            "AuthorizationHeaderMalformed" | "InvalidRegion" | "IllegalLocationConstraintException" => (
                 "s3.region",
                 "the bucket is in another region; correct s3.region".into(),
             ),
@@ -71,15 +129,15 @@ impl Explainer {
                 "s3.region",
                 "the store redirects the request; correct s3.region or store.url".into(),
             ),
-            code if code.starts_with("KMS") || element("Message").contains("KMS") => (
+            code if code.starts_with("KMS") || element(text, "Message").contains("KMS") => (
                 "s3.ssea.name",
-                "the store cannot encrypt the object; check s3.ssea.name, the KMS key and its policy".into(),
+                "the store cannot encrypt or decrypt the object; check s3.ssea.name, the KMS key and its policy".into(),
             ),
             "InvalidRequest" if text.contains("checksum") || text.contains("Content-MD5") => (
                 "s3.send.digest",
                 "the bucket requires a checksum; set s3.send.digest=true".into(),
             ),
-            "" if text.contains("status code: 407") => (
+            "" if status(text) == Some("407") => (
                 "s3.proxy.user",
                 "the proxy requires a login; check s3.proxy.user and s3.proxy.password".into(),
             ),
@@ -87,34 +145,12 @@ impl Explainer {
                 "",
                 "this machine's clock differs too much from the store's".into(),
             ),
-            "AccessDenied" | "" if is_denied => (
-                KEY_ID,
-                format!("access is denied; allow {action} on arn:aws:s3:::{bucket}/{path}"),
-            ),
             "" => (
                 "store.url",
                 format!("the request for {path} failed; check that store.url is an S3 endpoint"),
             ),
             _ => ("", format!("the store rejected {action} for {path}")),
-        };
-        let status = text
-            .split_once("status code: ")
-            .and_then(|(_, rest)| rest.get(..3));
-        let details = [
-            status.unwrap_or_default(),
-            element("Code"),
-            element("Message"),
-        ];
-        let details = details
-            .into_iter()
-            .filter(|it| !it.is_empty())
-            .collect::<Vec<_>>()
-            .join(" ");
-        let details = if details.is_empty() { &text } else { &details };
-        ConfigError::new(
-            key,
-            format!("S3 at {}: {fix} ({})", self.url, printable(details)),
-        )
+        }
     }
 
     pub(super) fn unreachable(&self, reason: &str) -> ConfigError {
@@ -137,6 +173,34 @@ impl Explainer {
             ),
         )
     }
+}
+
+/// The error and its sources.
+pub(super) fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
+    std::iter::successors(Some(error as &dyn Error), |cause| (*cause).source())
+}
+
+/// The HTTP status in the message of an error.
+pub(super) fn status(text: &str) -> Option<&str> {
+    text.split_once("status code: ")?.1.get(..3)
+}
+
+/// The status, code and message of the response in the message of an error, or else that whole message.
+pub(super) fn details(text: &str) -> String {
+    let mut parts = vec![
+        status(text).unwrap_or_default(),
+        element(text, "Code"),
+        element(text, "Message"),
+    ];
+    parts.retain(|part| !part.is_empty());
+    if parts.is_empty() {
+        return printable(text);
+    }
+    printable(&parts.join(" "))
+}
+
+fn element<'a>(xml: &'a str, name: &'a str) -> &'a str {
+    elements(xml, name).next().unwrap_or_default()
 }
 
 /// Shortens text from the server, and removes its control characters.
@@ -173,6 +237,11 @@ mod tests {
                 "the region is wrong",
                 "s3.region",
             ),
+            (
+                "IllegalLocationConstraintException",
+                "The eu-central-2 location constraint is incompatible",
+                "s3.region",
+            ),
             ("SlowDown", &long, ""),
         ] {
             let source = format!(
@@ -192,5 +261,59 @@ mod tests {
                 "{text}"
             );
         }
+    }
+
+    fn forbidden(keys: &[(&str, &str)], action: &str, code: &str, message: &str) -> String {
+        let error = object_store::Error::PermissionDenied {
+            path: "a".into(),
+            source: format!("status code: 403: <Code>{code}</Code><Message>{message}</Message>")
+                .into(),
+        };
+        let explainer = Explainer::new(&config(keys), "http://store/lake");
+        explainer.explain(action, &Path::from("a"), &error).message
+    }
+
+    #[test]
+    fn a_denial_names_the_missing_permission_and_its_resource() {
+        let of_kms = "User: me is not authorized to perform: kms:GenerateDataKey on resource: key";
+        let of_s3 =
+            "User: KMS-admin is not authorized to perform: s3:PutObject on resource: lake/a";
+        for (keys, action, message, advice) in [
+            (
+                &[][..],
+                "s3:PutObject",
+                of_kms,
+                "allow kms:GenerateDataKey and kms:Decrypt on",
+            ),
+            (
+                &[],
+                "s3:PutObject",
+                of_s3,
+                "allow s3:PutObject on arn:aws:s3:::lake/a (",
+            ),
+            (
+                &[("s3.ssea.name", "aws:kms")],
+                "s3:PutObject",
+                "Access Denied",
+                "lake/a, and kms:GenerateDataKey",
+            ),
+            (
+                &[("s3.region", "cn-north-1")],
+                "s3:ListBucket",
+                "",
+                "allow s3:ListBucket on arn:aws-cn:s3:::lake (",
+            ),
+        ] {
+            let text = forbidden(keys, action, "AccessDenied", message);
+            assert!(text.contains(advice), "{text}");
+        }
+    }
+
+    #[test]
+    fn rejected_credentials_of_the_machine_are_not_blamed_on_a_setting() {
+        let advice =
+            |keys: &[(&str, &str)]| forbidden(keys, "s3:PutObject", "InvalidAccessKeyId", "");
+        assert!(advice(&[]).contains("correct aws.access.key.id"));
+        assert!(advice(&[(KEY_ID, "")]).contains("check the AWS_* environment variables"));
     }
 }

@@ -111,14 +111,13 @@ struct Session {
 }
 
 impl Session {
-    async fn assume(&self) -> Result<AwsCredential> {
+    async fn assume(&self, keys: &AwsCredential) -> Result<AwsCredential> {
         let mut request = HttpRequest::new(self.role.form.clone().into());
         *request.method_mut() = Method::POST;
         *request.uri_mut() = self.role.url.as_str().parse()?;
         let form = HeaderValue::from_static("application/x-www-form-urlencoded");
         request.headers_mut().insert(header::CONTENT_TYPE, form);
-        let keys = self.keys.get_credential().await?;
-        AwsAuthorizer::new(&keys, "sts", &self.role.region).try_authorize(&mut request, None)?;
+        AwsAuthorizer::new(keys, "sts", &self.role.region).try_authorize(&mut request, None)?;
         let (head, body) = self.transport.call(request).await?.into_parts();
         let body = body.bytes().await?;
         let text = String::from_utf8_lossy(&body);
@@ -162,7 +161,8 @@ impl CredentialProvider for Session {
         {
             return Ok(Arc::clone(credential));
         }
-        let credential = Arc::new(self.assume().await.map_err(|error| {
+        let keys = self.keys.get_credential().await?;
+        let credential = Arc::new(self.assume(&keys).await.map_err(|error| {
             let message = format!(
                 "STS at {} did not grant the role: {}",
                 self.role.url,

@@ -1,27 +1,58 @@
-//! The HTTP client below `object_store`: the worker's TLS rules, and limits on time and on the size of a response.
+//! The HTTP client below `object_store`: the worker's TLS rules, and limits on stalls and on the size of a response.
 
 use std::io;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::TryStreamExt;
+use futures_util::{TryStreamExt, stream};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
+    HttpResponse, HttpResponseBody, HttpService,
 };
+use odeon_connect::tls::{TlsOptions, Verification, rustls};
 use odeon_connect::{Access, ConfigError, TaskContext};
+use reqwest::header::CONTENT_LENGTH;
+use reqwest::{Proxy, Url};
+use tokio::sync::Notify;
 
 use super::endpoint;
 use crate::config::S3Config;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A request may take this long, and one more second for each [`MIN_BYTES_PER_SECOND`] of its body.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-const MIN_BYTES_PER_SECOND: usize = 128 << 10;
+/// A request makes progress each time that it has sent or received this much. A slower trickle is a stall.
+const STEP_BYTES: usize = 8 << 10;
+const STALL_TIMEOUT: StallTimeout = StallTimeout {
+    base: Duration::from_secs(20),
+    drain_bytes_per_second: 128 << 10,
+};
+/// How much of a request's body may wait in the sockets' buffers, where its progress is not visible.
+const MAX_BUFFERED_BYTES: usize = 8 << 20;
 /// S3 may take minutes to join the parts of a large object.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(300);
 /// Covers the backoff before a retry, so that a request's own error is reported rather than the call's timeout.
 const CALL_MARGIN: Duration = Duration::from_secs(15);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
+
+/// How long a request may make no progress.
+#[derive(Debug, Clone, Copy)]
+struct StallTimeout {
+    base: Duration,
+    /// The rate at which the buffered part of a body is assumed to leave.
+    drain_bytes_per_second: usize,
+}
+
+impl StallTimeout {
+    fn of(self, request: &HttpRequest) -> Duration {
+        let query = request.uri().query().unwrap_or_default();
+        if request.method() == reqwest::Method::POST && query.contains("uploadId=") {
+            return COMPLETION_TIMEOUT;
+        }
+        let buffered = request.body().content_length().min(MAX_BUFFERED_BYTES);
+        self.base + Duration::from_secs((buffered / self.drain_bytes_per_second) as u64)
+    }
+}
 
 #[derive(Debug, Clone)]
 pub(super) struct Transport {
@@ -29,6 +60,7 @@ pub(super) struct Transport {
     /// The task whose current call each request extends.
     task: Option<TaskContext>,
     max_response_bytes: usize,
+    stall_timeout: StallTimeout,
 }
 
 impl Transport {
@@ -50,8 +82,25 @@ impl Transport {
         access: &Access,
         max_response_bytes: usize,
     ) -> Result<Self, ConfigError> {
+        let tls = endpoint::tls(config, access, url)?;
+        Ok(Self {
+            max_response_bytes,
+            ..Self::build(tls, endpoint::proxy(config)?)?
+        })
+    }
+
+    /// A client for one of the machine's own services, with the system's certificates and without a proxy.
+    pub(super) fn direct(url: &Url) -> Result<Self, ConfigError> {
+        let verification = match url.scheme() {
+            "http" => Verification::None,
+            _ => Verification::Full,
+        };
+        Self::build(TlsOptions::new(verification).client_config()?, None)
+    }
+
+    fn build(tls: rustls::ClientConfig, proxy: Option<Proxy>) -> Result<Self, ConfigError> {
         let mut builder = reqwest::Client::builder()
-            .tls_backend_preconfigured(endpoint::tls(config, access, url)?)
+            .tls_backend_preconfigured(tls)
             .http1_only()
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
@@ -59,80 +108,178 @@ impl Transport {
             // S3 closes idle connections after about 20 seconds.
             .pool_idle_timeout(Duration::from_secs(15))
             .user_agent(concat!("odeon-connect-s3/", env!("CARGO_PKG_VERSION")));
-        if let Some(proxy) = endpoint::proxy(config)? {
+        if let Some(proxy) = proxy {
             builder = builder.proxy(proxy);
         }
         Ok(Self {
             client: builder.build().map_err(endpoint::unusable)?,
             task: None,
-            max_response_bytes,
+            max_response_bytes: MAX_RESPONSE_BYTES,
+            stall_timeout: STALL_TIMEOUT,
         })
     }
 
-    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let response = HttpService::call(&self.client, request).await;
-        let (head, body) = response.map_err(retriable)?.into_parts();
+    async fn exchange(
+        &self,
+        request: HttpRequest,
+        progress: &Arc<Notify>,
+    ) -> Result<HttpResponse, HttpError> {
+        let (mut head, body) = request.into_parts();
+        let mut request = self.client.request(head.method, head.uri.to_string());
+        if body.content_length() > 0 {
+            head.headers
+                .insert(CONTENT_LENGTH, body.content_length().into());
+            request = request.body(in_steps(body, Arc::clone(progress)));
+        }
+        let mut response = request.headers(head.headers).send().await.map_err(failed)?;
+        progress.notify_one();
         let limit = self.max_response_bytes;
-        let length = head.headers.get(reqwest::header::CONTENT_LENGTH);
-        let length = length.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
-        let mut bytes = Vec::with_capacity(length.unwrap_or(0).min(limit));
-        let mut chunks = body.bytes_stream();
-        while let Some(chunk) = chunks.try_next().await? {
+        let length = response.content_length().unwrap_or(0).min(limit as u64);
+        let mut bytes = Vec::with_capacity(length as usize);
+        while let Some(chunk) = response.chunk().await.map_err(failed)? {
+            if bytes.len() % STEP_BYTES + chunk.len() >= STEP_BYTES {
+                progress.notify_one();
+            }
             bytes.extend_from_slice(&chunk);
             if bytes.len() > limit {
                 let error = io::Error::other(format!("the response has more than {limit} bytes"));
                 return Err(HttpError::new(HttpErrorKind::Decode, error));
             }
         }
-        Ok(HttpResponse::from_parts(head, bytes.into()))
+        let mut whole = HttpResponse::new(bytes.into());
+        *whole.status_mut() = response.status();
+        *whole.headers_mut() = std::mem::take(response.headers_mut());
+        Ok(whole)
     }
+}
+
+/// Hands a body to the connection in small pieces, and reports each as progress.
+fn in_steps(body: HttpRequestBody, progress: Arc<Notify>) -> reqwest::Body {
+    let steps = HttpResponseBody::new(body).bytes_stream().map_ok(|bytes| {
+        let starts = (0..bytes.len()).step_by(STEP_BYTES);
+        stream::iter(starts.map(move |start| {
+            Ok::<_, HttpError>(bytes.slice(start..bytes.len().min(start + STEP_BYTES)))
+        }))
+    });
+    reqwest::Body::wrap_stream(
+        steps
+            .try_flatten()
+            .inspect_ok(move |_| progress.notify_one()),
+    )
 }
 
 /// Makes `object_store` retry after a lost connection, which it does not do for a conditional write. That is safe
 /// because callers handle an object that exists. A replay needs it: MinIO resets connections after such conflicts.
-fn retriable(error: HttpError) -> HttpError {
-    match error.kind() {
-        HttpErrorKind::Interrupted | HttpErrorKind::Unknown => {
-            HttpError::new(HttpErrorKind::Request, error)
-        }
-        _ => error,
-    }
-}
-
-fn timeout(request: &HttpRequest) -> Duration {
-    let has_upload_id = request
-        .uri()
-        .query()
-        .is_some_and(|query| query.contains("uploadId="));
-    match has_upload_id && request.method() == reqwest::Method::POST {
-        true => COMPLETION_TIMEOUT,
-        false => {
-            REQUEST_TIMEOUT
-                + Duration::from_secs(
-                    (request.body().content_length() / MIN_BYTES_PER_SECOND) as u64,
-                )
-        }
-    }
+fn failed(error: reqwest::Error) -> HttpError {
+    let kind = if error.is_timeout() {
+        HttpErrorKind::Timeout
+    } else {
+        HttpErrorKind::Request
+    };
+    HttpError::new(kind, error.without_url())
 }
 
 #[async_trait::async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let limit = timeout(&request);
-        if let Some(task) = &self.task {
-            task.extend_call(limit + CALL_MARGIN);
+        let limit = self.stall_timeout.of(&request);
+        let progress = Arc::new(Notify::new());
+        let mut exchange = pin!(self.exchange(request, &progress));
+        loop {
+            if let Some(task) = &self.task {
+                task.extend_call(limit + CALL_MARGIN);
+            }
+            tokio::select! {
+                biased;
+                response = &mut exchange => return response,
+                () = progress.notified() => {}
+                () = tokio::time::sleep(limit) => {
+                    let error = io::Error::other(format!("the request made no progress for {} s", limit.as_secs()));
+                    return Err(HttpError::new(HttpErrorKind::Timeout, error));
+                }
+            }
         }
-        tokio::time::timeout(limit, self.exchange(request))
-            .await
-            .unwrap_or_else(|_| {
-                let error = io::Error::other(format!("no response within {} s", limit.as_secs()));
-                Err(HttpError::new(HttpErrorKind::Timeout, error))
-            })
     }
 }
 
 impl HttpConnector for Transport {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpSocket;
+
+    use super::*;
+    use crate::store::mock::read_head;
+
+    const STEPS: usize = 20;
+    /// All steps together take twice the stall timeout.
+    const STEP_TIME: Duration = Duration::from_millis(200);
+
+    /// Sends a request to a server that reads its body and writes the response in steps, and stalls after `steps`.
+    async fn transfer(sent: usize, received: usize, steps: usize) -> Result<usize, HttpErrorKind> {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(256 << 10).unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let url = format!("http://{}/", socket.local_addr().unwrap());
+        let listener = socket.listen(1).unwrap();
+        let server = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            assert!(!read_head(&mut stream).await.contains("chunked"));
+            let mut step = vec![1; sent / STEPS];
+            for _ in (0..steps).filter(|_| sent > 0) {
+                tokio::time::sleep(STEP_TIME).await;
+                stream.read_exact(&mut step).await.unwrap();
+                assert!(step == vec![0; sent / STEPS]);
+            }
+            if sent == 0 || steps == STEPS {
+                let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {received}\r\n\r\n");
+                stream.write_all(head.as_bytes()).await.unwrap();
+            }
+            for _ in (0..steps).filter(|_| received > 0) {
+                tokio::time::sleep(STEP_TIME).await;
+                stream.write_all(&vec![0; received / STEPS]).await.unwrap();
+            }
+            std::future::pending().await
+        };
+        let mut transport = Transport::direct(&url.parse().unwrap()).unwrap();
+        transport.stall_timeout = StallTimeout {
+            base: STEP_TIME * STEPS as u32 / 2,
+            drain_bytes_per_second: usize::MAX,
+        };
+        let mut request = HttpRequest::new(vec![0; sent].into());
+        *request.method_mut() = reqwest::Method::PUT;
+        *request.uri_mut() = url.parse().unwrap();
+        let response = tokio::select! {
+            biased;
+            never = server => never,
+            response = transport.call(request) => response.map_err(|error| error.kind())?,
+        };
+        Ok(response.into_body().bytes().await.unwrap().len())
+    }
+
+    #[tokio::test]
+    async fn a_slow_download_completes_and_a_stalled_or_trickling_one_times_out() {
+        let bytes = STEPS * 5_000;
+        let (slow, stalled, trickling) = tokio::join!(
+            transfer(0, bytes, STEPS),
+            transfer(0, bytes, 3),
+            transfer(0, STEPS, STEPS)
+        );
+        assert_eq!(slow, Ok(bytes));
+        assert_eq!(stalled, Err(HttpErrorKind::Timeout));
+        assert_eq!(trickling, Err(HttpErrorKind::Timeout));
+    }
+
+    #[tokio::test]
+    async fn a_slow_upload_completes_and_a_stalled_one_times_out() {
+        let bytes = STEPS * (2 << 20);
+        let (slow, stalled) = tokio::join!(transfer(bytes, 0, STEPS), transfer(bytes, 0, 3));
+        assert_eq!(slow, Ok(0));
+        assert_eq!(stalled, Err(HttpErrorKind::Timeout));
     }
 }

@@ -1,0 +1,56 @@
+//! An HTTP server on loopback with fixed responses.
+
+use std::sync::{Arc, Mutex};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+pub(super) struct Mock {
+    pub(super) url: String,
+    heads: Arc<Mutex<Vec<String>>>,
+    _server: JoinSet<()>,
+}
+
+impl Mock {
+    /// `respond` gets the head of a request without a body, and returns the status with any headers, and the body.
+    pub(super) async fn start(
+        respond: impl Fn(&str) -> (&'static str, String) + Send + 'static,
+    ) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let heads = Arc::<Mutex<Vec<String>>>::default();
+        let seen = Arc::clone(&heads);
+        let mut server = JoinSet::new();
+        server.spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let head = read_head(&mut stream).await;
+                let (status, body) = respond(&head);
+                seen.lock().unwrap().push(head);
+                let length = body.len();
+                let response = format!(
+                    "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+                );
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+        Self {
+            url,
+            heads,
+            _server: server,
+        }
+    }
+
+    /// Returns the heads of the requests since the last call.
+    pub(super) fn requests(&self) -> Vec<String> {
+        std::mem::take(&mut self.heads.lock().unwrap())
+    }
+}
+
+pub(super) async fn read_head(stream: &mut TcpStream) -> String {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        head.push(stream.read_u8().await.unwrap().into());
+    }
+    head
+}
