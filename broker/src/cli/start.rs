@@ -98,7 +98,7 @@ pub(super) struct StartArgs {
     registry: Option<String>,
     /// Enable tiered storage with this directory as the store, and create it if it is missing. All nodes must share
     /// it. A topic uses it with remote.storage.enable=true.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = tiering::parse_root)]
     tiered_storage: Option<String>,
     /// Set a configuration property, overriding `--config` and KAFKA_* environment variables. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]

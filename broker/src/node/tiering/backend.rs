@@ -120,9 +120,13 @@ impl Backend {
     ) -> Result<(), StoreError> {
         let (client, path) = self.open(key)?;
         let written = client.put_opts(&path, payload, mode.into()).await;
-        written
-            .map(drop)
-            .map_err(|error| self.error("s3:PutObject", key, &path, &error))
+        let written = written.map_err(|error| self.error("s3:PutObject", key, &path, &error))?;
+        if let Location::Bucket(bucket) = &self.location
+            && let Some(warning) = bucket.versioning_warning(&written)
+        {
+            tracing::warn!("{warning}");
+        }
+        Ok(())
     }
 
     /// Writes an object in parts, and aborts if they end before the last one.

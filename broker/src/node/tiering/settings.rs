@@ -8,8 +8,8 @@ use odeon_connect_s3::Bucket;
 use odeon_kernel::{Disk, RealDisk};
 use odeon_model::config::{BrokerConfig, broker_configs, find_broker};
 
-use super::ROOT;
 use super::backend::{Backend, Location};
+use super::{ROOT, parse_root};
 
 const PREFIX: &str = "rsm.config.key.prefix";
 const BUCKET: &str = "rsm.config.storage.s3.bucket.name";
@@ -61,6 +61,7 @@ fn directory(config: &BrokerConfig, root: &str, is_new: bool) -> Result<PathBuf,
             "{ROOT} and {key} are both set; the store is either a directory or a bucket"
         ));
     }
+    parse_root(root).map_err(|reason| format!("{ROOT}: {reason}"))?;
     let failed = |error: std::io::Error| format!("{ROOT}: cannot use {root}: {error}");
     let path = std::path::absolute(root).map_err(failed)?;
     for dir in &config.log_dirs {

@@ -59,6 +59,19 @@ fn an_invalid_setting_is_named_with_its_broker_key() {
     );
 }
 
+#[test]
+fn a_url_or_an_address_is_not_taken_as_a_directory() {
+    let wrong =
+        "s3://b s3:/b S3:// s3:b S3//b gs://x http://host/b file:///x minio:9000/b arn:aws:s3:::b";
+    for root in wrong.split(' ') {
+        let error = backend(&format!("storage.root={root}")).unwrap_err();
+        assert!(error.contains("expected a directory"), "{root}: {error}");
+    }
+    for root in ["s3", "s3/b", "a//b", "./s3:/b", "/mnt/a:b"] {
+        backend(&format!("storage.root={root}")).unwrap();
+    }
+}
+
 #[tokio::test]
 async fn a_missing_root_is_a_failure_and_not_a_missing_object() {
     let (root, store) = directory();
