@@ -1,10 +1,18 @@
 //! The binary's allocator. A service that embeds a node chooses its own.
 
+use std::alloc::{GlobalAlloc, Layout};
+use std::cell::Cell;
 use std::ffi::{c_int, c_long};
 
-/// Suits many threads that allocate and free small objects.
+use mimalloc::MiMalloc;
+
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
+
+/// A larger block has a page of its own in mimalloc.
+const LARGE_BYTES: usize = 64 << 10;
+/// A thread collects its heap each time that it has allocated this much in large blocks.
+const COLLECT_BYTES: usize = 4 << 20;
 
 /// `mi_option_purge_delay`, for which the bindings have no constant.
 const PURGE_DELAY: c_int = 15;
@@ -19,6 +27,60 @@ unsafe extern "C" {
     fn mi_option_set_default(option: c_int, value: c_long);
     #[cfg(test)]
     fn mi_option_get(option: c_int) -> c_long;
+    /// Releases the calling thread's free pages, including those that other threads have freed.
+    safe fn mi_collect(force: bool);
+}
+
+/// mimalloc, which suits many threads that allocate and free small objects.
+///
+/// mimalloc takes back what other threads have freed only at every hundredth slow allocation of the owning thread,
+/// whatever their sizes. Each blocking thread that reads into buffers for others would so hold a hundred of them.
+struct Allocator;
+
+#[inline]
+fn count(bytes: usize) {
+    if bytes > LARGE_BYTES {
+        count_large(bytes);
+    }
+}
+
+#[cold]
+fn count_large(bytes: usize) {
+    thread_local! {
+        static SINCE_COLLECTION: Cell<usize> = const { Cell::new(0) };
+    }
+    SINCE_COLLECTION.set(SINCE_COLLECTION.get() + bytes);
+    if SINCE_COLLECTION.get() >= COLLECT_BYTES {
+        SINCE_COLLECTION.set(0);
+        mi_collect(false);
+    }
+}
+
+// SAFETY: each method passes its arguments to mimalloc unchanged, and `count` neither allocates nor panics.
+#[expect(unsafe_code, reason = "the trait is unsafe")]
+unsafe impl GlobalAlloc for Allocator {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        count(layout.size());
+        unsafe { MiMalloc.alloc(layout) }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        count(layout.size());
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        count(size);
+        unsafe { MiMalloc.realloc(block, layout, size) }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        unsafe { MiMalloc.dealloc(block, layout) }
+    }
 }
 
 /// Sets the allocator's options. Call it before any thread is started. `MIMALLOC_PURGE_DELAY` takes precedence.
@@ -32,14 +94,31 @@ pub(crate) fn configure() {
 mod tests {
     use super::*;
 
+    static ONE_AT_A_TIME: std::sync::Mutex<()> = std::sync::Mutex::new(());
+
     /// The first assertion fails if an update of mimalloc renumbers the option or changes its default.
     #[test]
     #[expect(unsafe_code, reason = "the mimalloc crate has no binding for options")]
     fn configure_raises_the_purge_delay_from_its_default() {
-        // SAFETY: this is the binary's only test, so no other thread writes the options.
+        let _alone = ONE_AT_A_TIME.lock();
+        // SAFETY: no other test runs, so no other thread uses the options.
         let delay = || unsafe { mi_option_get(PURGE_DELAY) };
         assert_eq!(delay(), 10);
         configure();
         assert_eq!(delay(), PURGE_DELAY_MS);
+    }
+
+    #[test]
+    fn large_blocks_that_another_thread_frees_are_soon_reused() {
+        let _alone = ONE_AT_A_TIME.lock();
+        let mut addresses = std::collections::BTreeSet::new();
+        let (sender, receiver) = std::sync::mpsc::sync_channel(0);
+        std::thread::scope(|scope| {
+            scope.spawn(move || {
+                (0..300).try_for_each(|_| sender.send(Vec::<u8>::with_capacity(1 << 20)))
+            });
+            addresses.extend(receiver.iter().map(|block| block.as_ptr().addr()));
+        });
+        assert!(addresses.len() < 32, "{} blocks", addresses.len());
     }
 }
