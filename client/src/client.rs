@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use odeon_kernel::locks;
-use odeon_kernel::{Ambient, Rng, SharedClock};
+use odeon_kernel::{Ambient, Backoff, Rng, SharedClock};
 use odeon_model::config::HostPort;
 use odeon_model::{ErrorCode, NodeId, TopicPartition};
 use odeon_protocol::Request;
@@ -21,7 +21,7 @@ use crate::address::parse_addresses;
 use crate::connection::{Connection, ConnectionOptions};
 use crate::delivery::{self, FailedBatches};
 use crate::pool::Pool;
-use crate::retry::{Backoff, Deadline};
+use crate::retry::Deadline;
 use crate::{
     Admin, ClientError, Cluster, Consumer, ConsumerConfig, DeliveryConfig, Producer,
     ProducerConfig, Recipient, Subscription, Topic, TransactionalConfig, TransactionalProducer,
@@ -247,7 +247,7 @@ impl Client {
 
     /// Waits before the next attempt. Returns `false` immediately if the deadline would come first.
     pub(crate) async fn pause(&self, backoff: &mut Backoff, deadline: &Deadline) -> bool {
-        let pause = backoff.next(self.rng());
+        let pause = backoff.next_delay();
         if deadline.left() <= pause {
             return false;
         }

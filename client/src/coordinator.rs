@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use odeon_kernel::locks;
+use odeon_kernel::{Backoff, locks};
 use odeon_model::ErrorCode;
 use odeon_model::config::HostPort;
 use odeon_protocol::Request;
@@ -17,7 +17,7 @@ use crate::connection::Connection;
 use crate::error::check;
 use crate::pool::Pool;
 use crate::response::error_message;
-use crate::retry::{Backoff, Deadline, Outage};
+use crate::retry::{Deadline, Outage};
 use crate::{Client, ClientError};
 
 /// The initial backoff for a transactional id. The usual cause of a retry is its previous transaction, which takes only

@@ -1,9 +1,8 @@
-//! Deadlines, backoff and rate-limited warnings for retries. Time and randomness are injected, so that simulations are
-//! deterministic.
+//! Deadlines and rate-limited warnings for retries. Time is injected, so that simulations are deterministic.
 
 use std::time::Duration;
 
-use odeon_kernel::{Rng, SharedClock, clock};
+use odeon_kernel::{SharedClock, clock};
 
 use crate::ClientError;
 
@@ -48,31 +47,6 @@ impl Deadline {
 
     pub(crate) fn is_over(&self) -> bool {
         self.left().is_zero()
-    }
-}
-
-/// Exponential backoff with 20 % of jitter, so that clients that failed together do not retry together.
-#[derive(Debug, Clone)]
-pub(crate) struct Backoff {
-    first: Duration,
-    longest: Duration,
-    attempts: u32,
-}
-
-impl Backoff {
-    pub(crate) fn new(first: Duration, longest: Duration) -> Self {
-        Self {
-            first,
-            longest,
-            attempts: 0,
-        }
-    }
-
-    pub(crate) fn next(&mut self, rng: &Rng) -> Duration {
-        let doubled = self.first.saturating_mul(1 << self.attempts.min(16));
-        self.attempts += 1;
-        let spread = 80 + u32::try_from(rng.below(41)).unwrap_or(20);
-        doubled.min(self.longest) * spread / 100
     }
 }
 
@@ -125,20 +99,4 @@ pub(crate) async fn to_the_end<T: Send + 'static>(
 /// Converts a duration to the protocol's milliseconds, saturating at `i32::MAX`.
 pub(crate) fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn backoff_grows_up_to_its_maximum() {
-        let rng = Rng::from_seed(1);
-        let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
-        for _ in 0..200 {
-            let pause = backoff.next(&rng);
-            assert!(pause >= Duration::from_millis(80) && pause <= Duration::from_millis(1200));
-        }
-        assert!(backoff.next(&rng) >= Duration::from_millis(800));
-    }
 }

@@ -6,6 +6,7 @@
 //! | bring your own ractor or actix actor | [`SourceMessage`] or [`SinkMessage`] |
 //! | write a converter, transform or predicate | [`data`] |
 //! | connect to a server over TLS | [`tls`] |
+//! | retry with jitter, or write Avro files | [`Backoff`], [`AvroMapping`] |
 //! | add any of them to a binary or a node | [`Plugin`] |
 //! | manage connectors from code | [`Worker::request`] |
 //!
@@ -60,11 +61,11 @@ pub use odeon_client::TopicPartition;
 pub use odeon_connect_data as data;
 pub use odeon_connect_data::{ConfigError, Data, Password, Properties, Record, Schema, Value};
 pub use odeon_formats::client::Transport as RegistryTransport;
+pub use odeon_kernel::Backoff;
 pub use plugin::Plugin;
 #[doc(hidden)]
 pub use providers::resolve_own_references;
 pub use reference::plugin_reference;
-#[doc(hidden)]
 pub use registry::avro::AvroMapping;
 pub use rest::{Request, Response};
 pub use serde_json::json;

@@ -2,6 +2,7 @@
 //!
 //! | module | what |
 //! |---|---|
+//! | [`Backoff`] | delays between retries and restarts |
 //! | [`clock`] | wall and monotonic time, sleeping |
 //! | [`disk`] | files and directories: real, in memory or simulated |
 //! | [`histogram`] | histograms of durations, for metrics |
@@ -22,6 +23,7 @@
 //!
 //! Nothing here knows a Kafka request, a topic or a partition.
 
+mod backoff;
 pub mod budget;
 pub mod clock;
 pub mod disk;
@@ -41,6 +43,7 @@ pub mod task;
 pub mod view;
 pub mod watch;
 
+pub use backoff::Backoff;
 pub use budget::{ByteBudget, Permit};
 pub use clock::{Clock, SharedClock, SystemClock};
 pub use disk::{Disk, DiskFile, MemoryDisk, OpenMode, RealDisk, SharedDisk};

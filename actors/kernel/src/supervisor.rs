@@ -45,12 +45,13 @@ mod stop;
 mod tests;
 mod tree;
 
+pub use crate::Backoff;
 pub use activity::{MessageCounter, spawn_counted};
 pub use actor::{Supervisor, SupervisorMsg};
 pub use handle::{AddChildError, RootExit, RootSupervisor, SupervisorHandle};
 pub use hosted::{HostedExit, HostedGuard, spawn_hosted};
 pub use options::{Counters, CountersNow, Intensity, StopOrder, Strategy, SupervisorOptions};
-pub use spec::{Backoff, Child, ChildSpec, Fatal, Restart, Shutdown, StartError};
+pub use spec::{Child, ChildSpec, Fatal, Restart, Shutdown, StartError};
 pub use stop::kill_tree;
 pub use tree::{ActorSnapshot, ChildInfo, ChildState, SupervisionNode};
 

@@ -31,7 +31,7 @@ use odeon_kernel::locks::lock;
 use odeon_kernel::supervisor::{
     Backoff, ChildSpec, Restart, RootExit, Supervisor, SupervisorHandle, SupervisorOptions,
 };
-use odeon_kernel::{Rng, SharedClock, Slot, watch};
+use odeon_kernel::{SharedClock, Slot, watch};
 use odeon_model::NodeId;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
@@ -80,7 +80,6 @@ impl Drop for Stops {
 pub(crate) struct Inner {
     options: ClusterOptions,
     clock: SharedClock,
-    rng: Rng,
     /// `None` until the node has inspected its directories, and empty while it has no cluster.
     cluster: Mutex<Option<String>>,
     /// The last hello that was accepted from each node.
@@ -125,7 +124,6 @@ impl ClusterMesh {
         }
         let supervisor = SupervisorHandle::new(clock.clone());
         let inner = Arc::new(Inner {
-            rng: Rng::from_entropy(),
             cluster: Mutex::default(),
             admitted: Mutex::default(),
             services: Services::default(),

@@ -20,7 +20,7 @@ use odeon_actors::node::NodeHandle;
 use odeon_actors::schemas_topic::{self, NAME, OWNER, REQUIRED_CONFIGS};
 use odeon_kernel::clock::timeout;
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_kernel::{View, watch};
+use odeon_kernel::{Backoff, View, watch};
 use odeon_model::{ErrorCode, Offset};
 use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore};
 
@@ -144,15 +144,14 @@ impl Registry {
             turn: None,
         };
         let attempts = Box::pin(async {
-            let mut backoff = Duration::from_millis(1);
+            let mut backoff = Backoff::new(Duration::from_millis(1), MAX_BACKOFF);
             loop {
                 match self.attempt(&mut job).await {
                     Ok(Some(response)) => return response,
                     Ok(None) => continue,
                     Err(reason) => problem = reason,
                 }
-                clock.sleep(backoff).await;
-                backoff = MAX_BACKOFF.min(backoff * 2);
+                clock.sleep(backoff.next_delay()).await;
             }
         });
         let response = timeout(clock, TIMEOUT, attempts)

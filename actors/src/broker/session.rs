@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use odeon_kernel::watch;
+use odeon_kernel::{Backoff, watch};
 use odeon_log::LogManager;
 use odeon_model::{BrokerEpoch, ErrorCode, Uuid};
 
@@ -14,8 +14,8 @@ use super::directories::report_losses;
 use crate::controller::{BrokerHeartbeat, BrokerRegistration};
 use crate::settings::liveness;
 
-/// The first and the longest backoff between attempts to register.
-const RETRY: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+/// The backoff between attempts to register.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(50));
 /// The heartbeat interval during a controlled shutdown.
 const STOPPING_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -44,16 +44,14 @@ impl Session {
         let clock = self.arguments.clock.clone();
         let interval = liveness(&self.arguments.properties).heartbeat_interval;
         let mut image = self.arguments.image.clone();
-        let (first, longest) = RETRY;
-        let mut pause = first;
+        let mut backoff = BACKOFF;
         loop {
             if self.broker_epoch < 0 && !self.register().await {
                 self.check_session_timeout();
-                clock.sleep(pause).await;
-                pause = longest.min(pause * 2);
+                clock.sleep(backoff.next_delay()).await;
                 continue;
             }
-            pause = first;
+            backoff = BACKOFF;
             self.beat().await;
             let status = self.arguments.status.get();
             if status.may_stop {

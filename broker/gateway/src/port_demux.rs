@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_kernel::clock::timeout;
-use odeon_kernel::{SharedClock, TaskGuard, spawn};
+use odeon_kernel::{Backoff, SharedClock, TaskGuard, spawn};
 use odeon_tls::{first_record_bytes, offers_protocol};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -136,7 +136,7 @@ async fn sort(
 /// Returns whether the `ClientHello` that is arriving offers the protocol of links. Consumes nothing.
 async fn is_tls_link(stream: &TcpStream, clock: &SharedClock) -> Option<bool> {
     let mut buffer = vec![0; HELLO_BYTES_MAX];
-    let mut backoff = Duration::from_millis(1);
+    let mut backoff = Backoff::new(Duration::from_millis(1), Duration::MAX);
     loop {
         let arrived = stream.peek(&mut buffer).await.ok()?;
         if arrived >= 5 {
@@ -146,7 +146,6 @@ async fn is_tls_link(stream: &TcpStream, clock: &SharedClock) -> Option<bool> {
             }
         }
         // A socket with unread bytes is always readable, so there is no event for the rest.
-        clock.sleep(backoff).await;
-        backoff *= 2;
+        clock.sleep(backoff.next_delay()).await;
     }
 }

@@ -47,7 +47,7 @@ impl Admin {
                     })
                 });
             finished.extend(others);
-            let pause = backoff.next(client.rng()).max(throttle);
+            let pause = backoff.next_delay().max(throttle);
             if throttled.is_empty() || pause >= deadline.left() {
                 finished.extend(throttled);
                 return Ok(finished);

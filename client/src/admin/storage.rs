@@ -315,7 +315,7 @@ impl Admin {
             if !may_pass || attempt == OFFSET_ATTEMPTS {
                 break;
             }
-            let pause = backoff.next(client.rng());
+            let pause = backoff.next_delay();
             client.clock().sleep(pause).await;
         }
         found

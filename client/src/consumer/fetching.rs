@@ -136,7 +136,7 @@ impl Consumer {
 
     /// Delays the partition's next request by the retry backoff.
     pub(super) fn postpone(&mut self, partition: &TopicPartition) -> Duration {
-        let pause = self.client.backoff().next(self.client.rng());
+        let pause = self.client.backoff().delay(1);
         self.put_off(partition, pause)
     }
 

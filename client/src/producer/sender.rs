@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use odeon_kernel::Backoff;
 use odeon_model::{NodeId, TopicId, TopicPartition};
 use odeon_protocol::messages::{ProduceRequest, ProduceResponse};
 use tokio::sync::mpsc;
@@ -20,7 +21,6 @@ use super::{Acks, ProducerConfig, Shared, Target};
 use crate::client::found;
 use crate::connection::Connection;
 use crate::pool::Pool;
-use crate::retry::Backoff;
 use crate::{Client, ClientError};
 
 mod expiry;
@@ -365,7 +365,7 @@ impl Sender {
                     Err(error) => {
                         let transactional_id = self.shared.transactional_id.as_deref();
                         tracing::debug!(%error, transactional_id, broker = id, "producer failed to connect");
-                        let pause = node.backoff.next(self.client.rng());
+                        let pause = node.backoff.next_delay();
                         node.not_before = self.client.clock().monotonic() + pause;
                         self.forget_leads_of(id);
                         self.shared.lock().last_error = Some(error.to_string());
@@ -406,7 +406,7 @@ impl Sender {
                     }
                 }
                 self.obstacles.topics = errors;
-                let pause = self.refresh_backoff.next(self.client.rng());
+                let pause = self.refresh_backoff.next_delay();
                 self.refresh_not_before = self.now() + pause;
             }
             Some(Event::Identified(result)) => self.identified(result),

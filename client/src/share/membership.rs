@@ -40,7 +40,7 @@ pub(super) async fn send_heartbeats(shared: &Shared, mut coordinator: Coordinato
             }
             epoch = JOIN_EPOCH;
         }
-        let mut wait = backoff.next(client.rng());
+        let mut wait = backoff.next_delay();
         match heartbeat(shared, &mut coordinator, epoch).await {
             Ok(response) => {
                 epoch = response.member_epoch;
@@ -151,7 +151,7 @@ pub(super) async fn find_leaders(shared: &Shared) {
         {
             tracing::warn!(%error, group, "the share consumer cannot fetch some partitions; it keeps retrying");
         }
-        client.clock().sleep(backoff.next(client.rng())).await;
+        client.clock().sleep(backoff.next_delay()).await;
         shared.reroute.notify_one();
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use odeon_connect::data::Bytes;
 use odeon_connect::tls::{TlsOptions, Verification};
-use odeon_connect::{Access, ConfigError, ConnectError, Result, TaskContext};
+use odeon_connect::{Access, Backoff, ConfigError, ConnectError, Result, TaskContext};
 use reqwest::{Method, Proxy, StatusCode, Url};
 
 use crate::config::HttpConfig;
@@ -34,7 +34,7 @@ pub(crate) struct Client {
     retried: StatusCodes,
     rejected: StatusCodes,
     max_retries: u32,
-    backoff: Duration,
+    backoff: Backoff,
 }
 
 impl Client {
@@ -66,7 +66,10 @@ impl Client {
             retried: StatusCodes::parse("retry.on.status.codes", &config.retry_on_status_codes)?,
             rejected: StatusCodes::parse("reject.on.status.codes", &config.reject_on_status_codes)?,
             max_retries: config.max_retries,
-            backoff: Duration::from_millis(config.retry_backoff_ms.into()),
+            backoff: Backoff::new(
+                Duration::from_millis(config.retry_backoff_ms.into()),
+                Duration::MAX,
+            ),
         })
     }
 
@@ -87,7 +90,7 @@ impl Client {
         body: Bytes,
         can_split: bool,
     ) -> Result<Outcome> {
-        let (clock, mut retries) = (task.clock(), 0);
+        let (clock, mut retries) = (task.clock(), 0_u32);
         let deadline = clock.monotonic() + RETRY_TIMEOUT;
         loop {
             let mut result = self.attempt(task, target, &body).await;
@@ -122,10 +125,11 @@ impl Client {
                 requested.is_some() || status.is_none_or(|status| self.retried.contains(status));
             let delay = self
                 .backoff
-                .saturating_mul(1 << retries.min(20))
+                .delay(retries.saturating_add(1))
                 .max(requested.unwrap_or_default());
-            let is_last =
-                !is_retried || retries == self.max_retries || clock.monotonic() + delay > deadline;
+            let is_last = !is_retried
+                || retries == self.max_retries
+                || clock.monotonic().saturating_add(delay) > deadline;
             if is_rejected && (is_last || can_split) {
                 return Ok(Outcome::Rejected(reason));
             }
@@ -135,7 +139,7 @@ impl Client {
             } else {
                 delay
             };
-            task.set_progress(format!("waiting {delay:?} to retry: {reason}"));
+            task.set_progress(format!("waiting {delay:.1?} to retry: {reason}"));
             task.extend_call(delay + CALL_MARGIN);
             clock.sleep(delay).await;
             task.set_progress("");

@@ -12,7 +12,6 @@ mod status;
 mod target;
 #[cfg(test)]
 mod tests;
-#[doc(hidden)]
 pub mod transport;
 
 use odeon_connect::Plugin;

@@ -1,4 +1,4 @@
-//! What the HTTP sink and the search sink share: Kafka's TLS keys, a client that stays at its URL, and bounded reads.
+//! For connectors that speak HTTP: Kafka's TLS keys, a client that stays at its URL, and bounded reads.
 
 use odeon_connect::tls::{TlsOptions, Verification};
 use odeon_connect::{Access, ConfigError, ConnectError, Password, Result};

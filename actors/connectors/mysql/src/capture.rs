@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use odeon_connect::{ConnectError, Result, SourceBatch, TaskContext};
+use odeon_connect::{Backoff, ConnectError, Result, SourceBatch, TaskContext};
 use odeon_connect_cdc::{
     Emitter, Events, Incremental, SnapshotMark, SnapshotMode, SnapshotPosition,
 };
@@ -246,13 +246,12 @@ impl Capture {
         last: Option<&Gtid>,
         timeout: Duration,
     ) -> Result<bool> {
-        let mut backoff = Duration::from_millis(1);
+        let mut backoff = Backoff::new(Duration::from_millis(1), timeout);
         while !self.server.has_committed(client, at, last).await? {
-            if backoff * 2 > timeout {
+            if backoff.initial * 2 > timeout {
                 return Ok(false);
             }
-            self.task.clock().sleep(backoff).await;
-            backoff *= 2;
+            self.task.clock().sleep(backoff.next_delay()).await;
         }
         Ok(true)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use odeon_connect::{
-    Access, ConfigError, ConnectError, Offsets, Result, Sink, SinkRecord, TaskContext,
+    Access, Backoff, ConfigError, ConnectError, Offsets, Result, Sink, SinkRecord, TaskContext,
     TopicPartition,
 };
 use reqwest::StatusCode;
@@ -121,7 +121,7 @@ impl SearchSink {
     /// Returns when every pending action has been applied or rejected.
     async fn send_pending(&mut self) -> Result<()> {
         let clock = self.task.clock().clone();
-        let (start, mut retries) = (clock.monotonic(), 0);
+        let (start, mut retries) = (clock.monotonic(), 0_u32);
         while !self.pending.is_empty() {
             let before = self.pending.len();
             let Err(error) = self.send_once().await else {
@@ -130,16 +130,13 @@ impl SearchSink {
             if self.pending.len() < before {
                 retries = 0;
             }
-            let backoff = Duration::from_millis(
-                self.config
-                    .retry_backoff_ms
-                    .saturating_mul(1 << retries.min(20)),
-            );
+            let initial = Duration::from_millis(self.config.retry_backoff_ms);
+            let backoff = Backoff::new(initial, Duration::MAX).delay(retries + 1);
             let waited = clock
                 .monotonic()
                 .saturating_sub(start)
                 .saturating_add(backoff);
-            if retries >= self.config.max_retries
+            if u64::from(retries) >= self.config.max_retries
                 || waited > Duration::from_millis(self.config.flush_timeout_ms)
             {
                 return Err(ConnectError::retriable(format!(

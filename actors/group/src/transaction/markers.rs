@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use odeon_kernel::{SharedClock, Watch, clock};
+use odeon_kernel::{Backoff, SharedClock, Watch, clock};
 use odeon_mesh::{MAX_MESSAGE_BYTES, Mesh};
 use odeon_metadata::{MetadataImage, NO_LEADER};
 use odeon_model::{ErrorCode, LeaderEpoch, NodeId, PartitionId, TopicPartition};
@@ -32,8 +32,8 @@ const SERVICE: &str = "transaction-markers";
 const PARTITIONS_AT_ONCE: usize = 1_000;
 /// How long a call may take: the in-sync replicas must have the marker.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// The pause before what was not written is tried again, and how far it grows.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+/// The backoff before markers that were not written are retried.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
 /// Writes markers on this node, and through the others. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -116,14 +116,13 @@ impl MarkerWriter {
     /// Writes a transaction's markers wherever its partitions are led, until each has one or is gone.
     pub async fn write_all(self, ending: Ending, coordinator_epoch: LeaderEpoch) {
         let mut left = ending.partitions.clone();
-        let (mut pause, longest) = PAUSES;
+        let mut backoff = BACKOFF;
         loop {
             left = self.write_round(&ending, coordinator_epoch, left).await;
             if left.is_empty() {
                 return;
             }
-            self.clock.sleep(pause).await;
-            pause = longest.min(pause * 2);
+            self.clock.sleep(backoff.next_delay()).await;
         }
     }
 

@@ -10,7 +10,7 @@ use ractor::{Actor, ActorCell, ActorRef};
 use tokio::task::JoinHandle;
 
 use super::activity::spawn_counted;
-use crate::slot::Slot;
+use crate::{Backoff, Slot};
 
 /// When a child that ended is started again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,46 +32,6 @@ pub enum Shutdown {
     Unlimited,
     /// It is killed at once; its `post_stop` does not run.
     Kill,
-}
-
-/// Growing pauses between the restarts of a child.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Backoff {
-    /// The pause after the first failure; doubled with each further one.
-    pub initial: Duration,
-    /// The longest pause.
-    pub max: Duration,
-    /// A child that ran this long starts over with the initial pause.
-    pub reset_after: Duration,
-    /// After this many restarts in a row the child is left alone as failed.
-    pub give_up_after: Option<u32>,
-}
-
-impl Backoff {
-    /// From `initial` to `max`, for ever; reset by a run of twice `max`.
-    pub fn new(initial: Duration, max: Duration) -> Self {
-        Self {
-            initial,
-            max,
-            reset_after: max.saturating_mul(2),
-            give_up_after: None,
-        }
-    }
-
-    /// Giving up after `restarts` in a row.
-    #[must_use]
-    pub fn give_up_after(mut self, restarts: u32) -> Self {
-        self.give_up_after = Some(restarts);
-        self
-    }
-
-    /// The pause before restart number `restart` (from 1).
-    pub fn delay(&self, restart: u32) -> Duration {
-        let factor = 1u32
-            .checked_shl(restart.saturating_sub(1))
-            .unwrap_or(u32::MAX);
-        self.initial.saturating_mul(factor).min(self.max)
-    }
 }
 
 /// An error that an actor returns from a handler to fail without being restarted. It stays in the tree as failed.

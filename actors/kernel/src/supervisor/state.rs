@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::options::{Intensity, Strategy};
-use super::spec::{Backoff, Restart};
+use super::{Backoff, Restart};
 
 mod child;
 #[cfg(test)]
@@ -29,8 +29,8 @@ pub(crate) enum Effect {
     Start(Key),
     /// Stop it, or abort its start; `stopped` follows.
     Stop(Key),
-    /// Call `delay_over` with the same token after this time.
-    Delay(Key, u64, Duration),
+    /// Call `delay_over` with the same token after the backoff's first delay.
+    Delay(Key, u64, Backoff),
     /// It is no child any more.
     Forget(Key),
     /// The supervisor fails.
@@ -225,7 +225,7 @@ impl Machine {
             }
             child.status = Status::Pausing;
             child.delay_token += 1;
-            let delay = backoff.delay(child.restarts_in_row);
+            let delay = backoff.starting_at(child.restarts_in_row);
             self.effects
                 .push(Effect::Delay(key, child.delay_token, delay));
         } else {

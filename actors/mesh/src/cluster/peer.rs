@@ -232,7 +232,8 @@ impl Shell {
             } => self.dial(attempt, address, purpose),
             Action::Abort => self.dial = None,
             Action::Later { attempt, failures } => {
-                let pause = self.pause(failures);
+                let (first, longest) = self.inner.options.redial;
+                let pause = Backoff::new(first, longest).delay(failures);
                 self.after(pause, PeerMessage::Due(attempt));
             }
             Action::Admit(number) => self.admit(number),
@@ -258,14 +259,6 @@ impl Shell {
             let outcome = dial::dial(&inner, node, &address, purpose, connected).await;
             let _ = myself.cast(PeerMessage::Dialled(attempt, Box::new(outcome)));
         }));
-    }
-
-    /// Doubled with each failure, and drawn between a half and the whole.
-    fn pause(&self, failures: u32) -> Duration {
-        let (first, longest) = self.inner.options.redial;
-        let pause = first.saturating_mul(1u32.checked_shl(failures).unwrap_or(u32::MAX));
-        let half_us = u64::try_from(pause.min(longest).as_micros() / 2).unwrap_or(u64::MAX);
-        Duration::from_micros(half_us + self.inner.rng.below(half_us + 1))
     }
 
     fn after(&self, pause: Duration, message: PeerMessage) {

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_actors::schemas_topic::{self, NAME};
-use odeon_kernel::TaskGuard;
 use odeon_kernel::clock::timeout;
 use odeon_kernel::task::catch_panic;
+use odeon_kernel::{Backoff, TaskGuard};
 use odeon_metadata::MetadataImage;
 use odeon_model::Offset;
 use odeon_records::{Limits, RecordsError, check_crc, records, split_batches};
@@ -100,7 +100,8 @@ impl Registry {
             } else {
                 Duration::ZERO
             };
-            let backoff = MAX_BACKOFF.min(Duration::from_millis(2 << failures.min(10))) + spent;
+            let backoff =
+                Backoff::new(Duration::from_millis(4), MAX_BACKOFF).delay(failures) + spent;
             let _ = timeout(&*node.clock, backoff, image.wait_for(has_changed)).await;
         }
     }

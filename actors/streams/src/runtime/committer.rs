@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use odeon_client::{ClientError, ErrorCode, TopicPartition};
-use odeon_kernel::locks;
+use odeon_kernel::{Backoff, locks};
 use tokio::sync::{mpsc, oneshot};
 
 use self::writer::Writer;
@@ -24,7 +24,7 @@ use crate::{Error, StoreId, TaskId, TopicKind};
 
 /// Tasks seal at the same moments. The committer waits this long for the others after the first.
 const LINGER: Duration = Duration::from_millis(2);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 #[derive(Debug)]
 pub(super) enum Request {
@@ -82,7 +82,7 @@ pub(super) async fn run(instance: Arc<Instance>) -> Result<(), Error> {
     let mut queue: VecDeque<Pending> = VecDeque::new();
     // How many of the queued bundles are committed task by task, to find the one that Kafka rejects.
     let mut suspects = 0_usize;
-    let mut backoff = Duration::ZERO;
+    let mut backoff = BACKOFF;
     loop {
         if queue.is_empty() {
             suspects = 0;
@@ -115,7 +115,7 @@ pub(super) async fn run(instance: Arc<Instance>) -> Result<(), Error> {
             .partition(|one| suspects == 0 || one.link.task == first);
         queue.extend(rest);
         let Err(error) = Box::pin(writer.commit(&instance, &group, &mut round)).await? else {
-            (suspects, backoff) = (suspects.saturating_sub(round.len()), Duration::ZERO);
+            (suspects, backoff) = (suspects.saturating_sub(round.len()), BACKOFF);
             acknowledge(&instance, round);
             continue;
         };
@@ -125,8 +125,9 @@ pub(super) async fn run(instance: Arc<Instance>) -> Result<(), Error> {
             .fetch_add(1, Ordering::Relaxed);
         if !is_rejection(&error) {
             log_retry(&instance, &error);
-            backoff = (backoff * 2).clamp(Duration::from_millis(20), MAX_BACKOFF);
-            instance.within(backoff, assignments.changed()).await;
+            instance
+                .within(backoff.next_delay(), assignments.changed())
+                .await;
         } else if round.iter().all(|pending| pending.link.task == first) {
             suspects = suspects.saturating_sub(round.len());
             round[0].link.is_rejected.store(true, Ordering::Relaxed);

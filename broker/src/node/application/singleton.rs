@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use odeon_client::Client;
 use odeon_kernel::supervisor::{Backoff, Fatal};
-use odeon_kernel::{Rng, watch};
+use odeon_kernel::{Ambient, watch};
 use ractor::ActorProcessingErr;
 
 use super::claims::{self, Claim, Holder};
@@ -76,7 +76,7 @@ impl Candidate<'_> {
         } = self.host;
         counter.set_role(Some("standby"), None);
         let backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
-        let (rng, mut attempt) = (Rng::from_entropy(), 0_u32);
+        let (rng, mut attempt) = (Ambient::current().rng, 0_u32);
         let is_rival = |holder: Holder| holder != self.own && holder.is_active(&node.image.get());
         loop {
             if self
@@ -96,6 +96,7 @@ impl Candidate<'_> {
             }
             drop(mark);
             attempt = attempt.saturating_add(1);
+            // Rivals need more than the usual jitter to stop colliding.
             node.clock
                 .sleep(
                     backoff

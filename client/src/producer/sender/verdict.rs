@@ -112,12 +112,7 @@ impl Sender {
             return self.give_up(batch, error);
         }
         tracing::debug!(%error, partition = %batch.partition, attempts = batch.attempts, "retrying a produce batch");
-        let mut backoff = self.client.backoff();
-        let mut pause = backoff.next(self.client.rng());
-        for _ in 1..batch.attempts.min(8) {
-            pause = backoff.next(self.client.rng());
-        }
-        batch.not_before = self.now() + pause;
+        batch.not_before = self.now() + self.client.backoff().delay(batch.attempts);
         batch.last_error = Some(error.to_string());
         let mut accumulator = self.shared.lock();
         accumulator.last_error.clone_from(&batch.last_error);

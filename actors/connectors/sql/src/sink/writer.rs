@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use odeon_connect::{ConnectError, Result, SinkRecord, TaskContext};
+use odeon_connect::{Backoff, ConnectError, Result, SinkRecord, TaskContext};
 
 use super::apply::apply;
 use super::change::Change;
@@ -15,7 +15,7 @@ use crate::dialect::Dialect;
 
 /// How often a transaction is repeated after a deadlock before the task restarts.
 const MAX_REPEATS: u32 = 5;
-const REPEAT_BACKOFF: Duration = Duration::from_millis(20);
+const REPEAT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::MAX);
 /// What a statement needs in addition to its values.
 const STATEMENT_OVERHEAD_BYTES: usize = 1024;
 
@@ -164,11 +164,8 @@ impl Writer {
                 }
                 Err(SqlError::Contention(_)) if repeats < MAX_REPEATS => {
                     self.task.count_event("deadlocks", 1);
-                    self.task
-                        .clock()
-                        .sleep(REPEAT_BACKOFF * (1 << repeats))
-                        .await;
                     repeats += 1;
+                    self.task.clock().sleep(REPEAT_BACKOFF.delay(repeats)).await;
                 }
                 // The table may have been altered or dropped since it was described.
                 Err(SqlError::Data(_) | SqlError::Schema(_)) if !is_refreshed => {

@@ -24,7 +24,7 @@ impl Shell {
             match effect {
                 Effect::Start(key) => self.begin_start(key),
                 Effect::Stop(key) => self.begin_stop(key),
-                Effect::Delay(key, token, delay) => self.begin_pause(key, token, delay),
+                Effect::Delay(key, token, delay) => self.begin_pause(key, token, delay.delay(1)),
                 Effect::Forget(key) => self.forget(key),
                 Effect::Escalate(why) => {
                     count(&self.options.counters.escalations);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::supervisor::spec::{Backoff, Restart};
 use crate::supervisor::tree::ChildState;
+use crate::supervisor::{Backoff, Restart};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Then {

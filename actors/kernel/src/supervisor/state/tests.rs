@@ -56,7 +56,7 @@ fn settle(machine: &mut Machine, now: Duration) -> Vec<String> {
                     machine.exited(key, &Exit::Normal(None), now);
                     machine.stopped(key);
                 }
-                Effect::Delay(key, _, delay) => log.push(format!("~{key} {delay:?}")),
+                Effect::Delay(key, _, delay) => log.push(format!("~{key} {:?}", delay.initial)),
                 Effect::Forget(key) => log.push(format!("x{key}")),
                 Effect::Escalate(_) => log.push("!".to_owned()),
             }

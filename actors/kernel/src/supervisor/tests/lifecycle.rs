@@ -27,11 +27,10 @@ async fn a_child_with_back_off_is_retried_with_growing_pauses_and_never_escalate
         .unwrap();
     until(&stage, &root, "flaky", ChildState::Failed).await;
     let attempts = attempts.lock().unwrap().clone();
-    let pauses: Vec<_> = attempts
-        .windows(2)
-        .map(|pair| (pair[1] - pair[0]).as_secs_f64().round())
-        .collect();
-    assert_eq!(pauses, [1.0, 2.0, 4.0, 4.0, 4.0]);
+    assert_eq!(attempts.len(), 6);
+    for (pair, least) in attempts.windows(2).zip([1.0, 2.0, 3.2, 3.2, 3.2]) {
+        assert!((least..least + 1.0).contains(&(pair[1] - pair[0]).as_secs_f64()));
+    }
     assert_eq!(
         child(&root, "flaky").await.last_exit.as_deref(),
         Some("not yet")

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_kernel::{Rng, SharedClock, TaskGuard, Watch, spawn};
+use odeon_kernel::{Backoff, Rng, SharedClock, TaskGuard, Watch, spawn};
 use odeon_mesh::{Mesh, encode};
 use odeon_metadata::MetadataImage;
 use odeon_model::config::Durability;
@@ -28,9 +28,8 @@ const MAX_WAIT_MS: u32 = 500;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the next fetch waits for the positions of the followers that received records.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(10);
-/// The first and the longest backoff after a failed call.
-const RETRY_MIN: Duration = Duration::from_millis(10);
-const RETRY_MAX: Duration = Duration::from_millis(500);
+/// The backoff after a failed call.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 /// The backoff for a partition that its leader does not serve yet.
 const PARTITION_RETRY: Duration = Duration::from_millis(20);
 
@@ -97,7 +96,7 @@ impl ractor::Message for FetcherMsg {}
 pub(super) struct Fetching {
     arguments: FetcherArguments,
     state: FetcherState<FollowerHandle>,
-    retry: Duration,
+    backoff: Backoff,
     /// Sends `Overdue` while the next fetch waits for followers.
     report_timer: Option<TaskGuard<()>>,
     is_flush_queued: bool,
@@ -125,7 +124,7 @@ impl Actor for ReplicaFetcher {
         Ok(Fetching {
             arguments,
             state: FetcherState::new(session),
-            retry: RETRY_MIN,
+            backoff: BACKOFF,
             report_timer: None,
             is_flush_queued: false,
         })
@@ -278,7 +277,7 @@ impl Fetching {
         let Some(response) = response.filter(|response| response.known) else {
             return self.fail(myself);
         };
-        self.retry = RETRY_MIN;
+        self.backoff = BACKOFF;
         self.state.fetched();
         let size_bytes = response.parts.iter().map(|part| part.records.len()).sum();
         let reporting = self
@@ -333,8 +332,8 @@ impl Fetching {
     /// Schedules a new session after a backoff.
     fn fail(&mut self, myself: &ActorRef<FetcherMsg>) {
         let failed = self.state.session();
-        self.later(myself, self.retry, FetcherMsg::Begin { failed });
-        self.retry = (self.retry * 2).min(RETRY_MAX);
+        let delay = self.backoff.next_delay();
+        self.later(myself, delay, FetcherMsg::Begin { failed });
     }
 
     fn later(&self, myself: &ActorRef<FetcherMsg>, wait: Duration, message: FetcherMsg) {
