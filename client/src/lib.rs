@@ -55,6 +55,8 @@ mod retry;
 mod scripted;
 mod security;
 mod share;
+#[doc(hidden)]
+pub mod state_reader;
 mod subscription;
 mod typed;
 mod workers;

@@ -26,6 +26,7 @@ mod servers;
 mod signals;
 mod slow_sink;
 mod supervision;
+mod unreadable;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 

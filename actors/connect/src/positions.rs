@@ -1,13 +1,15 @@
 //! The positions of sources, in a compacted topic in Kafka Connect's format.
 //!
-//! The key is `["CONNECTOR",{partition}]` and the value is the offset, both as JSON without a schema.
+//! The key is `["CONNECTOR",{partition}]` and the value is the offset, both as JSON without a schema. An unreadable
+//! value fails its connector until a later record replaces it. An unreadable key is skipped, as in Kafka Connect: no
+//! connector has written it or would look it up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use odeon_client::state_reader::{self, StateReader};
 use odeon_client::{
-    Client, ClientError, ConsumedRecord, Consumer, ConsumerConfig, Isolation, OffsetReset,
-    OffsetSpec, ProducerConfig, Record, Start, TopicPartition,
+    Client, ClientError, ConsumedRecord, Isolation, ProducerConfig, Record, TopicPartition,
 };
 use serde_json::{Value as Json, json};
 
@@ -70,11 +72,30 @@ pub(crate) fn record(topic: &str, connector: &str, position: &Position) -> Recor
 }
 
 /// A position as it was read.
-#[derive(Debug)]
-struct Stored {
-    position: Position,
+#[derive(Debug, Clone)]
+pub(crate) struct Stored {
+    pub(crate) position: Position,
+    /// Why the record's value is unreadable. The position's offset is then null.
+    error: Option<String>,
     partition: i32,
     timestamp_ms: i64,
+}
+
+impl Stored {
+    /// The positions, or an error with the remedy if one of them is unreadable.
+    pub(crate) fn readable(all: Vec<Self>) -> Result<Vec<Position>, String> {
+        let position = |Self {
+                            position, error, ..
+                        }| match error {
+            None => Ok(position),
+            Some(error) => Err(format!(
+                "{error}. Stop the connector, reset its offsets or set the one of this source partition with \
+                 `odeon connector reset-offsets`, and resume it: {}",
+                position.partition
+            )),
+        };
+        all.into_iter().map(position).collect()
+    }
 }
 
 /// Reads one offsets topic on demand, and keeps what it has read for the next task that starts.
@@ -82,7 +103,7 @@ struct Stored {
 pub(crate) struct PositionReader {
     client: Client,
     topic: String,
-    consumer: Option<Consumer>,
+    reader: Option<StateReader>,
     /// By connector and canonical partition. Deleted positions stay, with a null offset.
     connectors: BTreeMap<String, BTreeMap<String, Stored>>,
     last_read: Duration,
@@ -93,7 +114,7 @@ impl PositionReader {
         Self {
             client,
             topic: topic.to_owned(),
-            consumer: None,
+            reader: None,
             connectors: BTreeMap::new(),
             last_read: Duration::ZERO,
         }
@@ -104,13 +125,13 @@ impl PositionReader {
         &mut self,
         connector: &str,
         end: End,
-    ) -> Result<Vec<Position>, ClientError> {
+    ) -> Result<Vec<Stored>, ClientError> {
         let now = self.client.config().clock.monotonic();
         if now > std::mem::replace(&mut self.last_read, now) + MAX_IDLE {
-            self.consumer = None;
+            self.reader = None;
         }
         if let Err(error) = self.catch_up(end).await {
-            self.consumer = None;
+            self.reader.take_if(|_| !error.is_retriable());
             return Err(error);
         }
         let stored = self
@@ -118,11 +139,8 @@ impl PositionReader {
             .get(connector)
             .into_iter()
             .flat_map(BTreeMap::values);
-        let positions = stored.map(|stored| &stored.position);
-        Ok(positions
-            .filter(|position| !position.offset.is_null())
-            .cloned()
-            .collect())
+        let exists = |one: &&Stored| one.error.is_some() || !one.position.offset.is_null();
+        Ok(stored.filter(exists).cloned().collect())
     }
 
     async fn catch_up(&mut self, end: End) -> Result<(), ClientError> {
@@ -133,47 +151,40 @@ impl PositionReader {
             .map(|one| TopicPartition::new(topic.name.clone(), one.index));
         let partitions: Vec<_> = partitions.collect();
         let ends = Box::pin(ends(&self.client, &partitions, end)).await?;
-        if self
-            .consumer
-            .as_ref()
-            .is_none_or(|consumer| consumer.assignment() != partitions)
+        if !self
+            .reader
+            .as_mut()
+            .is_some_and(|reader| reader.extend_to(topic.id, &ends))
         {
-            let mut consumer = self.client.consumer(ConsumerConfig {
-                isolation: Isolation::ReadCommitted,
-                reset: OffsetReset::Error,
-                max_wait: POLL_WAIT,
-                ..ConsumerConfig::default()
-            });
-            consumer.assign(
-                partitions
-                    .into_iter()
-                    .map(|one| (one, Start::Find(OffsetSpec::Earliest))),
-            );
             self.connectors.clear();
-            self.consumer = Some(consumer);
+            self.reader = Some(StateReader::new(
+                &self.client,
+                topic.id,
+                ends,
+                Isolation::ReadCommitted,
+                POLL_WAIT,
+            ));
         }
-        while let Some(consumer) = &mut self.consumer
-            && ends
-                .iter()
-                .any(|(one, end)| consumer.position(one) < Some(*end))
-        {
-            for record in consumer.poll(POLL_WAIT).await? {
-                self.apply(&record);
+        let decode = |record: &ConsumedRecord| {
+            let value = record
+                .value
+                .as_deref()
+                .map_or(Ok(Json::Null), serde_json::from_slice);
+            value.map_err(|_| "the position is not JSON".to_owned())
+        };
+        while let Some(reader) = self.reader.as_mut().filter(|reader| !reader.is_at_end()) {
+            for (record, offset) in reader.poll(decode).await? {
+                self.apply(&record, offset);
             }
         }
         Ok(())
     }
 
-    fn apply(&mut self, record: &ConsumedRecord) {
-        let key =
-            serde_json::from_slice::<(String, Json)>(record.key.as_deref().unwrap_or_default());
-        let value = record
-            .value
-            .as_deref()
-            .map_or(Ok(Json::Null), serde_json::from_slice);
-        let (Ok((connector, partition)), Ok(offset)) = (key, value) else {
+    fn apply(&mut self, record: &ConsumedRecord, offset: Result<Json, String>) {
+        let key = record.key.as_deref().unwrap_or_default();
+        let Ok((connector, partition)) = serde_json::from_slice::<(String, Json)>(key) else {
             let (partition, offset) = (&record.partition, record.offset);
-            tracing::warn!(%partition, offset, "skipped a record in Connect's offsets topic that is not a position");
+            tracing::warn!(%partition, offset, "skipped a record in Connect's offsets topic whose key names no connector");
             return;
         };
         let (stored, key) = (
@@ -187,7 +198,11 @@ impl PositionReader {
         });
         if !is_superseded {
             let position = Stored {
-                position: Position { partition, offset },
+                error: offset.as_ref().err().cloned(),
+                position: Position {
+                    partition,
+                    offset: offset.unwrap_or_default(),
+                },
                 partition: record.partition.partition,
                 timestamp_ms: record.timestamp_ms,
             };
@@ -203,18 +218,7 @@ async fn ends(
     end: End,
 ) -> Result<Offsets, ClientError> {
     if let End::Reported = end {
-        let latest = partitions
-            .iter()
-            .map(|one| (one.clone(), OffsetSpec::Latest))
-            .collect();
-        let found = client
-            .admin()
-            .list_offsets(&latest, Isolation::ReadUncommitted)
-            .await?;
-        return Ok(found
-            .into_iter()
-            .filter_map(|(one, found)| Some((one, found?.offset)))
-            .collect());
+        return state_reader::ends(client, partitions).await;
     }
     let producer = client.producer(ProducerConfig {
         // With idempotence, the response to a retry may lack the offset.

@@ -363,6 +363,13 @@ async fn load(worker: &Shared) -> Result<(), Response> {
 }
 
 fn connector(worker: &Shared, name: &str) -> Result<Versioned<Arc<ConnectorRecord>>, Response> {
-    let found = worker.state.borrow().connectors.get(name).cloned();
-    found.ok_or_else(|| Response::error(404, format!("Connector {name} not found")))
+    let state = worker.state.borrow();
+    state
+        .connectors
+        .get(name)
+        .cloned()
+        .ok_or_else(|| match state.error_of(name) {
+            Some(error) => Response::error(500, format!("Connector {name}: {error}")),
+            None => Response::error(404, format!("Connector {name} not found")),
+        })
 }

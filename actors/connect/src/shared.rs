@@ -9,13 +9,12 @@ use odeon_connect_data::{ConfigError, Properties};
 use odeon_kernel::{Blocking, Isolated, SharedClock, watch};
 use tokio::sync::{Mutex, OnceCell, Semaphore};
 
-use crate::api::Position;
 use crate::config::WorkerConfig;
 use crate::control::{ControlLog, Entry, FORMAT, Location, State, TaskId, WorkerRecord};
 use crate::host::Host;
 use crate::limits::MAX_CONCURRENT_REQUESTS;
 use crate::plugin::{Catalog, Plugin};
-use crate::positions::{End, PositionReader};
+use crate::positions::{End, PositionReader, Stored};
 use crate::providers::Resolved;
 use crate::topics;
 
@@ -237,7 +236,7 @@ impl Shared {
         topic: &str,
         connector: &str,
         end: End,
-    ) -> Result<Vec<Position>, ClientError> {
+    ) -> Result<Vec<Stored>, ClientError> {
         let client = self.admin().await?;
         client.disable_auto_create(topic);
         let new = || Arc::new(Mutex::new(PositionReader::new(client.clone(), topic)));

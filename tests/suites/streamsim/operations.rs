@@ -171,6 +171,12 @@ fn a_start_that_would_lose_state_fails_and_says_why() {
         .await;
         admin.delete_topics(&["app-new-changelog"]).await.unwrap();
         assert_fails(counting("new", false), "app-new-changelog was deleted").await;
+        let producer = simulation.client.producer(Default::default()).unwrap();
+        producer
+            .send(Record::to("app-topology").key("k").value("?"))
+            .await
+            .unwrap();
+        assert_fails(counting("new", false), "of app-topology-0 is unreadable").await;
     });
 }
 

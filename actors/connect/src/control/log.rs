@@ -1,11 +1,10 @@
 //! Reading and writing the control topic.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use odeon_client::state_reader::{self, StateReader};
 use odeon_client::{
-    Client, ClientError, Consumer, ConsumerConfig, ErrorCode, Isolation, OffsetReset, OffsetSpec,
-    Producer, ProducerConfig, Record, Start, Topic, TopicPartition,
+    Client, ClientError, ConsumedRecord, Producer, ProducerConfig, Record, TopicPartition,
 };
 
 use super::Entry;
@@ -21,14 +20,16 @@ pub(crate) struct ControlLog {
     client: Client,
     partition: TopicPartition,
     producer: Producer,
-    /// The topic as it was when this worker joined.
-    joined: Arc<Topic>,
 }
 
 impl ControlLog {
-    pub(crate) async fn open(client: Client, topic: &str) -> Result<Self, ClientError> {
+    /// Returns the log and a reader from its first record.
+    pub(crate) async fn open(
+        client: Client,
+        topic: &str,
+    ) -> Result<(Self, StateReader), ClientError> {
         client.disable_auto_create(topic);
-        let joined = client.topic(topic, false).await?;
+        let reader = StateReader::open(&client, topic, FETCH_WAIT).await?;
         let producer = client.producer(ProducerConfig {
             linger: Duration::ZERO,
             request_timeout: client.config().request_timeout,
@@ -36,12 +37,15 @@ impl ControlLog {
             max_block: WRITE_TIMEOUT,
             ..ProducerConfig::default()
         })?;
-        Ok(Self {
-            partition: TopicPartition::new(Arc::<str>::from(topic), 0),
-            client,
-            producer,
-            joined,
-        })
+        let partition = TopicPartition::new(topic, 0);
+        Ok((
+            Self {
+                client,
+                partition,
+                producer,
+            },
+            reader,
+        ))
     }
 
     /// Appends the entries in order, and returns the offset after the last one.
@@ -67,46 +71,28 @@ impl ControlLog {
 
     /// The offset after the last committed record. A deposed leader may report an earlier one.
     pub(crate) async fn end(&self) -> Result<i64, ClientError> {
-        let wanted = [(self.partition.clone(), OffsetSpec::Latest)].into();
-        let admin = self.client.admin();
-        let found = admin
-            .list_offsets(&wanted, Isolation::ReadUncommitted)
-            .await?;
-        let end = found.into_values().flatten().next();
-        let no_leader = || ClientError::NoLeader(self.partition.clone());
-        end.map(|end| end.offset).ok_or_else(no_leader)
+        let ends = state_reader::ends(&self.client, std::slice::from_ref(&self.partition)).await?;
+        Ok(ends[&self.partition])
     }
 
-    /// Whether the topic is known to have been deleted, whether or not it was created again. Sends no request while
-    /// the cached metadata is valid.
-    pub(crate) async fn is_deleted(&self) -> bool {
-        let name = &self.joined.name;
-        match self.client.topic(name, false).await {
-            Ok(topic) => topic.id != self.joined.id,
-            Err(error) => error.code() == Some(ErrorCode::UnknownTopicOrPartition),
+    /// Waits for records, for a few seconds at most.
+    pub(crate) async fn read(&self, reader: &mut StateReader) -> Result<Read, ClientError> {
+        let key = |record: &ConsumedRecord| record.key.clone().unwrap_or_default();
+        let decode = |record: &ConsumedRecord| Entry::decode(&key(record), record.value.as_deref());
+        let mut entries = Vec::new();
+        for (record, entry) in reader.poll(decode).await? {
+            let entry = entry.unwrap_or_else(|error| {
+                tracing::warn!(
+                    error,
+                    "Connect worker cannot use a record of its control topic"
+                );
+                Entry::in_place_of(&key(&record), &error)
+            });
+            entries.extend(entry.map(|entry| (record.offset, entry)));
         }
+        let position = reader.position(&self.partition);
+        Ok(Read { entries, position })
     }
-
-    /// A reader from the first record.
-    pub(crate) fn reader(&self) -> Reader {
-        let mut consumer = self.client.consumer(ConsumerConfig {
-            max_wait: FETCH_WAIT,
-            // A truncated or recreated topic invalidates everything that was read.
-            reset: OffsetReset::Error,
-            ..ConsumerConfig::default()
-        });
-        consumer.assign([(self.partition.clone(), Start::Find(OffsetSpec::Earliest))]);
-        Reader {
-            consumer,
-            partition: self.partition.clone(),
-        }
-    }
-}
-
-#[derive(Debug)]
-pub(crate) struct Reader {
-    consumer: Consumer,
-    partition: TopicPartition,
 }
 
 /// Records that were read, each with its offset.
@@ -115,25 +101,4 @@ pub(crate) struct Read {
     pub(crate) entries: Vec<(i64, Entry)>,
     /// The offset of the next record.
     pub(crate) position: i64,
-}
-
-impl Reader {
-    /// Waits for records, for a few seconds at most. Records that do not parse are logged and skipped.
-    pub(crate) async fn next(&mut self) -> Result<Read, ClientError> {
-        let mut entries = Vec::new();
-        for record in self.consumer.poll(FETCH_WAIT * 2).await? {
-            let key = record.key.unwrap_or_default();
-            match Entry::decode(&key, record.value.as_deref()) {
-                Ok(entry) => entries.extend(entry.map(|entry| (record.offset, entry))),
-                Err(reason) => tracing::warn!(
-                    topic = &*self.partition.topic,
-                    offset = record.offset,
-                    reason,
-                    "skipped an invalid record in Connect's control topic"
-                ),
-            }
-        }
-        let position = self.consumer.position(&self.partition).unwrap_or(0);
-        Ok(Read { entries, position })
-    }
 }

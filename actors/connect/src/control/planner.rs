@@ -86,7 +86,10 @@ impl Planner {
 
         let assigned = state.assignments.keys().map(|task| &task.connector);
         let names: BTreeSet<&String> = state.connectors.keys().chain(assigned).collect();
-        for name in names.into_iter().filter(|name| !busy.contains(*name)) {
+        for name in names
+            .into_iter()
+            .filter(|name| !busy.contains(*name) && state.error_of(name).is_none())
+        {
             round.place(name);
         }
         let is_settled = round.plan == Plan::default() && self.stopping_since.is_empty();
@@ -204,7 +207,7 @@ impl<'a> Round<'a> {
             let has_given_up = state
                 .status(task)
                 .is_some_and(|status| status.state == TaskState::Failed && !status.is_retrying);
-            if here < lightest + 2 || has_given_up {
+            if here < lightest + 2 || has_given_up || state.error_of(&task.connector).is_some() {
                 return None;
             }
             let (_, there) = self.least_loaded(state.connectors.get(&task.connector)?)?;
@@ -235,13 +238,15 @@ impl<'a> Round<'a> {
                 entries.push(Entry::Status(task.clone(), None));
             }
         }
+        let is_deleted =
+            |name: &String| !state.connectors.contains_key(name) && state.error_of(name).is_none();
         for (name, id) in state.signals.keys() {
-            if !state.connectors.contains_key(name) {
+            if is_deleted(name) {
                 entries.push(Entry::Signal(name.clone(), id.clone(), None));
             }
         }
         for (name, topics) in &state.topics {
-            if !state.connectors.contains_key(name) {
+            if is_deleted(name) {
                 let deleted = |topic: &String| Entry::Topic(name.clone(), topic.clone(), false);
                 entries.extend(topics.iter().map(deleted));
             }

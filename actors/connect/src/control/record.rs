@@ -12,7 +12,8 @@
 //! | `signal/NAME/ID` | [`SignalRecord`] | the worker that received the REST request, then the task's worker |
 //! | `barrier` | none | a source task that must see everything before it |
 //!
-//! Readers skip unknown keys and fields, so that workers of different versions can share a topic.
+//! Readers skip unknown keys and fields, so that workers of different versions can share a topic. For other records
+//! that they cannot read, see [`Entry::in_place_of`].
 
 use std::fmt;
 use std::sync::Arc;
@@ -200,6 +201,8 @@ pub(crate) enum Entry {
     Signal(String, String, Option<SignalRecord>),
     /// Has no meaning, and is read as an unknown key.
     Barrier,
+    /// A connector, the kind of its key whose value is unreadable, and the error. It is never written.
+    Unreadable(String, &'static str, String),
 }
 
 impl Entry {
@@ -217,11 +220,30 @@ impl Entry {
             Self::Assignment(id, value) => (format!("assignment/{}", task(id)), json(value)),
             Self::Status(id, value) => (format!("status/{}", task(id)), json(value)),
             Self::Signal(name, id, value) => (format!("signal/{name}/{id}"), json(value)),
-            Self::Barrier => ("barrier".to_owned(), None),
+            Self::Barrier | Self::Unreadable(..) => ("barrier".to_owned(), None),
             Self::Topic(name, topic, exists) => {
                 (format!("topic/{name}/{topic}"), exists.then(Bytes::new))
             }
         }
+    }
+
+    /// What an unreadable record counts as. The key's earlier value is outdated, and compaction will remove it.
+    ///
+    /// Only an operator can replace a configuration or a target, so that connector fails. Any other value counts as
+    /// deleted, and the workers write it again if they need it. An unreadable key is skipped.
+    pub(crate) fn in_place_of(key: &[u8], error: &str) -> Option<Self> {
+        let error = |remedy| {
+            format!("{error}. Upgrade this worker if a newer one wrote it, or else {remedy}")
+        };
+        Some(match Self::decode(key, None).ok()?? {
+            Self::Config(name, _) => {
+                Self::Unreadable(name, "config", error("submit the configuration again"))
+            }
+            Self::Target(name, _) => {
+                Self::Unreadable(name, "target", error("resume or stop the connector"))
+            }
+            deleted => deleted,
+        })
     }
 
     /// `Ok(None)` for a key that this version does not know. The error never quotes the value.

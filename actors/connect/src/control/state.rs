@@ -39,6 +39,8 @@ pub(crate) struct State {
     pub(crate) topics: BTreeMap<String, BTreeSet<String>>,
     /// By connector and id.
     pub(crate) signals: BTreeMap<(String, String), Versioned<SignalRecord>>,
+    /// The errors of [`Entry::Unreadable`].
+    errors: BTreeMap<(String, &'static str), String>,
 }
 
 fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
@@ -82,9 +84,16 @@ impl State {
                 if let Some(record) = record.as_mut().filter(|record| record.tasks > MAX_TASKS) {
                     Arc::make_mut(record).tasks = MAX_TASKS;
                 }
+                self.errors.remove(&(name.clone(), "config"));
                 set(&mut self.connectors, name, at(offset, record));
             }
-            Entry::Target(name, target) => set(&mut self.targets, name, target),
+            Entry::Target(name, target) => {
+                self.errors.remove(&(name.clone(), "target"));
+                set(&mut self.targets, name, target);
+            }
+            Entry::Unreadable(name, kind, error) => {
+                set(&mut self.errors, (name, kind), Some(error))
+            }
             Entry::Worker(id, record) => set(&mut self.workers, id, at(offset, record)),
             Entry::Heartbeat(id, true) => drop(self.heartbeats.insert(id)),
             Entry::Heartbeat(id, false) => drop(self.heartbeats.remove(&id)),
@@ -104,6 +113,12 @@ impl State {
                 set(&mut self.topics, name, topics);
             }
         }
+    }
+
+    /// Why a connector's configuration or target is unreadable. This worker then neither runs nor plans its tasks.
+    pub(crate) fn error_of(&self, connector: &str) -> Option<&String> {
+        let ((name, _), error) = self.errors.range((connector.to_owned(), "")..).next()?;
+        (name == connector).then_some(error)
     }
 
     pub(crate) fn target(&self, connector: &str) -> Target {
@@ -133,6 +148,7 @@ impl State {
                 && !assignment.is_revoked
                 && self.is_current(task, assignment)
                 && self.target(&task.connector) == Target::Running
+                && self.error_of(&task.connector).is_none()
         })
     }
 

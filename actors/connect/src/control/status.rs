@@ -50,6 +50,11 @@ fn task(
         is_retrying: false,
         counters: Counters::default(),
     };
+    if let Some(error) = state.error_of(&task.connector) {
+        report.state = "FAILED";
+        report.trace = Some(error.clone());
+        return report;
+    }
     let assignment = state.assignments.get(task);
     let assignment = assignment.filter(|one| !dead.contains(&one.worker));
     let Some((assignment, worker)) =

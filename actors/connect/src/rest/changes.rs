@@ -155,7 +155,9 @@ async fn store(
     match &old {
         // Tools submit the same configuration again and again. That must restart nothing.
         Some(old)
-            if old.config == record.config && old.users.is_empty() == record.users.is_empty() =>
+            if old.config == record.config
+                && old.users.is_empty() == record.users.is_empty()
+                && worker.state.borrow().error_of(name).is_none() =>
         {
             return super::ok(queries::info(name, old, worker));
         }

@@ -11,8 +11,7 @@ use serde_json::{Value as Json, json};
 use super::{Outcome, Request, Response, connector, ok, stored_offsets};
 use crate::api::{Offsets, Position};
 use crate::control::{ConnectorRecord, Target};
-use crate::positions;
-use crate::positions::End;
+use crate::positions::{self, End, Stored};
 use crate::rights::Rights;
 use crate::shared::Shared;
 use crate::topics;
@@ -36,7 +35,7 @@ async fn of_source(
     name: &str,
     record: &ConnectorRecord,
     end: End,
-) -> Result<Vec<Position>, ClientError> {
+) -> Result<Vec<Stored>, ClientError> {
     match topics::exists(worker.admin().await?, &record.offsets_topic).await? {
         true => worker.positions(&record.offsets_topic, name, end).await,
         false => Ok(Vec::new()),
@@ -57,7 +56,8 @@ pub(super) async fn get(worker: &Shared, name: &str, request: &Request) -> Outco
             .filter(|(partition, _)| caller.may_describe(&partition.topic))
             .map(position)
             .collect(),
-        None => of_source(worker, name, &record, End::Reported).await?,
+        None => Stored::readable(of_source(worker, name, &record, End::Reported).await?)
+            .map_err(|error| Response::error(500, error))?,
     };
     ok(json!({"offsets": offsets}))
 }
@@ -128,11 +128,18 @@ pub(super) async fn reset(worker: &Arc<Shared>, name: &str, request: &Request) -
             stored_offsets::forget(worker, name, &record, None).await?;
         }
         None => {
-            let mut positions = of_source(worker, name, &record, End::Confirmed).await?;
-            positions
-                .iter_mut()
-                .for_each(|position| position.offset = Json::Null);
-            store(worker, name, &record, positions).await?;
+            let stored = of_source(worker, name, &record, End::Confirmed).await?;
+            let deleted = |one: Stored| Position {
+                offset: Json::Null,
+                ..one.position
+            };
+            store(
+                worker,
+                name,
+                &record,
+                stored.into_iter().map(deleted).collect(),
+            )
+            .await?;
         }
     }
     tracing::info!(connector = name, "reset connector's offsets");

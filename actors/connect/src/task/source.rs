@@ -8,8 +8,8 @@ use futures_util::future::{BoxFuture, try_join};
 use odeon_client::{
     Client, ClientError, Record, Transaction, TransactionalConfig, TransactionalProducer,
 };
-use odeon_kernel::clock;
 use odeon_kernel::sim::{Bug, is_planted};
+use odeon_kernel::{Backoff, clock};
 
 use super::bad_records::{ErrorHandler, tolerates};
 use super::run::Run;
@@ -21,7 +21,7 @@ use crate::config::connector::SourceConfig;
 use crate::config::keys::Boundary;
 use crate::failure::Failure;
 use crate::plugin::Start;
-use crate::positions::{self, End, Positions};
+use crate::positions::{self, End, Positions, Stored};
 use crate::topics;
 
 /// How long a transaction stays open while records keep coming.
@@ -30,8 +30,8 @@ const TRANSACTION_LENGTH: Duration = Duration::from_millis(250);
 const POLL_LINGER: Duration = Duration::from_millis(25);
 /// How long a task that has failed tries to abort its transaction.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The first and the longest pause after an empty poll.
-const IDLE_PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+/// The backoff after empty polls.
+const IDLE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
 /// The set of topics known to exist is cleared at this size.
 const MAX_KNOWN_TOPICS: usize = 10_000;
 
@@ -109,10 +109,11 @@ async fn open<'a>(
         )
         .await?;
     let ((), positions) = try_join(run.confirm_assignment(), read_positions()).await?;
+    let positions = Stored::readable(too_early.unwrap_or(positions)).map_err(Failure::fatal)?;
 
     let context = run.context();
     let signals = Arc::new(Signals::new(run, client.clone(), context.clone()));
-    let context = context.with_positions(signals.committed(too_early.unwrap_or(positions)));
+    let context = context.with_positions(signals.committed(positions));
     let connector = SourceThread::new(run, PluginThread::open(run, start, context).await?);
     let source = Source {
         run,
@@ -163,15 +164,14 @@ impl Source<'_> {
 
     /// Polls until there is something to write. Cancel safe.
     async fn next_batch(&mut self) -> Result<Encoded, Failure> {
-        let mut pause = IDLE_PAUSES.0;
+        let mut backoff = IDLE_BACKOFF;
         loop {
             let batch = self.polled().await?;
             if !batch.is_empty {
                 return Ok(batch);
             }
             self.run.task.update(|health| health.idle(batch.lag));
-            self.run.clock().sleep(pause).await;
-            pause = (pause * 2).min(IDLE_PAUSES.1);
+            self.run.clock().sleep(backoff.next_delay()).await;
         }
     }
 
@@ -205,7 +205,7 @@ impl Source<'_> {
                 self.write(&transaction, batch).await?;
             } else if keys.transaction_boundary == Some(Boundary::Interval) {
                 run.clock()
-                    .sleep(IDLE_PAUSES.1.min(deadline.saturating_sub(run.now())))
+                    .sleep(IDLE_BACKOFF.max.min(deadline.saturating_sub(run.now())))
                     .await;
             } else {
                 break;

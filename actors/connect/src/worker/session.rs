@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use odeon_client::{Client, ClientConfig, ClientError};
+use odeon_client::state_reader::StateReader;
+use odeon_client::{Client, ClientConfig};
 use ractor::ActorRef;
 
 use super::membership::Message;
@@ -26,7 +27,8 @@ pub(super) async fn run(shared: &Shared, membership: &ActorRef<Message>) -> Stri
         () = async { drop(is_needed.wait_for(|is_needed| *is_needed).await) } => {}
         () = shared.host.should_join(&shared.config.control_topic()) => {}
     }
-    let (log, end) = join(shared).await;
+    let (log, reader) = join(shared).await;
+    let log = Arc::new(log);
     shared
         .connection
         .send_replace(Connection::Open(Arc::clone(&log)));
@@ -36,13 +38,13 @@ pub(super) async fn run(shared: &Shared, membership: &ActorRef<Message>) -> Stri
     });
     tokio::select! {
         biased;
-        reason = read(shared, &log, end, membership) => reason,
+        reason = read(shared, &log, reader, membership) => reason,
         _ = async { tokio::join!(send_heartbeats(shared, &log), exits) } => unreachable!("heartbeats never end"),
     }
 }
 
 /// Connects to the control topic, and finds its end.
-async fn join(shared: &Shared) -> (Arc<ControlLog>, i64) {
+async fn join(shared: &Shared) -> (ControlLog, StateReader) {
     let (topic, mut last_error) = (shared.config.control_topic(), String::new());
     loop {
         let attempt = async {
@@ -53,9 +55,7 @@ async fn join(shared: &Shared) -> (Arc<ControlLog>, i64) {
                 request_timeout: REQUEST_TIMEOUT,
                 ..shared.client_config("connect-control".to_owned())
             };
-            let log = ControlLog::open(Client::with_config(config).await?, &topic).await?;
-            let end = log.end().await?;
-            Ok::<_, ClientError>((Arc::new(log), end))
+            ControlLog::open(Client::with_config(config).await?, &topic).await
         };
         match Box::pin(attempt).await {
             Ok(joined) => return joined,
@@ -73,20 +73,17 @@ async fn join(shared: &Shared) -> (Arc<ControlLog>, i64) {
 async fn read(
     shared: &Shared,
     log: &ControlLog,
-    end: i64,
+    mut reader: StateReader,
     membership: &ActorRef<Message>,
 ) -> String {
-    let (mut reader, mut last_read) = (log.reader(), shared.clock.monotonic());
-    if end == 0 {
-        drop(membership.cast(Message::CaughtUp));
-    }
+    let mut last_read = shared.clock.monotonic();
+    let mut is_caught_up = false;
     let mut position = 0;
     loop {
-        let read = reader.next().await;
-        if log.is_deleted().await {
-            return "the control topic was deleted, and all connectors with it".to_owned();
+        if reader.is_at_end() && !std::mem::replace(&mut is_caught_up, true) {
+            drop(membership.cast(Message::CaughtUp));
         }
-        let read = match read {
+        let read = match log.read(&mut reader).await {
             Ok(read) => read,
             Err(error) if error.is_retriable() => {
                 shared.clock.sleep(JOIN_BACKOFF).await;
@@ -99,12 +96,8 @@ async fn read(
             return "the worker was paused for over an hour, and reads the control topic again"
                 .to_owned();
         }
-        let before = std::mem::replace(&mut position, read.position);
-        if position > before {
+        if std::mem::replace(&mut position, read.position) < position {
             drop(membership.cast(Message::Read(read)));
-        }
-        if before < end && position >= end {
-            drop(membership.cast(Message::CaughtUp));
         }
     }
 }

@@ -5,9 +5,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use odeon_client::{
-    Client, ConsumerConfig, NewTopic, OffsetReset, Record, Start, Topic, TopicPartition,
-};
+use odeon_client::state_reader::StateReader;
+use odeon_client::{Client, ConsumedRecord, NewTopic, Record, Topic};
 use serde::{Deserialize, Serialize};
 
 use super::instance::Context;
@@ -37,15 +36,11 @@ impl Entry {
         }
     }
 
-    fn parse(key: &str, value: &[u8]) -> Result<Self, Error> {
+    fn parse(value: &[u8]) -> Result<Self, String> {
         let entry = serde_json::from_slice(value)
             .ok()
             .filter(|entry: &Self| entry.format == FORMAT);
-        entry.ok_or_else(|| {
-            Error::Incompatible(format!(
-                "the record for {key:?} was not written by this version of the library"
-            ))
-        })
+        entry.ok_or_else(|| "it was not written by this version of the library".to_owned())
     }
 }
 
@@ -72,35 +67,23 @@ impl Registry {
         if layout::existing(client, &[&name]).await?.is_empty() {
             return Ok(None);
         }
-        let partition = TopicPartition::new(name, 0);
-        let range = layout::log_ranges(client, std::slice::from_ref(&partition))
-            .await?
-            .remove(0);
-        let config = ConsumerConfig {
-            reset: OffsetReset::Earliest,
-            max_wait: Duration::from_millis(10),
-            ..Default::default()
-        };
-        let mut consumer = client.consumer(config);
-        consumer.assign([(partition.clone(), Start::At(range.start))]);
-        let (clock, mut entries) = (&client.config().clock, BTreeMap::new());
-        let deadline = clock.monotonic() + client.config().api_timeout;
-        while consumer.position(&partition) < Some(range.end) {
-            if clock.monotonic() > deadline {
-                return Err(odeon_client::ClientError::NoLeader(partition).into());
-            }
-            for record in consumer.poll(Duration::from_millis(100)).await? {
-                let key =
-                    String::from_utf8_lossy(record.key.as_deref().unwrap_or_default()).into_owned();
-                match record.value {
-                    Some(value) => entries.insert(key, value),
+        let mut reader = StateReader::open(client, &name, Duration::from_millis(10)).await?;
+        let decode =
+            |record: &ConsumedRecord| record.value.as_deref().map(Entry::parse).transpose();
+        let mut entries = BTreeMap::new();
+        while !reader.is_at_end() {
+            for (record, entry) in reader.poll(decode).await? {
+                let key = String::from_utf8_lossy(&record.key.unwrap_or_default()).into_owned();
+                match entry.transpose() {
+                    Some(entry) => entries.insert(key, entry),
                     None => entries.remove(&key),
                 };
             }
         }
+        // Only the last record of a key must be readable.
         let entries = entries
             .into_iter()
-            .map(|(key, value)| Entry::parse(&key, &value).map(|entry| (key, entry)));
+            .map(|(key, entry)| entry.map(|entry| (key, entry)).map_err(Error::Incompatible));
         Ok(Some(Self {
             entries: entries.collect::<Result<_, _>>()?,
         }))
@@ -224,7 +207,7 @@ mod tests {
     #[test]
     fn an_entry_of_format_1_is_read_and_written_unchanged() {
         let fixture = r#"{"format":1,"store":"counts","layout":"key-value","topic_id":"BwcHBwcHBwcHBwcHBwcHBw"}"#;
-        let entry = Entry::parse("app-counts-changelog", fixture.as_bytes()).unwrap();
+        let entry = Entry::parse(fixture.as_bytes()).unwrap();
         assert_eq!(
             (entry.store.as_deref(), &*entry.layout),
             (Some("counts"), "key-value")
@@ -233,18 +216,12 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_of_another_format_stops_the_start() {
+    fn an_entry_of_another_format_is_unreadable() {
         for value in [
             r#"{"format":2,"store":null,"layout":"x","topic_id":"y"}"#,
             "not JSON",
         ] {
-            assert!(
-                matches!(
-                    Entry::parse("key", value.as_bytes()),
-                    Err(Error::Incompatible(_))
-                ),
-                "{value}"
-            );
+            assert!(Entry::parse(value.as_bytes()).is_err(), "{value}");
         }
     }
 }

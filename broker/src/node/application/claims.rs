@@ -10,9 +10,10 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use odeon_actors::node::NodeHandle;
+use odeon_client::state_reader::StateReader;
 use odeon_client::{
-    Client, ClientError, ConsumerConfig, ErrorCode, Isolation, NewTopic, OffsetReset, OffsetSpec,
-    Record, Start, TopicPartition, TransactionalConfig, TransactionalProducer,
+    Client, ClientError, ConsumedRecord, ErrorCode, NewTopic, Record, TransactionalConfig,
+    TransactionalProducer,
 };
 use odeon_kernel::clock::timeout;
 use odeon_kernel::supervisor::Fatal;
@@ -105,46 +106,33 @@ pub(super) async fn follow(
     client.disable_auto_create(TOPIC);
     check_not_deleted(host)?;
     create_topic(&host.node, &client).await?;
-    let partition = TopicPartition::new(TOPIC, 0);
-    let request = [(partition.clone(), OffsetSpec::Latest)].into();
-    let ends = client
-        .admin()
-        .list_offsets(&request, Isolation::ReadUncommitted)
-        .await?;
-    let end = ends.into_values().flatten().next();
-    let end = end
-        .ok_or_else(|| ClientError::NoLeader(partition.clone()))?
-        .offset;
-    let mut consumer = client.consumer(ConsumerConfig {
-        max_wait: FETCH_WAIT,
-        isolation: Isolation::ReadUncommitted,
-        reset: OffsetReset::Error,
-        ..ConsumerConfig::default()
-    });
-    consumer.assign([(partition.clone(), Start::Find(OffsetSpec::Earliest))]);
+    let mut reader = StateReader::open(&client, TOPIC, FETCH_WAIT).await?;
     let (name, mut claim) = (&host.entry.definition.name, Claim::default());
+    let decode = |record: &ConsumedRecord| {
+        let holder = record.value.as_deref().map(serde_json::from_slice);
+        holder.transpose().map_err(|error| error.to_string())
+    };
     loop {
+        // Unlike the reader's own check, this one lasts across restarts.
         check_not_deleted(host)?;
-        // A poll does not return early for transaction markers, which usually end the log.
-        let mut wait = Duration::from_millis(20);
-        if consumer.position(&partition).unwrap_or(0) >= end {
+        if reader.is_at_end() {
             latest.send_replace(Some(claim));
-            wait = FETCH_WAIT;
         }
-        for record in consumer.poll(wait).await? {
+        for (record, holder) in reader.poll(decode).await? {
             if record.key.as_deref() == Some(name.as_bytes()) {
                 claim.epoch = epoch_at(record.offset)?;
-                claim.holder = record.value.and_then(|value| parse(name, &value));
+                // A release is safe, because the next claim fences every instance.
+                claim.holder = holder.unwrap_or_else(|error| {
+                    tracing::warn!(
+                        actor = &**name,
+                        error,
+                        "an invalid claim releases the singleton"
+                    );
+                    None
+                });
             }
         }
     }
-}
-
-/// An invalid claim counts as a release. That is safe, because the next claim fences every instance.
-fn parse(actor: &str, value: &[u8]) -> Option<Holder> {
-    serde_json::from_slice(value)
-        .inspect_err(|error| tracing::warn!(actor, %error, "invalid record in {TOPIC}; it releases the singleton"))
-        .ok()
 }
 
 fn check_not_deleted(host: &Host) -> Result<(), Fatal> {
