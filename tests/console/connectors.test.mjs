@@ -98,6 +98,8 @@ scenario("a dead letter shows its error, and is delivered when it is sent again"
   await submit(page, "Send");
   await see(page, "Sent the record again.");
   await written(/not json/);
+  await page.goto("/topics/dead-letters?single=1");
+  await see(page, /orders, partition\s+0, offset 1/);
 });
 
 scenario("a paused connector builds up lag, and catches up when it is resumed", async (page) => {

@@ -1,6 +1,6 @@
-//! A connector's dead letters, and sending them again.
+//! Reading the headers of dead letters, and listing and resending those of a connector.
 
-use odeon_client::{Record, RecordView};
+use odeon_client::{Record, RecordHeader, RecordView};
 use odeon_model::PartitionId;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -8,20 +8,53 @@ use serde_json::{Value, json};
 use super::records::{self, Reader};
 use super::{ApiError, Call, Outcome, connectors, produce};
 
-/// The start of the names of the headers that a worker adds.
+/// The start of the names of the headers that a Connect worker adds.
 const CONTEXT_PREFIX: &[u8] = b"__connect.errors.";
+/// The same for Connect, queues, Streams and typed consumers, with their headers for the error and the stage.
+const KINDS: [(&[u8], [&str; 2]); 4] = [
+    (CONTEXT_PREFIX, ["exception.message", "stage"]),
+    (b"__dlq.errors.", ["message", "stage"]),
+    (b"__streams.errors.", ["message", "exception"]),
+    (b"__consumer.errors.", ["message", "stage"]),
+];
 const MAX_RESENT: usize = 100;
 /// The most bytes that one request sends again.
 const MAX_RESENT_BYTES: usize = 16 << 20;
 
-/// A context header. The worker's come after any of the same name that the record had.
-fn context<'a>(record: &'a RecordView, name: &str) -> Option<&'a str> {
-    let is_named = |key: &[u8]| key.strip_prefix(CONTEXT_PREFIX) == Some(name.as_bytes());
-    let header = record
-        .headers
-        .iter()
-        .rfind(|header| is_named(&header.key))?;
+/// A context header. A writer's come after any of the same name that the record had.
+fn header<'a>(headers: &'a [RecordHeader], prefix: &[u8], name: &str) -> Option<&'a str> {
+    let is_named = |key: &[u8]| key.strip_prefix(prefix) == Some(name.as_bytes());
+    let header = headers.iter().rfind(|header| is_named(&header.key))?;
     str::from_utf8(header.value.as_ref()?).ok()
+}
+
+fn context<'a>(record: &'a RecordView, name: &str) -> Option<&'a str> {
+    header(&record.headers, CONTEXT_PREFIX, name)
+}
+
+fn add_context(
+    headers: &[RecordHeader],
+    (prefix, [error, stage]): (&[u8], [&str; 2]),
+    json: &mut Value,
+) {
+    let text = |name| header(headers, prefix, name);
+    let number = |name| text(name)?.parse::<i64>().ok();
+    let origin = |topic| json!({"topic": topic, "partition": number("partition"), "offset": number("offset")});
+    json["error"] = text(error).into();
+    json["stage"] = text(stage).into();
+    json["origin"] = text("topic").map(origin).into();
+}
+
+/// Adds `error`, `stage` and `origin` to a dead letter of any kind. If it failed repeatedly, the last writer counts.
+pub(super) fn describe(headers: &[RecordHeader], json: &mut Value) {
+    let kind = |header: &RecordHeader| {
+        KINDS
+            .into_iter()
+            .find(|(prefix, _)| header.key.starts_with(prefix))
+    };
+    if let Some(kind) = headers.iter().rev().find_map(kind) {
+        add_context(headers, kind, json);
+    }
 }
 
 /// Connectors can share a queue.
@@ -33,13 +66,7 @@ pub(super) async fn list(call: &Call, name: &str) -> Outcome {
     let details = connectors::details(call, name).await?;
     let topic = connectors::dead_letter_topic(&details);
     let extend = |record: &RecordView, json: &mut Value| {
-        let number = |name| context(record, name)?.parse::<i64>().ok();
-        let origin = context(record, "topic").map(|topic| {
-            json!({"topic": topic, "partition": number("partition"), "offset": number("offset")})
-        });
-        json["error"] = context(record, "exception.message").into();
-        json["stage"] = context(record, "stage").into();
-        json["origin"] = origin.into();
+        add_context(&record.headers, KINDS[0], json);
         is_of(record, name)
     };
     let page = match topic {
@@ -147,6 +174,33 @@ fn origin<'a>(details: &'a Value, header: Option<&str>) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_kind_of_dead_letter_has_the_error_and_origin_of_its_last_failure() {
+        let mut headers = Vec::new();
+        for (kind, error) in [
+            ("connect", "exception.message"),
+            ("dlq", "message"),
+            ("streams", "message"),
+            ("consumer", "message"),
+        ] {
+            for (name, value) in [
+                (error, kind),
+                ("topic", kind),
+                ("partition", "1"),
+                ("offset", "7"),
+            ] {
+                headers.push(RecordHeader::new(format!("__{kind}.errors.{name}"), value));
+            }
+            let mut json = json!({});
+            describe(&headers, &mut json);
+            let origin = json!({"topic": kind, "partition": 1, "offset": 7});
+            assert_eq!(
+                json,
+                json!({"error": kind, "stage": null, "origin": origin})
+            );
+        }
+    }
 
     #[test]
     fn a_header_cannot_direct_a_dead_letter_to_a_topic_that_the_sink_does_not_read() {

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::offsets::{END, Leaders, START};
 use super::target::{DEFAULT_ITEMS, MAX_ITEMS};
-use super::{ApiError, Call, MAX_FOLLOWERS, Outcome, schemas};
+use super::{ApiError, Call, MAX_FOLLOWERS, Outcome, dead_letters, schemas};
 
 mod batches;
 mod decode;
@@ -58,7 +58,11 @@ struct Page {
 }
 
 pub(super) async fn list(call: &Call, topic: &str) -> Outcome {
-    read(call, topic, false, &|_, _| true).await
+    let extend = |record: &RecordView, json: &mut Value| {
+        dead_letters::describe(&record.headers, json);
+        true
+    };
+    read(call, topic, false, &extend).await
 }
 
 /// Reads by the request's parameters. `extend` may add to a record's JSON, and returns whether to keep it.
