@@ -1,6 +1,6 @@
-//! What every actor shares, and the only room that touches time, disks, randomness and spawning.
+//! The infrastructure that all actors share, and the only crate that accesses time, disks, randomness and spawning.
 //!
-//! | module | what |
+//! | module | contents |
 //! |---|---|
 //! | [`Backoff`] | delays between retries and restarts |
 //! | [`clock`] | wall and monotonic time, sleeping |
@@ -9,19 +9,19 @@
 //! | [`locks`] | locking that ignores poisoning |
 //! | [`log_levels`] | the log levels of the process |
 //! | [`rng`] | seeded randomness |
-//! | [`seams`] | all of these as one thing, real or simulated |
+//! | [`seams`] | a node's injected dependencies, real or simulated |
 //! | [`system`] | the machine's name and limits |
 //! | [`task`] | spawning of tasks, the blocking pool |
 //! | [`isolated`] | a thread and runtime for code that may block |
-//! | [`supervisor`] | who restarts whom, and in which order all end |
+//! | [`supervisor`] | starting, restarting and stopping actors in order |
 //! | [`slot`] | handles to permanent actors that survive their restarts |
 //! | [`sim`] | simulated time and disks |
 //! | [`view`] | read-only views that an actor publishes |
-//! | [`watch`] | a value that others wait on |
-//! | [`signal`] | waiting on many things at once |
-//! | [`budget`] | bytes in flight |
+//! | [`watch`] | a value whose changes tasks can wait for |
+//! | [`signal`] | waiting for any of several notifications |
+//! | [`budget`] | limits on bytes in flight |
 //!
-//! Nothing here knows a Kafka request, a topic or a partition.
+//! This crate does not depend on Kafka's requests, topics or partitions.
 
 mod backoff;
 pub mod budget;

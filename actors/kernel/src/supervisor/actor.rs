@@ -19,10 +19,10 @@ use super::tree::{ActorSnapshot, ChildInfo};
 pub struct Supervisor;
 
 impl Supervisor {
-    /// Starts the top of a tree and all its children, in order.
+    /// Starts a root supervisor and then all its children, in order.
     ///
     /// # Errors
-    /// When a child without a back-off fails to start; those started before are stopped again.
+    /// If a child without a backoff fails to start. The children that had already started are stopped.
     pub async fn start_root(
         options: SupervisorOptions,
         children: Vec<ChildSpec>,
@@ -31,7 +31,7 @@ impl Supervisor {
         Self::start_root_as(handle, options, children).await
     }
 
-    /// Like [`Supervisor::start_root`], for a tree whose children hold the handle to its top.
+    /// Like [`Supervisor::start_root`], with an existing `handle`, for a tree whose children hold the root's handle.
     ///
     /// # Errors
     /// As [`Supervisor::start_root`].
@@ -55,8 +55,8 @@ impl Supervisor {
         Ok(RootSupervisor::new(handle, actor.get_cell(), task, exit))
     }
 
-    /// A supervisor as a child of another one. `children` makes its children anew for each start;
-    /// `handle` (from [`SupervisorHandle::new`]) reaches whichever incarnation is alive.
+    /// Describes a supervisor that is a child of another one. `children` is called for each start to create its
+    /// children. `handle`, from [`SupervisorHandle::new`], always refers to the running incarnation.
     pub fn child(
         handle: &SupervisorHandle,
         options: SupervisorOptions,
@@ -83,7 +83,7 @@ impl Supervisor {
     }
 }
 
-/// What a supervisor is sent; opaque, see [`SupervisorHandle`].
+/// A supervisor's message type. It is opaque: use [`SupervisorHandle`].
 pub struct SupervisorMsg(pub(crate) Msg);
 
 impl ractor::Message for SupervisorMsg {}
@@ -94,7 +94,7 @@ impl fmt::Debug for SupervisorMsg {
     }
 }
 
-/// Answers a request to add a child.
+/// The reply port of a request to add a child.
 pub(crate) type Added = RpcReplyPort<Result<ActorCell, AddChildError>>;
 
 pub(crate) enum Msg {
@@ -103,27 +103,27 @@ pub(crate) enum Msg {
         spec: Box<ChildSpec>,
         reply: Option<Added>,
     },
-    /// Stop and forget a child; answers whether there was one, after it has ended.
+    /// Stop and remove a child. Replies, after it has ended, whether it existed.
     Remove {
         name: Arc<str>,
         reply: RpcReplyPort<bool>,
     },
-    /// Start a child again now; answers whether there is one.
+    /// Restart a child now. Replies whether it exists.
     Restart {
         name: Arc<str>,
         reply: RpcReplyPort<bool>,
     },
-    /// The children in the order of starting, at most `limit`, and how many there are.
+    /// List up to `limit` children in start order, with the total number of children.
     Children {
         limit: usize,
         reply: RpcReplyPort<(Vec<ChildInfo>, usize)>,
     },
-    /// The tree from here on, at most `limit` children of each supervisor.
+    /// Take a snapshot of this subtree, with up to `limit` children of each supervisor.
     Tree {
         limit: usize,
         reply: RpcReplyPort<ActorSnapshot>,
     },
-    /// Kill the actor at a path of names below here; answers whether there is one.
+    /// Kill the actor at a path of names below this supervisor. Replies whether it exists.
     Kill {
         path: Vec<Arc<str>>,
         reply: RpcReplyPort<bool>,
@@ -132,19 +132,19 @@ pub(crate) enum Msg {
     StartDone { key: Key, attempt: u64 },
     /// The task that stopped a child has ended.
     Stopped { key: Key },
-    /// A back-off has passed.
+    /// A backoff has elapsed.
     DelayOver { key: Key, token: u64 },
-    /// This incarnation may have ended before we knew it: if its exit was not seen, it is lost.
+    /// This incarnation may have ended before it was registered. If no exit was received, it counts as failed.
     CheckAlive { key: Key, id: ActorId },
 }
 
-/// The actor itself: it has no state of its own.
+/// The supervising actor. All its state is in the `Shell`.
 pub(crate) struct SupervisorActor;
 
 pub(crate) struct Arguments {
     options: SupervisorOptions,
     children: Vec<ChildSpec>,
-    /// How it ended, for whoever waits for a root.
+    /// How the supervisor ended, for the caller that waits for a root.
     exit: Arc<OnceLock<RootExit>>,
 }
 
@@ -203,7 +203,7 @@ impl Actor for SupervisorActor {
     ) -> Result<(), ActorProcessingErr> {
         match event {
             SupervisionEvent::ActorTerminated(cell, state, reason) => {
-                // Whatever the child held must be free before its successor starts.
+                // Release the child's resources before its next incarnation starts.
                 drop(state);
                 let exit = match reason.as_deref() {
                     Some(why @ ("killed" | "actor_task_cancelled")) => Exit::Failure(why.into()),

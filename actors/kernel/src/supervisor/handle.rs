@@ -1,4 +1,4 @@
-//! What others hold of a supervisor.
+//! Handles to a supervisor and to the root of a tree.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -18,23 +18,23 @@ pub enum AddChildError {
     /// A child of this name exists.
     #[error("a child with this name already exists")]
     NameTaken,
-    /// The supervisor has all the children it may have.
+    /// The supervisor already has its maximum number of children.
     #[error("the supervisor has too many children")]
     TooManyChildren,
     /// Its start failed.
     #[error("failed to start: {reason}")]
     StartFailed {
-        /// What the start function said.
+        /// The start function's error.
         reason: String,
-        /// Whether the child is kept and tried again.
+        /// Whether the child is kept and its start is retried.
         retrying: bool,
     },
-    /// The supervisor is not running, or ended meanwhile.
+    /// The supervisor is not running, or stopped before it replied.
     #[error("the supervisor is not running")]
     Unavailable,
 }
 
-/// Reaches a supervisor through its restarts. Cheap to clone.
+/// A handle to a supervisor that stays valid across its restarts. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct SupervisorHandle {
     slot: Slot<SupervisorMsg>,
@@ -52,16 +52,16 @@ impl SupervisorHandle {
         self.slot.publish(actor);
     }
 
-    /// The slot behind it: the supervisor's cell, or waiting until it runs.
+    /// The underlying slot, for getting the supervisor's `ActorRef` or waiting until it runs.
     pub fn slot(&self) -> &Slot<SupervisorMsg> {
         &self.slot
     }
 
-    /// Adds a child behind all others and waits until it has started. Giving up the wait does not
-    /// take the request back.
+    /// Adds a child after all existing ones, and waits until it has started. Dropping the future does not cancel the
+    /// request.
     ///
     /// # Errors
-    /// See [`AddChildError`]. Unless it says `retrying`, the child is not kept.
+    /// See [`AddChildError`]. The child is kept only if the error has `retrying` set.
     pub async fn add_child(&self, spec: ChildSpec) -> Result<ActorCell, AddChildError> {
         let spec = Box::new(spec);
         let build = |reply| {
@@ -76,7 +76,7 @@ impl SupervisorHandle {
             .map_err(|_| AddChildError::Unavailable)?
     }
 
-    /// Adds a child without waiting; a refusal or a failed start is logged.
+    /// Adds a child without waiting. A rejection or a failed start is logged.
     ///
     /// # Errors
     /// [`SlotError::Unavailable`] when the supervisor is not running.
@@ -87,8 +87,8 @@ impl SupervisorHandle {
         }))
     }
 
-    /// Stops and forgets a child, and waits for its end; whether there was one. Giving up the wait
-    /// does not take the request back.
+    /// Stops and removes a child, and waits until it has ended. Returns whether it existed. Dropping the future does
+    /// not cancel the request.
     ///
     /// # Errors
     /// [`SlotError::Unavailable`] or [`SlotError::NoReply`] when the supervisor is not running.
@@ -99,7 +99,7 @@ impl SupervisorHandle {
             .await
     }
 
-    /// Starts a child again, also one that has given up; whether there is one. Does not wait for
+    /// Restarts a child, even one that has reached its restart limit. Returns whether it exists, without waiting for
     /// the start.
     ///
     /// # Errors
@@ -111,7 +111,7 @@ impl SupervisorHandle {
             .await
     }
 
-    /// The children in the order of starting, at most `limit`, and how many there are.
+    /// Returns up to `limit` children in start order, and the total number of children.
     ///
     /// # Errors
     /// [`SlotError::Unavailable`] or [`SlotError::NoReply`] when the supervisor is not running.
@@ -121,8 +121,8 @@ impl SupervisorHandle {
             .await
     }
 
-    /// The tree from this supervisor on, with at most `limit` children of each supervisor.
-    /// A nested supervisor that does not answer within a second is shown without its children.
+    /// Returns this supervisor's subtree, with up to `limit` children of each supervisor. A nested supervisor that does
+    /// not reply within a second is shown without its children.
     ///
     /// # Errors
     /// See [`SlotError`].
@@ -148,8 +148,8 @@ impl SupervisorHandle {
             .await
     }
 
-    /// Kills the actor at a path of names below this supervisor, such as `Roles/BrokerActor`, where it
-    /// stands: for showing that its supervisor copes. Whether there is such an actor.
+    /// Kills the actor at a path of names below this supervisor, such as `Roles/BrokerActor`, without a clean stop, to
+    /// show that its supervisor recovers. Returns whether the actor exists.
     ///
     /// # Errors
     /// See [`SlotError`].
@@ -160,7 +160,7 @@ impl SupervisorHandle {
             .await
     }
 
-    /// Asks the supervisor to stop its children and itself; does not wait.
+    /// Requests that the supervisor stop its children and itself. Does not wait.
     pub fn stop(&self) {
         if let Some(actor) = self.slot.get() {
             actor.stop(Some("shutdown".to_owned()));
@@ -173,11 +173,11 @@ impl SupervisorHandle {
 pub enum RootExit {
     /// It was stopped.
     Stopped,
-    /// It gave up, panicked or was killed.
+    /// It exceeded its restart limit, panicked or was killed.
     Failed(String),
 }
 
-/// The top of a supervision tree. Dropping it asks the tree to stop.
+/// The root of a supervision tree. Dropping it requests that the tree stop.
 #[derive(Debug)]
 pub struct RootSupervisor {
     handle: SupervisorHandle,
@@ -215,7 +215,7 @@ impl RootSupervisor {
         self.exit.get().cloned().unwrap_or_else(killed)
     }
 
-    /// Stops the tree in order and waits for its end.
+    /// Stops the tree in order and waits until it has ended.
     pub async fn shutdown(mut self) -> RootExit {
         self.handle.stop();
         self.ended().await

@@ -1,4 +1,4 @@
-//! A user's ractor actor below a supervised child, its host: why the actor ended, and what the tree shows of it.
+//! Runs a user's ractor actor below a supervised child, its host. Records the actor's exit and its children's failures.
 //!
 //! All of the user's code runs on the runtime that spawned the actor. Taking a snapshot never waits for that runtime.
 
@@ -21,7 +21,7 @@ const MAX_TEXT: usize = 1_000;
 /// The reason with which an actor stopped, or its error or panic.
 pub type HostedExit = Result<String, ActorProcessingErr>;
 
-/// What a host knows of its actor. The failures outlast restarts.
+/// What a host records about its actor. The failures are kept across restarts.
 #[derive(Debug, Default)]
 pub(super) struct Hosted {
     pub(super) role: Option<&'static str>,

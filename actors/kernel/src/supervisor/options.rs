@@ -1,4 +1,4 @@
-//! What a supervisor is: strategy, intensity, order of stopping, counters.
+//! A supervisor's settings: restart strategy, restart limit, stop order and counters.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,22 +6,22 @@ use std::time::Duration;
 
 use crate::clock::SharedClock;
 
-/// Which children a failed one takes along.
+/// Which children are restarted when one fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Strategy {
-    /// Only itself.
+    /// Only the failed child.
     #[default]
     OneForOne,
-    /// All: they are stopped in reverse order and started again in order.
+    /// All children. They are stopped in reverse order and started again in order.
     OneForAll,
-    /// Itself and those started after it.
+    /// The failed child and those that were started after it.
     RestForOne,
 }
 
-/// How many restarts are too many.
+/// A supervisor's restart limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Intensity {
-    /// Restarts allowed within the window; one more and the supervisor fails. 0 allows none.
+    /// The restarts allowed within the window. One more makes the supervisor fail, so 0 allows none.
     pub max_restarts: u32,
     /// The window's length.
     pub window: Duration,
@@ -39,10 +39,10 @@ impl Default for Intensity {
 /// How children are stopped when the supervisor ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum StopOrder {
-    /// One after the other, last started first.
+    /// One at a time, in reverse start order.
     #[default]
     Reverse,
-    /// All at once, for large groups of equals.
+    /// Concurrently, for large groups of independent children.
     Concurrent,
 }
 
@@ -51,22 +51,22 @@ pub enum StopOrder {
 pub struct SupervisorOptions {
     /// Its name in logs and in the tree.
     pub name: Arc<str>,
-    /// Which children a failed one takes along.
+    /// Which children are restarted when one fails.
     pub strategy: Strategy,
-    /// How many restarts are too many. Children with a back-off do not count.
+    /// The restart limit. Children with a backoff do not count towards it.
     pub intensity: Intensity,
     /// How children are stopped when the supervisor ends.
     pub stop_order: StopOrder,
-    /// Adding beyond this many children is refused.
+    /// The maximum number of children. Requests to add more are rejected.
     pub max_children: usize,
-    /// Time for windows, back-off and shutdown limits.
+    /// The clock for restart windows, backoffs and timeouts.
     pub clock: SharedClock,
-    /// Counts what happens; may be shared by many supervisors.
+    /// The event counters, which many supervisors may share.
     pub counters: Arc<Counters>,
 }
 
 impl SupervisorOptions {
-    /// One for one, 3 restarts in 5 s, stopped in reverse order, at most 100,000 children.
+    /// The defaults: one for one, 3 restarts in 5 s, reverse stop order and at most 100,000 children.
     pub fn new(name: impl Into<Arc<str>>, clock: SharedClock) -> Self {
         Self {
             name: name.into(),
@@ -79,14 +79,14 @@ impl SupervisorOptions {
         }
     }
 
-    /// With this strategy.
+    /// Sets the restart strategy.
     #[must_use]
     pub fn strategy(mut self, strategy: Strategy) -> Self {
         self.strategy = strategy;
         self
     }
 
-    /// Allowing `max_restarts` within `window`.
+    /// Allows `max_restarts` within `window`.
     #[must_use]
     pub fn intensity(mut self, max_restarts: u32, window: Duration) -> Self {
         self.intensity = Intensity {
@@ -96,21 +96,21 @@ impl SupervisorOptions {
         self
     }
 
-    /// With this order of stopping.
+    /// Sets the order in which children are stopped.
     #[must_use]
     pub fn stop_order(mut self, stop_order: StopOrder) -> Self {
         self.stop_order = stop_order;
         self
     }
 
-    /// With at most this many children.
+    /// Sets the maximum number of children.
     #[must_use]
     pub fn max_children(mut self, max_children: usize) -> Self {
         self.max_children = max_children;
         self
     }
 
-    /// Counting here.
+    /// Sets the counters that the supervisor updates.
     #[must_use]
     pub fn counters(mut self, counters: Arc<Counters>) -> Self {
         self.counters = counters;
@@ -118,7 +118,7 @@ impl SupervisorOptions {
     }
 }
 
-/// Counts what supervisors see and do.
+/// Counts the starts, exits, restarts and kills of supervised actors.
 #[derive(Debug, Default)]
 pub struct Counters {
     pub(crate) starts: AtomicU64,
@@ -145,12 +145,12 @@ pub struct CountersNow {
     pub restarts: u64,
     /// Children that had to be killed because they did not stop in time.
     pub kills: u64,
-    /// Supervisors that gave up.
+    /// Supervisors that failed because they exceeded their restart limit.
     pub escalations: u64,
 }
 
 impl Counters {
-    /// The values now.
+    /// The current values.
     pub fn now(&self) -> CountersNow {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         CountersNow {

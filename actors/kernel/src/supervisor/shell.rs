@@ -1,4 +1,4 @@
-//! A supervisor's books: which actor is which child, and what of an event goes to the machine.
+//! A supervisor's runtime state. It maps actors to children, and passes their events to the state machine.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
@@ -18,16 +18,16 @@ use crate::task::TaskGuard;
 mod effects;
 mod picture;
 
-/// Exits kept for children whose start is not finished yet. Beyond it the reason of such an exit
-/// is lost, not the exit.
+/// The most exits that are buffered for children whose start has not been handled yet. Beyond this limit an exit is
+/// still detected, but its reason is lost.
 const MAX_EARLY_EXITS: usize = 4096;
 
-/// What only the shell needs to know of a child.
+/// A child's runtime state, which the state machine does not need.
 struct Entry {
     start: StartFn,
     start_timeout: Option<Duration>,
     shutdown: Shutdown,
-    /// Tells the results of an aborted start from those of its successor.
+    /// Distinguishes the result of an aborted start from that of the next start.
     attempt: u64,
     starting: Option<TaskGuard<Result<Child, String>>>,
     cell: Option<ActorCell>,
@@ -45,7 +45,7 @@ pub(crate) struct Shell {
     options: SupervisorOptions,
     myself: ActorRef<SupervisorMsg>,
     machine: Machine,
-    /// In the order of starting: that is how starts are aborted when the supervisor is killed.
+    /// Sorted in start order, which is the order in which starts are aborted when the supervisor is killed.
     entries: BTreeMap<Key, Entry>,
     by_actor: HashMap<ActorId, Key>,
     /// Starts whose result was not handled yet, and exits that may belong to them.
@@ -76,7 +76,7 @@ impl Shell {
         }
     }
 
-    /// How the supervisor ends: stopped, if it has not given up before.
+    /// How the supervisor ended: `Stopped`, unless it has already recorded a failure.
     pub(crate) fn exit(&self) -> RootExit {
         self.exit.get_or_init(|| RootExit::Stopped).clone()
     }
@@ -85,8 +85,8 @@ impl Shell {
         self.options.clock.monotonic()
     }
 
-    /// The first start of all children, one after the other. One with a back-off that fails is
-    /// tried again later; in a group those behind it wait for it.
+    /// Performs the initial start of all children, one at a time. A child with a backoff that fails to start is retried
+    /// later. With a group strategy, the children after it wait for it.
     pub(crate) async fn start_all(&mut self, specs: Vec<ChildSpec>) -> Result<(), StartError> {
         let mut keys = Vec::with_capacity(specs.len());
         for spec in specs {
@@ -96,7 +96,7 @@ impl Shell {
         }
         for key in keys {
             self.machine.bring_up(key);
-            // In a group a failed one is in the way: the machine goes on when its pause is over.
+            // With a group strategy, a failed child blocks the later ones until its backoff has elapsed.
             let effects = self.machine.effects();
             if !effects.contains(&Effect::Start(key)) {
                 self.perform(effects);
@@ -197,7 +197,7 @@ impl Shell {
         else {
             return;
         };
-        // Without the task, a stop has taken it over.
+        // If the task is missing, a stop job has taken it.
         let Some(mut task) = entry.starting.take() else {
             return;
         };
@@ -227,7 +227,7 @@ impl Shell {
         }
     }
 
-    /// Takes a started actor in.
+    /// Registers a started actor as the child's current incarnation.
     fn install(&mut self, key: Key, child: Child) -> ActorId {
         count(&self.options.counters.starts);
         let id = child.cell.get_id();
@@ -239,8 +239,8 @@ impl Shell {
             child.cell.link(self.myself.get_cell());
         }
         if child.cell.get_status() >= ActorStatus::Draining || !is_ours(&child.cell) {
-            // Its exit may have been handled already, or never come: look again once all
-            // supervision events that are queued now are handled.
+            // Its exit event may have been handled already, or may never arrive. Check again after the supervision
+            // events that are queued now have been handled.
             drop(self.myself.cast(SupervisorMsg(Msg::CheckAlive { key, id })));
         }
         self.by_actor.insert(id, key);

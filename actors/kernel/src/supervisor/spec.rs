@@ -1,4 +1,4 @@
-//! What a child is: its name, how to start it, when to restart it, how long it may take to stop.
+//! A child's specification: its name, start function, restart policy and stop timeout.
 
 use std::fmt;
 use std::future::Future;
@@ -17,20 +17,20 @@ use crate::{Backoff, Slot};
 pub enum Restart {
     /// Always.
     Permanent,
-    /// After a failure, not after a normal end.
+    /// After a failure, but not after a normal exit.
     Transient,
-    /// Never; once it has ended it is forgotten.
+    /// Never. The child is removed once it has ended.
     Temporary,
 }
 
 /// How a child is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shutdown {
-    /// It is asked to stop and killed after this time.
+    /// Requests a stop, and kills the child if it has not stopped within this time.
     After(Duration),
-    /// It is asked to stop and waited for without limit. Right for supervisors.
+    /// Requests a stop, and waits indefinitely. Use this for supervisors.
     Unlimited,
-    /// It is killed at once; its `post_stop` does not run.
+    /// Kills the child immediately. Its `post_stop` does not run.
     Kill,
 }
 
@@ -46,7 +46,7 @@ pub type StartError = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug)]
 pub struct Child {
     pub(crate) cell: ActorCell,
-    /// Ends when the actor's state is dropped. Without it a successor may be started earlier.
+    /// Ends when the actor's state is dropped. Without it, the next incarnation may start before that.
     pub(crate) task: Option<JoinHandle<()>>,
 }
 
@@ -76,14 +76,14 @@ impl From<ActorCell> for Child {
 
 type Started = Pin<Box<dyn Future<Output = Result<Child, StartError>> + Send>>;
 
-/// Starts the child once, or as often as it takes.
+/// A child's start function, which can be called either once or repeatedly.
 pub(crate) enum StartFn {
     Once(Option<Box<dyn FnOnce(ActorCell) -> Started + Send>>),
     Many(Arc<dyn Fn(ActorCell) -> Started + Send + Sync>),
 }
 
 impl StartFn {
-    /// The next start, to be run; `None` when it can be started only once and was.
+    /// Returns the future of the next start; `None` if a single-use function was already called.
     pub(crate) fn next(&mut self, parent: ActorCell) -> Option<Started> {
         match self {
             Self::Once(start) => start
@@ -99,8 +99,8 @@ impl StartFn {
 
 /// A child to be supervised.
 ///
-/// The start function gets the supervisor's cell and spawns the actor linked to it, as the last
-/// thing it awaits; see the module documentation.
+/// The start function receives the supervisor's cell and spawns the actor linked to it. The spawn must be the last
+/// thing that it awaits: see the module documentation.
 pub struct ChildSpec {
     pub(crate) name: Arc<str>,
     pub(crate) restart: Restart,
@@ -125,7 +125,7 @@ impl ChildSpec {
         Self::build(name.into(), restart, StartFn::Many(Arc::new(start)))
     }
 
-    /// A child that runs once: `start` may own what cannot be cloned (a socket).
+    /// A child that runs once, so `start` may own a value that cannot be cloned, such as a socket.
     pub fn temporary<S, F, C>(name: impl Into<Arc<str>>, start: S) -> Self
     where
         S: FnOnce(ActorCell) -> F + Send + 'static,
@@ -170,21 +170,21 @@ impl ChildSpec {
         }
     }
 
-    /// Stopped this way.
+    /// Sets how the child is stopped.
     #[must_use]
     pub fn shutdown(mut self, shutdown: Shutdown) -> Self {
         self.shutdown = shutdown;
         self
     }
 
-    /// Restarted after growing pauses, without using up the supervisor's intensity.
+    /// Restarts the child with a backoff. These restarts do not count towards the supervisor's intensity.
     #[must_use]
     pub fn backoff(mut self, backoff: Backoff) -> Self {
         self.backoff = Some(backoff);
         self
     }
 
-    /// A start that takes longer has failed. By default a start may take as long as it wants.
+    /// Fails a start that takes longer than `limit`. By default there is no limit.
     #[must_use]
     pub fn start_timeout(mut self, limit: Duration) -> Self {
         self.start_timeout = Some(limit);

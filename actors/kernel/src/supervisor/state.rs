@@ -1,9 +1,9 @@
-//! The decisions of a supervisor: pure, told the time, known by tables.
+//! A supervisor's pure state machine. The caller supplies the time.
 //!
-//! Events come in as calls, what is to be done piles up as [`Effect`]s. For the group strategies
-//! (one for all, rest for one) the machine works like a thermostat: `dirty` says from which child
-//! on all must come down; while it is set, the last one that is up is stopped, one at a time; then
-//! the first one that is down is started, one at a time.
+//! Events are method calls, and the resulting actions are queued as [`Effect`]s. For the group strategies (one for all,
+//! rest for one), the machine converges step by step. `dirty` is the first child that must stop, together with all
+//! after it. While it is set, the machine stops the last running child of that range, one at a time. It then starts the
+//! first stopped child, one at a time.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ mod tests;
 pub(crate) use child::ChildRecord;
 use child::{Status, Then};
 
-/// A child's number in the order of starting.
+/// A child's sequence number in start order.
 pub(crate) type Key = u64;
 
 /// Something the shell must do.
@@ -31,7 +31,7 @@ pub(crate) enum Effect {
     Stop(Key),
     /// Call `delay_over` with the same token after the backoff's first delay.
     Delay(Key, u64, Backoff),
-    /// It is no child any more.
+    /// Discard the child's runtime state, because it was removed.
     Forget(Key),
     /// The supervisor fails.
     Escalate(String),
@@ -46,7 +46,7 @@ pub(crate) enum Exit {
     Fatal(String),
 }
 
-/// A supervisor's mind.
+/// A supervisor's state machine.
 #[derive(Debug)]
 pub(crate) struct Machine {
     strategy: Strategy,
@@ -56,7 +56,7 @@ pub(crate) struct Machine {
     next_key: Key,
     /// Times of the restarts within the window.
     restarts: VecDeque<Duration>,
-    /// All from this one on must come down first.
+    /// This child and all after it must stop before any child is started.
     dirty: Option<Key>,
     escalated: bool,
     effects: Vec<Effect>,
@@ -93,7 +93,7 @@ impl Machine {
         self.children.get(&key)
     }
 
-    /// All children in the order of starting.
+    /// All children in start order.
     pub(crate) fn children(&self) -> impl DoubleEndedIterator<Item = (Key, &ChildRecord)> {
         self.children.iter().map(|(key, child)| (*key, child))
     }
@@ -129,7 +129,7 @@ impl Machine {
         Some(key)
     }
 
-    /// Starts a child that is down, now or when its turn comes.
+    /// Starts a stopped child: immediately or, with a group strategy, after the children before it.
     pub(crate) fn bring_up(&mut self, key: Key) {
         match self.strategy {
             Strategy::OneForOne => self.launch(key),
@@ -179,7 +179,7 @@ impl Machine {
             self.forget(key);
             self.step_group();
         } else {
-            // Those before it are up and those behind it are down: nobody else is concerned.
+            // The children before it are running and those after it are stopped, so no other child needs a restart.
             self.restart(key, why, now, false);
         }
     }
@@ -288,7 +288,7 @@ impl Machine {
         }
     }
 
-    /// The next move of a group strategy, if nothing is under way that must end first.
+    /// Takes the next step of a group strategy, unless a pending start, stop or backoff must finish first.
     fn step(&mut self) {
         if self.escalated {
             return;
@@ -353,7 +353,7 @@ impl Machine {
         }
     }
 
-    /// Stops a child and forgets it.
+    /// Stops a child and removes it.
     pub(crate) fn remove(&mut self, key: Key) {
         let Some(child) = self.children.get_mut(&key) else {
             return;
@@ -371,7 +371,7 @@ impl Machine {
         }
     }
 
-    /// Starts a child again on request: stops it first if it runs, and forgets earlier failures.
+    /// Restarts a child on request. Stops it first if it is running, and resets its backoff.
     pub(crate) fn restart_now(&mut self, key: Key) {
         let Some(child) = self.children.get_mut(&key) else {
             return;

@@ -1,4 +1,4 @@
-//! Stopping one child: ask, wait, kill, wait.
+//! Stops one child: requests a stop, waits, kills the child if necessary, and waits again.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::spec::{Child, Shutdown};
 use crate::clock::{Clock, SharedClock, timeout};
 use crate::task::TaskGuard;
 
-/// All it takes to stop one child wherever it is in its life.
+/// Everything that is needed to stop one child, whether it is starting or running.
 pub(crate) struct StopJob {
     pub(crate) name: Arc<str>,
     pub(crate) starting: Option<TaskGuard<Result<Child, String>>>,
@@ -21,12 +21,12 @@ pub(crate) struct StopJob {
 }
 
 impl StopJob {
-    /// Returns when the child has ended and dropped its state, or is beyond help.
+    /// Returns when the child has ended and dropped its state, or when the `GRACE` period for that has expired.
     pub(crate) async fn run(self) {
         let clock = self.clock.as_ref();
         let mut child = self.running;
         if let Some(starting) = self.starting {
-            // The start may have been faster than its abortion.
+            // The start may have completed before the abort.
             child = starting.abort().await.and_then(Result::ok).or(child);
         }
         let Some(child) = child else { return };
@@ -62,8 +62,8 @@ impl StopJob {
     }
 }
 
-/// Kills an actor and all below it, parents before children and children in the order of their
-/// starts. A killed actor takes its children along by itself, but in the order of a hash map.
+/// Kills an actor and all its descendants in a deterministic order: parents before children, and children in start
+/// order. Ractor also kills a killed actor's children, but in hash map order.
 pub fn kill_tree(top: &ActorCell) {
     let mut pending = vec![top.clone()];
     while let Some(actor) = pending.pop() {

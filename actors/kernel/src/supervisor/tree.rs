@@ -6,37 +6,37 @@ use ractor::ActorId;
 
 use super::spec::Restart;
 
-/// What a child is doing.
+/// The state of a child.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChildState {
     /// Not started yet, or waiting for its turn in a restart of its group.
     Down,
-    /// Its start is under way.
+    /// It is starting.
     Starting,
-    /// It runs.
+    /// It is running.
     Running,
-    /// It was asked to stop.
+    /// It is being stopped.
     Stopping,
-    /// It failed and waits for its back-off to pass.
+    /// It has ended or failed to start, and is waiting for its backoff to elapse.
     BackingOff,
     /// It ended normally and is not to be restarted.
     Done,
-    /// It failed too often in a row and is left alone.
+    /// It is not restarted, after a fatal error or too many consecutive failures.
     Failed,
 }
 
-/// A child as its supervisor knows it.
+/// A supervisor's information about one child.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChildInfo {
     /// Its name, unique under its supervisor.
     pub name: Arc<str>,
     /// When it is restarted.
     pub restart: Restart,
-    /// What it is doing.
+    /// Its state.
     pub state: ChildState,
     /// The current incarnation, if one runs.
     pub actor_id: Option<ActorId>,
-    /// How often it was started again.
+    /// How often it was restarted.
     pub restarts: u64,
     /// Why the last incarnation ended or a start failed.
     pub last_exit: Option<Arc<str>>,
@@ -49,15 +49,15 @@ pub struct SupervisionNode {
     pub name: Arc<str>,
     /// The current incarnation, if one runs.
     pub actor_id: Option<ActorId>,
-    /// What it is doing.
+    /// Its state.
     pub state: ChildState,
-    /// How often it was started again.
+    /// How often it was restarted.
     pub restarts: u64,
     /// Why the last incarnation ended or a start failed.
     pub last_exit: Option<Arc<str>>,
-    /// Its children in the order of starting; empty for actors that are no supervisors.
+    /// Its children in start order; empty if it is not a supervisor.
     pub children: Vec<SupervisionNode>,
-    /// Children left out because there are too many, or because the supervisor did not answer.
+    /// Children left out because there are too many, or because the supervisor did not reply.
     pub omitted: usize,
 }
 
@@ -83,7 +83,7 @@ pub struct ActorSnapshot {
     pub name: Arc<str>,
     /// The current incarnation, if one runs.
     pub actor_id: Option<ActorId>,
-    /// What it is doing.
+    /// Its state.
     pub state: ChildState,
     /// How often it was restarted.
     pub restarts: u64,
@@ -94,7 +94,7 @@ pub struct ActorSnapshot {
     pub messages: u64,
     /// Why the last incarnation ended or a start failed.
     pub last_exit: Option<Arc<str>>,
-    /// Its children in the order of starting; for the host of a user's actor, that actor's children.
+    /// Its children in start order; for the host of a user's actor, that actor's children.
     pub children: Vec<ActorSnapshot>,
     /// Children left out because there are too many, or because the supervisor did not reply.
     pub omitted: usize,

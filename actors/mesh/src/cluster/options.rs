@@ -1,4 +1,4 @@
-//! What a mesh between processes is started with, and why it does not start.
+//! The settings, startup errors and link status of a mesh between processes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,15 +11,15 @@ use sha2::Sha256;
 use super::channel::LinkSecurity;
 use crate::{Incarnation, MAX_MESSAGE_BYTES};
 
-/// What the nodes of a cluster know and nobody else. Never shown.
+/// A secret that only the nodes of a cluster know. Its `Debug` output hides the value.
 #[derive(Clone)]
 pub struct Secret(Arc<[u8]>);
 
 impl Secret {
-    /// The fewest bytes of a secret that keeps strangers out.
+    /// The minimum length of a secure secret.
     pub const MIN_BYTES: usize = 16;
 
-    /// A secret of these bytes. An empty one keeps nobody out.
+    /// Creates a secret from `bytes`. An empty secret lets any peer authenticate.
     pub fn new(bytes: &[u8]) -> Self {
         Self(bytes.into())
     }
@@ -46,34 +46,34 @@ impl fmt::Debug for Secret {
 /// The settings of a [`ClusterMesh`](crate::ClusterMesh).
 #[derive(Debug, Clone)]
 pub struct ClusterOptions {
-    /// This node.
+    /// This node's id.
     pub node: NodeId,
-    /// This life of it.
+    /// This node's incarnation.
     pub incarnation: Incarnation,
-    /// What proves that a node belongs to the cluster, where no [`Channel`](crate::Channel) names other keys.
+    /// The key with which nodes authenticate each other, unless a [`Channel`](crate::Channel) supplies other keys.
     pub secret: Secret,
     /// Secures the connections that this node makes. Default: `None`, for plaintext with `secret`.
     pub security: Option<Arc<dyn LinkSecurity>>,
     /// The largest request or reply.
     pub max_message_bytes: usize,
-    /// Bulk bytes that a link's sender may have queued.
+    /// The most bytes of bulk messages that may be queued for sending on one link.
     pub link_budget_bytes: u64,
-    /// Calls under way from this node to another; more wait.
+    /// The most calls in flight from this node to one other node. Further calls wait.
     pub max_calls_per_link: usize,
-    /// A link carries something in each direction at least so often.
+    /// The interval between heartbeats, which both ends of a link send.
     pub heartbeat: Duration,
-    /// A link that is silent for so long is lost.
+    /// A link on which nothing is received for this long is considered lost.
     pub idle_limit: Duration,
-    /// How long a TCP connection, a handshake, and the node server's own each may take.
+    /// The timeout for each of three steps: the TCP connect, the mesh's handshake and the node server's handshake.
     pub handshake_limit: Duration,
-    /// The first and the longest pause between dials.
+    /// The initial and the maximum backoff between dials.
     pub redial: (Duration, Duration),
-    /// Connections whose handshake is under way; more are dropped.
+    /// The most incoming handshakes in progress. Further connections are dropped.
     pub max_handshakes: usize,
 }
 
 impl ClusterOptions {
-    /// The usual settings.
+    /// Creates the default settings.
     pub fn new(node: NodeId, incarnation: Incarnation, secret: Secret) -> Self {
         Self {
             node,
@@ -95,7 +95,7 @@ impl ClusterOptions {
 /// Why a mesh does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    /// This process has, or has had, one.
+    /// This process has already started a mesh, which may since have stopped.
     #[error("this process already runs a cluster node; only one is allowed per process")]
     OneNodeOnly,
     /// Its actors cannot start.
@@ -103,15 +103,15 @@ pub enum ClusterError {
     Failed(String),
 }
 
-/// A link as people see it.
+/// The status of a link, for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinkStatus {
     /// The node at the other end.
     pub node: NodeId,
-    /// Its life.
+    /// That node's incarnation.
     pub incarnation: Incarnation,
-    /// Whether the node has answered at the address that this one knows: only then does a refusal
-    /// there prove that it is dead.
+    /// Whether the node has responded at the address that this node has for it. Only then does a refused connection to
+    /// that address prove that its process has exited.
     pub seen: bool,
     /// Bytes received over it.
     pub read_bytes: u64,

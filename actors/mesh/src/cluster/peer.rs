@@ -1,8 +1,8 @@
-//! The supervisor of the link to one node: it dials until there is a link, settles which connection
-//! is the link, keeps it alive, and tells when it is lost and when the node's life is over.
+//! The supervisor of the link to one node. It dials until there is a link, decides which connection becomes the link,
+//! sends heartbeats, and reports when the link is lost or the node's incarnation has exited.
 //!
-//! Owned: the dial under way and the connections that are not handed over. A restart closes the
-//! link and begins anew; only the address is kept.
+//! It owns the dial in progress and the connections that are not yet handed to the node server. A restart closes the
+//! link and resets all state except the address.
 
 use std::collections::HashMap;
 use std::io;
@@ -33,7 +33,7 @@ use dial::Outcome;
 pub(super) use dial::identify;
 use state::{Action, Dialled, Event, PeerState};
 
-/// A connection that the node has made, proved but not decided on.
+/// An incoming connection that is authenticated, but not yet accepted or rejected.
 #[derive(Debug)]
 pub(super) struct Offer {
     pub(super) stream: Wire,
@@ -42,25 +42,25 @@ pub(super) struct Offer {
 
 #[derive(Debug)]
 pub(super) enum PeerMessage {
-    /// Where the node is reached.
+    /// The node's address was set or changed.
     Learned(String),
-    /// The dial has reached somebody.
+    /// A dial has established its TCP connection.
     Connected(u64),
     /// A dial has ended.
     Dialled(u64, Box<Outcome>),
     /// The node has dialled this one.
     Offered(Box<Offer>),
-    /// A connection's bytes have ended.
+    /// A connection's stream has ended.
     Broken(u64),
-    /// The node server has let go of a connection.
+    /// The node server has released a connection.
     Gone(u64),
-    /// The node server has a connection ready, as this session of its own.
+    /// The node server's session on a connection is ready. Contains the connection's and the session's number.
     Ready(u64, u64),
-    /// A connection took too long to become ready, or to go.
+    /// A connection took too long to become ready or to be released.
     Expired(u64),
-    /// It is time for a dial.
+    /// The backoff before the next dial has elapsed.
     Due(u64),
-    /// It is time for a sign of life.
+    /// A heartbeat is due.
     Beat,
 }
 
@@ -80,11 +80,11 @@ pub(super) fn spec(inner: &Arc<Inner>, node: NodeId, peer: &Peer) -> ChildSpec {
 #[derive(Debug)]
 struct LinkSupervisor;
 
-/// A connection whose fate is open.
+/// A connection that is, or may become, the link.
 enum Held {
     Dialled(Wire),
     Offered(Box<Offer>),
-    /// With the node server.
+    /// The node server owns its stream.
     HandedOver,
 }
 
@@ -110,7 +110,7 @@ impl Actor for LinkSupervisor {
         myself: ActorRef<PeerMessage>,
         (inner, node, address): Self::Arguments,
     ) -> Result<Box<Shell>, ActorProcessingErr> {
-        // What an earlier supervisor left.
+        // Close the links that an earlier incarnation of this supervisor left open.
         if let Some(link) = inner.link_to(node) {
             inner.tell(LinkEvent::Down(node, link.life), None);
         }
@@ -194,7 +194,7 @@ impl Shell {
             PeerMessage::Ready(number, session) => {
                 match self.links.get(&number) {
                     Some(link) if link.find_gate(session) => Event::Ready(number),
-                    // Without a gate it is of no use.
+                    // The link is unusable without the peer's gate.
                     _ => Event::Broken(number),
                 }
             }
@@ -298,7 +298,7 @@ impl Shell {
         }
     }
 
-    /// Gives a stream to the node server; `None` is a stream that broke first.
+    /// Returns a function that hands a stream to the node server. It takes `None` if the stream has already broken.
     fn hand_over(&self, link: Arc<Link>) -> impl FnOnce(Option<(Wire, bool)>) + Send + use<> {
         let (inner, myself) = (Arc::clone(&self.inner), self.myself.clone());
         move |stream| {
@@ -352,7 +352,7 @@ impl Shell {
     }
 }
 
-/// Sends the verdict on an offer, then gives the stream on if it is still good.
+/// Sends the verdict on an offer. Passes the stream to `then`, or `None` if the verdict could not be sent.
 fn decide(
     inner: &Arc<Inner>,
     offer: Offer,
@@ -367,7 +367,7 @@ fn decide(
     });
 }
 
-/// Whether an address refuses connections: nobody listens there.
+/// Whether the connection was refused, which means that no process listens at the address.
 fn is_refusal(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::ConnectionRefused
 }

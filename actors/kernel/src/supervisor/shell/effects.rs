@@ -1,4 +1,4 @@
-//! Doing what the machine decides: starts, stops, pauses, giving up.
+//! Performs the state machine's effects: starts, stops, backoff timers and escalation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +41,7 @@ impl Shell {
         }
     }
 
-    /// The next start of a child as a future that owns all it needs.
+    /// Builds the future for a child's next start. It borrows nothing.
     pub(super) fn prepare_start(
         &mut self,
         key: Key,
@@ -154,7 +154,7 @@ impl Shell {
         }
     }
 
-    /// Stops all children in the configured order and waits for their end.
+    /// Stops all children in the configured order, and waits until they have ended.
     pub(crate) async fn stop_all(&mut self) {
         let keys: Vec<Key> = self.machine.children().map(|(key, _)| key).rev().collect();
         let mut jobs = Vec::new();

@@ -35,7 +35,7 @@ impl Shell {
         })
     }
 
-    /// Kills a child, or has a supervisor among the children kill one of its own.
+    /// Kills a child, or forwards the request to the nested supervisor that the path names.
     pub(crate) fn kill(&self, mut path: Vec<Arc<str>>, reply: RpcReplyPort<bool>) {
         let name = (!path.is_empty()).then(|| path.remove(0));
         let mut children = self.machine.children();

@@ -1,4 +1,4 @@
-//! What a supervisor's machine remembers of one child.
+//! The state machine's record of one child.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use crate::supervisor::{Backoff, Restart};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Then {
-    /// Down until the group is started again.
+    /// Stays stopped until the group is restarted.
     Wait,
     Remove,
     Start,
@@ -20,15 +20,15 @@ pub(super) enum Status {
     Starting,
     Up,
     Stopping(Then),
-    /// Down until a delay is over.
+    /// Stopped until its backoff has elapsed.
     Pausing,
     /// Ended normally, not to be restarted.
     Done,
-    /// Given up.
+    /// Not restarted, after a fatal error or too many consecutive failures.
     Failed,
 }
 
-/// What the machine knows of a child.
+/// The state machine's record of one child.
 #[derive(Debug)]
 pub(crate) struct ChildRecord {
     pub(crate) name: Arc<str>,
@@ -36,7 +36,8 @@ pub(crate) struct ChildRecord {
     pub(crate) restarts: u64,
     pub(crate) last_exit: Option<Arc<str>>,
     pub(super) backoff: Option<Backoff>,
-    /// Added later on: forgotten when it is done or its first start fails.
+    /// Whether it was added at run time. Such a child is removed when it is done, or if it has no backoff and its first
+    /// start fails.
     pub(super) dynamic: bool,
     pub(super) status: Status,
     pub(super) was_up: bool,

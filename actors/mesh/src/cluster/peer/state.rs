@@ -1,7 +1,7 @@
-//! What to do about the link to one node: pure.
+//! The pure state machine that manages the link to one node.
 //!
-//! Connections are known by their numbers. A connection that is dropped is `leaving` until the node
-//! server has let go of its session: two sessions with one node at once would be settled by lot.
+//! Connections are identified by their numbers. A dropped connection is `leaving` until the node server has released
+//! its session, because the server would choose at random between two concurrent sessions with one node.
 
 use std::collections::BTreeSet;
 
@@ -16,35 +16,35 @@ mod tests;
 /// How a dial ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Dialled {
-    /// Nobody listens there.
+    /// The connection was refused: no process listens at the address.
     Refused,
-    /// It says nothing about who is there.
+    /// The dial failed in a way that does not show whether the node is running.
     Failed,
-    /// This life answered, but the connection becomes no link.
+    /// This incarnation responded, but did not accept the connection as a link.
     Declined(Incarnation),
-    /// This life took the connection as the link.
+    /// This incarnation accepted the connection as the link.
     Linked(Incarnation, u64),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Event {
-    /// Where the node is reached.
+    /// The node's address was set or changed.
     Learned(String),
-    /// The dial has reached somebody.
+    /// A dial has established its TCP connection.
     Connected(u64),
     /// A dial has ended.
     Dialled(u64, Dialled),
-    /// The node has dialled this one, and proved who it is.
+    /// The node has dialled this one and authenticated.
     Offered(u64, Incarnation),
     /// A connection broke.
     Broken(u64),
-    /// The node server has let go of a connection.
+    /// The node server has released a connection.
     Gone(u64),
-    /// The node server has a connection ready.
+    /// The node server's session on a connection is ready.
     Ready(u64),
-    /// A connection took too long to become ready or to go.
+    /// A connection took too long to become ready or to be released.
     Expired(u64),
-    /// It is time for the next dial.
+    /// The backoff before the next dial has elapsed.
     Due(u64),
 }
 
@@ -55,29 +55,29 @@ pub(super) enum Action {
         address: String,
         purpose: Purpose,
     },
-    /// Gives up the dial under way.
+    /// Cancels the dial in progress.
     Abort,
-    /// Sends `Due` after the pause that so many failures in a row ask for.
+    /// Sends `Due` after the backoff for this number of consecutive failures.
     Later {
         attempt: u64,
         failures: u32,
     },
     /// Makes a connection the link: hands it to the node server.
     Admit(u64),
-    /// Ends a connection, whatever became of it.
+    /// Closes a connection, in any state.
     Close(u64),
-    /// Declines a connection that was offered.
+    /// Rejects an incoming connection.
     Refuse(u64),
     Tell(LinkEvent),
 }
 
-/// A life of the node.
+/// An incarnation of the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Life {
     incarnation: Incarnation,
-    /// Where it has answered: a refusal there proves its end.
+    /// The address at which it has responded. A refused connection there proves that it has exited.
     seen_at: Option<String>,
-    /// Whether its end was told.
+    /// Whether its exit was reported.
     dead: bool,
 }
 
@@ -106,7 +106,7 @@ pub(super) struct PeerState {
     failures: u32,
     link: Option<Held>,
     leaving: BTreeSet<u64>,
-    /// Becomes the link when nothing is leaving any more.
+    /// The connection that becomes the link once `leaving` is empty.
     waiting: Option<u64>,
 }
 
@@ -131,7 +131,7 @@ impl PeerState {
         self.link.as_ref().map(|link| link.number)
     }
 
-    /// Whether the current life has answered at the address that is known.
+    /// Whether the current incarnation has responded at the known address.
     pub(super) fn is_seen(&self) -> bool {
         let seen_at = self.life.as_ref().and_then(|life| life.seen_at.as_ref());
         seen_at.is_some() && seen_at == self.address.as_ref()
@@ -174,15 +174,15 @@ impl PeerState {
         out
     }
 
-    /// Dials if there is a reason to and a place.
+    /// Starts a dial if a link or a probe is needed, the address is known and no dial is in progress.
     fn reach(&mut self, out: &mut Vec<Action>) {
         let Some(address) = self.address.clone().filter(|_| self.dial.is_none()) else {
             return;
         };
         let purpose = match &self.link {
             None if self.waiting.is_none() => Purpose::Link,
-            // Whoever was dialled looks once whether the address it knows is the right one: only
-            // then does a refusal there prove anything.
+            // The acceptor of a link probes its address for the peer until the peer responds there. Only then does a
+            // refused connection to that address prove that the peer has exited.
             Some(link) if link.up && !self.is_seen() => Purpose::Probe,
             _ => return,
         };
@@ -253,11 +253,11 @@ impl PeerState {
     fn offered(&mut self, number: u64, life: Incarnation, out: &mut Vec<Action>) {
         let is_other = |known: &Life| known.incarnation != life;
         if self.is_up() && self.life.as_ref().is_some_and(is_other) {
-            // Two processes have one id, or the link of the earlier one ends in a moment.
+            // Either two processes have the same node id, or the earlier incarnation's link is about to end.
             out.push(Action::Refuse(number));
             return;
         }
-        // Both dial at once: the lower id's connection counts.
+        // If both nodes dial concurrently, the connection from the lower node id wins.
         let own = self.dial.as_ref();
         if self.me < self.peer
             && own.is_some_and(|dial| dial.connected && dial.purpose == Purpose::Link)
@@ -272,8 +272,8 @@ impl PeerState {
         self.admit(out);
     }
 
-    /// A connection that shall be the link. It replaces what there is: its other end would not have
-    /// made it if it had a link.
+    /// Selects a connection as the next link. It replaces the current link, because the peer would not have made or
+    /// accepted it if it still had one.
     fn take(&mut self, number: u64, life: Incarnation, out: &mut Vec<Action>) {
         self.succeeded_by(life, out);
         self.drop_link(out);
@@ -292,7 +292,7 @@ impl PeerState {
         }
     }
 
-    /// `life` is the node's life now: an earlier one is over.
+    /// Records that `life` is the node's current incarnation, so that any earlier one has exited.
     fn succeeded_by(&mut self, life: Incarnation, out: &mut Vec<Action>) {
         let Some(earlier) = self.life.as_ref().filter(|known| known.incarnation != life) else {
             return;
