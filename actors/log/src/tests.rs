@@ -10,6 +10,7 @@ mod dump;
 mod failed_sync;
 mod faulty;
 mod full_disk;
+mod invariants;
 mod journal;
 mod many;
 mod model;

@@ -129,7 +129,12 @@ impl Machine {
             }
         };
         let inner = locks::get_mut(&mut self.inner);
+        let applied = self.applied.map(|applied| applied.index);
         guarded(&format!("entry {index}"), || {
+            assert!(
+                applied < Some(index),
+                "the entries up to {applied:?} are already applied"
+            );
             inner.apply(index, term, &bytes)
         })?;
         self.applied = Some(id);

@@ -10,7 +10,7 @@
 //! leader lost and regained its office in between), every replica skips it.
 
 use std::fmt;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -80,6 +80,8 @@ struct Session {
     term: u64,
     /// What broke it.
     failure: OnceLock<ProposeError>,
+    /// The index of its last applied proposal.
+    applied: AtomicU64,
 }
 
 /// Where proposals are handed in. Clones share it.
@@ -117,6 +119,7 @@ impl Proposer {
             session: Arc::new(Session {
                 term,
                 failure: OnceLock::new(),
+                applied: AtomicU64::new(0),
             }),
             inbox,
         }
@@ -367,8 +370,9 @@ impl Pump {
                         biased;
                         written = results.next() => written,
                         () = self.clock.sleep(left) => {
+                            // The rest fails as it is dropped. The next result would be this proposal's.
                             queued.fail(ProposeError::Unknown);
-                            continue;
+                            break;
                         }
                     }
                 }
@@ -395,7 +399,15 @@ fn lease_expired(written: &Option<Written>) -> bool {
 fn settle(queued: Queued, result: WriteResult<Types>) {
     match result {
         Ok(written) if written.response == Outcome::Applied => {
-            queued.answer(Ok(written.log_id.index));
+            let (id, session) = (written.log_id, &queued.session);
+            let previous = session.applied.swap(id.index, Ordering::Relaxed);
+            // Only in debug builds, because nothing restarts the pump.
+            debug_assert!(
+                previous < id.index && id.leader_id.term == session.term,
+                "a proposal of term {} after entry {previous} was applied as {id}",
+                session.term
+            );
+            queued.answer(Ok(id.index));
         }
         Ok(_) => queued.fail(ProposeError::TermChanged),
         Err(ClientWriteError::ForwardToLeader(forward)) => {

@@ -36,6 +36,7 @@ use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use tokio::sync::oneshot;
 
+use crate::snapshot::SnapshotStore;
 use crate::space::Space;
 use crate::types::{Entry, LogId, ReplicaId, Types, Vote};
 
@@ -91,6 +92,8 @@ pub(crate) struct LogStore {
     desk: Desk,
     space: Arc<Space>,
     options: StoreOptions,
+    /// The snapshots that must cover every purged entry.
+    pub(crate) snapshots: Option<SnapshotStore>,
 }
 
 /// Why a log was not opened.
@@ -186,6 +189,7 @@ impl LogStore {
             desk,
             space,
             options,
+            snapshots: None,
         })
     }
 
@@ -327,6 +331,11 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let stored = lock(&self.index).vote.map(|vote| vote.leader_id.term);
+        assert!(
+            stored <= Some(vote.leader_id.term),
+            "the vote {vote} is older than the stored term {stored:?}"
+        );
         self.change(Change::Vote(*vote)).await
     }
 
@@ -355,6 +364,13 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
+        // Only in debug builds, because it waits for a snapshot that is being written.
+        debug_assert!(
+            self.snapshots
+                .iter()
+                .all(|snapshots| snapshots.last_log_id() >= Some(upto)),
+            "no snapshot covers the purge up to {upto}"
+        );
         self.change(Change::Purge(upto)).await
     }
 }

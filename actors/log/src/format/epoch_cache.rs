@@ -89,6 +89,14 @@ impl EpochCache {
         &self.entries
     }
 
+    /// Returns whether the epochs and their offsets strictly increase, and no epoch starts after `end`.
+    pub(crate) fn is_ordered_up_to(&self, end: Offset) -> bool {
+        let ascends =
+            |a: &EpochEntry, b: &EpochEntry| a.epoch < b.epoch && a.start_offset < b.start_offset;
+        self.entries.is_sorted_by(ascends)
+            && self.latest().is_none_or(|last| last.start_offset <= end)
+    }
+
     /// The epoch of the record at `offset`.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let count = self.entries.partition_point(|e| e.start_offset <= offset);

@@ -88,7 +88,15 @@ impl LogView {
     }
 
     /// Publishes the high watermark; only the partition's owner calls it. It never moves back.
+    ///
+    /// # Panics
+    /// If `offset` is after the log end.
     pub fn set_high_watermark(&self, offset: Offset) {
+        let end = self.log_end();
+        assert!(
+            offset <= end,
+            "the high watermark {offset} is after the log end {end}"
+        );
         let before = self.high_watermark.fetch_max(offset, Ordering::AcqRel);
         self.unstable.replicated(before.max(offset));
     }
@@ -175,6 +183,7 @@ impl Log {
             },
         };
         shared.project(&mut lock(&shared.core));
+        shared.assert_order(&lock(&shared.core));
         if recovered.report.scanned_segments > 0 {
             shared.resume_reserve();
         }

@@ -232,6 +232,25 @@ impl Shared {
         Ok(())
     }
 
+    /// Asserts the order of the offsets and epochs. Recovery establishes it whatever the files contain.
+    pub(crate) fn assert_order(&self, core: &Core) {
+        let (log, view) = (&self.partition, &self.view);
+        let end = view.log_end();
+        assert!(
+            view.log_start() <= end
+                && view.high_watermark() <= end
+                && (view.durable_end()..=end).contains(&view.flushed())
+                && end <= core.next_offset,
+            "the offsets of {log} are out of order: {view:?}, staged to {}",
+            core.next_offset
+        );
+        debug_assert!(
+            read(&self.epochs).is_ordered_up_to(core.next_offset),
+            "the epochs of {log} are out of order: {:?}, log end {end}",
+            self.epochs
+        );
+    }
+
     /// Takes the directory offline if the error is a disk failure.
     pub(crate) fn judge<T>(&self, result: Result<T>) -> Result<T> {
         if let Err(error) = &result {

@@ -232,6 +232,7 @@ impl LogWriter {
         };
         reached.fetch_max(done.target, Ordering::AcqRel);
         view.flushed.fetch_max(done.target, Ordering::AcqRel);
+        self.shared.assert_order(&core);
         if !work.sealed.is_empty() {
             self.shared.dir().sealed().notify();
         }

@@ -83,6 +83,11 @@ impl LogWriter {
             return self.shared.judge(Err(error));
         }
         core.projected.batches = 0;
+        assert_eq!(
+            written.log_end, core.next_offset,
+            "a write must end where the staged batches do"
+        );
+        self.shared.assert_order(core);
         Ok(written)
     }
 
@@ -111,6 +116,12 @@ impl LogWriter {
         config: &LogConfig,
     ) -> Result<u64> {
         let shared = &*self.shared;
+        let first_offset = first.batch.header().base_offset;
+        assert!(
+            first_offset >= shared.view.log_end(),
+            "a write would reuse offset {first_offset} of {}",
+            shared.partition
+        );
         if let Some(opening) = &first.opens {
             let spare = core.reserve.spare.take();
             self.open_segment(
@@ -155,7 +166,6 @@ impl LogWriter {
         let mut position = start;
         let mut end = shared.view.log_end();
         let generation = shared.generation.load(Ordering::Acquire);
-        let first_offset = first.batch.header().base_offset;
         shared
             .positions
             .put(generation, first_offset, active.base_offset, start);

@@ -130,6 +130,11 @@ impl LogWriter {
         if origin == Origin::Replica {
             self.check_continues(batch.header(), offset)?;
         } else {
+            // `begin_epoch` rejects such a leader.
+            debug_assert!(
+                self.latest_epoch() <= Some(self.lease.leader_epoch),
+                "a leader appends in an epoch that has ended"
+            );
             batch.set_base_offset(offset);
             batch.set_leader_epoch(self.lease.leader_epoch);
         }

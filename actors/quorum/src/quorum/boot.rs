@@ -30,9 +30,10 @@ pub(super) fn open(
         ..StoreOptions::default()
     };
     let work = move || {
-        let store = LogStore::open(Arc::clone(&disk), &dir, &cluster_id, own, options)?;
+        let mut store = LogStore::open(Arc::clone(&disk), &dir, &cluster_id, own, options)?;
         let snapshots = SnapshotStore::open(disk, &dir)?;
         check_covers(&dir, snapshots.last_log_id(), store.purged())?;
+        store.snapshots = Some(snapshots.clone());
         store.space().reserve.fill();
         Ok((store, snapshots))
     };

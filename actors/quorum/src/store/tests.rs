@@ -321,3 +321,23 @@ async fn the_machine_skips_an_entry_of_another_term() {
     assert_eq!(recorder.texts(), ["a", "b"]);
     assert_eq!(recorder.0.lock().unwrap().last, Some((2, 2)));
 }
+
+#[tokio::test]
+#[should_panic(expected = "is older than the stored term Some(3)")]
+async fn a_vote_in_an_older_term_panics() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open(dir.path());
+    store.save_vote(&Vote::new(3, replica())).await.unwrap();
+    store.save_vote(&Vote::new(2, replica())).await.unwrap();
+}
+
+#[tokio::test]
+#[cfg(debug_assertions)]
+#[should_panic(expected = "no snapshot covers the purge")]
+async fn a_purge_without_a_snapshot_panics() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open(dir.path());
+    store.snapshots = Some(SnapshotStore::open(Arc::new(RealDisk), dir.path()).unwrap());
+    append(&mut store, 0..5, 1).await;
+    store.purge(log_id(1, 2)).await.unwrap();
+}

@@ -139,6 +139,12 @@ impl Writer {
         let Some(outcome) = self.attempt(Self::append) else {
             return false;
         };
+        let is_synced = |segment: &Segment| segment.synced == segment.len;
+        assert!(
+            outcome.is_err()
+                || (self.unwritten.is_empty() && self.segments.back().is_none_or(is_synced)),
+            "an append would be confirmed before it is durable"
+        );
         self.unwritten.clear();
         for DoneBox(done) in self.waiting.drain(..) {
             done(match &outcome {
