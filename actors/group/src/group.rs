@@ -23,6 +23,13 @@
 //! are committed; only classic heartbeats do not wait. If an append fails or its outcome is unknown, the actor exits
 //! and is restarted from the log. Pending requests then fail, but members keep their sessions.
 
+/// Returns the text of the condition as an error unless it holds.
+macro_rules! invariant {
+    ($condition:expr) => {
+        $condition.then_some(()).ok_or(stringify!($condition))?
+    };
+}
+
 mod actor;
 mod classic;
 mod command;

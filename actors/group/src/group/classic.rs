@@ -13,7 +13,6 @@
 //! there. Every parked request is answered exactly once: [`ClassicGroup::expel`] answers for a
 //! member that goes, and a newer request of the same member for the older one.
 
-#[cfg(test)]
 mod checks;
 mod join;
 mod leave;

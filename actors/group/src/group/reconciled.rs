@@ -17,6 +17,7 @@
 //! | `step` | one member's next step towards its target |
 //! | `offsets` | which members may commit and fetch offsets |
 
+mod checks;
 mod member;
 mod membership;
 mod offsets;
@@ -274,6 +275,3 @@ impl<P: Protocol> ReconciledGroup<P> {
         }
     }
 }
-
-#[cfg(test)]
-mod checks;

@@ -4,6 +4,7 @@
 //! all earlier ones are committed. [`Groups::apply`] rebuilds the groups from the records alone.
 
 mod admin;
+mod checks;
 mod consumer;
 mod kinds;
 mod offsets;
@@ -372,7 +373,7 @@ impl Groups {
     ) -> Option<T> {
         let (groups, mut turn) = self.turn(now, effects);
         let group = groups.get_mut(id)?;
-        let result = work(group, &mut turn);
+        let result = group.checked(|group| work(group, &mut turn));
         if !group.is_empty() {
             group.empty_since_ms = None;
         }
@@ -408,6 +409,3 @@ fn check_group_id_length(group_id: &str) -> Result<(), ErrorCode> {
         Ok(())
     }
 }
-
-#[cfg(test)]
-mod checks;

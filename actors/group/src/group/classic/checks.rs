@@ -1,6 +1,4 @@
-//! What must hold of a group at any time.
-
-use odeon_schema::group::GroupMetadataValue;
+//! The invariants of a classic group.
 
 use super::ClassicGroup;
 use crate::group::message::GroupState;
@@ -15,47 +13,47 @@ impl ClassicGroup {
     }
 
     /// What the log must know about the group now; none while it may be behind.
-    pub(crate) fn kept(&self) -> Option<GroupMetadataValue> {
+    #[cfg(test)]
+    pub(crate) fn kept(&self) -> Option<odeon_schema::group::GroupMetadataValue> {
         let settled = matches!(self.state, GroupState::Empty | GroupState::Stable);
         (settled && self.persisted).then(|| self.value())
     }
 
-    pub(crate) fn check(&self) {
+    /// Returns the first invariant that does not hold.
+    pub(crate) fn check(&self) -> Result<(), &'static str> {
         let members = &self.members;
-        assert_eq!(
-            self.joining,
-            members.values().filter(|m| m.joining.is_some()).count()
-        );
-        assert!(self.unsynced.iter().all(|id| members.contains_key(id)));
-        assert!(self.pending.keys().all(|id| !members.contains_key(id)));
+        invariant!(self.joining == members.values().filter(|m| m.joining.is_some()).count());
+        invariant!(self.unsynced.iter().all(|id| members.contains_key(id)));
+        invariant!(self.pending.keys().all(|id| !members.contains_key(id)));
         for (instance, id) in &self.statics {
-            assert_eq!(members[id].instance_id.as_ref(), Some(instance));
+            invariant!(members.get(id).and_then(|m| m.instance_id.as_ref()) == Some(instance));
         }
         let statics = members.values().filter(|m| m.instance_id.is_some()).count();
-        assert_eq!(statics, self.statics.len());
+        invariant!(statics == self.statics.len());
         for (name, count) in &self.supported {
             let knowing = members
                 .values()
                 .filter(|m| m.protocols.iter().any(|p| p.0 == *name));
-            assert_eq!(knowing.count(), *count);
+            invariant!(knowing.count() == *count);
         }
         match &self.leader {
-            Some(leader) => assert!(members.contains_key(leader)),
-            None => assert!(members.is_empty()),
+            Some(leader) => invariant!(members.contains_key(leader)),
+            None => invariant!(members.is_empty()),
         }
         match self.state {
-            GroupState::Empty => assert!(members.is_empty()),
+            GroupState::Empty => invariant!(members.is_empty()),
             GroupState::PreparingRebalance => {
-                assert!(members.values().all(|member| member.syncing.is_none()));
+                invariant!(members.values().all(|member| member.syncing.is_none()));
             }
             GroupState::CompletingRebalance => {
-                assert!(self.protocol.is_some() && self.joining == 0 && !members.is_empty());
+                invariant!(self.protocol.is_some() && self.joining == 0 && !members.is_empty());
             }
             GroupState::Stable => {
-                assert!(self.protocol.is_some() && self.parked().next().is_none());
-                assert!(!members.is_empty());
+                invariant!(self.protocol.is_some() && self.parked().next().is_none());
+                invariant!(!members.is_empty());
             }
-            GroupState::Dead => panic!("a dead group is not kept"),
+            GroupState::Dead => return Err("a dead group is not kept"),
         }
+        Ok(())
     }
 }

@@ -104,7 +104,6 @@ impl<K: Clone + Eq + Hash> Owners<K> {
         }
     }
 
-    #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.0.values().map(Vec::len).sum()
     }

@@ -57,6 +57,24 @@ impl Transaction {
         }
     }
 
+    /// Changes the state. The previous one may be any that the log can contain.
+    fn enter(&mut self, next: TransactionState) {
+        use TransactionState::*;
+        let is_legal = match next {
+            Empty => self.state != Ongoing && !self.state.is_ending(),
+            Ongoing | PrepareAbort => !self.state.is_ending(),
+            PrepareCommit => self.state == Ongoing,
+            CompleteCommit => self.state == PrepareCommit,
+            CompleteAbort => self.state == PrepareAbort,
+            Dead | PrepareEpochFence => false,
+        };
+        assert!(
+            is_legal,
+            "a transaction cannot change to {next:?}: {self:?}"
+        );
+        self.state = next;
+    }
+
     /// Appends the current state to the log.
     pub(super) fn save(&self, turn: &mut Turn<'_>, id: &str) {
         // Encoding cannot fail: the lengths of the id and the topic names were checked when they were created.
@@ -88,7 +106,7 @@ impl Transaction {
             }
             _ => self.renew(turn, expected)?,
         }
-        self.state = TransactionState::Empty;
+        self.enter(TransactionState::Empty);
         self.timeout_ms = request.timeout_ms;
         self.start_ms = -1;
         self.last_update_ms = turn.now.wall_ms;
@@ -163,7 +181,7 @@ impl Transaction {
         }
         let mut next = self.clone();
         next.partitions.extend(partitions);
-        next.state = TransactionState::Ongoing;
+        next.enter(TransactionState::Ongoing);
         next.previous_id = next.producer.id;
         next.version = version;
         next.last_update_ms = turn.now.wall_ms;
@@ -294,10 +312,10 @@ impl Transaction {
         next_id: ProducerId,
     ) {
         let was_open = self.state == TransactionState::Ongoing;
-        self.state = match commit {
+        self.enter(match commit {
             true => TransactionState::PrepareCommit,
             false => TransactionState::PrepareAbort,
-        };
+        });
         self.previous_id = self.producer.id;
         self.next_id = next_id;
         if version == TransactionVersion::EpochBump {
@@ -326,10 +344,10 @@ impl Transaction {
 
     /// Completes the transaction after all its markers have been written.
     pub(super) fn complete(&mut self, turn: &mut Turn<'_>, id: &str) {
-        self.state = match self.state {
+        self.enter(match self.state {
             TransactionState::PrepareCommit => TransactionState::CompleteCommit,
             _ => TransactionState::CompleteAbort,
-        };
+        });
         self.previous_id = self.producer.id;
         self.producer = self.successor();
         self.next_id = NO_ID;
@@ -348,7 +366,7 @@ impl Transaction {
 
     /// Whether the producer starts its next transaction before all markers of the last one are written.
     fn is_early(&self, producer: Producer) -> bool {
-        self.state.is_ending() && producer == self.successor()
+        self.state.is_ending() && [self.producer, self.successor()].contains(&producer)
     }
 
     /// Whether an open transaction has exceeded its timeout.
@@ -362,4 +380,13 @@ impl Transaction {
         let is_open = self.state == TransactionState::Ongoing || self.state.is_ending();
         !is_open && self.last_update_ms <= since_ms
     }
+}
+
+#[cfg(test)]
+#[test]
+#[should_panic(expected = "a transaction cannot change to CompleteCommit")]
+fn committing_an_aborted_transaction_panics() {
+    let mut transaction = Transaction::new(Producer::new(1, 0), 1_000, 0);
+    transaction.enter(TransactionState::PrepareAbort);
+    transaction.enter(TransactionState::CompleteCommit);
 }

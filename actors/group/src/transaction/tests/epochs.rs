@@ -140,6 +140,7 @@ fn when_the_epochs_are_used_up_the_producer_gets_a_new_id() {
     assert_eq!(bench.end(producer, true), early);
     assert_eq!(bench.end(next, false), early);
     assert_eq!(bench.add(next, &[0]).map(drop), early.map(drop));
+    assert_eq!(bench.add(marker, &[0]), early.map(drop));
     bench.mark_all();
     // The client retries, because it may have missed the response with its new id.
     assert_eq!(bench.end(producer, true), Ok(next));

@@ -89,6 +89,11 @@ fn partitions_of(mut assignment: Bytes) -> Partitions {
 
 /// A stable classic group of two that have two partitions each.
 fn classic_pair(bench: &mut Bench) -> [Classic; 2] {
+    classic_pair_with(bench, vec![2, 3])
+}
+
+/// A stable classic group whose first member has partitions 0 and 1.
+fn classic_pair_with(bench: &mut Bench, second: Vec<i32>) -> [Classic; 2] {
     bench.grow_topic("t", 4);
     let none = Partitions::new();
     let join = |bench: &mut Bench| {
@@ -102,7 +107,7 @@ fn classic_pair(bench: &mut Bench) -> [Classic; 2] {
     bench.pass_ms(6_000);
     let replies = tokens.map(|token| bench.joined(token));
     let [one, two] = &replies;
-    let shares = [(one, vec![0, 1]), (two, vec![2, 3])];
+    let shares = [(one, vec![0, 1]), (two, second)];
     let leader = &one.leader;
     let assignments = shares
         .iter()
@@ -129,6 +134,19 @@ fn at_work(classic: &[Classic], consumers: &[Consumer]) -> usize {
         "{all:?}"
     );
     all.len()
+}
+
+#[test]
+fn a_partition_that_a_classic_leader_assigned_twice_gets_one_owner_after_the_upgrade() {
+    let mut bench = Bench::new();
+    let mut classic = classic_pair_with(&mut bench, vec![1, 2, 3]);
+    let mut consumers = [Consumer::new("c", &["t"])];
+    for _ in 0..8 {
+        consumers[0].follow(&mut bench);
+        classic.iter_mut().for_each(|one| one.follow(&mut bench));
+        bench.pass_ms(1_000);
+    }
+    assert_eq!(at_work(&classic, &consumers), 4);
 }
 
 #[test]
