@@ -54,7 +54,13 @@ impl Decisions {
         let (epoch, min_isr) = (current.leader_epoch, change.elr_min_isr);
         // The partition epoch rises even without a change, which invalidates this leader's requests in flight.
         let mut record = change.build().unwrap_or_else(|| unchanged(alteration));
-        if alteration.resigns && alteration.new_isr.iter().any(|(id, _)| *id == leader) {
+        if alteration.resigns
+            && record
+                .isr
+                .as_ref()
+                .unwrap_or(&current.isr)
+                .contains(&leader)
+        {
             record.leader = leader;
         }
         draft.push(record);

@@ -68,7 +68,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
             leader: SAME_LEADER,
             ..Default::default()
         };
-        if leader != current.leader {
+        if leader != current.leader || (leader != NO_LEADER && !isr.contains(&leader)) {
             change.leader = leader;
             if is_unclean {
                 recovery = LeaderRecoveryState::Recovering;
@@ -192,13 +192,18 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         {
             return (preferred, false);
         }
-        if current.leader != NO_LEADER && valid(current.leader) {
+        if isr.contains(&current.leader) && valid(current.leader) {
             return (current.leader, false);
         }
         let in_order = || self.assignment.ids();
         let online = in_order()
             .find(|id| isr.contains(id) && (self.may_lead)(*id))
-            .or_else(|| in_order().find(|id| valid(*id)));
+            // A leader that leaves the ISR is the last choice.
+            .or_else(|| {
+                in_order()
+                    .filter(|id| valid(*id))
+                    .min_by_key(|id| *id == current.leader)
+            });
         if let Some(leader) = online {
             return (leader, false);
         }

@@ -299,6 +299,14 @@ impl<R> LeaderState<R> {
         }
         let durability = self.rules.durability;
         if let Some(offset) = self.replicas.replicated_to(self.position(), durability) {
+            let own = match durability {
+                Durability::Fsync => self.flushed,
+                Durability::PageCache => self.log_end,
+            };
+            assert!(
+                offset <= own,
+                "the high watermark would pass the leader's own log: {offset} > {own}"
+            );
             self.high_watermark = self.high_watermark.max(offset);
         }
     }
