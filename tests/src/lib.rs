@@ -6,6 +6,7 @@
 pub mod cluster;
 pub mod damage;
 pub mod node;
+pub mod panics;
 mod polling;
 pub mod process;
 pub mod proxy;

@@ -22,7 +22,7 @@ use std::time::Duration;
 use odeon::{Node, NodeOptions};
 use odeon_kernel::sim::{self, IgnoredSync, Pace, PathFilter, SimClock, SimDisk};
 use odeon_kernel::{Blocking, Clock, Rng, Seams, spawn};
-use odeon_tests::node::simulated_options;
+use odeon_tests::{node::simulated_options, panics};
 
 mod ask;
 mod check;
@@ -238,6 +238,7 @@ struct Outcome {
 fn run(seed: u64, bug: Option<Bug>) -> Outcome {
     let world = World::new(seed, bug.as_ref());
     let mut result = Ok(());
+    panics::watch();
     for life in 0..5 {
         if let (1, Some(Bug::Sync(what, of))) = (life, &bug) {
             world.disk.ignore_sync_of(*what, of.clone());
@@ -258,7 +259,7 @@ fn run(seed: u64, bug: Option<Bug>) -> Outcome {
         ..world.known().counts
     };
     Outcome {
-        result,
+        result: panics::seen().map_or(result, Err),
         history: world.history.lines(),
         counts,
     }

@@ -1,5 +1,7 @@
 //! What must hold, one file each.
 
+pub use odeon_tests::panics;
+
 use super::World;
 
 pub mod acknowledged;
@@ -11,7 +13,6 @@ pub mod leaders;
 pub mod liveness;
 pub mod metadata;
 pub mod order;
-pub mod panics;
 pub mod quorum;
 pub mod repaired;
 pub mod replicas;

@@ -51,9 +51,10 @@ pub struct Commit {
 }
 
 impl Known {
-    /// Notes what must not be; the first one counts.
+    /// Notes a violation, unless another one or a panic came first.
     pub fn wrong(&mut self, what: String) {
-        self.wrong.get_or_insert(what);
+        self.wrong
+            .get_or_insert_with(|| odeon_tests::panics::seen().unwrap_or(what));
     }
 
     /// Somebody was told, or saw, that this record lies here.

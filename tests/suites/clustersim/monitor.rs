@@ -8,7 +8,7 @@ use odeon_kernel::Clock;
 use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
 
-use super::invariants::{insync, leaders, metadata, quorum};
+use super::invariants::{insync, leaders, metadata, panics, quorum};
 use super::{Suite, World, faults};
 
 /// Between two looks.
@@ -43,6 +43,9 @@ pub async fn run(world: World) {
             _ => INTERVAL,
         };
         world.clock.sleep(interval).await;
+        if let Some(panic) = panics::seen() {
+            world.known().wrong.get_or_insert(panic);
+        }
         for id in world.cluster.running() {
             look(&world, &mut seen, id);
         }

@@ -1,4 +1,4 @@
-//! Nobody panics: a bug that an assert finds, and a supervisor makes good, is still a bug.
+//! Records the panics of a simulation. A failed assertion fails the seed, even if a supervisor restarts the actor.
 
 use std::cell::RefCell;
 use std::sync::Once;
@@ -8,7 +8,7 @@ thread_local! {
     static SEEN: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Looks out for panics of this thread from now on.
+/// Starts to record the panics of this thread.
 pub fn watch() {
     static HOOKED: Once = Once::new();
     HOOKED.call_once(|| {
@@ -23,7 +23,7 @@ pub fn watch() {
     SEEN.take();
 }
 
-/// The first since then.
+/// Takes the message of the first panic since [`watch`].
 pub fn seen() -> Option<String> {
     SEEN.take()
 }
