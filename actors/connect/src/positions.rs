@@ -184,7 +184,7 @@ impl PositionReader {
         let key = record.key.as_deref().unwrap_or_default();
         let Ok((connector, partition)) = serde_json::from_slice::<(String, Json)>(key) else {
             let (partition, offset) = (&record.partition, record.offset);
-            tracing::warn!(%partition, offset, "skipped a record in Connect's offsets topic whose key names no connector");
+            tracing::warn!(%partition, offset, "skipped a record with an invalid key in Connect's offsets topic");
             return;
         };
         let (stored, key) = (
