@@ -1,17 +1,8 @@
 //! `cargo xtask compat`: other people's clients and test suites against a node.
 //!
 //! A suite is a directory of `tests/compat` with a `run.sh`; what it needs is fetched through the
-//! ordinary package registries below `target/compat`. Three files say what is right:
-//!
-//! | file | holds | written by |
-//! |---|---|---|
-//! | `kafka.txt` | the tests that pass on Apache Kafka | `--kafka` |
-//! | `allow.txt` | the tests that must pass on Odeon | `--record` |
-//! | `FINDINGS.md` | the tests that do not, the feature that is not served, what shows it | people |
-//!
-//! Every test of `kafka.txt` passes on Odeon, or is excused by a finding that still holds: the
-//! feature's APIs are not advertised, and the test's own output or the node's request log of that
-//! test shows that it is the reason.
+//! ordinary package registries below `target/compat`. Its `kafka.txt` lists the tests that pass on Apache Kafka.
+//! All of them must pass on Odeon, and no other test may fail.
 
 use std::fs;
 use std::path::PathBuf;
@@ -21,7 +12,6 @@ use crate::cargo;
 use crate::sh::{self, Result};
 
 pub(crate) mod broker;
-mod findings;
 mod secure;
 mod suite;
 mod verdict;
@@ -56,15 +46,12 @@ pub(crate) struct Arguments {
     /// The number of Odeon nodes to start
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
     nodes: u8,
-    /// Write what passed on Odeon to allow.txt
-    #[arg(long)]
-    record: bool,
     /// Test filters for each suite's run.sh. With a filter, results are neither checked nor recorded
     #[arg(last = true)]
     only: Vec<String>,
 }
 
-/// Runs suites, prints a table, and fails when a test fails that no finding excuses.
+/// Runs suites, prints a table, and fails unless every suite passes.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let home = sh::target().join("compat");
     fs::create_dir_all(&home)?;
@@ -78,8 +65,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             let kafka = Broker::kafka(&home)?;
             let run = suite::run(name, &kafka, &home, &arguments.only)?;
             if arguments.only.is_empty() {
-                let passed = run.tests.iter().filter(|test| test.passed());
-                verdict::write_names(name, "kafka.txt", passed.map(|test| &*test.name))?;
+                verdict::record(name, &run)?;
             }
         }
         if arguments.only_kafka {
@@ -96,11 +82,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         if !arguments.only.is_empty() {
             continue;
         }
-        if arguments.record {
-            let passed = run.tests.iter().filter(|test| test.passed());
-            verdict::write_names(name, "allow.txt", passed.map(|test| &*test.name))?;
-        }
-        let mut row = verdict::judge(name, &run, &node.advertised()?)?;
+        let mut row = verdict::judge(name, &run)?;
         row.faults.extend(node.stop());
         rows.push(row);
     }
@@ -115,10 +97,8 @@ fn report(rows: &[Row]) -> Result<()> {
     }
     if !rows.is_empty() {
         print!("\n{}", verdict::table(rows));
-        let (passed, excused) = rows.iter().fold((0, 0), |(passed, excused), row| {
-            (passed + row.passed, excused + row.excused)
-        });
-        println!("compat: {passed} passed, {faults} failed, {excused} skipped");
+        let passed: usize = rows.iter().map(|row| row.passed).sum();
+        println!("compat: {passed} passed, {faults} failed");
     }
     match faults {
         0 => Ok(()),

@@ -1,6 +1,5 @@
 //! The broker under test: a node of ours, Apache Kafka, or one that runs already.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -147,22 +146,13 @@ impl Broker {
         Ok(broker)
     }
 
-    /// The keys of the APIs that the broker says it serves.
-    pub(crate) fn advertised(&self) -> Result<BTreeSet<i16>> {
+    /// Fails unless the broker responds to a request.
+    fn ping(&self) -> Result<()> {
         let mut stream = TcpStream::connect(&self.bootstrap)?;
         stream.set_read_timeout(Some(Duration::from_secs(10)))?;
         // ApiVersions, version 0: length, key, version, correlation id, a null client id.
         stream.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff])?;
-        let mut length = [0; 4];
-        stream.read_exact(&mut length)?;
-        let length = usize::try_from(i32::from_be_bytes(length))?;
-        let mut body = vec![0; length.min(1 << 16)];
-        stream.read_exact(&mut body)?;
-        // Correlation id, error code, count; then key, minimum, maximum.
-        let entries = body.get(10..).unwrap_or_default().chunks_exact(6);
-        Ok(entries
-            .map(|entry| i16::from_be_bytes([entry[0], entry[1]]))
-            .collect())
+        Ok(stream.read_exact(&mut [0; 4])?)
     }
 
     /// Stops the processes as a person would, one after the other; says what was wrong with that, if
@@ -182,7 +172,7 @@ impl Broker {
 
     fn wait(&self) -> Result<()> {
         let log = self.log.as_deref().unwrap_or(Path::new("its log"));
-        poll(START_LIMIT, || self.advertised())
+        poll(START_LIMIT, || self.ping())
             .map_err(|_| format!("{} did not start, see {}", self.name, log.display()))?;
         Ok(())
     }

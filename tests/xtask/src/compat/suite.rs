@@ -1,7 +1,7 @@
 //! Running one suite, and reading its lines as they come.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Seek, SeekFrom, Write};
+use std::fs::File;
+use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -27,8 +27,6 @@ pub(crate) struct Test {
     pub(crate) outcome: Outcome,
     /// What the suite said about it.
     pub(crate) output: String,
-    /// What the node logged since the test before it ended.
-    pub(crate) requests: String,
 }
 
 impl Test {
@@ -63,7 +61,6 @@ pub(crate) fn run(suite: &str, broker: &Broker, home: &Path, only: &[String]) ->
         .spawn()?;
     let stdout = child.stdout.take().ok_or("the suite has no output")?;
     let mut kept = File::create(home.join(format!("{suite}.out")))?;
-    let mut log = Log::open(broker.log.as_deref())?;
     let mut tests: Vec<Test> = Vec::new();
     for line in BufReader::new(stdout).split(b'\n') {
         let line = String::from_utf8_lossy(&line?).into_owned();
@@ -78,7 +75,6 @@ pub(crate) fn run(suite: &str, broker: &Broker, home: &Path, only: &[String]) ->
                 if again > 0 {
                     test.name = format!("{} #{}", test.name, again + 1);
                 }
-                test.requests = log.new_text()?;
                 tests.push(test);
             }
             (None, Some(test)) if line.starts_with("  | ") => test.output += &line,
@@ -113,28 +109,5 @@ fn parse(line: &str) -> Option<Test> {
         name: name.trim().to_owned(),
         outcome,
         output: output.to_owned(),
-        requests: String::new(),
     })
-}
-
-/// A node's log, read piece by piece.
-struct Log(Option<File>);
-
-impl Log {
-    fn open(path: Option<&Path>) -> Result<Self> {
-        let Some(path) = path else {
-            return Ok(Self(None));
-        };
-        let mut file = fs::File::open(path)?;
-        file.seek(SeekFrom::End(0))?;
-        Ok(Self(Some(file)))
-    }
-
-    fn new_text(&mut self) -> Result<String> {
-        let mut bytes = Vec::new();
-        if let Some(file) = &mut self.0 {
-            file.read_to_end(&mut bytes)?;
-        }
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
-    }
 }
