@@ -318,3 +318,52 @@ fn an_ephemeral_node_tells_where_it_is_and_ends_with_who_started_it() {
     // The node holds the other end of the pipe as long as it lives.
     output.read_to_string(&mut line).unwrap();
 }
+
+/// Uses every item of an internal crate that `docs/upgrading.md` supports.
+#[allow(dead_code, reason = "compiling it is the test")]
+async fn supported_internal_items<A>(mut options: odeon::NodeOptions, actor: fn() -> (A, ()))
+where
+    A: ractor::Actor<Arguments = ()>,
+{
+    use odeon_kernel::supervisor::{ChildSpec, Restart};
+    use odeon_kernel::{Clock, Rng, Seams, SharedClock, Slot, SystemClock};
+
+    #[derive(Debug)]
+    struct Own(SystemClock);
+    impl Clock for Own {
+        fn now_ms(&self) -> i64 {
+            self.0.now_ms()
+        }
+        fn monotonic(&self) -> Duration {
+            self.0.monotonic()
+        }
+        fn sleep(&self, duration: Duration) -> futures_util::future::BoxFuture<'static, ()> {
+            self.0.sleep(duration)
+        }
+    }
+    let clock: SharedClock = Arc::new(Own(SystemClock::new()));
+    options.mesh = odeon::MeshSource::Local(odeon_mesh::LocalNetwork::new(clock.clone()));
+    let entropy = Rng::from_entropy();
+    let seams = Seams {
+        disk: Seams::real().disk,
+        clock,
+        rng: Arc::new(Rng::from_seed(entropy.below(entropy.next_u64()))),
+        blocking: Seams::real().blocking,
+        system: Some(tokio::runtime::Handle::current()),
+    };
+    let node = Box::pin(Node::start_on(seams, options)).await.unwrap();
+    let _: &Arc<dyn odeon::Authorizer> = &node.gateway().authorizer;
+    let parts: &odeon_actors::node::NodeParts = [node.handle(), &node.gateway().node][0];
+    let _: (i32, &Arc<str>) = (parts.node_id, &parts.cluster_id);
+    let _: (odeon_model::Uuid, &SharedClock) = (parts.incarnation_id, &parts.clock);
+    let _: (&Arc<odeon::BrokerConfig>, &Arc<odeon::ConfigMap>) = (&parts.config, &parts.properties);
+    let _ = (&parts.blocking, &parts.image, &parts.routing, &parts.logs);
+    let _ = (&parts.controller, &parts.groups, &parts.transactions);
+    let _ = (&parts.quorum, &parts.mesh, &parts.producer_ids);
+    let _ = (&parts.tiering, &parts.actors);
+    let slot = Slot::new(node.client_config().clock);
+    let child = ChildSpec::actor("own", Restart::Permanent, &slot, actor);
+    let _: ractor::ActorCell = node.supervisor().add_child(child).await.unwrap();
+    let _: (Vec<_>, usize) = node.supervisor().which_children(1).await.unwrap();
+    let _: bool = node.supervisor().remove_child("own").await.unwrap();
+}

@@ -58,6 +58,7 @@ pub struct ClientConfig {
     /// The maximum size of a response, in bytes. No property in the Java client. Default: 256 MiB.
     pub max_response_bytes: usize,
     /// The source of time; tests can replace it. No Kafka property. Default: the system clock.
+    /// `Clock`, `SharedClock` and `SystemClock` of `odeon-kernel` stay compatible, although that crate is internal.
     pub clock: SharedClock,
 }
 
