@@ -1,7 +1,7 @@
 //! This build opens the data that the released commits wrote.
 //!
-//! `upgrade/COMMIT/data.tar.gz` holds the log directories of three nodes. `contents.txt` is what the released
-//! binary served from them. `cargo xtask upgrade --write-fixture` writes both. They stand for clusters in
+//! `upgrade/COMMIT/data.tar.gz` holds the log directories of three nodes, and any tiered store. `contents.txt` is what
+//! the released binary served from them. `cargo xtask upgrade --write-fixture` writes both. They stand for clusters in
 //! production: if a change fails these tests, fix the change and keep the fixture.
 
 // Processes are real, and so are their files.
@@ -19,6 +19,7 @@ use tokio::runtime::Runtime;
 use crate::crash::rolling::until_whole;
 
 mod contents;
+mod features;
 mod sample;
 mod services;
 
@@ -43,26 +44,36 @@ pub struct Release {
     commit: &'static str,
     /// Whether it has users, ACLs and Connect.
     has_services: bool,
+    /// Whether it has tiered storage and queues.
+    has_features: bool,
 }
 
 impl Release {
     pub const FIRST: Self = Self {
         commit: "df8bc90",
         has_services: false,
+        has_features: false,
     };
     const SECOND: Self = Self {
         commit: "2be55e4",
         has_services: true,
+        ..Self::FIRST
+    };
+    const THIRD: Self = Self {
+        commit: "205f46aa",
+        has_services: true,
+        has_features: true,
     };
 
     /// The release of [`released_binary`]. The first two print the same version, so their commands tell them apart.
     pub fn of_binary() -> Self {
-        let help = Command::new(released_binary())
-            .args(["acl", "--help"])
-            .output();
-        match help.unwrap().status.success() {
-            true => Self::SECOND,
-            false => Self::FIRST,
+        let run = |arguments| Command::new(released_binary()).args(arguments).output();
+        let version = String::from_utf8(run(vec!["--version"]).unwrap().stdout).unwrap();
+        match version.split_whitespace().nth(1) {
+            Some("0.1.0") if run(vec!["acl", "--help"]).unwrap().status.success() => Self::SECOND,
+            Some("0.1.0") => Self::FIRST,
+            Some("0.1.1") => Self::THIRD,
+            _ => panic!("not a release: {version}"),
         }
     }
 
@@ -76,8 +87,12 @@ impl Release {
         if self.has_services {
             settings.extend(services::SETTINGS);
         }
+        if self.has_features {
+            settings.extend(features::SETTINGS);
+        }
         let cluster = ClusterProcess::prepare(Surroundings::SHARED, 3, &settings).unwrap();
         services::create_input(&cluster);
+        features::create_store(&cluster);
         cluster
     }
 
@@ -88,6 +103,9 @@ impl Release {
         if self.has_services {
             services::populate(cluster, &client).await;
         }
+        if self.has_features {
+            features::populate(cluster, &client).await;
+        }
         describe(&client).await
     }
 
@@ -95,6 +113,9 @@ impl Release {
     pub async fn check_upgraded(self, cluster: &ClusterProcess) {
         if self.has_services {
             services::check(cluster, &connect(cluster).await).await;
+        }
+        if self.has_features {
+            features::check(cluster, &connect(cluster).await).await;
         }
         cluster.until_healthy();
         for node in cluster.nodes() {
@@ -147,6 +168,11 @@ fn a_cluster_opens_the_data_and_the_journals_of_2be55e4() {
     }
 }
 
+#[test]
+fn a_cluster_opens_the_data_and_the_tiered_store_of_205f46aa() {
+    open_fixture(Release::THIRD);
+}
+
 fn open_fixture(release: Release) -> ClusterProcess {
     let mut cluster = release.prepare();
     let archive = fs::File::open(release.fixture("data.tar.gz")).unwrap();
@@ -157,6 +183,9 @@ fn open_fixture(release: Release) -> ClusterProcess {
     for node in cluster.nodes() {
         let unpacked = staging.path().join(format!("node-{}", node.id()));
         fs::rename(unpacked, node.data()).unwrap();
+    }
+    if release.has_features {
+        fs::rename(staging.path().join("store"), features::store(&cluster)).unwrap();
     }
     cluster.start_all();
     Runtime::new().unwrap().block_on(async {
@@ -231,6 +260,9 @@ fn write_fixture() {
         let name = format!("node-{}", node.id());
         fs::rename(node.data(), staging.path().join(&name)).unwrap();
         tar.arg(name);
+    }
+    if release.has_features {
+        tar.arg("-C").arg(cluster.nodes()[0].home()).arg("store");
     }
     run(&mut tar);
 }
