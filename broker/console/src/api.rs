@@ -34,6 +34,7 @@ mod routes;
 mod schemas;
 mod session;
 mod target;
+mod tiering;
 mod topics;
 mod users;
 

@@ -170,6 +170,7 @@ mod schema_validation;
 mod share_groups;
 mod share_reading;
 mod share_request;
+mod store_failures;
 pub mod transactions;
 pub mod unverified;
 mod voters;

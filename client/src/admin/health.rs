@@ -1,15 +1,18 @@
-//! Collects the state of brokers, disks, partitions and the metadata quorum for a health check. Changes nothing.
+//! Collects the state of brokers, disks, partitions, tiered storage and the metadata quorum for a health check.
+//! Changes nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use odeon_model::{ErrorCode, NodeId, TopicPartition};
 
 use super::{Admin, LogDirs, QuorumState, RegisteredBroker};
 use crate::{ClientError, Cluster};
 
 mod problems;
+mod tiering;
 
 use problems::Observations;
 
@@ -63,6 +66,15 @@ pub enum ProblemKind {
     CorruptReplica,
     /// Followers have committed records that their leaders lack.
     ReplicaConflict,
+    /// Uploads to tiered storage have failed for 15 seconds, or a broker's check of the store fails.
+    UploadStalled,
+    /// Records in tiered storage have been unreadable for 15 seconds.
+    HistoryUnreadable,
+    /// Partitions upload nothing until `odeon topic restore --take-over` is run: the cluster is recovered, another one
+    /// owns their objects, or the store has records that their logs lack.
+    NeedsTakeOver,
+    /// Leaders cannot start until they have compared their logs with tiered storage, which they cannot reach.
+    AwaitingStore,
 }
 
 impl ProblemKind {
@@ -80,6 +92,10 @@ impl ProblemKind {
         Self::DataLoss,
         Self::CorruptReplica,
         Self::ReplicaConflict,
+        Self::UploadStalled,
+        Self::HistoryUnreadable,
+        Self::NeedsTakeOver,
+        Self::AwaitingStore,
     ];
 
     /// Returns a stable name in snake case, such as `under_replicated`.
@@ -97,14 +113,20 @@ impl ProblemKind {
             Self::DataLoss => "data_loss",
             Self::CorruptReplica => "corrupt_replica",
             Self::ReplicaConflict => "replica_conflict",
+            Self::UploadStalled => "upload_stalled",
+            Self::HistoryUnreadable => "history_unreadable",
+            Self::NeedsTakeOver => "needs_take_over",
+            Self::AwaitingStore => "awaiting_store",
         }
     }
 
     const fn severity(self) -> HealthStatus {
         match self {
-            Self::NoController | Self::OfflinePartitions | Self::UnderMinIsr => {
-                HealthStatus::Unavailable
-            }
+            Self::NoController
+            | Self::OfflinePartitions
+            | Self::UnderMinIsr
+            | Self::HistoryUnreadable
+            | Self::AwaitingStore => HealthStatus::Unavailable,
             _ => HealthStatus::Degraded,
         }
     }
@@ -118,7 +140,7 @@ pub struct HealthProblem {
     pub kind: ProblemKind,
     /// The status that the problem causes.
     pub severity: HealthStatus,
-    /// A sentence or two on what is wrong and what follows from it. It may contain names of topics and directories.
+    /// A few sentences on what is wrong and what follows from it. They may contain names of topics and directories.
     pub message: String,
     /// The nodes concerned.
     pub nodes: Vec<NodeId>,
@@ -167,8 +189,8 @@ impl ClusterHealth {
 }
 
 impl Admin {
-    /// Checks the brokers, their log directories, the metadata quorum and all partitions. A broker or a quorum that
-    /// does not respond within `limit` counts as a problem.
+    /// Checks the brokers, their log directories, tiered storage, the metadata quorum and all partitions. A broker or a
+    /// quorum that does not respond within `limit` counts as a problem.
     ///
     /// # Errors
     /// No broker responds.
@@ -177,7 +199,7 @@ impl Admin {
         let brokers = Box::pin(self.brokers()).await?;
         let topics = cluster.topics();
         let live = cluster.brokers.keys().copied().collect();
-        let log_dirs = Box::pin(self.log_dirs_of(live, Some(&[]), limit)).await;
+        let (log_dirs, store_problems) = Box::pin(self.storage_of(live, limit)).await;
         let mut skipped = Vec::new();
 
         let mut under_replicated = Vec::new();
@@ -229,6 +251,7 @@ impl Admin {
             log_dirs: &log_dirs,
             min_isr,
             adding,
+            store_problems,
         };
         Ok(ClusterHealth {
             problems: observations.problems(),
@@ -238,6 +261,24 @@ impl Admin {
             quorum,
             log_dirs,
         })
+    }
+
+    /// Returns the log directories and the problems of tiered storage. A broker that reports only one of the two counts
+    /// as not responding.
+    async fn storage_of(
+        &self,
+        brokers: Vec<NodeId>,
+        limit: Duration,
+    ) -> (LogDirs, Vec<HealthProblem>) {
+        let log_dirs = Box::pin(self.log_dirs_of(brokers.clone(), Some(&[]), limit));
+        let failures = Box::pin(self.store_failures(brokers, None, limit));
+        let (mut log_dirs, failures) = join(log_dirs, failures).await;
+        for (node, dirs) in &mut log_dirs {
+            if let (Ok(_), Some(Err(error))) = (&dirs, failures.get(node)) {
+                *dirs = Err(error.clone());
+            }
+        }
+        (log_dirs, tiering::problems(&failures))
     }
 
     async fn min_isr(

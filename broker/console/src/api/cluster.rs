@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::{join, join_all};
-use odeon_client::{ClusterHealth, ConfigResource, HealthStatus, LogDir, ProblemKind};
+use odeon_client::{
+    ClusterHealth, ConfigResource, HealthProblem, HealthStatus, LogDir, ProblemKind,
+};
 use odeon_gateway::{Operation, Resource};
 use odeon_kernel::locks;
 use odeon_model::{CONTROL_TOPIC_PREFIX, NodeId, is_user_topic};
 use serde_json::{Value, json};
 
 use super::target::{DEFAULT_ITEMS, MAX_ITEMS};
-use super::{ApiError, Call, Outcome, connectors, topics};
+use super::{ApiError, Call, Outcome, connectors, tiering, topics};
 use crate::agent::samples::{INTERVAL_MS, MAX_POINTS, Sample, rounded};
 use crate::agent::{NodeStatus, QUERY_TIMEOUT, Task, TreeFilter};
 
@@ -159,15 +161,7 @@ impl Survey {
 
     /// The brokers' health, and that of the connectors.
     async fn health_json(&self, call: &Call) -> Value {
-        let problems = self.health.problems.iter().map(|problem| {
-            json!({
-                "kind": problem.kind.name(),
-                "severity": problem.severity.name(),
-                "message": problem.message,
-                "nodes": problem.nodes,
-            })
-        });
-        let mut problems: Vec<Value> = problems.collect();
+        let mut problems: Vec<Value> = self.health.problems.iter().map(problem_json).collect();
         let is_control = |name: &str| name.starts_with(CONTROL_TOPIC_PREFIX);
         let has_connect = call
             .gateway()
@@ -193,6 +187,15 @@ impl Survey {
         };
         json!({"status": status.name(), "summary": summary, "problems": problems})
     }
+}
+
+pub(super) fn problem_json(problem: &HealthProblem) -> Value {
+    json!({
+        "kind": problem.kind.name(),
+        "severity": problem.severity.name(),
+        "message": problem.message,
+        "nodes": problem.nodes,
+    })
 }
 
 fn sentence(message: &str) -> String {
@@ -224,6 +227,7 @@ pub(super) async fn overview(call: &Call) -> Outcome {
             "user_partitions": users().map(|topic| topic.partitions.len()).sum::<usize>(),
             "under_replicated": count(topics::UNDER_REPLICATED),
             "offline": count(topics::OFFLINE),
+    "store_problems": tiering::count_partitions(&survey.health.problems),
             "size_bytes": statuses.map(|status| status.size_bytes).sum::<u64>(),
         },
         "nodes": nodes,

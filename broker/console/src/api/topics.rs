@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::offsets::{Leaders, Offsets};
+use super::tiering::StoreProblems;
 use super::{ApiError, Call, Outcome};
 use crate::agent::CHANGE_TIMEOUT;
 use crate::order;
@@ -47,7 +48,7 @@ impl Stats {
         Some((self.ends.get(partition)? - self.starts.get(partition)?).max(0))
     }
 
-    fn topic_json(&self, call: &Call, topic: &Topic) -> Value {
+    fn topic_json(&self, call: &Call, topic: &Topic, problems: &StoreProblems) -> Value {
         let count = |wanted| {
             topic
                 .partitions
@@ -70,6 +71,7 @@ impl Stats {
             "records": offsets,
             "size_bytes": partitions_of(topic).map(size).sum::<Option<u64>>(),
             "tiered": self.tiered_json(topic),
+            "store_problem": problems.worst(topic, &topic.partitions),
         })
     }
 
@@ -144,11 +146,16 @@ pub(super) async fn list(call: &Call) -> Outcome {
     let sort = target.choice("sort", &["name", "partitions", "size"])?;
     let admin = call.admin().await?;
     let mut topics: Vec<Arc<Topic>> = call.check(Box::pin(admin.cluster()).await)?.topics();
+    let problems = StoreProblems::of(call, None).await?;
+    let is_unhealthy = |topic: &Topic| {
+        topic.partitions.iter().any(|one| state(one) != HEALTHY)
+            || problems.worst(topic, &topic.partitions).is_some()
+    };
     topics.retain(|topic| {
         (with_internal || !is_protected(topic))
             && (!only_users || is_user_topic(&topic.name))
             && paging.matches(&topic.name)
-            && (!only_unhealthy || topic.partitions.iter().any(|one| state(one) != HEALTHY))
+            && (!only_unhealthy || is_unhealthy(topic))
     });
     let sizes = match sort {
         "size" => sizes(call, None).await?,
@@ -168,14 +175,18 @@ pub(super) async fn list(call: &Call) -> Outcome {
     let shown = paging.select(&topics);
     let partitions = shown.iter().flat_map(|topic| partitions_of(topic));
     let stats = Stats::of(call, partitions.collect()).await?;
-    let items = shown.iter().map(|topic| stats.topic_json(call, topic));
+    let items = shown
+        .iter()
+        .map(|topic| stats.topic_json(call, topic, &problems));
     Ok(paging.json(items.collect(), call.warnings()))
 }
 
 pub(super) async fn describe(call: &Call, name: &str) -> Outcome {
     let topic = call.topic(name).await?;
     let stats = Stats::of(call, partitions_of(&topic).collect()).await?;
-    let mut json = stats.topic_json(call, &topic);
+    let problems = StoreProblems::of(call, Some(name)).await?;
+    let mut json = stats.topic_json(call, &topic, &problems);
+    json["store_problems"] = problems.json();
     json["id"] = topic.id.to_string().into();
     json["allowed"] = call.allowed(Resource::topic(name)).into();
     json["warnings"] = call.warnings().into();
@@ -185,8 +196,10 @@ pub(super) async fn describe(call: &Call, name: &str) -> Outcome {
 pub(super) async fn partitions(call: &Call, name: &str) -> Outcome {
     let (mut paging, only_unhealthy) = (call.target.paging()?, call.target.flag("unhealthy")?);
     let topic = call.topic(name).await?;
+    let problems = StoreProblems::of(call, Some(name)).await?;
+    let store_problem = |one: &Partition| problems.worst(&topic, [one]);
     let matching: Vec<_> = (topic.partitions.iter())
-        .filter(|one| !only_unhealthy || state(one) != HEALTHY)
+        .filter(|one| !only_unhealthy || state(one) != HEALTHY || store_problem(one).is_some())
         .filter(|one| paging.matches(&one.index.to_string()))
         .collect();
     let shown = paging.select(&matching);
@@ -207,6 +220,7 @@ pub(super) async fn partitions(call: &Call, name: &str) -> Outcome {
             "records": stats.offsets(&id),
             "size_bytes": stats.sizes.local.get(&id),
             "tiered": stats.sizes.tiered.get(&id),
+            "store_problem": store_problem(one),
         })
     });
     Ok(paging.json(items.collect(), call.warnings()))

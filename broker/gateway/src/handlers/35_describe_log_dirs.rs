@@ -9,7 +9,8 @@
 //! | 5 | cordoned (KIP-1066) |
 //!
 //! Deviations: from version 2, a directory with lost records lists them in a tagged field of Odeon's own. The
-//! leader of a tiered partition reports its remote size and upload lag in another.
+//! leader of a tiered partition reports its remote size and upload lag in another. A request with that tag gets only the
+//! [failures of tiered storage](super::store_failures).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -20,11 +21,13 @@ use odeon_actors::partition::losses;
 use odeon_log::Log;
 use odeon_model::{ErrorCode, RecordLoss, TieredStats};
 use odeon_protocol::RawTaggedField;
+use odeon_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use odeon_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use odeon_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
+use super::store_failures;
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
@@ -46,7 +49,23 @@ pub async fn handle(
             ..Default::default()
         };
     }
-    let wanted: Option<BTreeMap<String, BTreeSet<i32>>> = request.topics.map(|topics| {
+    let mut fields = request.unknown_tagged_fields.into_iter();
+    let Some(field) = fields.find(|field| field.tag == TieredStats::TAG) else {
+        return directories(context, request.topics).await;
+    };
+    let node = context.node().clone();
+    let failures = move || store_failures::describe(&node, &field);
+    DescribeLogDirsResponse {
+        unknown_tagged_fields: vec![context.node().blocking.run(failures).await],
+        ..Default::default()
+    }
+}
+
+async fn directories(
+    context: &RequestContext,
+    requested: Option<Vec<DescribableLogDirTopic>>,
+) -> DescribeLogDirsResponse {
+    let wanted: Option<BTreeMap<String, BTreeSet<i32>>> = requested.map(|topics| {
         topics
             .into_iter()
             .map(|topic| (topic.topic, topic.partitions.into_iter().collect()))

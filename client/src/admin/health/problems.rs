@@ -29,6 +29,8 @@ pub(super) struct Observations<'a> {
     pub(super) min_isr: BTreeMap<String, usize>,
     /// The replicas that reassignments are adding.
     pub(super) adding: BTreeMap<TopicPartition, Vec<NodeId>>,
+    /// The problems of tiered storage.
+    pub(super) store_problems: Vec<HealthProblem>,
 }
 
 /// Partitions with the same problem, and their replicas that are out of sync.
@@ -81,6 +83,7 @@ impl Observations<'_> {
                 .iter()
                 .filter_map(|kind| self.of_losses(*kind)),
         );
+        problems.extend(self.store_problems.iter().cloned());
         problems.sort_by_key(|one| std::cmp::Reverse(one.severity));
         problems
     }
@@ -215,7 +218,7 @@ impl Affected {
     }
 }
 
-fn user_topics_first(mut partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
+pub(super) fn user_topics_first(mut partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
     partitions.sort_by_key(|one| !is_user_topic(&one.topic));
     partitions
 }
@@ -237,7 +240,11 @@ fn of_log_dir(node: NodeId, dir: &LogDir) -> Option<HealthProblem> {
     })
 }
 
-fn problem(kind: ProblemKind, message: String, nodes: impl Into<Vec<NodeId>>) -> HealthProblem {
+pub(super) fn problem(
+    kind: ProblemKind,
+    message: String,
+    nodes: impl Into<Vec<NodeId>>,
+) -> HealthProblem {
     HealthProblem {
         kind,
         severity: kind.severity(),
@@ -255,7 +262,7 @@ fn subject(noun: &str, nodes: &[NodeId]) -> String {
     }
 }
 
-fn list(items: &[impl Display]) -> String {
+pub(super) fn list(items: &[impl Display]) -> String {
     let named: Vec<_> = items.iter().take(NAMED).map(ToString::to_string).collect();
     match items.len() - named.len() {
         0 => named.join(", "),

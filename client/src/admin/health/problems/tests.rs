@@ -57,6 +57,7 @@ impl Facts {
             log_dirs: &self.log_dirs,
             min_isr: [("t".to_owned(), 2)].into(),
             adding: BTreeMap::new(),
+            store_problems: Vec::new(),
         }
     }
 }

@@ -1,0 +1,179 @@
+//! The failures of tiered storage that `odeon cluster health` requests with a tagged field of DescribeLogDirs.
+//!
+//! The request's field has a topic's name, or is empty for all topics. The response's field has a JSON array with one
+//! object for each kind and cause. The kinds are those of the client's `ProblemKind`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use odeon_actors::node::NodeHandle;
+use odeon_metadata::TopicImage;
+use odeon_model::{PartitionId, TieredStats};
+use odeon_protocol::RawTaggedField;
+use serde_json::{Value, json};
+
+/// A shorter failure is no problem, because a retry may still succeed.
+const LASTING_MS: u64 = 15_000;
+
+const UPLOAD_STALLED: &str = "upload_stalled";
+const HISTORY_UNREADABLE: &str = "history_unreadable";
+const NEEDS_TAKE_OVER: &str = "needs_take_over";
+const AWAITING_STORE: &str = "awaiting_store";
+
+const NO_STORE: &str = "it has no store; set remote.log.storage.system.enable and rsm.config.* as on the other brokers";
+
+/// The failures by kind and [`signature`].
+#[derive(Default)]
+struct Failures(BTreeMap<(&'static str, String), Failure>);
+
+struct Failure {
+    /// The error of the first partition.
+    cause: String,
+    partitions: BTreeMap<Arc<str>, Vec<PartitionId>>,
+}
+
+/// Returns the response's field for the request's.
+pub(super) fn describe(node: &NodeHandle, request: &RawTaggedField) -> RawTaggedField {
+    let (image, mut failures) = (node.image.get(), Failures::default());
+    let is_wanted = |name: &str| request.value.is_empty() || request.value == name.as_bytes();
+    for topic in image.topics().filter(|topic| is_wanted(&topic.name)) {
+        for (index, partition) in &topic.partitions {
+            if partition.leader == node.node_id {
+                failures.add_led(node, topic, *index);
+            }
+        }
+    }
+    // This does not wait for LASTING_MS, so that a rolling restart stops at the first node with a wrong key.
+    if let Some(cause) = node.tiering.as_ref().and_then(|tiering| tiering.problem())
+        && request.value.is_empty()
+    {
+        failures.entry(UPLOAD_STALLED, &cause, "");
+    }
+    RawTaggedField {
+        tag: TieredStats::TAG,
+        value: failures.into_json().to_string().into(),
+    }
+}
+
+impl Failures {
+    /// Adds the failures of a partition whose leader is this node according to the metadata.
+    fn add_led(&mut self, node: &NodeHandle, topic: &TopicImage, index: PartitionId) {
+        let mut add = |kind, cause: &str| self.add(kind, cause, &topic.name, index);
+        match (&node.tiering, node.routing.get(topic.id, index)) {
+            (Some(tiering), Some(route)) => {
+                let stats = tiering.stats(&route.view).unwrap_or_default();
+                for kind in kinds(&stats) {
+                    add(kind, stats.error.as_deref().unwrap_or("no cause"));
+                }
+            }
+            (Some(tiering), None) => {
+                if let Some(cause) = tiering.problem()
+                    && node.topic_config(&topic.name).tiering.is_some()
+                {
+                    add(AWAITING_STORE, &cause);
+                }
+            }
+            (None, Some(route)) if route.view.reader.tiering().is_some() => {
+                let log = route.view.reader.view();
+                if log.local_start() > log.log_start() {
+                    add(HISTORY_UNREADABLE, NO_STORE);
+                } else {
+                    add(UPLOAD_STALLED, NO_STORE);
+                }
+            }
+            (None, None) if node.topic_config(&topic.name).tiering.is_some() => {
+                add(AWAITING_STORE, NO_STORE);
+            }
+            (None, _) => {}
+        }
+    }
+
+    fn add(&mut self, kind: &'static str, cause: &str, topic: &Arc<str>, index: PartitionId) {
+        let partitions = &mut self.entry(kind, cause, topic).partitions;
+        partitions.entry(topic.clone()).or_default().push(index);
+    }
+
+    fn entry(&mut self, kind: &'static str, cause: &str, topic: &str) -> &mut Failure {
+        let entry = self.0.entry((kind, signature(cause, topic)));
+        entry.or_insert_with(|| Failure {
+            cause: cause.to_owned(),
+            partitions: BTreeMap::new(),
+        })
+    }
+
+    fn into_json(self) -> Value {
+        let failures = self.0.into_iter().map(|((kind, signature), failure)| {
+            let topics = failure.partitions.into_iter();
+            let partitions: Value = topics.map(|(topic, all)| (topic.to_string(), all)).collect();
+            json!({"kind": kind, "signature": signature, "cause": failure.cause, "partitions": partitions})
+        });
+        failures.collect()
+    }
+}
+
+/// Returns the problems of a partition. Stalled uploads count only if they are its only one.
+fn kinds(stats: &TieredStats) -> impl Iterator<Item = &'static str> {
+    let lasts = stats.error.is_some() && stats.failing_ms >= LASTING_MS;
+    let kinds = [
+        (stats.needs_take_over).then_some(NEEDS_TAKE_OVER),
+        (lasts && stats.is_unreadable).then_some(HISTORY_UNREADABLE),
+        (lasts && !stats.is_unreadable && !stats.needs_take_over).then_some(UPLOAD_STALLED),
+    ];
+    kinds.into_iter().flatten()
+}
+
+/// Returns the words of an error without those that differ between partitions: keys, offsets, ids and the topic.
+fn signature(cause: &str, topic: &str) -> String {
+    let is_specific = |word: &str| {
+        word.contains(|letter: char| letter.is_ascii_digit() || letter == '/')
+            || word.trim_matches(['`', ',', ';', ':']) == topic
+    };
+    let words = cause.split_whitespace().filter(|word| !is_specific(word));
+    words.collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_is_a_problem_once_it_lasts_and_a_needed_take_over_immediately() {
+        let found = |failing_ms, is_unreadable, needs_take_over| {
+            let mut stats = TieredStats::default();
+            stats.error = Some("denied".to_owned());
+            stats.failing_ms = failing_ms;
+            stats.is_unreadable = is_unreadable;
+            stats.needs_take_over = needs_take_over;
+            kinds(&stats).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(kinds(&TieredStats::default()).next(), None);
+        assert_eq!(found(14_999, true, false), "");
+        assert_eq!(found(15_000, false, false), "upload_stalled");
+        assert_eq!(found(15_000, true, false), "history_unreadable");
+        assert_eq!(found(0, false, true), "needs_take_over");
+        assert_eq!(found(15_000, false, true), "needs_take_over");
+        assert_eq!(
+            found(15_000, true, true),
+            "needs_take_over history_unreadable"
+        );
+    }
+
+    #[test]
+    fn an_outage_of_30_000_partitions_is_one_small_failure_apart_from_other_causes() {
+        let mut failures = Failures::default();
+        for number in 0..300 {
+            let topic: Arc<str> = format!("topic-{}", "x".repeat(number % 30 + 1)).into();
+            for index in (0..100).map(|index| index + 100 * (number / 30) as PartitionId) {
+                let cause =
+                    format!("the request for id/{index}/manifest of {topic} failed: denied");
+                failures.add(UPLOAD_STALLED, &cause, &topic, index);
+            }
+        }
+        failures.add(UPLOAD_STALLED, "the disk is full", &"t".into(), 0);
+        let json = failures.into_json();
+        assert_eq!(json.as_array().unwrap().len(), 2);
+        assert_eq!(json[0]["partitions"], json!({"t": [0]}));
+        assert_eq!(json[1]["signature"], "the request for of failed: denied");
+        assert!(json.to_string().len() < 150_000);
+    }
+}
