@@ -72,6 +72,57 @@ fn a_leader_that_cannot_go_on_gives_way_or_gets_a_new_epoch() {
 }
 
 #[test]
+#[should_panic(expected = "a partition's leader would be outside its ISR")]
+fn a_record_that_removes_the_leader_from_the_isr_panics() {
+    let mut cluster = Cluster::of(2);
+    cluster.create_on("t", &[1, 2]);
+    Draft::new(&cluster.image).push(odeon_schema::metadata::PartitionChangeRecord {
+        partition_id: 0,
+        topic_id: cluster.image.topic("t").unwrap().id,
+        isr: Some(vec![2]),
+        ..Default::default()
+    });
+}
+
+#[test]
+fn a_leader_that_resigns_as_a_reassignment_removes_it_does_not_lead_again() {
+    let mut cluster = Cluster::of(2);
+    cluster.create_on("t", &[1]);
+    let moved = Reassignment {
+        topic: "t".to_owned(),
+        partition: 0,
+        replicas: Some(vec![2]),
+    };
+    cluster.decide(|d, draft, _| d.alter_reassignments(draft, &[moved], true));
+    let mut request = shrink(&cluster, 1, &[1, 2]);
+    request.partitions[0].resigns = true;
+    assert_eq!(
+        alter(&mut cluster, request),
+        Err(ErrorCode::NewLeaderElected)
+    );
+    assert_eq!(cluster.partition("t"), (2, 1, vec![2]));
+}
+
+#[test]
+fn without_log_reports_an_eligible_replica_replaces_a_leader_whose_disk_hangs() {
+    let settings = ControllerSettings::new(Arc::default()).with_own_features();
+    let mut cluster = Cluster::with_settings(settings);
+    (1..=2).for_each(|id| cluster.start(id));
+    cluster.create_on("t", &[1, 2]);
+    cluster.set(ConfigResource::topic("t"), "min.insync.replicas", "2");
+    let request = shrink(&cluster, 1, &[1]);
+    alter(&mut cluster, request).unwrap();
+    cluster
+        .heartbeat(BrokerHeartbeat {
+            want_fence: true,
+            disk_hung: true,
+            ..cluster.beat(1)
+        })
+        .unwrap();
+    assert_eq!(cluster.partition("t"), (2, 1, vec![2]));
+}
+
+#[test]
 fn an_isr_that_cannot_be_is_refused() {
     let mut cluster = Cluster::of(3);
     cluster.create_on("t", &[1, 2]);
