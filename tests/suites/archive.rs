@@ -16,6 +16,7 @@ use odeon_tests::records::batch;
 use odeon_tests::{ClusterBuilder, TestCluster};
 
 mod deletion;
+mod history;
 mod reading;
 mod uploading;
 

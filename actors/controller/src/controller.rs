@@ -42,12 +42,12 @@ pub use message::{
     ProducerIdBlock, QuotaAlteration, Reassignment, Refusal, TopicCreation, TopicOrigin, TopicRef,
     TopicResult, UpdateType,
 };
-pub use recovery::recovered_image;
-pub use state::owner_of;
+pub use recovery::{EPOCH_GAP, recovered_image};
 pub use state::{
     AlterConfigPolicy, ControllerSettings, CreateTopicPolicy, MAX_PARTITIONS_PER_REQUEST,
     PRODUCER_ID_BLOCK, check_topic_name, remote_deletions, topic_name_problem,
 };
+pub use state::{owner_of, writer_of};
 pub use vocabulary::ControllerMsg;
 
 #[cfg(test)]

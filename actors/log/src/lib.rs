@@ -48,6 +48,7 @@ pub use format::producer_state::{BatchMeta, ProducerEntry, ProducerStates};
 pub use format::provenance::Provenance;
 pub use format::txn_index::AbortedTxn;
 pub use lease::Lease;
+pub use partition::anchors::Anchor;
 pub use partition::compaction::{Cleaned, Cleaning, CleaningLimits, CleaningStep, Dirt};
 pub use partition::journaling::Journaled;
 pub use partition::log::{Log, LogView};

@@ -34,7 +34,7 @@ mod local;
 mod services;
 
 pub use cluster::channel::{Channel, Destination, Duplex, Keys, LinkSecurity, Opening, Wire};
-pub use cluster::lineage::{is_successor, successor_id};
+pub use cluster::lineage::{is_recovered, is_successor, successor_id};
 pub use cluster::{
     ClusterError, ClusterMesh, ClusterOptions, IdentifyError, Identity, LinkStatus, PREAMBLE,
     Secret,

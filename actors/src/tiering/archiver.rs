@@ -14,7 +14,7 @@ use odeon_kernel::locks::lock;
 use odeon_kernel::{TaskGuard, Waiter};
 use odeon_model::{Offset, PartitionId, TopicId, Uuid};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use super::handle::Published;
 use super::throttle::Throttle;
@@ -43,7 +43,14 @@ pub(super) struct Context {
     pub(super) storage: RemoteStorage,
     pub(super) uploads: Throttle,
     /// Limits all other work, so that a new leader's manifest never waits behind uploads.
-    pub(super) manifests: Semaphore,
+    manifests: Semaphore,
+}
+
+impl Context {
+    pub(super) async fn manifest_permit(&self) -> SemaphorePermit<'_> {
+        let permit = self.manifests.acquire().await;
+        permit.expect("the semaphore is never closed")
+    }
 }
 
 #[derive(Debug)]

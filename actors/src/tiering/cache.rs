@@ -23,7 +23,7 @@ use super::archiver::Tick;
 use super::chunks::{CHUNK_BYTES, Chunk, Chunks, Key, State};
 use super::span::{Downloaded, Span};
 use super::throttle::Throttle;
-use super::{Manifest, RemoteSegment, RemoteStorage, SegmentMeta, StoreError, TieringError};
+use super::{Manifest, RemoteSegment, RemoteStorage, SegmentMeta, TieringError};
 use crate::partition::PartitionView;
 use crate::tiering::TieringContext;
 
@@ -212,9 +212,9 @@ impl Cache {
         let _permit = self.downloads.permit().await;
         let content = Arc::new(self.download(view, segment, span).await?);
         self.storage.publish(view, |published| {
-            published
-                .unreadable
-                .take_if(|(at, _)| (*offset..content.span.end).contains(at));
+            published.unreadable.take_if(|one| {
+                !one.error.is_bad_object() || (*offset..content.span.end).contains(&one.offset)
+            });
         });
         self.change(download, |chunk| {
             (chunk.end, chunk.used_at) = (content.span.end, self.now());
@@ -235,7 +235,7 @@ impl Cache {
         chunks.evict(self.now());
     }
 
-    /// Counts and logs a failed read. A missing or corrupt object also appears in the partition's statistics.
+    /// Counts and logs a failed read. It also appears in the partition's statistics.
     pub(super) fn report(&self, view: &PartitionView, offset: Offset, error: &TieringError) {
         if offset < view.log_start_offset() || view.is_closed() {
             return;
@@ -245,14 +245,9 @@ impl Cache {
             .read_errors
             .fetch_add(1, Ordering::Relaxed);
         tracing::warn!(partition = %view.reader.partition(), offset, %error, "failed to read from remote storage");
-        if matches!(
-            error,
-            TieringError::Corrupt { .. } | TieringError::Store(StoreError::NotFound(_))
-        ) {
-            self.storage.publish(view, |published| {
-                published.unreadable = Some((offset, error.clone()))
-            });
-        }
+        self.storage.publish(view, |published| {
+            published.note_failed_read(offset, error, self.now())
+        });
     }
 
     /// Downloads and verifies a span. The caller holds a download permit.

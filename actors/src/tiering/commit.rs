@@ -21,8 +21,8 @@ const CONCURRENT_DELETES: usize = 16;
 /// One partition's part of the store. All methods are cancel safe, but a cancelled write may still take effect.
 #[derive(Debug, Clone)]
 pub struct RemotePartition {
-    store: SharedStore,
-    directory: String,
+    pub(super) store: SharedStore,
+    pub(super) directory: String,
 }
 
 impl RemotePartition {
@@ -50,9 +50,13 @@ impl RemotePartition {
 
     /// Lists the numbers of the manifests, in ascending order.
     pub(super) async fn manifest_numbers(&self) -> Result<Vec<u64>, StoreError> {
+        self.numbers("manifest").await
+    }
+
+    pub(super) async fn numbers(&self, kind: &str) -> Result<Vec<u64>, StoreError> {
         let names = self
             .store
-            .list(&format!("{}/manifest", self.directory))
+            .list(&format!("{}/{kind}", self.directory))
             .await?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| name.parse().ok()).collect();
         numbers.sort_unstable();
@@ -62,7 +66,7 @@ impl RemotePartition {
     /// Reads the newest manifest, or returns `None` if there is none.
     ///
     /// # Errors
-    /// `Store`, or `Corrupt`. An older manifest never stands in for a corrupt one.
+    /// `Store`, or `Corrupt`.
     pub async fn load(&self) -> Result<Option<Manifest>, TieringError> {
         let mut attempt = 0;
         loop {
@@ -70,20 +74,10 @@ impl RemotePartition {
             let Some(number) = self.manifest_numbers().await?.pop() else {
                 return Ok(None);
             };
-            let key = self.manifest_key(number);
-            let bytes = match self.store.get(&key, 0..MANIFEST_BYTES_MAX).await {
-                Err(StoreError::NotFound(_)) if attempt < ATTEMPTS => continue,
-                read => read?,
-            };
-            let manifest =
-                Manifest::decode(&bytes).map_err(|reason| TieringError::corrupt(&key, reason))?;
-            if manifest.number != number {
-                return Err(TieringError::corrupt(
-                    &key,
-                    "it is a copy of another manifest",
-                ));
+            match self.read(&self.manifest_key(number), number).await {
+                Err(TieringError::Store(StoreError::NotFound(_))) if attempt < ATTEMPTS => {}
+                read => return read.map(Some),
             }
-            return Ok(Some(manifest));
         }
     }
 
@@ -138,7 +132,7 @@ impl RemotePartition {
         Ok(manifest)
     }
 
-    /// Loads the newest manifest, changes it and commits it, and starts again after a conflict. If there is none,
+    /// Loads or rebuilds the newest manifest, changes it and commits it, and starts again after a conflict. If there is none,
     /// `change` gets an empty manifest with number 0.
     ///
     /// # Errors
@@ -150,14 +144,7 @@ impl RemotePartition {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            let mut manifest = self.load().await?.unwrap_or_default();
-            if manifest.number == 0 && !self.unlisted(&[], LeaderEpoch::MAX).await?.is_empty() {
-                // An empty manifest would have those segments deleted.
-                return Err(TieringError::Other(format!(
-                    "{} in remote storage has segments, but no manifest",
-                    self.directory
-                )));
-            }
+            let mut manifest = self.load_or_rebuild().await?;
             change(&mut manifest)?;
             match self.commit(manifest).await {
                 Err(TieringError::Conflict(_)) if attempt < ATTEMPTS => {}
@@ -184,22 +171,20 @@ impl RemotePartition {
         .await
     }
 
-    /// Lists the keys of the segments' objects up to `leader_epoch` that are not among `listed`.
-    pub(super) async fn unlisted(
-        &self,
-        listed: &[RemoteSegment],
-        leader_epoch: LeaderEpoch,
-    ) -> Result<Vec<String>, StoreError> {
-        let mut objects = self.store.list(&self.directory).await?;
-        let listed: BTreeSet<String> = listed.iter().map(RemoteSegment::name).collect();
-        objects.retain(|object| {
-            RemoteSegment::parse_name(object)
-                .is_some_and(|(name, epoch)| epoch <= leader_epoch && !listed.contains(name))
-        });
-        Ok(objects
-            .iter()
-            .map(|object| format!("{}/{object}", self.directory))
-            .collect())
+    /// Lists the keys of the segments' objects that neither `manifest` nor a branch needs, and of the expired branches.
+    pub(super) async fn unlisted(&self, manifest: &Manifest) -> Result<Vec<String>, TieringError> {
+        let objects = BTreeSet::from_iter(self.store.list(&self.directory).await?);
+        let (mut listed, mut keys) = self.branch_segments(&objects, manifest.log_start).await?;
+        listed.extend(manifest.segments.iter().map(RemoteSegment::name));
+        for object in &objects {
+            if let Some((name, "log" | "meta")) = object.split_once('.')
+                && RemoteSegment::parse(name).is_some()
+                && !listed.contains(name)
+            {
+                keys.push(format!("{}/{object}", self.directory));
+            }
+        }
+        Ok(keys)
     }
 
     pub(super) async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {

@@ -1,6 +1,7 @@
 //! What tiered storage uses of its node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use odeon_kernel::{Blocking, SharedClock, Watch};
 use odeon_metadata::MetadataImage;
@@ -41,6 +42,12 @@ impl TieringContext {
         let text =
             settings::broker_setting(&self.image.get(), self.node_id, &self.properties, name);
         text?.parse().ok()
+    }
+
+    /// Returns a broker setting in milliseconds that has a default.
+    pub(super) fn duration(&self, name: &str) -> Duration {
+        let ms = self.broker_number(name).expect("the key has a default");
+        Duration::from_millis(ms.unsigned_abs())
     }
 
     pub(super) fn topic_config(&self, topic: &str) -> TopicConfig {

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use odeon_kernel::Waiter;
-use odeon_model::{LeaderEpoch, PartitionId, TopicId, Uuid};
+use odeon_model::{LeaderEpoch, Offset, PartitionId, TopicId, Uuid};
 
-use super::{RemotePartition, RemoteStorage, SharedStore, TieringError};
+use super::{Manifest, RemotePartition, RemoteStorage, SharedStore, TieringError};
 use crate::controller::remote_deletions;
 use crate::tiering::TieringContext;
 
@@ -114,13 +114,16 @@ pub(super) async fn delete_topic(
         }
     }
     for partition in &partitions {
-        if let Some(manifest) = partition.load().await? {
-            manifest.check_writer(owner, LeaderEpoch::MAX)?;
-        }
+        let manifest = partition.load_or_rebuild().await?;
+        manifest.check_writer(owner, LeaderEpoch::MAX)?;
     }
+    let nothing = Manifest {
+        log_start: Offset::MAX,
+        ..Manifest::default()
+    };
     // The files go before the last manifest that marks the deletion, so that a restore never sees half a topic.
     for partition in &partitions {
-        let mut objects = partition.unlisted(&[], LeaderEpoch::MAX).await?;
+        let mut objects = partition.unlisted(&nothing).await?;
         let mut manifests = partition.manifest_numbers().await?;
         if !manifests.is_empty() {
             manifests.push(partition.fence(owner, LeaderEpoch::MAX).await?.number);

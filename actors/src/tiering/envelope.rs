@@ -42,6 +42,12 @@ pub(super) fn decode<T: DeserializeOwned>(magic: &[u8; 4], bytes: &[u8]) -> Resu
     T::deserialize(&mut decoder).map_err(|error| error.to_string())
 }
 
+/// Returns whether the bytes are intact, but of a later release.
+pub(super) fn is_newer(bytes: &[u8]) -> bool {
+    let is_intact = |(framed, sum): (&[u8], &[u8; 8])| checksum(framed) == u64::from_be_bytes(*sum);
+    bytes.split_last_chunk().is_some_and(is_intact) && bytes[4] > VERSION
+}
+
 pub(super) fn check_version(version: u8) -> Result<(), String> {
     match version {
         VERSION => Ok(()),

@@ -23,14 +23,33 @@ pub enum TieringError {
     #[error("manifest {0} in remote storage conflicts with another writer's")]
     Conflict(String),
     /// A leader with this higher epoch has committed a manifest.
-    #[error("a newer leader, with epoch {0}, has written to remote storage")]
+    #[error(
+        "a leader with the higher epoch {0} has written to remote storage; if this lasts, the node was rolled back or \
+         cloned: stop any clone, and run `odeon topic restore --take-over`"
+    )]
     Fenced(LeaderEpoch),
     /// The manifest has this other owner.
-    #[error("the remote data has another owner, {0}; another cluster may have restored the topic")]
+    #[error(
+        "another cluster has taken the remote data over, as owner {0}; to take it back, stop that cluster and run \
+         `odeon topic restore --take-over`"
+    )]
     OtherOwner(Uuid),
+    /// The cluster is recovered, and has not taken the topic over.
+    #[error(
+        "this recovered cluster only reads remote storage; unless this is a drill, stop the original cluster and run \
+         `odeon topic restore --take-over`"
+    )]
+    ReadOnly,
+    /// The store's records from this offset on are not the log's.
+    #[error(
+        "from offset {0} on, remote storage has records that this log does not have, after a rollback or from a clone; \
+         stop any clone, and run `odeon topic restore --take-over` to keep this log and set those records aside"
+    )]
+    Diverged(Offset),
     /// The log contains this offset, but neither the local disk nor the manifest has it.
     #[error(
-        "offset {0} is neither on the local disk nor in the remote manifest; check the bucket and the key prefix"
+        "offset {0} is neither on the local disk nor in the remote manifest; check the bucket and the key prefix, \
+         or give up the records before the local start with `odeon topic delete-records`"
     )]
     Missing(Offset),
     /// The partition's leader on this node has stopped.
@@ -48,6 +67,21 @@ impl TieringError {
             Self::NotLeader | Self::Fenced(_) => ErrorCode::NotLeaderOrFollower,
             _ => ErrorCode::KafkaStorageError,
         }
+    }
+
+    pub(super) fn needs_take_over(&self) -> bool {
+        matches!(
+            self,
+            Self::Fenced(_) | Self::OtherOwner(_) | Self::ReadOnly | Self::Diverged(_)
+        )
+    }
+
+    /// Returns whether an object is missing or corrupt, so that a retry cannot succeed.
+    pub(super) fn is_bad_object(&self) -> bool {
+        matches!(
+            self,
+            Self::Corrupt { .. } | Self::Store(StoreError::NotFound(_))
+        )
     }
 
     pub(super) fn corrupt(key: &str, reason: impl ToString) -> Self {

@@ -1,6 +1,7 @@
 //! The handle through which the rest of a node uses remote storage. It outlives the restarts of the actors.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -8,14 +9,16 @@ use std::time::Duration;
 use odeon_kernel::locks::lock;
 use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
 use odeon_kernel::{Rng, SharedClock, Slot};
-use odeon_log::LogHead;
-use odeon_model::{LeaderEpoch, Offset, PartitionId, TieredStats, TopicId, Uuid};
+use odeon_model::{LeaderEpoch, Offset, PartitionId, TieredStats, TopicId};
 
 use super::archiver::Archiver;
 use super::cache::{Cache, RemoteCache};
-use super::{Manifest, RemotePartition, SegmentMeta, SharedStore, TieringError};
-use crate::partition::{Archived, PartitionView};
+use super::{Manifest, RemotePartition, SharedStore, TieringError};
+use crate::partition::PartitionView;
 use crate::tiering::TieringContext;
+
+/// How long a failed read is reported if no reader tries again, unless an object is missing or corrupt.
+const FAILED_READ_EXPIRY: Duration = Duration::from_secs(60);
 
 /// A node's remote storage. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -30,6 +33,10 @@ pub(super) struct Shared {
     pub(super) rng: Arc<Rng>,
     /// The result of the last store check.
     pub(super) check: Mutex<Option<Result<(), TieringError>>>,
+    /// The monotonic time of the first of the failed checks.
+    pub(super) check_failing_since: Mutex<Option<Duration>>,
+    /// The monotonic time of the node's start.
+    pub(super) started_at: Duration,
     pub(super) partitions: Mutex<BTreeMap<(TopicId, PartitionId), Published>>,
     pub(super) cache: Mutex<Weak<Cache>>,
 }
@@ -38,12 +45,45 @@ pub(super) struct Shared {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Published {
     pub(super) leader_epoch: LeaderEpoch,
+    /// The segments of the log's own history.
     pub(super) manifest: Option<Arc<Manifest>>,
+    /// The offset up to which they have the log's records. The last one may continue with others.
+    pub(super) shared_end: Offset,
     /// The end of the newest segment that this leader has seen, even if it has expired since.
     pub(super) uploaded_end: Option<Offset>,
     pub(super) error: Option<TieringError>,
-    /// An offset whose object a reader found missing or corrupt.
-    pub(super) unreadable: Option<(Offset, TieringError)>,
+    /// The monotonic time of the first of the worker's consecutive errors.
+    pub(super) failing_since: Option<Duration>,
+    pub(super) unreadable: Option<FailedRead>,
+}
+
+/// The reads that have failed since the last successful one.
+#[derive(Debug, Clone)]
+pub(super) struct FailedRead {
+    pub(super) offset: Offset,
+    pub(super) error: TieringError,
+    /// The monotonic times of the first and the last.
+    pub(super) times: Range<Duration>,
+}
+
+impl Published {
+    /// A missing or corrupt object is not replaced by an error that may pass.
+    pub(super) fn note_failed_read(&mut self, offset: Offset, error: &TieringError, now: Duration) {
+        let earlier = self.unreadable.as_ref().filter(|one| one.is_current(now));
+        if error.is_bad_object() || !earlier.is_some_and(|one| one.error.is_bad_object()) {
+            self.unreadable = Some(FailedRead {
+                offset,
+                error: error.clone(),
+                times: earlier.map_or(now, |one| one.times.start)..now,
+            });
+        }
+    }
+}
+
+impl FailedRead {
+    fn is_current(&self, now: Duration) -> bool {
+        self.error.is_bad_object() || now < self.times.end + FAILED_READ_EXPIRY
+    }
 }
 
 /// A node's totals, for metrics.
@@ -68,6 +108,8 @@ impl RemoteStorage {
             store,
             counters: TieringCounters::default(),
             cache_bytes,
+            started_at: clock.monotonic(),
+            check_failing_since: Mutex::default(),
             clock,
             rng,
             check: Mutex::default(),
@@ -140,54 +182,31 @@ impl RemoteStorage {
             .windows(2)
             .filter(|pair| pair[1].base_offset > uploaded);
         stats.upload_lag_bytes = pending.map(|pair| pair[0].size_bytes).sum();
-        let unreadable = published
+        let now = self.0.clock.monotonic();
+        let failed_read = published
             .unreadable
-            .filter(|(offset, _)| *offset >= log_start);
-        let error = published.error.or(unreadable.map(|(_, error)| error));
-        stats.error = self.problem().or(error.map(|error| error.to_string()));
+            .filter(|one| one.offset >= log_start && one.is_current(now));
+        let readable_end = manifest.map_or(0, Manifest::next_offset).max(log_start);
+        stats.is_unreadable = failed_read.is_some()
+            || (published.error.is_some() && readable_end < stats.local_start_offset);
+        stats.needs_take_over = published
+            .error
+            .as_ref()
+            .is_some_and(TieringError::needs_take_over);
+        let reads = failed_read.as_ref().map(|one| if one.error.is_bad_object() { now } else { one.times.end } - one.times.start);
+        let since = [published.failing_since, *lock(&self.0.check_failing_since)];
+        let longest = since
+            .into_iter()
+            .flatten()
+            .map(|since| now.saturating_sub(since))
+            .chain(reads)
+            .max();
+        stats.failing_ms =
+            u64::try_from(longest.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+        let error = published.error.or(failed_read.map(|one| one.error));
+        let error = error.map(|error| error.to_string());
+        stats.error = self.problem().filter(|_| !stats.needs_take_over).or(error);
         Some(stats)
-    }
-
-    /// Fences the earlier leaders of a partition, and returns what a log needs to continue at its tiered end.
-    pub(crate) async fn fence(
-        &self,
-        topic_id: TopicId,
-        partition: PartitionId,
-        owner: Uuid,
-        leader_epoch: LeaderEpoch,
-    ) -> Result<Archived, TieringError> {
-        self.checked()?;
-        let remote = RemotePartition::new(self.store().clone(), topic_id, partition);
-        let manifest = remote.fence(owner, leader_epoch).await?;
-        if manifest.number == 1 {
-            tracing::warn!(%topic_id, partition, "remote storage had no manifest for a recovering partition");
-        }
-        let (meta, offsets) = match manifest.segments.last() {
-            Some(last) => (remote.meta(last).await?, last.base_offset..last.end_offset),
-            None => (SegmentMeta::default(), 0..0),
-        };
-        let archived = Archived {
-            aborted: meta.aborted_in(offsets),
-            head: LogHead {
-                owner,
-                log_start: manifest.log_start,
-                local_start: manifest.next_offset(),
-                epochs: manifest.epoch_entries(),
-                producers: meta.producers,
-            },
-        };
-        if !archived.head.is_valid() {
-            let last = manifest.segments.last();
-            let key = last.map_or_else(
-                || remote.manifest_key(manifest.number),
-                |last| remote.meta_key(last),
-            );
-            return Err(TieringError::corrupt(
-                &key,
-                "its offsets or its producer snapshot are invalid",
-            ));
-        }
-        Ok(archived)
     }
 
     pub(super) fn partition(&self, view: &PartitionView) -> RemotePartition {

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::{TieringError, envelope};
 
 const MAGIC: &[u8; 4] = b"ODMF";
+/// The `leader_epoch` that lets the next leader replace the segments that its log does not have.
+pub(super) const TAKEN_OVER: LeaderEpoch = -1;
 /// The largest manifest: about 500,000 segments.
 pub(super) const MANIFEST_BYTES_MAX: u64 = 32 << 20;
 /// The largest `.meta` object.
@@ -20,9 +22,9 @@ pub(super) const META_BYTES_MAX: u32 = 256 << 20;
 pub struct Manifest {
     /// The number in its key. It is 0 for a manifest that was never committed.
     pub number: u64,
-    /// The token of the topic that may change the partition.
+    /// The writer token of the cluster that may change the partition. It is zero if a rebuild has found none.
     pub owner: Uuid,
-    /// The writer's leader epoch, or the largest epoch while the topic is being deleted.
+    /// The writer's leader epoch; -1 after the take-over of an existing topic, and the largest epoch during a deletion.
     pub leader_epoch: LeaderEpoch,
     /// The first offset of the whole log.
     pub log_start: Offset,
@@ -62,12 +64,16 @@ impl RemoteSegment {
         )
     }
 
-    /// Splits an object's name into the segment's name and its leader epoch. Returns `None` for other objects.
-    pub(super) fn parse_name(object: &str) -> Option<(&str, LeaderEpoch)> {
-        let (name, "log" | "meta") = object.split_once('.')? else {
-            return None;
+    /// Returns a [name](Self::name) with the fields that it contains, or `None` if it is no segment's.
+    pub(super) fn parse(name: &str) -> Option<(&str, Self)> {
+        let mut fields = name.split('-');
+        let segment = Self {
+            base_offset: fields.next()?.parse().ok()?,
+            leader_epoch: fields.next()?.parse().ok()?,
+            attempt: u64::from_str_radix(fields.next()?, 16).ok()?,
+            ..Self::default()
         };
-        Some((name, name.split('-').nth(1)?.parse().ok()?))
+        (segment.name() == name).then_some((name, segment))
     }
 }
 
@@ -88,13 +94,25 @@ impl Manifest {
         owner: Uuid,
         leader_epoch: LeaderEpoch,
     ) -> Result<(), TieringError> {
-        if self.number > 0 && self.owner != owner {
+        if !self.owner.is_zero() && self.owner != owner {
             return Err(TieringError::OtherOwner(self.owner));
         }
         if self.leader_epoch > leader_epoch {
             return Err(TieringError::Fenced(self.leader_epoch));
         }
         Ok(())
+    }
+
+    pub(super) fn is_taken_over(&self) -> bool {
+        self.leader_epoch == TAKEN_OVER
+    }
+
+    /// Removes the segments that end after `end`, and their epochs.
+    pub(super) fn truncate(&mut self, end: Offset) {
+        let kept = self.segments.len() - self.segments_from(end).len();
+        self.segments.truncate(kept);
+        let end = self.next_offset();
+        self.epochs.retain(|(_, start)| *start < end);
     }
 
     /// Returns the size of all segments.

@@ -16,7 +16,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::group_offsets::GroupOffsets;
 use super::{SharedStore, TieringError, envelope};
-use crate::controller::owner_of;
+use crate::controller::{owner_of, writer_of};
 use crate::group::GroupProgress;
 use crate::tiering::TieringContext;
 
@@ -52,9 +52,7 @@ impl OffsetArchiver {
     }
 
     async fn run(self) {
-        let interval_ms = self.node.broker_number("odeon.remote.offsets.interval.ms");
-        let interval =
-            Duration::from_millis(interval_ms.expect("the key has a default").unsigned_abs());
+        let interval = self.node.duration("odeon.remote.offsets.interval.ms");
         let mut written = BTreeMap::<PartitionId, Written>::new();
         loop {
             self.node.clock.sleep(interval).await;
@@ -112,7 +110,7 @@ fn has_tiered_topic(image: &MetadataImage) -> bool {
         .any(|topic| owner_of(image, &topic.name).is_some())
 }
 
-/// Returns a coordinator's objects by key: one for each tiered topic in which it has offsets.
+/// Returns a coordinator's objects by key: one for each writable tiered topic in which it has offsets.
 fn objects(
     image: &MetadataImage,
     coordinator: PartitionId,
@@ -121,7 +119,8 @@ fn objects(
     let mut objects = BTreeMap::<String, GroupOffsets>::new();
     for group in groups {
         for (name, offsets) in group.offsets {
-            if let Some((topic, owner)) = image.topic(&name).zip(owner_of(image, &name)) {
+            let writer = owner_of(image, &name).and_then(|owner| writer_of(image, owner));
+            if let Some((topic, owner)) = image.topic(&name).zip(writer) {
                 let object = objects
                     .entry(GroupOffsets::key(topic.id, owner, coordinator))
                     .or_default();

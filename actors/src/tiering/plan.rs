@@ -12,6 +12,7 @@ use super::Manifest;
 #[derive(Debug, Clone)]
 pub(super) struct LocalLog {
     pub(super) log_start: Offset,
+    pub(super) local_start: Offset,
     pub(super) last_stable_offset: Offset,
     pub(super) high_watermark: Offset,
     pub(super) closed: Vec<ClosedSegment>,
@@ -31,6 +32,8 @@ pub(super) fn log_start(manifest: &Manifest, log: &LocalLog, now_ms: i64) -> Off
     // A local segment that overlaps the remote ones counts as empty, which can only postpone a deletion.
     let counted =
         |base_offset: Offset, bytes: u64| if base_offset < tiered_end { 0 } else { bytes };
+    // Remote segments that the manifest lacks may have newer timestamps than the local ones.
+    let has_unknown = tiered_end.max(start) < log.local_start;
     let local = log
         .closed
         .iter()
@@ -42,7 +45,11 @@ pub(super) fn log_start(manifest: &Manifest, log: &LocalLog, now_ms: i64) -> Off
             (
                 one.end_offset,
                 counted(one.base_offset, one.size_bytes),
-                one.newest_ms,
+                if has_unknown && !one.is_aged_out {
+                    now_ms
+                } else {
+                    one.newest_ms
+                },
             )
         }))
         .collect();

@@ -57,7 +57,16 @@ impl RemoteStorage {
             let Some(content) = cache.get(view, segment, offset)? else {
                 return Ok(RemoteRead::Pending);
             };
-            let read = content.read(offset, max_bytes, bound);
+            // After a divergence, the segment's later records may be another log's.
+            let local_start = view.reader.view().local_start();
+            let read = content.read(offset, max_bytes, bound.min(local_start));
+            if read.records.is_empty()
+                && read.too_large_bytes.is_none()
+                && local_start <= bound
+                && content.has_records_from(offset)
+            {
+                return Ok(RemoteRead::Local(local_start));
+            }
             cache.advance(
                 view,
                 &manifest,

@@ -5,29 +5,31 @@
 //! 3. The groups' offsets are capped at the restored ends, and stored.
 //! 4. The topic is created. Its empty leaders start at the ends of their manifests.
 //!
+//! If the cluster has the topic but cannot write it, the manifests and then the metadata get a new writer token. Each
+//! leader then sets aside the segments that are not its log's.
+//!
 //! Every step can be repeated. No segment is downloaded, changed or deleted.
-
-use std::collections::BTreeSet;
 
 use futures_util::future::{BoxFuture, FutureExt, try_join_all};
 use odeon_metadata::{ConfigResource, MetadataImage};
 use odeon_model::config::REMOTE_OWNER;
-use odeon_model::{LeaderEpoch, PartitionId, TopicId, Uuid};
+use odeon_model::{PartitionId, TopicId, Uuid};
 
-use super::group_offsets::{GroupOffsets, Offsets};
-use super::{
-    Manifest, RemotePartition, RemoteSegment, SharedStore, TieringError, TopicFile, envelope,
-};
-use crate::controller::{NewTopic, TopicOrigin, owner_of};
+use super::group_offsets::GroupOffsets;
+use super::{SharedStore, StoreError, TieringError, TopicFile, envelope};
+use crate::controller::{NewTopic, TopicOrigin, owner_of, writer_of};
 use crate::tiering::TieringContext;
 
 mod configs;
 mod message;
+mod source;
 
 pub use message::{Listing, RestoreOptions, RestoreRequest, StoredPartition, StoredTopic};
+use source::Source;
 
 const CONCURRENT_REQUESTS: usize = 16;
 const MAX_PARTITIONS: PartitionId = 100_000;
+const DEFAULT_REPLICATION_FACTOR: i16 = 3;
 
 type Result<T> = std::result::Result<T, TieringError>;
 
@@ -53,7 +55,7 @@ async fn concurrently<'a, T>(
 
 async fn topic_file(store: &SharedStore, id: TopicId) -> Result<TopicFile> {
     let file = TopicFile::load(&**store, id).await?;
-    file.ok_or_else(|| other(format!("the store lacks {}", TopicFile::key(id))))
+    file.ok_or_else(|| StoreError::NotFound(TopicFile::key(id)).into())
 }
 
 /// Lists the topics in the store.
@@ -86,7 +88,7 @@ async fn partition_count(store: &SharedStore, id: TopicId) -> Result<PartitionId
     Ok(last.map_or(0, |last| last.saturating_add(1)))
 }
 
-/// Restores a topic, or only describes the result. A topic that the cluster has is not changed.
+/// Restores a topic, or only describes the result.
 ///
 /// # Errors
 /// An object that the leaders need is missing or corrupt, a request fails, or the controller rejects the topic.
@@ -96,20 +98,44 @@ pub async fn restore(
     options: &RestoreOptions,
 ) -> Result<StoredTopic> {
     let id = options.id.parse::<TopicId>().map_err(other)?;
-    let file = topic_file(store, id).await?;
-    let count = file.partitions.max(partition_count(store, id).await?);
+    let image = node.image.get();
+    let existing = image.topic_by_id(id);
+    let file = match topic_file(store, id).await {
+        Err(error) if error.is_bad_object() && (existing.is_some() || options.name.is_some()) => {
+            None
+        }
+        Err(error) if error.is_bad_object() => {
+            return Err(other(format!(
+                "{error}; to restore the topic with default settings, name it with --as"
+            )));
+        }
+        file => Some(file?),
+    };
+    let count = match existing {
+        Some(topic) => topic.partition_count(),
+        None => partition_count(store, id)
+            .await?
+            .max(file.as_ref().map_or(0, |file| file.partitions)),
+    };
     if count > MAX_PARTITIONS {
         return Err(other(format!(
             "the topic has {count} partitions, and the limit is {MAX_PARTITIONS}"
         )));
     }
-    let source = Source { store, id, count };
-    let image = node.image.get();
-    let mut topic = plan(&image, id, file, options);
+    let topic = plan(&image, id, file, options);
+    let mut source = Source {
+        store,
+        id,
+        count,
+        exists: topic.existed,
+        writer: None,
+    };
     if topic.existed {
-        let owner = owner_of(&image, &topic.topic).unwrap_or_default();
-        source.read(Claim::Expect(owner), &mut topic).await?;
-        return Ok(topic);
+        let owner = owner_of(&image, &topic.topic);
+        let owner = owner
+            .ok_or_else(|| other("the topic exists in this cluster without tiered storage"))?;
+        source.writer = writer_of(&image, owner);
+        return reclaim(node, source, topic, options).await;
     }
     if image.topic(&topic.topic).is_some() {
         return Err(other(
@@ -117,29 +143,87 @@ pub async fn restore(
              restore under another name with --as",
         ));
     }
-    let owner = new_owner(node, id);
-    let origin = source.read(Claim::None, &mut topic).await?;
+    restore_new(node, source, topic, options.take_over).await
+}
+
+async fn restore_new(
+    node: &TieringContext,
+    mut source: Source<'_>,
+    mut topic: StoredTopic,
+    take_over: bool,
+) -> Result<StoredTopic> {
+    let (id, owner) = (source.id, new_owner(node, source.id));
+    source.writer = Some(owner);
+    let (origin, notes) = source.read(false, &mut topic).await?;
+    topic.notes.extend(notes);
     create(node, &topic, origin, owner, true).await?;
-    if options.take_over {
-        let origin = source.read(Claim::TakeOver(owner), &mut topic).await?;
-        let offsets = GroupOffsets {
-            owner,
-            groups: topic.groups.clone(),
-        };
-        store
-            .put(&GroupOffsets::restored_key(id), offsets.encode()?)
-            .await?;
+    if take_over {
+        let (origin, _) = source.read(true, &mut topic).await?;
+        save_offsets(&source, owner, &topic).await?;
         create(node, &topic, origin, owner, false).await?;
         tracing::info!(topic = topic.topic, %id, "restored a topic from tiered storage");
     }
     Ok(topic)
 }
 
+/// Describes a topic that the cluster has, and takes it over if its leaders cannot write it.
+async fn reclaim(
+    node: &TieringContext,
+    mut source: Source<'_>,
+    mut topic: StoredTopic,
+    options: &RestoreOptions,
+) -> Result<StoredTopic> {
+    let (_, notes) = source.read(false, &mut topic).await?;
+    topic.notes.extend(notes);
+    let image = node.image.get();
+    for stored in &mut topic.partitions {
+        let partition = image.partition_by_id(source.id, stored.partition);
+        // A leader with a lower epoch may be unable to start, and then reports nothing.
+        stored.is_foreign |= partition.is_some_and(|own| own.leader_epoch < stored.leader_epoch);
+    }
+    topic.needs_take_over = options.reclaim
+        || source.writer.is_none()
+        || topic.partitions.iter().any(|one| one.is_foreign);
+    if !topic.needs_take_over {
+        return Ok(topic);
+    }
+    if options.take_over {
+        let seed = format!(
+            "{} {:?} {}",
+            node.incarnation_id,
+            node.clock.monotonic(),
+            source.id
+        );
+        let writer = token(&seed);
+        source.writer = Some(writer);
+        source.read(true, &mut topic).await?;
+        // The stored offsets may be another history's. The coordinators write this cluster's again.
+        topic.groups.clear();
+        save_offsets(&source, writer, &topic).await?;
+        node.controller
+            .set_remote_writer(source.id, writer)
+            .await
+            .map_err(other)?;
+        tracing::info!(topic = topic.topic, id = %source.id, "took a topic's objects in tiered storage over");
+    }
+    topic.groups.clear();
+    Ok(topic)
+}
+
+async fn save_offsets(source: &Source<'_>, owner: Uuid, topic: &StoredTopic) -> Result<()> {
+    let groups = topic.groups.clone();
+    let bytes = GroupOffsets { owner, groups }.encode()?;
+    Ok(source
+        .store
+        .put(&GroupOffsets::restored_key(source.id), bytes)
+        .await?)
+}
+
 /// Decides the topic's name, replication factor and settings.
 fn plan(
     image: &MetadataImage,
     id: TopicId,
-    file: TopicFile,
+    file: Option<TopicFile>,
     options: &RestoreOptions,
 ) -> StoredTopic {
     let mut topic = StoredTopic {
@@ -157,6 +241,16 @@ fn plan(
         );
         topic.configs = image.config_map(&ConfigResource::topic(&*topic.topic));
     } else {
+        let file = file.unwrap_or_else(|| {
+            topic.notes.push(format!(
+                "{} is missing or corrupt, so the topic has default settings",
+                TopicFile::key(id)
+            ));
+            TopicFile {
+                replication_factor: DEFAULT_REPLICATION_FACTOR.min(factor(image.brokers().count())),
+                ..TopicFile::default()
+            }
+        });
         let (before, brokers) = (file.replication_factor, factor(image.brokers().count()));
         topic.topic = options.name.clone().unwrap_or(file.name);
         topic.replication_factor = options.replication_factor.unwrap_or(before.min(brokers));
@@ -186,6 +280,10 @@ fn new_owner(node: &TieringContext, id: TopicId) -> Uuid {
         node.cluster_id,
         directory.unwrap_or(node.incarnation_id)
     );
+    token(&seed)
+}
+
+fn token(seed: &str) -> Uuid {
     let hash = u128::from(envelope::checksum(seed.as_bytes()));
     Uuid::from_random(((hash << 64) | hash).to_be_bytes())
 }
@@ -223,134 +321,5 @@ async fn create(
                 .unwrap_or(created.error.message()),
         )),
         None => Err(other("the controller returned no result")),
-    }
-}
-
-/// What to do about the owner of the manifests.
-#[derive(Clone, Copy)]
-enum Claim {
-    None,
-    Expect(Uuid),
-    TakeOver(Uuid),
-}
-
-/// A topic's objects.
-struct Source<'a> {
-    store: &'a SharedStore,
-    id: TopicId,
-    count: PartitionId,
-}
-
-impl Source<'_> {
-    /// Fills in the topic's partitions and groups.
-    async fn read(&self, claim: Claim, topic: &mut StoredTopic) -> Result<TopicOrigin> {
-        let read = concurrently(self.count as usize, |index| {
-            self.partition(index as PartitionId, claim).boxed()
-        });
-        let (partitions, latest_epochs): (Vec<_>, Vec<_>) = read.await?.into_iter().unzip();
-        topic.groups = GroupOffsets::load(&**self.store, self.id, !topic.existed).await?;
-        cap(&mut topic.groups, &partitions);
-        topic.partitions = partitions;
-        Ok(TopicOrigin {
-            topic_id: self.id,
-            latest_epochs,
-        })
-    }
-
-    async fn partition(
-        &self,
-        index: PartitionId,
-        claim: Claim,
-    ) -> Result<(StoredPartition, LeaderEpoch)> {
-        let remote = RemotePartition::new(self.store.clone(), self.id, index);
-        let mut manifest = remote.load().await?.unwrap_or_default();
-        check_not_deleted(&manifest)?;
-        match claim {
-            Claim::Expect(owner) if manifest.number > 0 && manifest.owner != owner => {
-                return Err(TieringError::OtherOwner(manifest.owner));
-            }
-            Claim::TakeOver(owner) if manifest.owner != owner => {
-                let take_over = |manifest: &mut Manifest| {
-                    manifest.owner = owner;
-                    check_not_deleted(manifest)
-                };
-                manifest = remote.update(take_over).await?;
-            }
-            _ => {}
-        }
-        let directory = format!("{}/{index}", self.id);
-        let objects = BTreeSet::from_iter(self.store.list(&directory).await?);
-        // A leader would delete them as the remains of failed uploads.
-        if manifest.number == 0
-            && objects
-                .iter()
-                .any(|name| RemoteSegment::parse_name(name).is_some())
-        {
-            return Err(other(format!(
-                "the store has segments under {directory}, but lacks their manifest"
-            )));
-        }
-        // The leader starts from its producer snapshot.
-        if let Some(last) = manifest.segments.last() {
-            remote.meta(last).await?;
-        }
-        Ok((summary(index, &manifest, &objects), manifest.leader_epoch))
-    }
-}
-
-fn check_not_deleted(manifest: &Manifest) -> Result<()> {
-    match manifest.leader_epoch {
-        LeaderEpoch::MAX => Err(other(
-            "the topic was deleted, and its objects are being removed",
-        )),
-        _ => Ok(()),
-    }
-}
-
-fn summary(
-    partition: PartitionId,
-    manifest: &Manifest,
-    objects: &BTreeSet<String>,
-) -> StoredPartition {
-    let (start_offset, segments) = (
-        manifest.log_start,
-        manifest.segments_from(manifest.log_start),
-    );
-    let mut stored = StoredPartition {
-        partition,
-        start_offset,
-        end_offset: manifest.next_offset(),
-        segments: manifest.segments.len(),
-        size_bytes: manifest.size_bytes(),
-        max_timestamp: segments
-            .iter()
-            .map(|one| one.max_timestamp)
-            .filter(|ms| *ms >= 0)
-            .max(),
-        missing: Vec::new(),
-    };
-    for segment in segments {
-        let has = |extension: &str| objects.contains(&format!("{}.{extension}", segment.name()));
-        match stored.missing.last_mut() {
-            _ if has("log") && has("meta") => {}
-            Some(last) if last.end == segment.base_offset => last.end = segment.end_offset,
-            _ => stored
-                .missing
-                .push(segment.base_offset.max(start_offset)..segment.end_offset),
-        }
-    }
-    stored
-}
-
-/// A group that had read records which the store lacks would otherwise skip the new records at their offsets.
-fn cap(groups: &mut Offsets, partitions: &[StoredPartition]) {
-    for offsets in groups.values_mut() {
-        offsets.retain(|index, offset| {
-            let stored = usize::try_from(*index)
-                .ok()
-                .and_then(|index| partitions.get(index));
-            *offset = stored.map_or(-1, |stored| stored.end_offset.min(*offset));
-            *offset >= 0
-        });
     }
 }

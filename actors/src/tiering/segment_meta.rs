@@ -11,6 +11,7 @@ use odeon_model::{Offset, ProducerId};
 use odeon_records::HEADER_BYTES;
 use serde::{Deserialize, Serialize};
 
+use super::repair::UNKNOWN_MS;
 use super::{RemoteSegment, envelope};
 
 const MAGIC: &[u8; 4] = b"ODSM";
@@ -71,6 +72,20 @@ impl SegmentMeta {
     /// Returns the stored form.
     pub fn encode(&self) -> Bytes {
         envelope::encode(MAGIC, self)
+    }
+
+    /// Fills in the fields of a segment that its name lacks, from its `.meta` object. Returns `None` if that is invalid.
+    pub(super) fn describe(bytes: &[u8], segment: &mut RemoteSegment) -> Option<Self> {
+        let blocks = envelope::decode::<Self>(MAGIC, bytes).ok()?.blocks;
+        let last = blocks.last()?;
+        segment.end_offset = last.end_offset;
+        segment.size_bytes = last.position.checked_add(last.size_bytes)?;
+        segment.meta_bytes = u32::try_from(bytes.len()).ok()?;
+        segment.max_timestamp = blocks.iter().map(|block| block.max_timestamp).max()?;
+        segment.newest_ms = Some(segment.max_timestamp)
+            .filter(|ms| *ms >= 0)
+            .unwrap_or(UNKNOWN_MS);
+        Self::decode(bytes, segment).ok()
     }
 
     /// Parses the stored form, and checks that it describes `segment`.

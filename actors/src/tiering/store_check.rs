@@ -7,9 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_kernel::Waiter;
 use odeon_kernel::locks::lock;
+use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
 
 use super::{RemoteStorage, Store, StoreError, TieringError};
+use crate::controller::{owner_of, remote_deletions, writer_of};
 use crate::tiering::TieringContext;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -21,17 +23,21 @@ pub(super) async fn run(node: TieringContext, storage: RemoteStorage) {
     changed.register(node.image.signal());
     let mut logged_at: Option<Duration> = None;
     loop {
+        while only_reads(&node.cluster_id, &node.image.get()) {
+            changed.wait().await;
+        }
         let (store, checked) = (&**storage.store(), brokers(&node));
         let result = match check_store(store, &node.cluster_id, node.node_id).await {
             Ok(()) => check_shared(store, &node.cluster_id, &checked).await,
             failed => failed,
         };
         let previous = lock(&storage.0.check).replace(result.clone());
+        let now = node.clock.monotonic();
+        note_result(&storage, result.is_ok(), now);
         if let Err(error) = result {
             // At the first attempt, the marker of a broker that has just started may be in flight.
             let is_certain =
                 matches!(error, TieringError::Store(_)) || matches!(previous, Some(Err(_)));
-            let now = node.clock.monotonic();
             if is_certain && logged_at.is_none_or(|at| now >= at + LOG_INTERVAL) {
                 logged_at = Some(now);
                 tracing::error!(%error, "the check of remote storage failed; nothing is uploaded until it passes");
@@ -46,6 +52,21 @@ pub(super) async fn run(node: TieringContext, storage: RemoteStorage) {
             changed.wait().await;
         }
     }
+}
+
+fn note_result(storage: &RemoteStorage, has_passed: bool, now: Duration) {
+    let mut since = lock(&storage.0.check_failing_since);
+    *since = since.or(Some(now)).filter(|_| !has_passed);
+}
+
+/// Returns whether the cluster is recovered and has nothing to write, so that it must not create a marker either.
+fn only_reads(cluster_id: &str, image: &MetadataImage) -> bool {
+    let mut owners = image
+        .topics()
+        .filter_map(|topic| owner_of(image, &topic.name));
+    odeon_mesh::is_recovered(cluster_id)
+        && owners.all(|owner| writer_of(image, owner).is_none())
+        && remote_deletions(image).is_empty()
 }
 
 /// Returns this broker and the other unfenced ones.

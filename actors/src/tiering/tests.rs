@@ -2,4 +2,5 @@
 
 mod commit;
 mod formats;
+mod history;
 mod plan;

@@ -16,8 +16,18 @@ pub struct TieredStats {
     pub remote_bytes: Option<u64>,
     /// The size of the closed segments that are not uploaded yet.
     pub upload_lag_bytes: u64,
-    /// Why the last attempt to upload or delete failed, until one succeeds.
+    /// Why the last attempt to upload, delete or read failed, until one succeeds.
     pub error: Option<String>,
+    /// For how long attempts have failed, in milliseconds.
+    #[serde(default)]
+    pub failing_ms: u64,
+    /// Whether some of the records before the local start cannot be read.
+    #[serde(default)]
+    pub is_unreadable: bool,
+    /// Whether nothing is uploaded until `odeon topic restore --take-over` is run: the cluster is recovered, another one
+    /// owns the objects, or the store has records that are not in this log.
+    #[serde(default)]
+    pub needs_take_over: bool,
 }
 
 impl TieredStats {

@@ -128,7 +128,9 @@ fn a_cluster_changes_nothing_in_a_topic_that_another_has_taken_over() {
         orders.produce(7..13).await;
         assert_eq!(delete_records(&cluster, 1, 4).await, 0);
         orders
-            .until("the leader is fenced", || orders.has_error("another owner"))
+            .until("the leader is fenced", || {
+                orders.has_error("another cluster has taken")
+            })
             .await;
         assert_eq!(orders.log(1).view().local_start(), 6);
         delete_topic(&cluster, TOPIC).await;

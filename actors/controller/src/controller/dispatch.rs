@@ -116,6 +116,10 @@ pub(super) fn decide(
         } => {
             Outcome::ProducerIds(decisions.allocate_producer_ids(draft, broker_id, broker_epoch)?)
         }
+        Command::SetRemoteWriter { topic_id, writer } => {
+            Decisions::set_remote_writer(draft, topic_id, writer)?;
+            Outcome::Done
+        }
         Command::FinishRemoteDeletion { topic_id, owner } => {
             Decisions::finish_remote_deletion(draft, topic_id, owner);
             Outcome::Done

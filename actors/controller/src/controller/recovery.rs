@@ -4,14 +4,16 @@
 //! ordinary comparison of logs elects the leaders. Counters skip the values that the lost voters may have issued.
 
 use odeon_kernel::Rng;
+use odeon_kernel::sim::{Bug, is_planted};
 use odeon_metadata::{MetadataImage, MetadataRecord, NO_LEADER};
 use odeon_schema::metadata::register_broker_record::BrokerFeature;
 use odeon_schema::metadata::{PartitionRecord, ProducerIdsRecord};
 
 use super::LOG_REPORTS_FEATURE;
+use super::state::give_up_writing;
 
 /// More changes of one partition than a copy can lack. Clients ignore a leader with an epoch below one they have seen.
-const EPOCH_GAP: i32 = 1_000_000;
+pub const EPOCH_GAP: i32 = 1_000_000;
 
 /// Returns the first image of the cluster `cluster_id`, or `None` if a counter would overflow.
 pub fn recovered_image(
@@ -40,6 +42,12 @@ pub fn recovered_image(
             _ => {}
         }
         image.apply(&record);
+    }
+    // The original cluster may still run on the same store.
+    if !is_planted(Bug::RecoveredWriter) {
+        for record in give_up_writing(&image) {
+            image.apply(&record.into());
+        }
     }
     // The gap is random, because the same backup can be recovered more than once.
     let gap = (1 << 32) + i64::try_from(rng.below(1 << 38)).ok()?;

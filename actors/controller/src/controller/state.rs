@@ -73,8 +73,9 @@ mod topics;
 
 pub use cluster::PRODUCER_ID_BLOCK;
 pub use names::{check_topic_name, topic_name_problem};
-pub use tiering::owner_of;
+pub(super) use tiering::give_up_writing;
 pub use tiering::remote_deletions;
+pub use tiering::{owner_of, writer_of};
 pub use topics::MAX_PARTITIONS_PER_REQUEST;
 
 use sessions::Sessions;
@@ -206,10 +207,30 @@ impl Draft {
         }
     }
 
-    fn push(&mut self, record: impl Into<MetadataRecord>) {
+    pub(super) fn push(&mut self, record: impl Into<MetadataRecord>) {
         let record = record.into();
+        // Stored metadata may already have a leader outside its ISR.
+        let held = self.is_leader_in_isr(&record);
         ReplicatedState::apply(&mut self.image, &record);
+        assert!(
+            !held || self.is_leader_in_isr(&record),
+            "a partition's leader would be outside its ISR after {record:?}"
+        );
         self.records.push(record);
+    }
+
+    /// Returns false if the record is about a partition whose leader is not in its ISR.
+    fn is_leader_in_isr(&self, record: &MetadataRecord) -> bool {
+        let partition = match record {
+            MetadataRecord::Partition(new) => {
+                self.image.partition_by_id(new.topic_id, new.partition_id)
+            }
+            MetadataRecord::PartitionChange(change) => self
+                .image
+                .partition_by_id(change.topic_id, change.partition_id),
+            _ => None,
+        };
+        partition.is_none_or(|one| !one.has_leader() || one.isr.contains(&one.leader))
     }
 
     /// Merges a draft that was started from this draft's image.

@@ -121,6 +121,11 @@ pub(super) enum Command {
         topic_id: Uuid,
         owner: Uuid,
     },
+    /// Record that the cluster has taken a tiered topic's objects over with this token.
+    SetRemoteWriter {
+        topic_id: Uuid,
+        writer: Uuid,
+    },
 }
 
 /// The result of a command. `dispatch::decide` maps each command to its variant.
@@ -162,6 +167,7 @@ impl Command {
             Self::RegisterBroker(_)
             | Self::RegisterController { .. }
             | Self::FinishRemoteDeletion { .. }
+            | Self::SetRemoteWriter { .. }
             | Self::BrokerHeartbeat(_)
             | Self::BrokerDied { .. }
             | Self::AlterPartition(_)

@@ -64,6 +64,12 @@ pub enum Bug {
     EarlyTombstoneRemoval,
     /// Local retention removes a segment of a tiered topic before its upload is committed.
     EarlyLocalDeletion,
+    /// A leader takes remote segments for its own if their leader epochs match, without comparing their contents.
+    TrustedManifest,
+    /// A recovered cluster writes to the store of the cluster that it was copied from.
+    RecoveredWriter,
+    /// Total retention stops while the store fails.
+    OutageStopsRetention,
     /// A share partition confirms an acknowledgement before the coordinator has stored it.
     EarlyShareAcknowledgement,
 }

@@ -266,6 +266,7 @@ impl LogManager {
         let home = Home { place, dir };
         let log = Log::assemble(partition.clone(), topic_id, home, clock, config, recovered);
         log.load_provenance(&self.rng);
+        log.shared.load_anchors();
         log
     }
 

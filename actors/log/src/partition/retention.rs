@@ -95,6 +95,7 @@ impl LogWriter {
         now: Duration,
     ) -> Result<Retained> {
         let shared = &*self.shared;
+        shared.save_anchors()?;
         let mut done = Retained {
             log_start: shared.view.log_start(),
             ..Retained::default()
@@ -257,6 +258,7 @@ impl LogWriter {
         let is_due = core.deletions.iter().any(|deletion| deletion.due <= now);
         Ok(is_due
             || core.reserves_in_vain()
+            || self.shared.head.anchors.needs_saving()
             || self.shared.is_roll_due(now_ms)?
             || count_due(&self.shared, now_ms, high_watermark)? > 0)
     }
@@ -322,6 +324,7 @@ impl LogReader {
         shared.check_usable().is_ok()
             && matches!(count_due(shared, now_ms, Offset::MAX), Ok(0))
             && matches!(shared.is_roll_due(now_ms), Ok(false))
+            && !shared.head.anchors.needs_saving()
             && is_settled
     }
 }

@@ -23,19 +23,21 @@ use crate::file_io::files::remove_if_there;
 use crate::format::epoch_cache::EpochEntry;
 use crate::format::head::{LOG_HEAD, LogHead};
 use crate::format::producer_snapshot;
+use crate::partition::anchors::{Anchor, Anchors};
 use crate::partition::log::{Log, LogView};
 use crate::partition::reader::{LogRead, LogReader, Source, Wanted};
 use crate::partition::recovery::{producers_at, restore_snapshot};
 use crate::partition::shared::Shared;
 use crate::partition::writer::LogWriter;
 
-/// The state of a log's head file.
+/// The state of a log's head file and its anchors.
 #[derive(Debug, Default)]
 pub(crate) struct HeadFile {
     /// Held while the file changes. It is taken under the log's `core` lock, which may be released first.
     pub(crate) writing: Mutex<()>,
     /// The owner in the file, if there is a file.
     pub(crate) owner: Mutex<Option<Uuid>>,
+    pub(crate) anchors: Anchors,
 }
 
 /// A local segment that receives no more appends.
@@ -49,6 +51,9 @@ pub struct ClosedSegment {
     pub size_bytes: u64,
     /// The time from which its retention counts, in milliseconds since the Unix epoch.
     pub newest_ms: i64,
+    /// Whether both that time and its last append are longer ago than `retention.ms`. All earlier records were then
+    /// appended that long ago too, whatever their timestamps.
+    pub is_aged_out: bool,
 }
 
 impl LogView {
@@ -64,12 +69,16 @@ impl LogView {
 }
 
 impl Log {
-    /// Notes that a committed manifest of `owner` has this log's records up to `end`. Returns whether the tiered end
-    /// changed. Does no I/O.
-    pub fn set_tiered_end(&self, owner: Uuid, end: Offset) -> bool {
+    /// Notes that a committed manifest of `owner` has this log's records up to `end`, the last of them in the segment
+    /// `segment_id`. Returns whether that is news. Does no I/O.
+    pub fn set_tiered_end(&self, owner: Uuid, end: Offset, segment_id: Option<u64>) -> bool {
+        if self.shared.owner() != Some(owner) {
+            return false;
+        }
         let end = end.min(self.view().log_end());
-        self.shared.owner() == Some(owner)
-            && self.view().tiered_end.swap(end, Ordering::AcqRel) != end
+        let add = |segment_id| self.shared.head.anchors.add(Anchor { segment_id, end });
+        let is_new = segment_id.is_some_and(add);
+        self.view().tiered_end.swap(end, Ordering::AcqRel) != end || is_new
     }
 }
 
@@ -121,11 +130,15 @@ impl LogReader {
                     true => now_ms.saturating_sub(pair[0].modified_ms()?),
                     false => config.retention_ms,
                 };
+                let newest_ms = pair[0].newest_ms(now_ms, limit_ms, &config)?;
+                let is_old =
+                    |ms: i64| (0..now_ms.saturating_sub(ms)).contains(&config.retention_ms);
                 closed.push(ClosedSegment {
                     base_offset: pair[0].base_offset,
                     end_offset: pair[1].base_offset,
                     size_bytes: pair[0].size(),
-                    newest_ms: pair[0].newest_ms(now_ms, limit_ms, &config)?,
+                    newest_ms,
+                    is_aged_out: is_old(newest_ms) && is_old(pair[0].modified_ms()?),
                 });
             }
             Ok(closed)

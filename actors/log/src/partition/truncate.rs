@@ -169,6 +169,7 @@ impl LogWriter {
         view.recovery_point.fetch_min(end, Ordering::AcqRel);
         view.high_watermark.fetch_min(end, Ordering::AcqRel);
         write(&shared.epochs).truncate_end(end);
+        shared.lower_anchors(end)?;
         drop_snapshots(shared, |offset| offset > end)?;
         core.reserve.release_active();
         // A sync in progress will publish nothing, and this one covers what it would have.
@@ -200,6 +201,7 @@ impl LogWriter {
             // Reading the remaining batches may have found more.
             shared.reset_damage();
         }
+        shared.assert_order(core);
         Ok(end)
     }
 
@@ -299,6 +301,7 @@ impl LogWriter {
         let is_tiered =
             head.is_some() || shared.owner().is_some() || lock(&shared.head.owner).is_some();
         shared.dir().checkpoints.lower(&shared.partition, 0)?;
+        shared.lower_anchors(0)?;
         let removed = shared.segments();
         shared.change_segments(Vec::clear);
         // A tiered log loses its first segment last, or recovery would take a later one for the log start.

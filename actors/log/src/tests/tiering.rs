@@ -50,7 +50,7 @@ fn filled() -> (Two, Log, LogWriter) {
 }
 
 fn evict(writer: &mut LogWriter, tiered_end: i64) {
-    writer.log().set_tiered_end(OWNER, tiered_end);
+    writer.log().set_tiered_end(OWNER, tiered_end, None);
     writer.upkeep(clock().now_ms(), Duration::ZERO, 40).unwrap();
 }
 
@@ -135,7 +135,7 @@ fn version(disk: &SimDisk, dir: &Path) -> String {
 #[test]
 fn local_retention_stops_at_the_tiered_end_and_keeps_the_log_start() {
     let (two, log, mut writer) = filled();
-    assert!(!log.set_tiered_end(Uuid::ONE, 40), "another owner");
+    assert!(!log.set_tiered_end(Uuid::ONE, 40, None), "another owner");
     writer.upkeep(clock().now_ms(), Duration::ZERO, 40).unwrap();
     assert_eq!(offsets(&log), [0, 0, 40]);
     assert_eq!(version(&two.disk, Path::new("/a")), "version=1");
@@ -229,6 +229,26 @@ fn a_truncation_below_the_local_start_returns_to_the_log_start() {
 }
 
 #[test]
+fn anchors_survive_restarts_and_moves_and_never_end_after_the_log() {
+    let (two, log, mut writer) = filled();
+    let stored = || {
+        let anchors = reload(&two.disk).1.reader().anchors().into_iter();
+        anchors
+            .map(|one| (one.segment_id, one.end))
+            .collect::<Vec<_>>()
+    };
+    assert!(log.set_tiered_end(OWNER, 10, Some(7)) && !log.set_tiered_end(OWNER, 10, Some(7)));
+    evict(&mut writer, 10);
+    log.set_tiered_end(OWNER, 50, Some(8));
+    writer.truncate_to(30).unwrap();
+    assert_eq!(stored(), [(7, 10), (8, 30)]);
+    two.begin();
+    two.finish();
+    evict(&mut writer, 10);
+    assert_eq!(stored(), [(7, 10), (8, 30)]);
+}
+
+#[test]
 fn a_move_carries_the_head_through_local_retention_and_power_loss() {
     let (two, log, mut writer) = filled();
     two.begin();
@@ -305,7 +325,7 @@ fn a_missing_or_corrupt_file_is_rebuilt_or_reported_and_the_store_repairs_it() {
                 log.damage().is_some(),
                 path == Path::new(HEAD) || entry.name.ends_with(".log")
             );
-            log.set_tiered_end(OWNER, 30);
+            log.set_tiered_end(OWNER, 30, None);
             log.take_lease(lease(4))
                 .unwrap()
                 .evict_damage(Duration::ZERO)

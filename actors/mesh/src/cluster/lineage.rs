@@ -40,7 +40,8 @@ pub(super) fn is_unrelated(own: &str, other: &str) -> bool {
     differ && !is_successor(own, other) && !is_successor(other, own)
 }
 
-fn is_recovered(id: &str) -> bool {
+/// Returns whether `id` is a [`successor_id`] of any cluster.
+pub fn is_recovered(id: &str) -> bool {
     let digits = id.get(MARKER.len()..PREFIX_BYTES);
     id.starts_with(MARKER)
         && digits.is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()))

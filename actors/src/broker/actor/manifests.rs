@@ -1,6 +1,6 @@
 //! Loads the manifest for a new leader whose log may lack tiered records.
 //!
-//! Such a leader starts only after it has fenced its predecessors in the store, or it could reuse offsets that the
+//! Such a leader starts only after it has compared its log with the store, or it could reuse offsets that the
 //! store has. The loads run in the background, so a store that is down delays no other partition.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,9 @@ use odeon_model::{LeaderEpoch, PartitionId, TopicId, Uuid};
 use ractor::ActorRef;
 
 use super::{Action, BrokerArguments, BrokerMsg, ReplicaError, Which};
+use crate::controller::{EPOCH_GAP, writer_of};
 use crate::partition::Archived;
+use crate::tiering::StartingLeader;
 
 const CONCURRENT_LOADS: u64 = 8;
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
@@ -34,7 +36,7 @@ pub(super) struct Manifests {
 #[derive(Debug)]
 struct Load {
     writer: (Uuid, LeaderEpoch),
-    result: Arc<OnceLock<Arc<Archived>>>,
+    result: Arc<OnceLock<Option<Arc<Archived>>>>,
     _task: TaskGuard<()>,
 }
 
@@ -58,13 +60,26 @@ impl Manifests {
         partition: &PartitionImage,
         log: &Log,
     ) -> Result<Option<Arc<Archived>>, ReplicaError> {
-        let Some(tiering) = log
-            .config()
-            .tiering
-            .filter(|_| may_lack_records(log, partition))
-        else {
+        let Some(tiering) = log.config().tiering else {
             return Ok(None);
         };
+        let last_epoch = log.reader().epoch_at(log.view().log_end() - 1);
+        let leader = StartingLeader {
+            topic_id: which.topic_id,
+            log: log.clone(),
+            blocking: arguments.blocking,
+            owner: tiering.owner,
+            writer: writer_of(&arguments.image.get(), tiering.owner),
+            leader_epoch: partition.leader_epoch,
+            is_replicated: partition.replicas.len() > 1,
+            may_have_lost: may_lack_records(log, partition),
+            // The store may have records of epochs that the backup had not reached.
+            predates_recovery: partition.leader_epoch - last_epoch.unwrap_or(0).max(0)
+                > EPOCH_GAP / 2,
+        };
+        if !leader.may_have_lost && !leader.predates_recovery {
+            return Ok(None);
+        }
         let (key, writer) = (
             (which.topic_id, which.partition),
             (tiering.owner, partition.leader_epoch),
@@ -75,7 +90,6 @@ impl Manifests {
                 .result
                 .get()
                 .cloned()
-                .map(Some)
                 .ok_or(ReplicaError::AwaitsManifest);
         }
         let storage = arguments.tiering.clone().ok_or(ReplicaError::NoStore)?;
@@ -93,7 +107,7 @@ impl Manifests {
                 attempt = attempt.saturating_add(1);
                 let delay = backoff.delay(attempt);
                 let slot = slots.acquire(1).await;
-                match storage.fence(key.0, key.1, writer.0, writer.1).await {
+                match Box::pin(storage.prepare(&leader)).await {
                     Ok(archived) => break archived,
                     // The store is still being checked right after a start.
                     Err(error) if delay < MAX_BACKOFF / 10 => {
@@ -108,7 +122,7 @@ impl Manifests {
                 drop(slot);
                 clock.sleep(delay).await;
             };
-            let _ = loaded.set(Arc::new(archived));
+            let _ = loaded.set(archived.map(Arc::new));
             let _ = broker.cast(BrokerMsg::Reconcile);
         });
         loads.insert(

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use odeon_model::config::ConfigMap;
-use odeon_model::{Offset, PartitionId};
+use odeon_model::{LeaderEpoch, Offset, PartitionId};
 use serde::{Deserialize, Serialize};
 
 /// A request to a broker.
@@ -26,6 +26,9 @@ pub struct RestoreOptions {
     pub id: String,
     /// Whether to restore it. Otherwise nothing is changed.
     pub take_over: bool,
+    /// Whether to take over a topic that the cluster has, because a leader has found records that are not its own.
+    #[serde(default)]
+    pub reclaim: bool,
     /// Another name than the stored one.
     pub name: Option<String>,
     /// By default, the stored replication factor, or the number of brokers if that is lower.
@@ -43,6 +46,9 @@ pub struct StoredTopic {
     pub id: String,
     /// Whether the cluster had the topic before the request.
     pub existed: bool,
+    /// Whether the cluster had the topic, but could not write it to the store.
+    #[serde(default)]
+    pub needs_take_over: bool,
     /// Its replication factor in this cluster.
     pub replication_factor: i16,
     /// Its settings in this cluster.
@@ -72,4 +78,13 @@ pub struct StoredPartition {
     pub max_timestamp: Option<i64>,
     /// The offsets of segments whose objects are missing. Reading them fails.
     pub missing: Vec<Range<Offset>>,
+    /// The number of its manifest, which rises with every write.
+    #[serde(default)]
+    pub manifest_number: u64,
+    /// The leader epoch of the last write.
+    #[serde(default)]
+    pub leader_epoch: LeaderEpoch,
+    /// Whether another cluster made that write.
+    #[serde(default)]
+    pub is_foreign: bool,
 }

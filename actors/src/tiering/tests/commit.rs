@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use odeon_kernel::sim::{self, SimClock};
 use odeon_kernel::{Rng, spawn};
 use odeon_model::Uuid;
@@ -104,23 +103,6 @@ fn a_stale_writer_cannot_commit_a_deleted_number_or_revive_a_deleted_topic() {
         delete_topic(&shared, ID, ID).await.unwrap();
         assert!(remote.commit(stale).await.is_err());
         assert!(store.objects().is_empty());
-    });
-}
-
-#[test]
-fn segments_without_a_manifest_are_not_taken_for_an_empty_partition() {
-    simulate(0, |store, remote| async move {
-        store
-            .objects()
-            .insert(remote.log_key(&RemoteSegment::default()), Bytes::new());
-        assert!(
-            remote
-                .fence(ID, 1)
-                .await
-                .unwrap_err()
-                .to_string()
-                .contains("no manifest")
-        );
     });
 }
 

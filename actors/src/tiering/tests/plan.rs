@@ -16,10 +16,12 @@ fn log(local_start: i64, size: i64) -> LocalLog {
         end_offset: pair[1],
         size_bytes: size as u64,
         newest_ms: pair[1] - 1,
+        is_aged_out: false,
     };
     let active_base = bases[bases.len() - 1];
     LocalLog {
         log_start: 0,
+        local_start,
         last_stable_offset: 100,
         high_watermark: 100,
         closed: bases.windows(2).map(segment).collect(),
@@ -61,6 +63,17 @@ proptest! {
             prop_assert!((limit.min(100)..limit + 20).contains(&(100 - log.log_start)), "{}", log.log_start);
         }
     }
+}
+
+#[test]
+fn without_a_manifest_old_timestamps_expire_only_once_their_append_is_old_too() {
+    let (manifest, mut log) = (Manifest::default(), log(50, 10));
+    log.retention_ms = Some(20);
+    assert_eq!(log_start(&manifest, &log, 100), 0);
+    log.closed[0].is_aged_out = true;
+    assert_eq!(log_start(&manifest, &log, 100), 60);
+    log.retention_bytes = Some(20);
+    assert_eq!(log_start(&manifest, &log, 100), 80);
 }
 
 #[test]

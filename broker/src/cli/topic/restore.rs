@@ -21,6 +21,8 @@ use super::{parse_pair, shown};
 use crate::cli::printable::printable;
 use crate::cli::{ClusterArgs, Failure, output};
 
+mod take_over;
+
 const HELP: &str = "\
 Examples:
   odeon topic restore
@@ -28,7 +30,10 @@ Examples:
   odeon topic restore orders --take-over --config retention.ms=2592000000
 
 Start the new cluster with the old one's store settings, and restore before clients connect.
-Restored topics have unlimited retention unless --config sets one.";
+Restored topics have unlimited retention unless --config sets one.
+
+--take-over also resumes the uploads of a topic that this cluster has: after `cluster recover`, a rollback, or another
+cluster's take-over. It keeps this cluster's records, and sets other records in the store aside.";
 const NOT_IN_THE_STORE: &str = "\
 The store does not have:
   - records from each END offset on, so a committed transaction can be incomplete
@@ -53,6 +58,9 @@ pub(in crate::cli) struct RestoreArgs {
     /// Restore the topics. The cluster that wrote them can then no longer upload or delete their objects.
     #[arg(long)]
     take_over: bool,
+    /// Take the topics over even if another cluster is still writing them to the store.
+    #[arg(long, requires = "take_over")]
+    force: bool,
     /// Only show what the store has. This is the default.
     #[arg(long, conflicts_with = "take_over")]
     dry_run: bool,
@@ -72,6 +80,18 @@ pub(in crate::cli) struct RestoreArgs {
     cluster: ClusterArgs,
 }
 
+impl RestoreArgs {
+    fn dry_run_of(&self, id: &str) -> RestoreOptions {
+        RestoreOptions {
+            id: id.to_owned(),
+            name: self.name.clone(),
+            replication_factor: self.replication_factor,
+            configs: self.configs.iter().cloned().collect(),
+            ..RestoreOptions::default()
+        }
+    }
+}
+
 pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
     let admin = args.cluster.connect().await?.admin();
     let listing: Listing = request(&admin, &RestoreRequest::List).await?;
@@ -80,6 +100,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
         return Err(Failure::usage("--as requires exactly one topic"));
     }
     let (mut results, mut failure) = (Vec::new(), None);
+    let reclaimed = Box::pin(take_over::prepare(&admin, &args, &selected)).await?;
     for (number, (name, id)) in (1..).zip(&selected) {
         let bar = output::spinner();
         bar.set_message(format!(
@@ -87,7 +108,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
             printable(name),
             selected.len()
         ));
-        let result = restore(&admin, &args, id, &bar).await;
+        let result = restore(&admin, &args, id, reclaimed.contains(id), &bar).await;
         bar.finish_and_clear();
         match result {
             Ok((topic, failures)) => {
@@ -105,7 +126,9 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
     if args.json {
         output::json(&results.into())?;
     } else if !results.is_empty() {
-        output::line(NOT_IN_THE_STORE)?;
+        if results.iter().any(|topic| topic["existed"] == false) {
+            output::line(NOT_IN_THE_STORE)?;
+        }
         if args.dry_run || !args.take_over {
             output::line(
                 "Nothing was changed. Stop the old cluster, and add --take-over to restore.",
@@ -170,18 +193,19 @@ async fn restore(
     admin: &Admin,
     args: &RestoreArgs,
     id: &str,
+    reclaim: bool,
     bar: &indicatif::ProgressBar,
 ) -> Result<(StoredTopic, Vec<Failure>), Failure> {
     let options = RestoreOptions {
-        id: id.to_owned(),
         take_over: args.take_over,
-        name: args.name.clone(),
-        replication_factor: args.replication_factor,
-        configs: args.configs.iter().cloned().collect(),
+        reclaim,
+        ..args.dry_run_of(id)
     };
     let mut topic: StoredTopic = request(admin, &RestoreRequest::Restore(options)).await?;
     let mut failures = Vec::new();
-    if args.take_over {
+    if args.take_over && topic.needs_take_over {
+        Box::pin(take_over::finish(admin, args, &mut topic)).await?;
+    } else if args.take_over {
         Box::pin(until_served(
             admin,
             &topic,
@@ -272,6 +296,10 @@ async fn commit(
 
 fn print(topic: &StoredTopic, take_over: bool) -> Result<(), Failure> {
     let state = match (topic.existed, take_over) {
+        (true, true) if topic.needs_take_over => "taken over",
+        (true, false) if topic.needs_take_over => {
+            "in this cluster, but not uploaded until it is taken over"
+        }
         (true, _) => "already in this cluster",
         (false, true) => "restored",
         (false, false) => "can be restored",

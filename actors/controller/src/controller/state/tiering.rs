@@ -2,19 +2,25 @@
 //!
 //! A topic has an owner exactly while it is tiered, and only a restore chooses it. The metadata entry that removes an
 //! owner also records the deletion of its objects. The topic id cannot be tiered again until that has finished.
+//!
+//! The owner is also the *writer token*, which the topic's manifests must have, until the cluster is recovered or takes
+//! the topic over. A recovered cluster is a copy with the same owners, so it has no token and only reads.
 
 use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage, TIERING_VERSION_FEATURE};
 use odeon_model::config::{ConfigMap, REMOTE_OWNER};
 use odeon_model::{ErrorCode, TopicId, Uuid};
-use odeon_schema::metadata::ConfigRecord;
+use odeon_schema::metadata::{ConfigRecord, PartitionChangeRecord};
 
 use super::{Decisions, Draft};
 use crate::controller::message::Refusal;
 
 /// The config resource that maps topic ids to owners. It is no legal topic name, so clients cannot read or change it.
 const DELETIONS: &str = "odeon:remote-deletions";
+/// The config resource that maps owners to their writer tokens, where those differ.
+const WRITERS: &str = "odeon:remote-writers";
+const READ_ONLY: &str = "none";
 
-/// Returns the ids and owners of the topics whose objects in the remote store must be deleted.
+/// Returns the ids and writer tokens of the topics whose objects in the remote store must be deleted.
 pub fn remote_deletions(image: &MetadataImage) -> Vec<(TopicId, Uuid)> {
     let pending = image.config_map(&ConfigResource::topic(DELETIONS));
     let parse = |(id, owner): (String, String)| Some((id.parse().ok()?, owner.parse().ok()?));
@@ -27,21 +33,47 @@ pub fn owner_of(image: &MetadataImage, topic: &str) -> Option<Uuid> {
     owner.parse().ok()
 }
 
-fn set_deletion(draft: &mut Draft, topic_id: TopicId, owner: Option<String>) {
-    draft.push(ConfigRecord {
-        resource_type: ConfigResourceType::Topic.code(),
-        resource_name: DELETIONS.to_owned(),
-        name: topic_id.to_string(),
-        value: owner,
-        ..Default::default()
-    });
+/// Returns the writer token of the topic with this owner, or `None` if the cluster must not change its objects.
+pub fn writer_of(image: &MetadataImage, owner: Uuid) -> Option<Uuid> {
+    let token = image.config_value(&ConfigResource::topic(WRITERS), &owner.to_string());
+    token.map_or(Some(owner), |token| token.parse().ok())
 }
 
-/// Records that a topic's objects must be deleted, if it is tiered. Call it before the topic or its owner is removed.
+fn entry(resource: &str, key: Uuid, value: Option<String>) -> ConfigRecord {
+    ConfigRecord {
+        resource_type: ConfigResourceType::Topic.code(),
+        resource_name: resource.to_owned(),
+        name: key.to_string(),
+        value,
+        ..Default::default()
+    }
+}
+
+/// Returns the records that keep a recovered cluster from changing the store, also by a pending deletion.
+pub(in crate::controller) fn give_up_writing(image: &MetadataImage) -> Vec<ConfigRecord> {
+    let owners = image
+        .topics()
+        .filter_map(|topic| owner_of(image, &topic.name));
+    let deletions = remote_deletions(image).into_iter();
+    owners
+        .map(|owner| entry(WRITERS, owner, Some(READ_ONLY.to_owned())))
+        .chain(deletions.map(|(topic_id, _)| entry(DELETIONS, topic_id, None)))
+        .collect()
+}
+
+/// Records that a topic's objects must be deleted, if it is tiered and not read-only. Call it before the topic or its
+/// owner is removed.
 pub(super) fn delete_objects(draft: &mut Draft, topic: &str) {
     let topic_id = draft.image.topic(topic).map(|topic| topic.id);
-    if let Some((topic_id, owner)) = topic_id.zip(owner_of(&draft.image, topic)) {
-        set_deletion(draft, topic_id, Some(owner.to_string()));
+    let Some((topic_id, owner)) = topic_id.zip(owner_of(&draft.image, topic)) else {
+        return;
+    };
+    let writer = writer_of(&draft.image, owner);
+    if let Some(writer) = writer {
+        draft.push(entry(DELETIONS, topic_id, Some(writer.to_string())));
+    }
+    if writer != Some(owner) {
+        draft.push(entry(WRITERS, owner, None));
     }
 }
 
@@ -90,6 +122,32 @@ impl Decisions {
         Ok(())
     }
 
+    /// Gives a tiered topic a new writer token, and its leaders new epochs, so that each compares its log with the store.
+    pub(in crate::controller) fn set_remote_writer(
+        draft: &mut Draft,
+        topic_id: TopicId,
+        writer: Uuid,
+    ) -> Result<(), Refusal> {
+        let topic = draft.image.topic_by_id(topic_id).cloned();
+        let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
+        let owner = owner_of(&draft.image, &topic.name);
+        let owner = owner
+            .ok_or_else(|| Refusal::new(ErrorCode::InvalidConfig, "The topic is not tiered."))?;
+        if writer_of(&draft.image, owner) == Some(writer) {
+            return Ok(());
+        }
+        draft.push(entry(WRITERS, owner, Some(writer.to_string())));
+        for (index, partition) in topic.partitions.iter().filter(|(_, one)| one.has_leader()) {
+            draft.push(PartitionChangeRecord {
+                topic_id,
+                partition_id: *index,
+                leader: partition.leader,
+                ..Default::default()
+            });
+        }
+        Ok(())
+    }
+
     /// Removes the record of a deletion whose objects are gone.
     pub(in crate::controller) fn finish_remote_deletion(
         draft: &mut Draft,
@@ -97,7 +155,7 @@ impl Decisions {
         owner: Uuid,
     ) {
         if remote_deletions(&draft.image).contains(&(topic_id, owner)) {
-            set_deletion(draft, topic_id, None);
+            draft.push(entry(DELETIONS, topic_id, None));
         }
     }
 }

@@ -11,7 +11,7 @@ use odeon_kernel::{Blocking, SharedClock, Watch, spawn};
 use odeon_log::{Lease, Log, LogError, LogWriter, Origin};
 use odeon_metadata::MetadataImage;
 use odeon_model::config::{Durability, TopicConfig};
-use odeon_model::{LeaderEpoch, NodeId, Offset, Uuid};
+use odeon_model::{LeaderEpoch, NodeId, Offset};
 use odeon_records::PreparedBatch;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
@@ -22,7 +22,7 @@ use crate::partition::batching::Batcher;
 use crate::partition::newest::Settings;
 use crate::partition::replication::Key;
 use crate::partition::replication::fetcher::{FetcherHandle, Reporting};
-use crate::partition::replication::wire::{Outcome, Part, Position};
+use crate::partition::replication::wire::{Outcome, Part, Position, TieredEnd};
 use crate::partition::syncing::IoEvent;
 use crate::partition::view::PartitionView;
 use crate::partition::write_behind::WriteBehind;
@@ -86,7 +86,7 @@ pub(super) struct Following {
     /// The leader has asked for a sync up to this offset.
     sync_to: Offset,
     /// The owner and the tiered end that the leader last reported.
-    tiered: Option<(Uuid, Offset)>,
+    tiered: Option<TieredEnd>,
     /// Whether the log start offset is being saved.
     is_saving_start: bool,
     maintenance_running: bool,
@@ -385,7 +385,7 @@ impl Following {
     /// Applies local retention if the tiered end has moved. The topic's settings may arrive after the leader's report.
     fn apply_tiered_end(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
         match self.tiered {
-            Some((owner, end)) if self.arguments.log.set_tiered_end(owner, end) => {
+            Some((owner, end, id)) if self.arguments.log.set_tiered_end(owner, end, id) => {
                 self.maintain(myself)
             }
             _ => Ok(()),

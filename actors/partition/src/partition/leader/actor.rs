@@ -306,7 +306,7 @@ impl Actor for PartitionLeader {
                 state.skip_corruption(&myself).await?;
                 state.check_isr(&myself);
             }
-            LeaderMsg::TieredEnd(owner, end) => state.set_tiered_end(&myself, owner, end).await?,
+            LeaderMsg::TieredEnd(end) => state.set_tiered_end(&myself, end).await?,
             LeaderMsg::Maintain => state.maintain(&myself)?,
             LeaderMsg::Status(reply) => {
                 let _ = reply.send(state.status());

@@ -105,8 +105,10 @@ impl LeaderHandle {
     }
 
     /// Reports that a committed manifest of `owner` has the log up to `end`. A restart of the leader loses the message.
-    pub fn set_tiered_end(&self, owner: Uuid, end: Offset) {
-        let _ = self.slot.cast(LeaderMsg::TieredEnd(owner, end));
+    pub fn set_tiered_end(&self, owner: Uuid, end: Offset, segment_id: Option<u64>) {
+        let _ = self
+            .slot
+            .cast(LeaderMsg::TieredEnd((owner, end, segment_id)));
     }
 
     /// Requests log maintenance.

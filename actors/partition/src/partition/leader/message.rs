@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use odeon_log::ProducerStates;
 use odeon_model::config::TopicConfig;
-use odeon_model::{ErrorCode, NodeId, Offset, Uuid};
+use odeon_model::{ErrorCode, NodeId, Offset};
 use odeon_records::PreparedBatch;
 use tokio::sync::oneshot;
 
@@ -12,6 +12,7 @@ use super::replicas::Report;
 use crate::partition::batching::Ticket;
 use crate::partition::guards::Guard;
 use crate::partition::isr::Altered;
+use crate::partition::replication::wire::TieredEnd;
 use crate::partition::syncing::IoEvent;
 
 /// What a producer waits for.
@@ -139,8 +140,8 @@ pub(super) enum LeaderMsg {
     Altered(i32, Altered),
     /// Check the log for corruption, and whether the ISR should change.
     CheckIsr,
-    /// A committed manifest of this owner has the log up to this offset.
-    TieredEnd(Uuid, Offset),
+    /// A committed manifest has the log up to an offset.
+    TieredEnd(TieredEnd),
     /// Run log maintenance: roll segments, apply retention and release preallocated space.
     Maintain,
     Status(oneshot::Sender<LeaderStatus>),

@@ -10,7 +10,7 @@ use odeon_log::Provenance;
 use odeon_model::{LeaderEpoch, Offset, Uuid};
 
 use super::Key;
-use super::wire::{Outcome, Part, Position};
+use super::wire::{Outcome, Part, Position, TieredEnd};
 
 /// An upper bound for the parts that a follower can have left unacknowledged.
 const MAX_UNACKNOWLEDGED: u32 = 1 << 16;
@@ -62,7 +62,7 @@ pub(super) struct Follower {
     /// The offset up to which it was last asked to sync.
     pub(super) sent_sync_to: Offset,
     /// The owner and the tiered end that it last received.
-    pub(super) sent_tiered: Option<(Uuid, Offset)>,
+    pub(super) sent_tiered: Option<TieredEnd>,
 }
 
 /// A leader's log, as a follower may see it.
@@ -87,14 +87,16 @@ pub(super) struct Leader {
 pub(super) struct Tiers {
     pub(super) owner: Uuid,
     pub(super) local_start: Offset,
-    pub(super) tiered_end: Option<Offset>,
+    /// With the id of the segment that ends there.
+    pub(super) tiered_end: Option<(Offset, Option<u64>)>,
     /// The offset at which a new replica starts, unless it copies the whole log.
     pub(super) tail_start: Option<Offset>,
 }
 
 impl Leader {
-    fn tiered(&self) -> Option<(Uuid, Offset)> {
-        Some((self.tiers?.owner, self.tiers?.tiered_end?))
+    fn tiered(&self) -> Option<TieredEnd> {
+        let (end, segment_id) = self.tiers?.tiered_end?;
+        Some((self.tiers?.owner, end, segment_id))
     }
 }
 

@@ -178,7 +178,7 @@ fn the_largest_response_head_fits_its_limit() {
             removal_id: i64::MIN,
             imported_to: max - 3,
         },
-        tiered: Some((Uuid([255; 16]), max)),
+        tiered: Some((Uuid([255; 16]), max, Some(u64::MAX))),
         number: u32::MAX,
         after: (max, u32::MAX),
         records: bytes::Bytes::new(),

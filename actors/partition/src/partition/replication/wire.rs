@@ -23,7 +23,7 @@ pub(super) const MAX_CHANGES: usize = 3_000;
 /// The maximum size of the records in one response. A larger batch is sent in pieces.
 pub(super) const REPLY_BYTES: usize = 256 * 1024;
 /// The maximum number of parts in one response.
-pub(super) const MAX_PARTS: usize = 1_800;
+pub(super) const MAX_PARTS: usize = 1_700;
 
 /// A follower's position. A request contains only those that changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,6 +124,8 @@ pub(super) struct Head {
     pub(super) imported_to: Offset,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) tiered: Option<(Uuid, Offset)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) anchor: Option<u64>,
     pub(super) number: u32,
     pub(super) after: (Offset, u32),
     /// The size of its records, which follow the head.
@@ -135,6 +137,9 @@ pub(super) struct Head {
 fn is_zero(offset: &Offset) -> bool {
     *offset == 0
 }
+
+/// A manifest's owner, the tiered end, and the id of the remote segment that ends there if the leader has it.
+pub(crate) type TieredEnd = (Uuid, Offset, Option<u64>);
 
 /// A partition's part of a response, with its records.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,7 +161,7 @@ pub(crate) struct Part {
     /// The provenance of the leader's log when `records` were read.
     pub provenance: Provenance,
     /// The manifest's owner and the tiered end, if the leader knows them.
-    pub tiered: Option<(Uuid, Offset)>,
+    pub tiered: Option<TieredEnd>,
     /// The part's sequence number, which the follower returns in [`Position::heard`].
     pub number: u32,
     /// The position that the records continue: the follower's log end, and its bytes of the batch there.
@@ -195,7 +200,8 @@ impl FetchResponse {
             removed_to: part.provenance.removed_to,
             removal_id: part.provenance.removal_id,
             imported_to: part.provenance.imported_to,
-            tiered: part.tiered,
+            tiered: part.tiered.map(|(owner, end, _)| (owner, end)),
+            anchor: part.tiered.and_then(|(_, _, segment_id)| segment_id),
             number: part.number,
             after: part.after,
             bytes: u32::try_from(part.records.len()).unwrap_or(u32::MAX),
@@ -245,7 +251,7 @@ impl FetchResponse {
                     removal_id: head.removal_id,
                     imported_to: head.imported_to,
                 },
-                tiered: head.tiered,
+                tiered: head.tiered.map(|(owner, end)| (owner, end, head.anchor)),
                 number: head.number,
                 after: head.after,
                 records: rest.split_to(len),

@@ -114,6 +114,7 @@ impl Shared {
         *write(&self.segments) = other.shared.segments();
         *write(&self.home) = read(&other.shared.home).clone();
         *lock(&self.head.owner) = *lock(&other.shared.head.owner);
+        self.head.anchors.is_unsaved.store(true, Ordering::Release);
         let head_end = other.view().head_end.load(Ordering::Acquire);
         self.view.head_end.store(head_end, Ordering::Release);
         self.turn();

@@ -3,11 +3,11 @@
 //! Every step of the recovery depends only on the log and the manifest, so it can be repeated after a crash.
 
 use odeon_log::{AbortedTxn, LogError, LogHead, LogWriter, Origin, Provenance};
-use odeon_model::{Offset, Uuid};
 use odeon_records::{ControlRecord, control_batch};
 use ractor::{ActorProcessingErr, ActorRef};
 
 use super::{LeaderArguments, LeaderMsg, Leading};
+use crate::partition::replication::wire::TieredEnd;
 
 /// A partition's state at its tiered end, from a manifest that no earlier leader can change any more.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,6 +16,8 @@ pub struct Archived {
     pub head: LogHead,
     /// The aborted transactions that overlap the last tiered segment.
     pub aborted: Vec<AbortedTxn>,
+    /// The id of that segment.
+    pub segment_id: Option<u64>,
 }
 
 /// Makes the log continue the manifest, if the leader has one. To be called before its epoch begins.
@@ -33,13 +35,14 @@ pub(super) async fn recover(
     };
     let (mut writer, now) = (writer.clone(), arguments.clock.monotonic());
     let recover = move || {
-        continue_manifest(&mut writer, &archived.head)?;
+        continue_manifest(&mut writer, &archived)?;
         writer.evict_damage(now)
     };
     arguments.blocking.run(recover).await
 }
 
-fn continue_manifest(writer: &mut LogWriter, head: &LogHead) -> Result<(), LogError> {
+fn continue_manifest(writer: &mut LogWriter, archived: &Archived) -> Result<(), LogError> {
+    let head = &archived.head;
     let log = writer.log();
     let (log_end, tiered_end) = (log.view().log_end(), head.local_start);
     if !log.reader().continues(&head.epochs, tiered_end)
@@ -65,7 +68,7 @@ fn continue_manifest(writer: &mut LogWriter, head: &LogHead) -> Result<(), LogEr
     }
     writer.delete_records(head.log_start, tiered_end)?;
     log.view().set_high_watermark(tiered_end);
-    log.set_tiered_end(head.owner, tiered_end);
+    log.set_tiered_end(head.owner, tiered_end, archived.segment_id);
     Ok(())
 }
 
@@ -112,10 +115,9 @@ impl Leading {
     pub(super) async fn set_tiered_end(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
-        owner: Uuid,
-        end: Offset,
+        (owner, end, segment_id): TieredEnd,
     ) -> Result<(), LogError> {
-        if !self.arguments.log.set_tiered_end(owner, end) {
+        if !self.arguments.log.set_tiered_end(owner, end, segment_id) {
             return Ok(());
         }
         self.arguments.view.publish_log_end();

@@ -206,7 +206,7 @@ fn leader(view: &PartitionView, last_epoch: LeaderEpoch) -> Leader {
         tiers: view.reader.tiering().map(|tiering| Tiers {
             owner: tiering.owner,
             local_start: view.reader.view().local_start(),
-            tiered_end: view.reader.view().tiered_end(),
+            tiered_end: view.reader.anchored_end(),
             tail_start: view.reader.tail_start(),
         }),
     }
