@@ -4,15 +4,18 @@
 
 use std::io::ErrorKind;
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use bytes::Bytes;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
+use object_store::{
+    Error, GetOptions, GetResultPayload, ObjectStore, ObjectStoreExt, PutMode, PutPayload,
+};
 use odeon_actors::tiering::StoreError;
 use odeon_connect_s3::Bucket;
-use odeon_kernel::{Disk, RealDisk};
+use odeon_kernel::{Blocking, Disk, RealDisk};
 use tokio::sync::mpsc;
 
 use super::{ROOT, settings};
@@ -108,8 +111,18 @@ impl Backend {
 
     pub(super) async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         let (client, path) = self.open(key)?;
-        let read = client.get_range(&path, range).await;
-        read.map_err(|error| self.error("s3:GetObject", key, &path, &error))
+        let explain = |error: Error| self.error("s3:GetObject", key, &path, &error);
+        let options = GetOptions::new().with_range(Some(range));
+        let object = client.get_opts(&path, options).await.map_err(explain)?;
+        let GetResultPayload::File(file, _) = object.payload else {
+            return object.bytes().await.map_err(explain);
+        };
+        // `object_store` would allocate on the blocking thread, and the allocator keeps megabytes for each of those.
+        let Range { start, end } = object.range;
+        let mut bytes = vec![0; (end - start) as usize];
+        let read = move || file.read_exact_at(&mut bytes, start).map(|()| bytes.into());
+        let read = Blocking::Pool.run(read).await;
+        read.map_err(|error| failed(key, error))
     }
 
     pub(super) async fn put(
