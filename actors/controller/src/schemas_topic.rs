@@ -1,9 +1,10 @@
 //! The rules for `_schemas`. They apply only while the built-in registry owns the topic, because another registry may
 //! keep its schemas under the same name.
 
-use odeon_metadata::{ConfigResource, MetadataImage};
-use odeon_model::ErrorCode;
+use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 use odeon_model::config::ConfigMap;
+use odeon_model::{ErrorCode, TopicId};
+use odeon_schema::metadata::ConfigRecord;
 
 use crate::refusal::Refusal;
 
@@ -17,6 +18,28 @@ pub const REQUIRED_CONFIGS: [(&str, &str); 3] = [
     ("odeon.acks.durability", "fsync"),
     ("unclean.leader.election.enable", "false"),
 ];
+
+/// The config resource of [`forgotten_ids`]. It is no legal topic name, so clients cannot read or change it.
+const EVENTS: &str = "odeon:registry";
+const FORGOTTEN_IDS: &str = "forgotten.ids";
+
+/// Names the last event after which records may have schema ids that `_schemas` lacks: its deletion, or the restore of
+/// a tiered topic.
+pub fn forgotten_ids(image: &MetadataImage) -> Option<String> {
+    let event = image.config_value(&ConfigResource::topic(EVENTS), FORGOTTEN_IDS)?;
+    Some(event.to_string())
+}
+
+/// Returns the record that sets [`forgotten_ids`].
+pub(crate) fn forget_ids(event: &str, topic_id: TopicId) -> ConfigRecord {
+    ConfigRecord {
+        resource_type: ConfigResourceType::Topic.code(),
+        resource_name: EVENTS.to_owned(),
+        name: FORGOTTEN_IDS.to_owned(),
+        value: Some(format!("{event} topic {topic_id}")),
+        ..Default::default()
+    }
+}
 
 fn has(configs: &ConfigMap, key: &str, value: &str) -> bool {
     configs

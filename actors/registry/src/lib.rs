@@ -9,11 +9,13 @@
     allow(dead_code, reason = "only a node uses some of the state")
 )]
 
+mod ids;
 mod message;
 #[cfg(feature = "node")]
 mod node;
 mod record;
 mod routes;
+mod saved;
 mod state;
 mod subject;
 #[cfg(test)]
@@ -23,7 +25,7 @@ use std::sync::Mutex;
 
 pub use message::{MAX_REQUEST_BYTES, Request, Response, Right, Rights, Unrestricted};
 #[cfg(feature = "node")]
-pub use node::{Reader, Registry, Statistics};
+pub use node::{Reader, Registry, SavedSchemas, Statistics};
 pub use odeon_formats::client::Transport;
 
 /// A registry without a broker, for tests.

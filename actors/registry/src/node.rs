@@ -6,8 +6,11 @@
 //!   has committed a record that was appended after the request arrived.
 //! - A failure is status 503, never 404.
 
+mod archive;
+mod changes;
 mod leader;
 mod reader;
+mod restore;
 mod validation;
 
 use std::fmt;
@@ -15,13 +18,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use odeon_actors::controller::{InternalTopic, NewTopic};
 use odeon_actors::node::NodeHandle;
-use odeon_actors::schemas_topic::{self, NAME, OWNER, REQUIRED_CONFIGS};
+use odeon_actors::schemas_topic::{self, NAME, OWNER};
 use odeon_kernel::clock::timeout;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{Backoff, View, watch};
-use odeon_model::{ErrorCode, Offset};
+use odeon_model::Offset;
 use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore};
 
 use crate::record::Record;
@@ -29,6 +31,7 @@ use crate::state::State;
 use crate::{Request, Response, Rights, Transport, routes};
 use leader::{Command, Leadership};
 pub use reader::Reader;
+pub use restore::SavedSchemas;
 
 /// How long a request waits for the topic's leader.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -46,6 +49,10 @@ struct Snapshot {
     position: Option<(Leadership, Offset)>,
     /// Why the reader is not following the topic.
     problem: Option<String>,
+    /// The loss that the leader's replica reports.
+    loss: Option<String>,
+    /// Counts the loads of the topic. Within one, the state changes only through appended records.
+    load: u64,
 }
 
 /// A node's schema registry. Cheap to clone.
@@ -67,6 +74,7 @@ struct Shared {
     workers: [Arc<Semaphore>; 2],
     responses: [AtomicU64; 3],
     rejected_batches: AtomicU64,
+    failure: std::sync::Mutex<Option<archive::Failure>>,
 }
 
 /// A registry's metrics.
@@ -108,6 +116,7 @@ impl Registry {
             workers: [2, 2].map(|count| Arc::new(Semaphore::new(count))),
             responses: Default::default(),
             rejected_batches: AtomicU64::new(0),
+            failure: Default::default(),
         }))
     }
 
@@ -225,8 +234,12 @@ impl Registry {
             job.turn = Some(self.0.writing.clone().lock_owned().await);
         }
         let Some((leadership, offset)) = snapshot.position else {
-            return self.create_topic().await;
+            let created = self.create_topic().await?;
+            return Ok(created.err().as_deref().map(unavailable));
         };
+        if let Some(skip) = self.skip(snapshot, None).pending(&snapshot.state) {
+            return self.append(snapshot, &[skip]).await.map(|()| None);
+        }
         let batch = leader::encode(records, node.clock.now_ms())?;
         match leadership
             .call(node, Command::Append { offset, batch })
@@ -328,46 +341,6 @@ impl Registry {
         }
         *confirmed_at = began;
         Ok(())
-    }
-
-    /// Returns a response if the controller rejects the topic.
-    async fn create_topic(&self) -> Result<Option<Response>, String> {
-        let node = &self.0.node;
-        let replication_factor = node.config.offsets.topic_replication_factor;
-        let min_insync = if replication_factor >= 3 { "2" } else { "1" };
-        let configs = [
-            (OWNER, "true"),
-            ("min.insync.replicas", min_insync),
-            ("segment.bytes", "16777216"),
-        ];
-        let configs = configs
-            .into_iter()
-            .chain(REQUIRED_CONFIGS)
-            .map(|(key, value)| (key.into(), value.into()));
-        let topic = InternalTopic {
-            num_partitions: 1,
-            replication_factor,
-            configs: configs.collect(),
-        };
-        let results = node
-            .controller
-            .create_topics(vec![NewTopic::automatic(NAME, Some(topic))], false)
-            .await;
-        let mut results = results
-            .map_err(|error| format!("cannot create {NAME}: {error}"))?
-            .into_iter();
-        let Some(failed) = results
-            .find(|one| ![ErrorCode::None, ErrorCode::TopicAlreadyExists].contains(&one.error))
-        else {
-            return self.catch_up_metadata().await.map(|()| None);
-        };
-        let needs = "an upgraded controller and offsets.topic.replication.factor brokers";
-        let reason = failed
-            .message
-            .unwrap_or_else(|| failed.error.name().to_owned());
-        Ok(Some(unavailable(&format!(
-            "cannot create {NAME}, which needs {needs}: {reason}"
-        ))))
     }
 
     /// Returns a blocking transport for threads outside the node's runtime. It does not keep the node alive.

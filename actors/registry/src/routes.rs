@@ -19,7 +19,9 @@ use crate::state::State;
 use crate::subject;
 
 /// The records of one request, which must fit into a call between nodes.
-const MAX_BATCH_BYTES: usize = 1_000 << 10;
+pub(crate) const MAX_BATCH_BYTES: usize = 1_000 << 10;
+/// One record stores the highest ids of all contexts.
+pub(crate) const MAX_CONTEXTS: usize = 1_000;
 const MAX_SUBJECT_BYTES: usize = 1_024;
 const MAX_CONTEXT_BYTES: usize = 255;
 

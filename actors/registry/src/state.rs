@@ -152,13 +152,13 @@ impl State {
         Ok(())
     }
 
-    fn raise_id(&mut self, context: &str, id: i32) {
+    pub(crate) fn raise_id(&mut self, context: &str, id: i32) {
         if self.highest_ids.get(context) < Some(&id) {
             self.highest_ids.insert(context.to_owned(), id);
         }
     }
 
-    fn insert(&mut self, version: Version) {
+    pub(crate) fn insert(&mut self, version: Version) {
         let (key, version) = (version.key(), Arc::new(version));
         let old = self.versions.insert(key.clone(), version.clone());
         self.remove_from_indexes(&key, old);
@@ -174,7 +174,7 @@ impl State {
         }
     }
 
-    fn remove(&mut self, key: &VersionKey) {
+    pub(crate) fn remove(&mut self, key: &VersionKey) {
         let old = self.versions.remove(key);
         self.remove_from_indexes(key, old);
     }

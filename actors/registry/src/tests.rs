@@ -10,6 +10,8 @@ use crate::routes::decide;
 use crate::state::State;
 use crate::{MemoryRegistry, Request, Right, Rights, Transport, Unrestricted};
 
+mod identity;
+
 /// What Confluent's registry 8.3.1 wrote.
 const CONFLUENT_TOPIC: &str = include_str!("../fixtures/topic.tsv");
 /// Requests with responses that agree with those of Confluent's registry 8.3.1, apart from the values of ids.

@@ -20,6 +20,7 @@ use odeon_records::{BatchBuilder, PreparedBatch};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
+use super::changes::local_loss;
 use crate::record::{self, Kind, Record};
 
 const SERVICE: &str = "schema-registry";
@@ -66,6 +67,9 @@ pub(super) struct Reply {
     pub(super) batches: Bytes,
     /// The offset after `batches`, or `None` if they end inside a large batch.
     pub(super) next: Option<Offset>,
+    /// After a read, the loss that the leader's replica reports.
+    #[serde(default)]
+    pub(super) loss: Option<String>,
 }
 
 pub(super) fn changed() -> String {
@@ -128,6 +132,7 @@ struct Service {
     routing: Arc<RoutingTable>,
     clock: SharedClock,
     blocking: Blocking,
+    loss: Box<dyn Fn() -> Option<String> + Send + Sync>,
     /// The last run of `NOOP` records. They cause no conflicts, or requests for unknown ids could starve writers.
     noops: Mutex<Option<(Leadership, Range<Offset>)>>,
 }
@@ -138,6 +143,7 @@ pub(super) fn serve(node: &NodeHandle) {
         routing: node.routing.clone(),
         clock: node.clock.clone(),
         blocking: node.blocking,
+        loss: Box::new(local_loss(node)),
         noops: Mutex::default(),
     });
     odeon_mesh::serve(
@@ -276,6 +282,7 @@ impl Service {
                 .slice(skip.min(length)..length.min(skip + CHUNK_BYTES));
             reply.next = (length <= skip + CHUNK_BYTES).then_some(read.next_offset);
         }
+        reply.loss = (self.loss)();
         Ok(reply)
     }
 }

@@ -1,4 +1,4 @@
-//! The actor that replays `_schemas`.
+//! The actor that replays `_schemas`, and [saves](super::archive) the result in tiered storage.
 //!
 //! - Supervised by: `Edge/Registry`.
 //! - Owns: the published snapshot, which outlives the actor's restarts and never shows a partly loaded topic.
@@ -42,7 +42,14 @@ impl Actor for Reader {
         registry: Registry,
     ) -> Result<Self::State, ActorProcessingErr> {
         Ok(TaskGuard::spawn(async move {
-            if let Err(panic) = catch_panic(registry.read()).await {
+            let work = async {
+                tokio::select! {
+                    biased;
+                    () = registry.read() => {}
+                    () = Box::pin(registry.archive()) => {}
+                }
+            };
+            if let Err(panic) = catch_panic(work).await {
                 let _ = myself.cast(panic);
             }
         }))
@@ -118,6 +125,7 @@ impl Registry {
         );
         let (mut state, mut from, mut is_loaded, mut received) =
             (State::default(), 0, false, Vec::new());
+        let load = self.0.view.get().load + 1;
         loop {
             let reply = leadership
                 .call(
@@ -156,6 +164,8 @@ impl Registry {
                     state: state.clone(),
                     position: Some((leadership, from)),
                     problem: None,
+                    loss: reply.loss,
+                    load,
                 });
             }
         }

@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::read::version_number;
-use super::settings::LEVEL;
 use super::{Call, reject};
+use crate::ids;
 use crate::message::{Response, Result, Right};
-use crate::record::{IDS_FIELD, IDS_SUBJECT, Kind, Object, Version};
+use crate::record::{Kind, Version};
 use crate::state::keys_of;
 
 const NOT_SOFT_DELETED: &str = "was not deleted first before being permanently deleted";
@@ -31,7 +31,7 @@ impl Call<'_> {
                     self.erase(Kind::Schema, subject, *version);
                 }
                 if !self.records.is_empty() {
-                    self.store_highest_ids();
+                    self.records.push(ids::preserve(self.state));
                 }
                 let last = versions.last().map(|one| one.version);
                 self.write(Kind::DeleteSubject, subject, 0, json!({"version": last}));
@@ -109,7 +109,7 @@ impl Call<'_> {
     }
 
     fn purge(&mut self, subject: &str, versions: &[&Version]) {
-        self.store_highest_ids();
+        self.records.push(ids::preserve(self.state));
         for version in versions {
             self.erase(Kind::Schema, subject, version.version);
         }
@@ -117,21 +117,5 @@ impl Call<'_> {
             self.erase(Kind::Config, subject, 0);
             self.erase(Kind::Mode, subject, 0);
         }
-    }
-
-    /// Other registries load the record only if it has a compatibility level.
-    fn store_highest_ids(&mut self) {
-        let ids: Object = self
-            .state
-            .highest_ids
-            .iter()
-            .map(|(context, id)| (context.clone(), json!(id)))
-            .collect();
-        self.write(
-            Kind::Config,
-            IDS_SUBJECT,
-            0,
-            json!({LEVEL: "NONE", IDS_FIELD: ids}),
-        );
     }
 }

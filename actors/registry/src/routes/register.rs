@@ -10,7 +10,8 @@ use odeon_formats::{Format, Schema};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Call, reject};
+use super::{Call, MAX_CONTEXTS, reject};
+use crate::ids;
 use crate::message::{Response, Result, Right};
 use crate::record::{Kind, Metadata, Reference, Version, is_set};
 use crate::state::{self, MAX_REFERENCES};
@@ -19,8 +20,6 @@ use crate::subject;
 const MAX_RECORD_BYTES: usize = 900 << 10;
 /// The schemas, with their references, that one request may parse.
 const MAX_PARSED_BYTES: usize = 64 << 20;
-/// One record stores the highest ids of all contexts.
-const MAX_CONTEXTS: usize = 1_000;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -372,7 +371,7 @@ impl<'a> Call<'a> {
             {
                 Ok(one.id)
             }
-            _ => successor(self.state.highest_ids.get(context).copied()),
+            _ => successor(Some(ids::highest(&self.state.highest_ids, context))),
         }
     }
 

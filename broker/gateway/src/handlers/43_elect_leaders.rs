@@ -12,7 +12,9 @@ use std::ops::RangeInclusive;
 
 use odeon_actors::controller::{Election, ElectionResult};
 use odeon_actors::partition::{log_error_code, losses};
-use odeon_model::{ErrorCode, PartitionId, RecordLoss, TopicPartition};
+use odeon_actors::schemas_topic;
+use odeon_log::Log;
+use odeon_model::{ErrorCode, LossKind, PartitionId, RecordLoss, TopicPartition};
 use odeon_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use odeon_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
@@ -100,6 +102,9 @@ async fn accept_losses(
         let Some(log) = log.filter(|log| !losses::of_replica(&node.routing, log).is_empty()) else {
             continue;
         };
+        if topic == schemas_topic::NAME && !may_clear_schemas_loss(context, &log).await {
+            continue;
+        }
         let routing = node.routing.clone();
         let accepted = node
             .blocking
@@ -117,6 +122,23 @@ async fn accept_losses(
         }
     }
     ElectLeadersResponse::default()
+}
+
+/// The report of a loss is what makes the registry skip the ids that it may have forgotten, so it stays until that is
+/// done. Accepting corruption or a conflict causes a new report.
+async fn may_clear_schemas_loss(context: &RequestContext, log: &Log) -> bool {
+    let losses = losses::of_replica(&context.node().routing, log);
+    if losses.iter().any(|loss| loss.kind != LossKind::Lost) {
+        return true;
+    }
+    let skipped = Box::pin(context.gateway.registry.skip_lost_ids()).await;
+    if let Err(reason) = &skipped {
+        tracing::warn!(
+            reason,
+            "the loss in _schemas is not accepted yet, because the registry cannot skip its lost ids"
+        );
+    }
+    skipped.is_ok()
 }
 
 fn refuse_each(partitions: Vec<(String, PartitionId)>, error: ErrorCode) -> ElectLeadersResponse {

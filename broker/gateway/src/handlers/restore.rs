@@ -4,16 +4,22 @@
 //! covers. Every attempt to take a topic over is audited, because a failed one may have fenced the previous cluster.
 
 use bytes::Bytes;
-use odeon_actors::tiering::restore::{self, RestoreRequest};
-use odeon_model::TieredStats;
+use odeon_actors::controller::{owner_of, writer_of};
+use odeon_actors::tiering::SharedStore;
+use odeon_actors::tiering::restore::{self, RestoreOptions, RestoreRequest, StoredTopic};
+use odeon_model::{TieredStats, TopicId};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use odeon_registry::SavedSchemas;
 use serde_json::{Value, json};
 
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 
 const MAX_REQUEST_BYTES: usize = 64 << 10;
+const NO_SCHEMAS: &str = "the store has no schemas for this topic; if its records have schema ids, import those \
+                          schemas under their ids. New schemas get higher ids, but those that this cluster already \
+                          has may have the same ones";
 
 /// Returns the JSON of a request to restore.
 pub(super) fn requested(request: &CreateTopicsRequest) -> Option<Bytes> {
@@ -49,15 +55,18 @@ async fn respond(context: &RequestContext, json: &[u8]) -> Result<Value, String>
     let store =
         store.ok_or("the broker has no tiered storage; start it with the settings of the store")?;
     let request = serde_json::from_slice::<RestoreRequest>(json);
-    let result = match request.map_err(|error| format!("invalid request: {error}"))? {
-        RestoreRequest::List => restore::list(store).await.map(|all| json!(all)),
+    match request.map_err(|error| format!("invalid request: {error}"))? {
+        RestoreRequest::List => {
+            let listing = restore::list(store).await;
+            Ok(json!(listing.map_err(|error| error.to_string())?))
+        }
         RestoreRequest::Restore(options) => {
             if options.take_over {
                 context.audit("topic_restore_started", |event| {
                     event.with("topic_id", &options.id)
                 });
             }
-            let result = restore::restore(&node.tiering_context(), store, &options).await;
+            let result = Box::pin(with_schemas(context, store, &options)).await;
             if let Ok(topic) = &result
                 && options.take_over
                 && !topic.existed
@@ -70,6 +79,43 @@ async fn respond(context: &RequestContext, json: &[u8]) -> Result<Value, String>
             }
             result.map(|topic| json!(topic))
         }
+    }
+}
+
+/// Restores the schemas first, so that no record can be read without its schema.
+async fn with_schemas(
+    context: &RequestContext,
+    store: &SharedStore,
+    options: &RestoreOptions,
+) -> Result<StoredTopic, String> {
+    let (node, registry) = (context.node(), &context.gateway.registry);
+    let id = options
+        .id
+        .parse::<TopicId>()
+        .map_err(|error| error.to_string())?;
+    let image = node.image.get();
+    let owner = image
+        .topic_by_id(id)
+        .and_then(|topic| owner_of(&image, &topic.name));
+    let is_written_here = owner.and_then(|owner| writer_of(&image, owner)).is_some();
+    let schemas = SavedSchemas::find(store, id).await?;
+    let notes = match registry.restore(&schemas, !options.take_over).await {
+        Ok(Some(notes)) => notes,
+        Ok(None) if is_written_here => Vec::new(),
+        Ok(None) => vec![NO_SCHEMAS.to_owned()],
+        Err(reason) if options.take_over => return Err(reason),
+        Err(reason) => vec![format!("--take-over would fail: {reason}")],
     };
-    result.map_err(|error| error.to_string())
+    let topic = restore::restore(&node.tiering_context(), store, options).await;
+    let mut topic = topic.map_err(|error| error.to_string())?;
+    topic.notes.extend(notes);
+    // The previous cluster may have saved schemas, and uploaded their records, until it was fenced.
+    if options.take_over
+        && let Err(reason) = registry.restore(&schemas, false).await
+    {
+        topic.notes.push(format!(
+            "schemas that were saved during the take-over may be missing: {reason}"
+        ));
+    }
+    Ok(topic)
 }

@@ -130,6 +130,9 @@ impl Decisions {
         for (index, partition) in (0..).zip(partitions) {
             draft.push(partition.to_record(topic_id, index));
         }
+        if topic.origin.is_some() && topic.configs.iter().any(|(key, _)| key == REMOTE_OWNER) {
+            draft.push(schemas_topic::forget_ids("restored", topic_id));
+        }
         Ok(TopicCreation {
             name: topic.name.clone(),
             topic_id,
@@ -252,6 +255,9 @@ impl Decisions {
                     && error.is_none()
                 {
                     super::tiering::delete_objects(draft, name);
+                    if name == schemas_topic::NAME {
+                        draft.push(schemas_topic::forget_ids("deleted", *topic_id));
+                    }
                     draft.push(RemoveTopicRecord {
                         topic_id: *topic_id,
                         ..Default::default()
