@@ -25,7 +25,7 @@ use std::time::Duration;
 use odeon::{MeshSource, Node, NodeOptions};
 use odeon_actors::tiering::{MemoryStore, SharedStore};
 use odeon_kernel::sim::{Pace, SimClock, SimDisk};
-use odeon_kernel::{Blocking, Rng, Seams, SharedClock, SystemClock, TaskGuard, spawn};
+use odeon_kernel::{Blocking, Rng, Seams, SharedClock, SharedDisk, SystemClock, TaskGuard, spawn};
 use odeon_mesh::{Cut, LinkFault, LocalNetwork, LocalOptions};
 use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
@@ -66,7 +66,11 @@ pub struct ClusterBuilder {
     history: Option<History>,
     /// Each node's client of the bucket.
     stores: BTreeMap<NodeId, MemoryStore>,
+    wrap_store: WrapStore,
 }
+
+/// Returns the store that a node uses, given its client of the bucket.
+pub type WrapStore = Arc<dyn Fn(SharedStore) -> SharedStore + Send + Sync>;
 
 impl ClusterBuilder {
     /// A cluster of `nodes` nodes, numbered from 1, each broker and voter, on real time.
@@ -95,6 +99,7 @@ impl ClusterBuilder {
             latency_max: Duration::ZERO,
             history: None,
             stores: BTreeMap::new(),
+            wrap_store: Arc::new(|store| store),
         }
     }
 
@@ -141,6 +146,13 @@ impl ClusterBuilder {
     pub fn tiered_on(mut self, bucket: &MemoryStore) -> Self {
         self.stores = (1..=self.nodes).map(|id| (id, bucket.client())).collect();
         self.set("remote.log.storage.system.enable", "true")
+    }
+
+    /// Wraps each node's store, so that a test can check its requests.
+    #[must_use]
+    pub fn wrap_stores(mut self, wrap: WrapStore) -> Self {
+        self.wrap_store = wrap;
+        self
     }
 
     /// Sets a property of every node.
@@ -343,7 +355,7 @@ impl TestCluster {
         let store = builder
             .stores
             .get(&id)
-            .map(|store| Arc::new(store.clone()) as SharedStore);
+            .map(|store| (builder.wrap_store)(Arc::new(store.clone())));
         // In a task of its own, which goes on when this life is over meanwhile.
         let start = spawn(Box::pin(Node::start_on_with_store(seams, options, store)));
         let started = life.or_end(start).await;
@@ -443,6 +455,15 @@ impl TestCluster {
     pub async fn restart(&self, id: NodeId) {
         let started = self.clone().boot(id).await;
         started.unwrap_or_else(|error| panic!("node {id}: {error}"));
+    }
+
+    /// Runs `odeon cluster recover --execute` on a node that is off, and returns the id of the new cluster.
+    ///
+    /// # Errors
+    /// The node's directories cannot be recovered.
+    pub fn recover(&self, id: NodeId, into: Option<&str>) -> std::io::Result<String> {
+        let disk: SharedDisk = Arc::new(self.disk(id).clone());
+        Node::recover_on(&self.config(id), &disk, into, &self.inner.builder.rng)
     }
 
     /// Cuts a node off from all others, without either side being told.

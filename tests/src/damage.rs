@@ -44,6 +44,19 @@ impl Backup {
         entries.filter_map(|(path, bytes)| Some((path.as_path(), bytes.as_deref()?)))
     }
 
+    /// Makes the directory on `disk` a copy of this one. It may be another node's disk, or an empty one.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn put_back(&self, disk: &dyn Disk) -> io::Result<()> {
+        if disk.exists(&self.root) {
+            disk.remove_dir_all(&self.root)?;
+        }
+        disk.create_dir_all(&self.root)?;
+        disk.sync_dir(self.root.parent().expect("it is not the disk's root"))?;
+        self.restore(disk, &self.root)
+    }
+
     /// Removes the entries at and below `target` from the disk.
     fn remove(&self, disk: &dyn Disk, target: &Path) -> io::Result<()> {
         let entries = self.entries.iter().rev();

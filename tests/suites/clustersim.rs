@@ -11,7 +11,7 @@
 //! | `monitor` | continuous checks of the nodes' state |
 //! | `invariants` | one invariant in each file |
 //! | `reassignment` | a directed scenario for a race that random faults rarely reach |
-//! | `tiering` | a suite with its own load and faults, for tiered storage |
+//! | `tiering` | two suites with their own load and faults, for tiered storage |
 //! | `counts` | the number of events of each kind |
 //! | `bugs` | known bugs that the simulation must find |
 //!
@@ -217,8 +217,13 @@ fn run(seed: u64, record: bool, planted: Option<Plant>, suite: Suite) -> Outcome
     let scenario = {
         let (clock, rng, known) = (clock.clone(), rng.clone(), known.clone());
         async move {
-            if suite == Suite::Tiering {
-                let run = spawn(Box::pin(tiering::run(clock, rng, for_scenario)));
+            if matches!(suite, Suite::Tiering | Suite::Copies) {
+                let run = match suite {
+                    Suite::Copies => {
+                        spawn(Box::pin(tiering::copies::run(clock, rng, for_scenario)))
+                    }
+                    _ => spawn(Box::pin(tiering::run(clock, rng, for_scenario))),
+                };
                 let counts = run.await.map_err(|error| error.to_string())?;
                 known.lock().unwrap().counts = counts;
                 return Ok(());

@@ -29,6 +29,15 @@ struct Producer {
 }
 
 impl TestCluster {
+    /// Returns a topic that the cluster already has.
+    pub fn topic(&self, name: &str) -> TestTopic {
+        TestTopic {
+            cluster: self.clone(),
+            name: name.to_owned(),
+            producer: tokio::sync::Mutex::default(),
+        }
+    }
+
     /// As [`TestCluster::create_topic`], with settings of its own.
     ///
     /// # Panics
@@ -52,11 +61,7 @@ impl TestTopic {
         copies: i16,
         configs: &[(&str, &str)],
     ) -> Self {
-        let topic = Self {
-            cluster: cluster.clone(),
-            name: name.to_owned(),
-            producer: tokio::sync::Mutex::default(),
-        };
+        let topic = cluster.topic(name);
         let mut client = cluster.client("creator");
         let mut tries = Tries::new(cluster, name);
         loop {

@@ -42,6 +42,11 @@ pub struct Counts {
     pub moves: u64,
     pub worker_faults: u64,
     pub dead_letters: u64,
+    /// Clusters that were started from a backup or from the store.
+    pub copies: u64,
+    pub take_overs: u64,
+    pub outages: u64,
+    pub damaged_manifests: u64,
 }
 
 impl AddAssign for Counts {
@@ -70,6 +75,10 @@ impl AddAssign for Counts {
         self.moves += other.moves;
         self.worker_faults += other.worker_faults;
         self.dead_letters += other.dead_letters;
+        self.copies += other.copies;
+        self.take_overs += other.take_overs;
+        self.outages += other.outages;
+        self.damaged_manifests += other.damaged_manifests;
     }
 }
 
@@ -83,6 +92,18 @@ impl Counts {
                     self.restarts,
                     self.damaged_disks,
                     self.moves,
+                ]
+                .contains(&0);
+            }
+            Suite::Copies => {
+                return [
+                    self.failovers,
+                    self.restarts,
+                    self.damaged_disks,
+                    self.copies,
+                    self.take_overs,
+                    self.outages,
+                    self.damaged_manifests,
                 ]
                 .contains(&0);
             }

@@ -59,6 +59,8 @@ pub enum Suite {
     Queues,
     /// The remote store of a tiered topic fails, and leaders pause.
     Tiering,
+    /// Clusters with a tiered topic are rolled back, cloned, recovered and restored, all on one store.
+    Copies,
 }
 
 /// The parameters of one run.

@@ -14,10 +14,11 @@ pub fn number(name: &str, otherwise: u64) -> u64 {
     text.and_then(|text| text.parse().ok()).unwrap_or(otherwise)
 }
 
-/// The seeds of this run: one, or as many as `cargo xtask sim` asks for.
-fn seeds() -> std::ops::Range<u64> {
+/// The seeds of this run: the first few, or as many as `cargo xtask sim` asks for.
+fn seeds(suite: Suite) -> std::ops::Range<u64> {
     let from = number("ODEON_SIM_FROM", 0);
-    from..from + number("ODEON_SIM_SEEDS", 1)
+    let count = if suite == Suite::Copies { 3 } else { 1 };
+    from..from + number("ODEON_SIM_SEEDS", count)
 }
 
 /// Runs a seed. Several tests need the first seed of [`Suite::Records`], so its outcome is cached.
@@ -87,7 +88,7 @@ fn check_counts(outcomes: &BTreeMap<u64, Outcome>, suite: Suite) {
             Suite::Storage => {
                 counts.operations >= 50 && counts.damaged_disks + counts.hung_disks > 0
             }
-            Suite::Tiering => counts.acknowledged >= 5 && counts.read > 0,
+            Suite::Tiering | Suite::Copies => counts.acknowledged >= 5 && counts.read > 0,
             Suite::Queues => {
                 counts.commits > 0 && counts.read >= counts.commits && counts.faults > 0
             }
@@ -130,12 +131,17 @@ fn suite_tiering_keeps_all_records_and_leaks_no_object() {
 }
 
 #[test]
+fn suite_copies_serves_each_cluster_only_its_own_history() {
+    check_all(Suite::Copies);
+}
+
+#[test]
 fn suite_queues_finishes_each_job_once_under_faults() {
     check_all(Suite::Queues);
 }
 
 fn check_all(suite: Suite) {
-    let outcomes = run_all(seeds(), suite);
+    let outcomes = run_all(seeds(suite), suite);
     let all: Vec<Counts> = outcomes.values().map(|outcome| outcome.counts).collect();
     println!("{:?}", sum(&all));
     let wrong = outcomes.iter().filter(|(_, o)| o.result.is_err());

@@ -21,6 +21,7 @@ use odeon_tests::{ClusterBuilder, TestCluster, records};
 
 use super::counts::Counts;
 
+pub mod copies;
 mod faults;
 mod scenarios;
 

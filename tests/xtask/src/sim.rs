@@ -12,7 +12,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 100)]
     seeds: u64,
     /// Run only this suite [default: all]
-    #[arg(long, value_parser = ["records", "money", "queues", "storage", "tiering", "connect", "registry"])]
+    #[arg(long, value_parser = ["records", "money", "queues", "storage", "tiering", "copies", "connect", "registry"])]
     suite: Option<String>,
     /// The first seed
     #[arg(long, default_value_t = 0)]

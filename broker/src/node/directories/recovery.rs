@@ -22,7 +22,7 @@ use odeon_model::{NodeId, Uuid};
 use odeon_quorum::{Voter, bootstrap, offline};
 
 use super::{METADATA_LOG, State, metadata_log, roster, survey};
-use crate::node::{NodeError, address};
+use crate::node::{Node, NodeError, address};
 
 #[cfg(test)]
 mod tests;
@@ -43,6 +43,21 @@ pub(super) fn check_not_interrupted(
             config.metadata_log_dir
         ))),
         false => Ok(()),
+    }
+}
+
+impl Node {
+    /// Does what `odeon cluster recover --execute` does, on any disk. Returns the id of the new cluster.
+    #[doc(hidden)]
+    pub fn recover_on(
+        config: &BrokerConfig,
+        disk: &SharedDisk,
+        into: Option<&str>,
+        rng: &Rng,
+    ) -> io::Result<String> {
+        let node = Survivor::lock(config, disk)?;
+        node.commit(&Survivor::plan(&node.metadata()?, into, rng)?)?;
+        node.complete(rng)
     }
 }
 
