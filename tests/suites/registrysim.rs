@@ -13,6 +13,7 @@ use odeon_registry::{Request, Unrestricted};
 use odeon_tests::cluster::{ClusterBuilder, TestCluster};
 use serde_json::{Value, json};
 
+mod identity;
 mod topic;
 mod validation;
 
