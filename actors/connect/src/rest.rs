@@ -362,14 +362,19 @@ async fn load(worker: &Shared) -> Result<(), Response> {
     })??)
 }
 
+/// A connector's current configuration, or the reason why it has none.
 fn connector(worker: &Shared, name: &str) -> Result<Versioned<Arc<ConnectorRecord>>, Response> {
-    let state = worker.state.borrow();
-    state
-        .connectors
-        .get(name)
-        .cloned()
-        .ok_or_else(|| match state.error_of(name) {
-            Some(error) => Response::error(500, format!("Connector {name}: {error}")),
-            None => Response::error(404, format!("Connector {name} not found")),
-        })
+    if let Some(error) = worker.state.borrow().config_error_of(name) {
+        return Err(Response::error(500, format!("Connector {name}: {error}")));
+    }
+    last_readable(worker, name).ok_or_else(|| unknown_connector(name))
+}
+
+/// A connector's last readable configuration, which may be outdated.
+fn last_readable(worker: &Shared, name: &str) -> Option<Versioned<Arc<ConnectorRecord>>> {
+    worker.state.borrow().connectors.get(name).cloned()
+}
+
+fn unknown_connector(name: &str) -> Response {
+    Response::error(404, format!("Connector {name} not found"))
 }

@@ -231,13 +231,14 @@ impl Rights {
             .all(|user| user.principal == owner.principal)
     }
 
-    /// Whether the caller is the connector's owner, or may alter the cluster.
-    pub(crate) fn may_manage(&self, record: &ConnectorRecord) -> bool {
-        self.owns(record) || self.lacking(Alter, Cluster, CLUSTER_NAME).is_none()
+    /// Whether the caller is the connector's owner, or may alter the cluster. Without a record, the owner is unknown.
+    pub(crate) fn may_manage(&self, record: Option<&ConnectorRecord>) -> bool {
+        record.is_some_and(|record| self.owns(record))
+            || self.lacking(Alter, Cluster, CLUSTER_NAME).is_none()
     }
 
-    pub(crate) fn check_manage(&self, record: &ConnectorRecord) -> Result<(), Denied> {
-        if self.owns(record) {
+    pub(crate) fn check_manage(&self, record: Option<&ConnectorRecord>) -> Result<(), Denied> {
+        if record.is_some_and(|record| self.owns(record)) {
             return Ok(());
         }
         let checked = self.check(Alter, Cluster, CLUSTER_NAME);

@@ -206,6 +206,17 @@ async fn only_the_owner_and_administrators_see_or_change_a_connector() {
         "User:alice"
     );
 
+    // An unreadable configuration has no known owner.
+    let worker = login(&site.nodes[0], "worker").await;
+    let producer = worker.producer(Default::default()).unwrap();
+    let unreadable = Record::to(CONTROL_TOPIC).key("config/u").value("{");
+    producer.send(unreadable).await.unwrap();
+    assert_eq!(site.put("alice", "u", config.clone()).await, 403);
+    for (user, status) in [(&alice, 403), (&admin, 204)] {
+        let reply = user.send("DELETE", "/connectors/u", Value::Null).await;
+        assert_eq!(reply.status, status);
+    }
+
     let hidden = Acl {
         permission: odeon_client::AclPermission::Deny,
         ..Acl::allow("User:bob", All, Group, "*")

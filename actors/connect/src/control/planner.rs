@@ -238,15 +238,13 @@ impl<'a> Round<'a> {
                 entries.push(Entry::Status(task.clone(), None));
             }
         }
-        let is_deleted =
-            |name: &String| !state.connectors.contains_key(name) && state.error_of(name).is_none();
         for (name, id) in state.signals.keys() {
-            if is_deleted(name) {
+            if !state.has(name) {
                 entries.push(Entry::Signal(name.clone(), id.clone(), None));
             }
         }
         for (name, topics) in &state.topics {
-            if is_deleted(name) {
+            if !state.has(name) {
                 let deleted = |topic: &String| Entry::Topic(name.clone(), topic.clone(), false);
                 entries.extend(topics.iter().map(deleted));
             }

@@ -121,6 +121,24 @@ impl State {
         (name == connector).then_some(error)
     }
 
+    /// Why a connector has no current configuration. Its entry in `connectors`, if there is one, is then outdated.
+    pub(crate) fn config_error_of(&self, connector: &str) -> Option<&String> {
+        let error = self.errors.get(&(connector.to_owned(), "config"));
+        let is_unknown = !self.connectors.contains_key(connector);
+        error.or(self.error_of(connector).filter(|_| is_unknown))
+    }
+
+    /// Whether a connector exists, also if it is unreadable.
+    pub(crate) fn has(&self, connector: &str) -> bool {
+        self.connectors.contains_key(connector) || self.error_of(connector).is_some()
+    }
+
+    /// The names of all connectors, including the unreadable ones.
+    pub(crate) fn names(&self) -> BTreeSet<&String> {
+        let unreadable = self.errors.keys().map(|(name, _)| name);
+        self.connectors.keys().chain(unreadable).collect()
+    }
+
     pub(crate) fn target(&self, connector: &str) -> Target {
         self.targets.get(connector).copied().unwrap_or_default()
     }

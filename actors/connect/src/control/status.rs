@@ -6,7 +6,7 @@ use super::planner::can_run;
 use super::{ConnectorRecord, Counters, State, Target, TaskId, TaskState};
 use crate::limits::MAX_TASKS_PER_WORKER;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct TaskReport {
     pub(crate) index: u32,
     /// One of Kafka Connect's states. Tools reject any other.
@@ -19,8 +19,19 @@ pub(crate) struct TaskReport {
     pub(crate) counters: Counters,
 }
 
-/// The tasks of a connector. A stopped connector has none once they are cleaned up.
+/// The tasks of a connector. A stopped connector has none once they are cleaned up. An unreadable one has failed
+/// tasks: one, if their number is unknown.
 pub(crate) fn tasks(state: &State, dead: &BTreeSet<String>, name: &str) -> Vec<TaskReport> {
+    if let Some(error) = state.error_of(name) {
+        let count = state.connectors.get(name).map_or(1, |one| one.tasks);
+        let failed = |index| TaskReport {
+            index,
+            state: "FAILED",
+            trace: Some(error.clone()),
+            ..TaskReport::default()
+        };
+        return (0..count).map(failed).collect();
+    }
     let Some(connector) = state.connectors.get(name) else {
         return Vec::new();
     };
@@ -44,17 +55,8 @@ fn task(
     let mut report = TaskReport {
         index: task.index,
         state: "UNASSIGNED",
-        worker: None,
-        trace: None,
-        last_error: None,
-        is_retrying: false,
-        counters: Counters::default(),
+        ..TaskReport::default()
     };
-    if let Some(error) = state.error_of(&task.connector) {
-        report.state = "FAILED";
-        report.trace = Some(error.clone());
-        return report;
-    }
     let assignment = state.assignments.get(task);
     let assignment = assignment.filter(|one| !dead.contains(&one.worker));
     let Some((assignment, worker)) =

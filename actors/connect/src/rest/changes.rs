@@ -6,7 +6,10 @@ use odeon_connect_data::Properties;
 use serde_json::{Value as Json, json};
 
 use super::validation::{self, Validated};
-use super::{Outcome, Request, Response, connector, empty, permissions, queries};
+use super::{
+    Outcome, Request, Response, connector, empty, last_readable, permissions, queries,
+    unknown_connector,
+};
 use crate::authorization::User;
 use crate::config::connector::Direction;
 use crate::control::planner::can_run;
@@ -69,12 +72,15 @@ pub(super) async fn create(worker: &Arc<Shared>, request: &Request) -> Outcome {
     };
     let caller = request.rights(worker);
     caller.check_alter_connector(name)?;
-    let exists = || Response::error(409, format!("Connector {name} already exists"));
-    if connector(worker, name).is_ok() {
-        return Err(exists());
-    }
+    let is_new = || {
+        if worker.state.borrow().has(name) {
+            let message = format!("Connector {name} already exists");
+            return Err(Response::error(409, message));
+        }
+        Ok(())
+    };
+    is_new()?;
     let config = named(merge(Properties::new(), config)?, name)?;
-    let is_new = |old: Option<i64>| old.map_or(Ok(()), |_| Err(exists()));
     let response = store(worker, &caller, name, config, target, is_new).await?;
     caller.audit(name, "POST /");
     Ok(response)
@@ -88,7 +94,7 @@ pub(super) async fn put(worker: &Arc<Shared>, name: &str, request: &Request) -> 
         name,
         config,
         Target::Running,
-        |_| Ok(()),
+        || Ok(()),
     )
     .await
 }
@@ -108,8 +114,9 @@ pub(super) async fn patch(worker: &Arc<Shared>, name: &str, request: &Request) -
         name,
         config,
         Target::Running,
-        |old| {
-            (old == Some(base.offset))
+        || {
+            connector(worker, name)
+                .is_ok_and(|now| now.offset == base.offset)
                 .then_some(())
                 .ok_or_else(conflict)
         },
@@ -117,17 +124,17 @@ pub(super) async fn patch(worker: &Arc<Shared>, name: &str, request: &Request) -
     .await
 }
 
-/// Validates and writes a configuration. `precondition` gets the offset of the stored one.
+/// Validates and writes a configuration. `precondition` runs under the lock, just before the write.
 async fn store(
     worker: &Arc<Shared>,
     caller: &Rights,
     name: &str,
     config: Properties,
     initial: Target,
-    precondition: impl FnOnce(Option<i64>) -> Result<(), Response>,
+    precondition: impl FnOnce() -> Result<(), Response>,
 ) -> Outcome {
     let users = || {
-        let old = connector(worker, name).ok();
+        let old = last_readable(worker, name);
         caller.users_after_change(old.as_ref().map_or(&[], |old| &old.users))
     };
     let rights = Rights::of_connector(worker, &users());
@@ -136,8 +143,9 @@ async fn store(
     worker.sync().await?;
     // Otherwise the first status could say that no worker has the connector.
     worker.registered().await;
-    let old = connector(worker, name).ok();
-    precondition(old.as_ref().map(|old| old.offset))?;
+    let old = last_readable(worker, name);
+    let exists = worker.state.borrow().has(name);
+    precondition()?;
     // Another user may have created the connector during the validation.
     permissions::check_alter(worker, caller, name)?;
     let record = Arc::new(record(
@@ -168,14 +176,15 @@ async fn store(
             );
             return Err(Response::error(400, message));
         }
-        Some(_) => worker.write(&[entry]).await?,
-        None if worker.state.borrow().connectors.len() >= MAX_CONNECTORS => {
+        // The target stays, also if the old configuration is unreadable.
+        _ if exists => worker.write(&[entry]).await?,
+        _ if worker.state.borrow().connectors.len() >= MAX_CONNECTORS => {
             return Err(Response::error(
                 400,
                 format!("The group has its limit of {MAX_CONNECTORS} connectors"),
             ));
         }
-        None => {
+        _ => {
             worker
                 .write(&[Entry::Target(name.to_owned(), Some(initial)), entry])
                 .await?
@@ -183,7 +192,7 @@ async fn store(
     }
     tracing::info!(
         connector = name,
-        is_new = old.is_none(),
+        is_new = !exists,
         "stored connector configuration"
     );
     for warning in validated.warnings {
@@ -194,7 +203,7 @@ async fn store(
         );
     }
     Ok(Response::new(
-        if old.is_some() { 200 } else { 201 },
+        if exists { 200 } else { 201 },
         queries::info(name, &record, worker),
     ))
 }
@@ -267,9 +276,14 @@ fn first_location(worker: &Shared, record: &ConnectorRecord) -> Location {
         .clone()
 }
 
+fn check_exists(worker: &Shared, name: &str) -> Result<(), Response> {
+    let exists = worker.state.borrow().has(name);
+    exists.then_some(()).ok_or_else(|| unknown_connector(name))
+}
+
 pub(super) async fn delete(worker: &Shared, name: &str) -> Outcome {
     let _changing = worker.rest.changes.lock().await;
-    connector(worker, name)?;
+    check_exists(worker, name)?;
     worker
         .write(&[
             Entry::Config(name.to_owned(), None),
@@ -287,7 +301,7 @@ pub(super) async fn set_target(
     status: u16,
 ) -> Outcome {
     let _changing = worker.rest.changes.lock().await;
-    connector(worker, name)?;
+    check_exists(worker, name)?;
     worker
         .write(&[Entry::Target(name.to_owned(), Some(target))])
         .await?;

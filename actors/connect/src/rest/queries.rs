@@ -3,7 +3,7 @@
 use serde_json::{Map, Value as Json, json};
 
 use super::plugins::VERSION;
-use super::{Outcome, Request, Response, connector, ok, permissions};
+use super::{Outcome, Request, Response, connector, last_readable, ok, permissions};
 use crate::control::status::{self, TaskReport};
 use crate::control::{ConnectorRecord, Target, planner};
 use crate::rights::Rights;
@@ -32,7 +32,7 @@ pub(super) fn info(name: &str, record: &ConnectorRecord, worker: &Shared) -> Jso
 
 pub(super) fn list(worker: &Shared, request: &Request) -> Outcome {
     let caller = request.rights(worker);
-    let mut names: Vec<String> = worker.state.borrow().connectors.keys().cloned().collect();
+    let mut names: Vec<String> = worker.state.borrow().names().into_iter().cloned().collect();
     names.retain(|name| caller.may_describe_connector(name));
     if request.query("expand").next().is_none() {
         return ok(json!(names));
@@ -44,11 +44,14 @@ pub(super) fn list(worker: &Shared, request: &Request) -> Outcome {
         if wants("status") {
             parts.insert("status".to_owned(), status(worker, &caller, &name).ok()?);
         }
-        let record = connector(worker, &name).ok()?;
-        if wants("info") && permissions::may_alter(worker, &caller, &name, &record) {
+        if wants("info")
+            && let Ok(record) = connector(worker, &name)
+            && permissions::may_alter(worker, &caller, &name, Some(&record))
+        {
             parts.insert("info".to_owned(), info(&name, &record, worker));
         }
-        Some((name, Json::Object(parts)))
+        let exists = worker.state.borrow().has(&name);
+        exists.then_some((name, Json::Object(parts)))
     };
     ok(Json::Object(
         names.into_iter().filter_map(expanded).collect(),
@@ -63,8 +66,8 @@ pub(super) fn reports(worker: &Shared, name: &str) -> Vec<TaskReport> {
 /// The reports as `caller` may see them. An error or a progress text can quote a record or a setting.
 fn shown_reports(worker: &Shared, caller: &Rights, name: &str) -> Vec<TaskReport> {
     let mut reports = reports(worker, name);
-    let record = connector(worker, name);
-    if !record.is_ok_and(|record| permissions::may_alter(worker, caller, name, &record)) {
+    let record = connector(worker, name).ok().map(|record| record.value);
+    if !permissions::may_alter(worker, caller, name, record.as_deref()) {
         for report in &mut reports {
             (report.trace, report.counters.report.progress) = (None, None);
         }
@@ -95,8 +98,10 @@ fn task_json(report: &TaskReport, responsible: &str) -> Json {
 }
 
 pub(super) fn status(worker: &Shared, caller: &Rights, name: &str) -> Result<Json, Response> {
-    let record = connector(worker, name)
-        .map_err(|_| Response::error(404, format!("No status found for connector {name}")))?;
+    if !worker.state.borrow().has(name) {
+        let message = format!("No status found for connector {name}");
+        return Err(Response::error(404, message));
+    }
     let (responsible, target) = (responsible(worker), worker.state.borrow().target(name));
     let tasks: Vec<_> = shown_reports(worker, caller, name)
         .iter()
@@ -106,7 +111,7 @@ pub(super) fn status(worker: &Shared, caller: &Rights, name: &str) -> Result<Jso
         "name": name,
         "connector": {"state": target, "worker_id": responsible, "version": VERSION},
         "tasks": tasks,
-        "type": kind(&record),
+        "type": last_readable(worker, name).map_or("unknown", |record| kind(&record)),
     }))
 }
 

@@ -33,7 +33,7 @@ impl Worker {
         let own = self.shared.id.as_str();
         let plans = planner::planner(&state, &dead) == Some(own);
         let mut tasks = Vec::new();
-        for name in state.connectors.keys() {
+        for name in state.names() {
             let owner = |index| state.assignments.get(&TaskId::new(name, index));
             for report in status::tasks(&state, &dead, name) {
                 let is_local = owner(report.index).is_some_and(|one| one.worker == own);

@@ -157,8 +157,8 @@ pub(super) fn update(args: &UpdateArgs) -> Result<(), Failure> {
         Api::new(&args.config.api)?,
         format!("{}/config", path(&args.name)),
     );
-    // A PUT would create a connector whose name is misspelt.
-    api.get(&route)?;
+    // A PUT would create a connector whose name is misspelt. An unreadable connector still has a status.
+    api.get(&format!("{}/status", path(&args.name)))?;
     api.send(
         if args.config.file.is_some() {
             "PUT"
