@@ -4,6 +4,7 @@
 //! has a version and a checksum. `docs/internals/tiered-storage.md` describes the protocol.
 
 mod archiver;
+mod branches;
 mod cache;
 mod chunks;
 mod commit;
@@ -34,6 +35,7 @@ mod tests;
 mod throttle;
 mod topic_file;
 mod upload;
+mod waiting;
 mod worker;
 
 pub use commit::RemotePartition;

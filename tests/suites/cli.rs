@@ -18,6 +18,7 @@ mod profiles;
 mod restore;
 mod scale_out;
 mod schemas;
+mod store_health;
 mod transactions;
 
 /// Runs the binary to its end with this input.

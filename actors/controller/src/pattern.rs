@@ -1,4 +1,4 @@
-//! The patterns of subscriptions and of client metrics. They have RE2's syntax, take linear time, and match whole names.
+//! The patterns of subscriptions and of client metrics. They have RE2's syntax, and match whole names in linear time.
 
 use odeon_model::ErrorCode;
 use regex::bytes::{Regex, RegexBuilder};

@@ -9,8 +9,11 @@ use std::collections::BTreeSet;
 use futures_util::future::try_join_all;
 use odeon_model::{LeaderEpoch, PartitionId, TopicId, Uuid};
 
+use super::branches::BRANCHES;
 use super::manifest::MANIFEST_BYTES_MAX;
-use super::{Manifest, RemoteSegment, SegmentMeta, SharedStore, StoreError, TieringError};
+use super::{
+    Manifest, RemoteSegment, SegmentMeta, SharedStore, StoreError, TieringError, envelope,
+};
 
 /// The number of manifests that are kept.
 const KEPT: usize = 3;
@@ -50,13 +53,9 @@ impl RemotePartition {
 
     /// Lists the numbers of the manifests, in ascending order.
     pub(super) async fn manifest_numbers(&self) -> Result<Vec<u64>, StoreError> {
-        self.numbers("manifest").await
-    }
-
-    pub(super) async fn numbers(&self, kind: &str) -> Result<Vec<u64>, StoreError> {
         let names = self
             .store
-            .list(&format!("{}/{kind}", self.directory))
+            .list(&format!("{}/manifest", self.directory))
             .await?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| name.parse().ok()).collect();
         numbers.sort_unstable();
@@ -74,10 +73,27 @@ impl RemotePartition {
             let Some(number) = self.manifest_numbers().await?.pop() else {
                 return Ok(None);
             };
-            match self.read(&self.manifest_key(number), number).await {
+            match self.read(number).await {
                 Err(TieringError::Store(StoreError::NotFound(_))) if attempt < ATTEMPTS => {}
                 read => return read.map(Some),
             }
+        }
+    }
+
+    /// Reads the manifest with this number.
+    pub(super) async fn read(&self, number: u64) -> Result<Manifest, TieringError> {
+        let key = self.manifest_key(number);
+        let bytes = self.store.get(&key, 0..MANIFEST_BYTES_MAX).await?;
+        match Manifest::decode(&bytes) {
+            Ok(manifest) if manifest.number == number => Ok(manifest),
+            Ok(_) => Err(TieringError::corrupt(
+                &key,
+                "it is a copy of another manifest",
+            )),
+            Err(reason) if envelope::is_newer(&bytes) => {
+                Err(TieringError::Other(format!("cannot read {key}: {reason}")))
+            }
+            Err(reason) => Err(TieringError::corrupt(&key, reason)),
         }
     }
 
@@ -132,8 +148,8 @@ impl RemotePartition {
         Ok(manifest)
     }
 
-    /// Loads or rebuilds the newest manifest, changes it and commits it, and starts again after a conflict. If there is none,
-    /// `change` gets an empty manifest with number 0.
+    /// Loads or rebuilds the newest manifest, changes it and commits it, and starts again after a conflict. If there is
+    /// none, `change` gets an empty manifest with number 0.
     ///
     /// # Errors
     /// Those of `change`, [`RemotePartition::load`] and [`RemotePartition::commit`].
@@ -174,8 +190,23 @@ impl RemotePartition {
     /// Lists the keys of the segments' objects that neither `manifest` nor a branch needs, and of the expired branches.
     pub(super) async fn unlisted(&self, manifest: &Manifest) -> Result<Vec<String>, TieringError> {
         let objects = BTreeSet::from_iter(self.store.list(&self.directory).await?);
-        let (mut listed, mut keys) = self.branch_segments(&objects, manifest.log_start).await?;
-        listed.extend(manifest.segments.iter().map(RemoteSegment::name));
+        let mut listed: BTreeSet<_> = manifest.segments.iter().map(RemoteSegment::name).collect();
+        let mut keys = Vec::new();
+        if objects.contains(BRANCHES) {
+            for name in self.branch_names().await? {
+                if manifest.log_start > name.end {
+                    keys.push(self.branch_key(name));
+                } else {
+                    listed.extend(
+                        self.branch(name)
+                            .await?
+                            .segments
+                            .iter()
+                            .map(RemoteSegment::name),
+                    );
+                }
+            }
+        }
         for object in &objects {
             if let Some((name, "log" | "meta")) = object.split_once('.')
                 && RemoteSegment::parse(name).is_some()

@@ -24,8 +24,8 @@ pub enum TieringError {
     Conflict(String),
     /// A leader with this higher epoch has committed a manifest.
     #[error(
-        "a leader with the higher epoch {0} has written to remote storage; if this lasts, the node was rolled back or \
-         cloned: stop any clone, and run `odeon topic restore --take-over`"
+        "a leader with the higher epoch {0} has written to remote storage; if this lasts, this cluster is an older \
+         copy or has a clone: stop the other cluster, and run `odeon topic restore --take-over`"
     )]
     Fenced(LeaderEpoch),
     /// The manifest has this other owner.

@@ -14,6 +14,7 @@ use crate::partition::Route;
 
 /// How long expiry waits for the followers. One that becomes the leader takes the log start from the manifest.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: &str = "log.retention.check.interval.ms";
 
 #[derive(Debug, Clone)]
 pub(super) struct Expiry {
@@ -56,10 +57,9 @@ impl Expiry {
             manifest.segments.clear();
             log.retention_ms = None;
         }
-        if node.clock.monotonic()
-            < storage.0.started_at + node.duration("log.retention.check.interval.ms")
-        {
-            // As for other topics, the operator can raise the retention before the first check.
+        let first_check = storage.0.started_at + node.duration(CHECK_INTERVAL);
+        if node.properties.contains_key(CHECK_INTERVAL) && node.clock.monotonic() < first_check {
+            // As for other topics, this setting gives the operator time to raise the retention after a restore.
             (log.retention_ms, log.retention_bytes) = (None, None);
         }
         log.log_start = self

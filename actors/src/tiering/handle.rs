@@ -13,6 +13,7 @@ use odeon_model::{LeaderEpoch, Offset, PartitionId, TieredStats, TopicId};
 
 use super::archiver::Archiver;
 use super::cache::{Cache, RemoteCache};
+use super::waiting::Waits;
 use super::{Manifest, RemotePartition, SharedStore, TieringError};
 use crate::partition::PartitionView;
 use crate::tiering::TieringContext;
@@ -39,6 +40,7 @@ pub(super) struct Shared {
     pub(super) started_at: Duration,
     pub(super) partitions: Mutex<BTreeMap<(TopicId, PartitionId), Published>>,
     pub(super) cache: Mutex<Weak<Cache>>,
+    pub(super) waits: Waits,
 }
 
 /// What is known about the remote part of a partition that this node leads.
@@ -81,6 +83,15 @@ impl Published {
 }
 
 impl FailedRead {
+    fn duration(&self, now: Duration) -> Duration {
+        let end = if self.error.is_bad_object() {
+            now
+        } else {
+            self.times.end
+        };
+        end.saturating_sub(self.times.start)
+    }
+
     fn is_current(&self, now: Duration) -> bool {
         self.error.is_bad_object() || now < self.times.end + FAILED_READ_EXPIRY
     }
@@ -115,6 +126,7 @@ impl RemoteStorage {
             check: Mutex::default(),
             partitions: Mutex::default(),
             cache: Mutex::default(),
+            waits: Mutex::default(),
         }))
     }
 
@@ -193,7 +205,7 @@ impl RemoteStorage {
             .error
             .as_ref()
             .is_some_and(TieringError::needs_take_over);
-        let reads = failed_read.as_ref().map(|one| if one.error.is_bad_object() { now } else { one.times.end } - one.times.start);
+        let reads = failed_read.as_ref().map(|one| one.duration(now));
         let since = [published.failing_since, *lock(&self.0.check_failing_since)];
         let longest = since
             .into_iter()

@@ -68,11 +68,7 @@ impl StartingLeader {
             Relation::Diverged if !is_uncommitted => return false,
             Relation::Diverged | Relation::Behind => {}
         }
-        let is_backup = (self.predates_recovery || view.log_end() == 0)
-            && manifest
-                .epochs
-                .last()
-                .is_none_or(|last| last.0 <= self.leader_epoch);
+        let is_backup = self.predates_recovery || view.log_end() == 0;
         // Until its take-over, a backup keeps the records that the original has deleted since.
         let keeps_all =
             manifest.log_start <= view.local_start() || view.local_start() == view.log_end();
@@ -120,13 +116,22 @@ impl RemoteStorage {
         if !leader.continues_at_tiered_end(&manifest, lineage, access) {
             return Ok(None);
         }
+        if let Some(&(epoch, _)) = manifest
+            .epochs
+            .last()
+            .filter(|last| last.0 > leader.leader_epoch)
+        {
+            // The store is from a later recovery than this one. A take-over raises this cluster's epochs.
+            return Err(TieringError::Fenced(epoch));
+        }
         if let Access::Writer(writer) = access {
             self.checked()?;
             manifest.check_writer(writer, leader.leader_epoch)?;
             (manifest.owner, manifest.leader_epoch) = (writer, leader.leader_epoch);
             manifest = remote.commit(manifest).await?;
             if manifest.number == 1 {
-                tracing::warn!(partition = %reader.partition(), "remote storage had no manifest for a recovering partition");
+                let partition = reader.partition();
+                tracing::warn!(%partition, "remote storage had no manifest for a recovering partition");
             }
         }
         let mut archived = archived(&remote, &manifest, leader.owner).await?;

@@ -104,6 +104,8 @@ impl Comparison<'_> {
         };
         let mut from = shared_end.max(manifest.log_start);
         for segment in manifest.segments_from(from) {
+            // Retention may have continued.
+            from = from.max(view.log_start());
             let reached = segment.end_offset.min(view.log_end());
             if from < reached {
                 let same_end = self.compare_segment(segment, from).await?;
@@ -141,7 +143,10 @@ impl Comparison<'_> {
                 .partition_point(|block| block.end_offset <= from);
             for block in &meta.blocks[first..] {
                 let end = block.end_offset.min(view.log_end());
-                if from < end && !self.is_same(segment, block, from, end).await? {
+                if from < end
+                    && let Some(offset) = self.first_difference(segment, block, from, end).await?
+                {
+                    from = from.max(offset);
                     return Ok(());
                 }
                 from = end;
@@ -158,13 +163,13 @@ impl Comparison<'_> {
     }
 
     /// Compares a block with the local records in `from..end`. It is downloaded only if the checksums differ.
-    async fn is_same(
+    async fn first_difference(
         &self,
         segment: &RemoteSegment,
         block: &Block,
         from: Offset,
         end: Offset,
-    ) -> Result<bool, TieringError> {
+    ) -> Result<Option<Offset>, TieringError> {
         let reader = self.reader.clone();
         let size = block.size_bytes as usize;
         let (checksum, local) = self
@@ -172,7 +177,7 @@ impl Comparison<'_> {
             .run(move || read_local(&reader, from..end, size))
             .await?;
         if checksum == block.checksum || local.is_empty() {
-            return Ok(true);
+            return Ok(None);
         }
         let (key, start) = (self.remote.log_key(segment), u64::from(block.position));
         let bytes = self
@@ -180,7 +185,10 @@ impl Comparison<'_> {
             .store
             .get(&key, start..start + u64::from(block.size_bytes))
             .await?;
-        Ok(envelope::checksum(&bytes) == block.checksum && agree(&local, &headers(bytes)))
+        if envelope::checksum(&bytes) != block.checksum {
+            return Ok(Some(from));
+        }
+        Ok(first_conflict(&local, &headers(bytes)))
     }
 }
 
@@ -223,9 +231,9 @@ fn headers(bytes: Bytes) -> Vec<BatchHeader> {
         .collect()
 }
 
-/// Returns whether all batches with common offsets are the same. Replicas of a topic that was compacted before it was
-/// tiered may lack different batches, and different records of a batch.
-pub(super) fn agree(local: &[BatchHeader], remote: &[BatchHeader]) -> bool {
+/// Returns the first offset of two batches that overlap and differ. Replicas of a topic that was compacted before it
+/// was tiered may lack different batches, and different records of a batch.
+pub(super) fn first_conflict(local: &[BatchHeader], remote: &[BatchHeader]) -> Option<Offset> {
     let identity = |of: &BatchHeader| {
         let producer = (of.producer_id, of.producer_epoch, of.base_sequence);
         (
@@ -238,14 +246,13 @@ pub(super) fn agree(local: &[BatchHeader], remote: &[BatchHeader]) -> bool {
     let is_as_written = |batch: &BatchHeader| {
         batch.record_count - 1 == batch.last_offset_delta && batch.delete_horizon_ms().is_none()
     };
-    local.iter().all(|own| {
+    local.iter().find_map(|own| {
         let at = remote.partition_point(|other| other.last_offset() < own.base_offset);
         let other = remote
             .get(at)
-            .filter(|other| other.base_offset <= own.last_offset());
-        other.is_none_or(|other| {
-            let is_compacted = !is_as_written(own) || !is_as_written(other);
-            identity(own) == identity(other) && (is_compacted || own.crc == other.crc)
-        })
+            .filter(|other| other.base_offset <= own.last_offset())?;
+        let is_compacted = !is_as_written(own) || !is_as_written(other);
+        let is_same = identity(own) == identity(other) && (is_compacted || own.crc == other.crc);
+        (!is_same).then_some(own.base_offset.min(other.base_offset))
     })
 }

@@ -5,9 +5,6 @@
 //! 3. The groups' offsets are capped at the restored ends, and stored.
 //! 4. The topic is created. Its empty leaders start at the ends of their manifests.
 //!
-//! If the cluster has the topic but cannot write it, the manifests and then the metadata get a new writer token. Each
-//! leader then sets aside the segments that are not its log's.
-//!
 //! Every step can be repeated. No segment is downloaded, changed or deleted.
 
 use futures_util::future::{BoxFuture, FutureExt, try_join_all};
@@ -22,6 +19,7 @@ use crate::tiering::TieringContext;
 
 mod configs;
 mod message;
+mod reclaim;
 mod source;
 
 pub use message::{Listing, RestoreOptions, RestoreRequest, StoredPartition, StoredTopic};
@@ -58,15 +56,19 @@ async fn topic_file(store: &SharedStore, id: TopicId) -> Result<TopicFile> {
     file.ok_or_else(|| StoreError::NotFound(TopicFile::key(id)).into())
 }
 
-/// Lists the topics in the store.
+/// Lists the topics in the store, and the read-only ones of this cluster, which the store may lack.
 ///
 /// # Errors
 /// A request to the store fails.
-pub async fn list(store: &SharedStore) -> Result<Listing> {
+pub async fn list(image: &MetadataImage, store: &SharedStore) -> Result<Listing> {
     let names = store.list("").await?;
     let ids: Vec<TopicId> = names.iter().filter_map(|name| name.parse().ok()).collect();
     let entries = concurrently(ids.len(), |index| listed(store, ids[index]).boxed()).await?;
-    Ok(entries.into_iter().flatten().collect())
+    let is_read_only =
+        |name: &str| owner_of(image, name).is_some_and(|owner| writer_of(image, owner).is_none());
+    let own = image.topics().filter(|topic| is_read_only(&topic.name));
+    let own = own.map(|topic| (topic.id.to_string(), Ok(topic.name.to_string())));
+    Ok(entries.into_iter().flatten().chain(own).collect())
 }
 
 /// Returns the topic's entry, or none if only its groups' offsets are in the store.
@@ -111,12 +113,11 @@ pub async fn restore(
         }
         file => Some(file?),
     };
-    let count = match existing {
+    let described = match existing {
         Some(topic) => topic.partition_count(),
-        None => partition_count(store, id)
-            .await?
-            .max(file.as_ref().map_or(0, |file| file.partitions)),
+        None => file.as_ref().map_or(0, |file| file.partitions),
     };
+    let count = described.max(partition_count(store, id).await?);
     if count > MAX_PARTITIONS {
         return Err(other(format!(
             "the topic has {count} partitions, and the limit is {MAX_PARTITIONS}"
@@ -135,7 +136,7 @@ pub async fn restore(
         let owner = owner
             .ok_or_else(|| other("the topic exists in this cluster without tiered storage"))?;
         source.writer = writer_of(&image, owner);
-        return reclaim(node, source, topic, options).await;
+        return reclaim::run(node, source, topic, options).await;
     }
     if image.topic(&topic.topic).is_some() {
         return Err(other(
@@ -163,50 +164,6 @@ async fn restore_new(
         create(node, &topic, origin, owner, false).await?;
         tracing::info!(topic = topic.topic, %id, "restored a topic from tiered storage");
     }
-    Ok(topic)
-}
-
-/// Describes a topic that the cluster has, and takes it over if its leaders cannot write it.
-async fn reclaim(
-    node: &TieringContext,
-    mut source: Source<'_>,
-    mut topic: StoredTopic,
-    options: &RestoreOptions,
-) -> Result<StoredTopic> {
-    let (_, notes) = source.read(false, &mut topic).await?;
-    topic.notes.extend(notes);
-    let image = node.image.get();
-    for stored in &mut topic.partitions {
-        let partition = image.partition_by_id(source.id, stored.partition);
-        // A leader with a lower epoch may be unable to start, and then reports nothing.
-        stored.is_foreign |= partition.is_some_and(|own| own.leader_epoch < stored.leader_epoch);
-    }
-    topic.needs_take_over = options.reclaim
-        || source.writer.is_none()
-        || topic.partitions.iter().any(|one| one.is_foreign);
-    if !topic.needs_take_over {
-        return Ok(topic);
-    }
-    if options.take_over {
-        let seed = format!(
-            "{} {:?} {}",
-            node.incarnation_id,
-            node.clock.monotonic(),
-            source.id
-        );
-        let writer = token(&seed);
-        source.writer = Some(writer);
-        source.read(true, &mut topic).await?;
-        // The stored offsets may be another history's. The coordinators write this cluster's again.
-        topic.groups.clear();
-        save_offsets(&source, writer, &topic).await?;
-        node.controller
-            .set_remote_writer(source.id, writer)
-            .await
-            .map_err(other)?;
-        tracing::info!(topic = topic.topic, id = %source.id, "took a topic's objects in tiered storage over");
-    }
-    topic.groups.clear();
     Ok(topic)
 }
 

@@ -74,7 +74,7 @@ impl SegmentMeta {
         envelope::encode(MAGIC, self)
     }
 
-    /// Fills in the fields of a segment that its name lacks, from its `.meta` object. Returns `None` if that is invalid.
+    /// Fills in the fields of a segment that its name lacks, from its `.meta` object. `None` if that is invalid.
     pub(super) fn describe(bytes: &[u8], segment: &mut RemoteSegment) -> Option<Self> {
         let blocks = envelope::decode::<Self>(MAGIC, bytes).ok()?.blocks;
         let last = blocks.last()?;

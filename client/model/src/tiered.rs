@@ -24,8 +24,8 @@ pub struct TieredStats {
     /// Whether some of the records before the local start cannot be read.
     #[serde(default)]
     pub is_unreadable: bool,
-    /// Whether nothing is uploaded until `odeon topic restore --take-over` is run: the cluster is recovered, another one
-    /// owns the objects, or the store has records that are not in this log.
+    /// Whether nothing is uploaded until `odeon topic restore --take-over` is run: the cluster is recovered, another
+    /// one owns the objects, or the store has records that are not in this log.
     #[serde(default)]
     pub needs_take_over: bool,
 }

@@ -73,7 +73,7 @@ fn another_history_in_place_of_removed_records_is_never_served_and_its_branch_is
         };
         orders.until("the new leader reports it", is_reported).await;
 
-        let branch = format!("{}/0/branch/{:020}", orders.id, own.number);
+        let branch = format!("{}/0/branch/1-9", orders.id);
         orders.replace(&branch, Some(own.encode()));
         orders.assert_holds(0..10).await;
         orders.take_over().await;

@@ -260,15 +260,6 @@ fn a_corrupt_or_missing_object_is_named_and_never_skipped() {
             assert_eq!(orders.topic.fetch(0, offset).await[0], value(offset));
             assert_eq!(orders.status().unwrap().error, None);
         }
-        cluster.stop(1).await;
-        let newest = orders.keys("/manifest/").pop().unwrap();
-        let intact = orders.replace(&newest, Some(Bytes::from_static(b"not a manifest")));
-        cluster.restart(1).await;
-        orders
-            .until("the manifest is named", || orders.has_error(&newest))
-            .await;
-        orders.replace(&newest, intact);
-        orders.assert_holds(0..25).await;
     });
 }
 

@@ -25,7 +25,7 @@ const FIXTURE: &str = concat!(
 );
 const READ: &str = "consume orders -p 0 --from beginning --until-end";
 
-fn start(store: &Path, more: &[(&str, &str)]) -> Shell {
+pub(super) fn start(store: &Path, more: &[(&str, &str)]) -> Shell {
     let settings = [
         ("remote.log.storage.system.enable", "true"),
         ("rsm.config.storage.root", store.to_str().unwrap()),
@@ -51,7 +51,7 @@ fn fixture() -> TempDir {
     store
 }
 
-fn http_get(shell: &Shell, path: &str) -> String {
+pub(super) fn http_get(shell: &Shell, path: &str) -> String {
     let address = shell.node.ready()["console"].as_str().unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
     write!(
@@ -171,12 +171,12 @@ fn a_new_cluster_restores_identical_records_and_takes_the_topic_from_the_old_one
             .contains("already in this cluster")
     );
 
-    new.ok("topic restore --take-over", "");
+    new.ok("topic restore --take-over --force", "");
     let read = format!("{READ} --json --max 6");
     assert_eq!(new.ok(&read, ""), old.ok(&read, ""));
     assert!(
-        old.fails("topic restore --take-over", 1)
-            .contains("another owner")
+        old.ok("topic restore", "")
+            .contains("not uploaded until it is taken over")
     );
     old.ok("topic delete orders", "");
     runtime.block_on(check_sample(&new));
@@ -186,7 +186,7 @@ fn a_new_cluster_restores_identical_records_and_takes_the_topic_from_the_old_one
 fn a_bucket_of_format_9_is_restored_repeatably_and_then_by_a_third_cluster() {
     let (store, runtime) = (fixture(), Runtime::new().unwrap());
     let shell = start(store.path(), &[]);
-    let restored = shell.json("topic restore orders --take-over --json");
+    let restored = shell.json("topic restore orders --take-over --force --json");
     assert_eq!(restored[0]["configs"]["retention.ms"], "-1");
     runtime.block_on(check_sample(&shell));
     runtime.block_on(async {
@@ -206,8 +206,59 @@ fn a_bucket_of_format_9_is_restored_repeatably_and_then_by_a_third_cluster() {
         let plan = third.json("topic restore --json");
         plan[0]["groups"]["slow"]["0"] == 3 && plan[0]["partitions"][0]["end_offset"] == 12
     });
-    third.ok("topic restore --take-over", "");
+    third.ok("topic restore --take-over --force", "");
     assert_eq!(runtime.block_on(committed_offset(&third, "fast")), 8);
+}
+
+#[test]
+fn a_live_owner_is_taken_over_only_by_force_and_takes_its_topic_back() {
+    let store = TempDir::new().unwrap();
+    let (old, new) = (start(store.path(), &[]), start(store.path(), &[]));
+    old.ok(
+        "topic create orders -c remote.storage.enable=true -c internal.segment.bytes=120",
+        "",
+    );
+    let mut written = String::new();
+    let mut write = || {
+        let line = format!("old-{}\n", written.len());
+        old.ok("produce orders", &line);
+        written.push_str(&line);
+    };
+    let uploaded = |shell: &Shell| {
+        shell.json("topic describe orders --json")[0]["partitions"][0]["tiered"]["remote_end_offset"].as_i64()
+    };
+    while uploaded(&old).is_none() {
+        write();
+    }
+    std::thread::scope(|scope| {
+        let rejection = scope.spawn(|| new.fails("topic restore --take-over", 1));
+        while !rejection.is_finished() {
+            write();
+            let before = uploaded(&old);
+            write();
+            until("the owner uploads", || uploaded(&old) > before);
+        }
+        assert!(rejection.join().unwrap().contains("still writing orders"));
+    });
+
+    new.ok("topic restore --take-over --force", "");
+    let taken = new.ok(READ, "");
+    for line in ["new-1\n", "new-2\n"] {
+        new.ok("produce orders", line);
+        write();
+    }
+    until("the new owner uploads", || {
+        uploaded(&new) > Some(taken.lines().count() as i64)
+    });
+    assert!(
+        old.ok("topic restore --take-over --force", "")
+            .contains("set aside")
+    );
+    until("the old owner uploads", || {
+        uploaded(&old) == Some(written.lines().count() as i64 - 1)
+    });
+    assert_eq!(old.ok(READ, ""), written);
+    assert_eq!(new.ok(READ, ""), taken + "new-1\nnew-2\n");
 }
 
 /// The files of a directory whose names end with `suffix`, in order.
@@ -233,20 +284,35 @@ fn what_the_store_lacks_is_named_and_a_rejected_restore_changes_nothing() {
     let topic = store.path().join(&id);
     let manifests = files(&topic.join("0/manifest"), "");
     let rejects = |arguments: &str, code: i32, reason: &str| {
-        let error = shell.fails(&format!("topic restore --take-over {arguments}"), code);
+        let error = shell.fails(
+            &format!("topic restore --take-over --force {arguments}"),
+            code,
+        );
         assert!(error.contains(reason), "{reason}: {error}");
     };
     rejects("-r 2", 1, "2 brokers are required");
     rejects("other", 1, "no readable topic other");
-    for (file, reason) in [
-        (topic.join("topic.json"), "topic.json"),
-        (topic.join("0/manifest"), "lacks their manifest"),
-        (files(&topic.join("0"), ".meta").pop().unwrap(), ".meta"),
-    ] {
-        fs::rename(&file, store.path().join("moved")).unwrap();
-        rejects("", 1, reason);
-        fs::rename(store.path().join("moved"), &file).unwrap();
-    }
+    let without = |file: &Path, check: &dyn Fn()| {
+        fs::rename(file, store.path().join("moved")).unwrap();
+        check();
+        fs::rename(store.path().join("moved"), file).unwrap();
+    };
+    let end = |arguments: &str| {
+        shell.json(&format!("topic restore --json {arguments}"))[0]["partitions"][0]["end_offset"]
+            .clone()
+    };
+    without(&topic.join("topic.json"), &|| {
+        rejects("", 1, "name it with --as");
+        assert_eq!(end("--as named"), 8);
+    });
+    without(&topic.join("0/manifest"), &|| assert_eq!(end(""), 8));
+    without(&files(&topic.join("0"), ".meta").pop().unwrap(), &|| {
+        assert!(
+            shell
+                .ok("topic restore", "")
+                .contains("restored without offsets 7 to 7")
+        );
+    });
     let namesake = store.path().join("AAAAAAAAAAAAAAAAAAAAAw");
     fs::create_dir(&namesake).unwrap();
     fs::copy(topic.join("topic.json"), namesake.join("topic.json")).unwrap();
@@ -258,7 +324,10 @@ fn what_the_store_lacks_is_named_and_a_rejected_restore_changes_nothing() {
     for file in &files(&topic.join("0"), ".log")[3..5] {
         fs::remove_file(file).unwrap();
     }
-    let report = shell.ok(&format!("topic restore {id} --as old --take-over"), "");
+    let report = shell.ok(
+        &format!("topic restore {id} --as old --take-over --force"),
+        "",
+    );
     assert!(
         report.contains("partition 0 lacks objects for offsets 3 to 4"),
         "{report}"

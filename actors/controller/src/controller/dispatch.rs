@@ -116,8 +116,12 @@ pub(super) fn decide(
         } => {
             Outcome::ProducerIds(decisions.allocate_producer_ids(draft, broker_id, broker_epoch)?)
         }
-        Command::SetRemoteWriter { topic_id, writer } => {
-            Decisions::set_remote_writer(draft, topic_id, writer)?;
+        Command::SetRemoteWriter {
+            topic_id,
+            writer,
+            stored_epoch,
+        } => {
+            Decisions::set_remote_writer(draft, topic_id, writer, stored_epoch)?;
             Outcome::Done
         }
         Command::FinishRemoteDeletion { topic_id, owner } => {

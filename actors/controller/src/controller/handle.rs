@@ -345,12 +345,22 @@ impl ControllerHandle {
         self.client.deliver(command).await.map(drop)
     }
 
-    /// Sets the result of [`writer_of`](super::writer_of) for a tiered topic, and restarts its leaders.
+    /// Sets the result of [`writer_of`](super::writer_of) for a tiered topic, and restarts its leaders with epochs
+    /// above `stored_epoch`.
     ///
     /// # Errors
     /// The topic is not tiered, or no active controller of release 0.1.2 or later responded.
-    pub async fn set_remote_writer(&self, topic_id: Uuid, writer: Uuid) -> Result<(), Refusal> {
-        let command = Command::SetRemoteWriter { topic_id, writer };
+    pub async fn set_remote_writer(
+        &self,
+        topic_id: Uuid,
+        writer: Uuid,
+        stored_epoch: i32,
+    ) -> Result<(), Refusal> {
+        let command = Command::SetRemoteWriter {
+            topic_id,
+            writer,
+            stored_epoch,
+        };
         self.client.deliver(command).await.map(drop)
     }
 

@@ -125,6 +125,7 @@ pub(super) enum Command {
     SetRemoteWriter {
         topic_id: Uuid,
         writer: Uuid,
+        stored_epoch: i32,
     },
 }
 

@@ -64,15 +64,17 @@ impl Manifests {
             return Ok(None);
         };
         let last_epoch = log.reader().epoch_at(log.view().log_end() - 1);
+        let writer = writer_of(&arguments.image.get(), tiering.owner);
         let leader = StartingLeader {
             topic_id: which.topic_id,
             log: log.clone(),
             blocking: arguments.blocking,
             owner: tiering.owner,
-            writer: writer_of(&arguments.image.get(), tiering.owner),
+            writer,
             leader_epoch: partition.leader_epoch,
             is_replicated: partition.replicas.len() > 1,
-            may_have_lost: may_lack_records(log, partition),
+            may_have_lost: may_lack_records(log, partition)
+                || (writer.is_none() && log.view().log_end() == 0),
             // The store may have records of epochs that the backup had not reached.
             predates_recovery: partition.leader_epoch - last_epoch.unwrap_or(0).max(0)
                 > EPOCH_GAP / 2,
@@ -102,12 +104,14 @@ impl Manifests {
         let (loaded, name) = (result.clone(), which.name());
         let _task = TaskGuard::spawn(async move {
             let backoff = Backoff::new(FIRST_BACKOFF, MAX_BACKOFF);
+            let waiting = storage.start_waiting(key.0, key.1);
             let mut attempt = 0u32;
             let archived = loop {
                 attempt = attempt.saturating_add(1);
                 let delay = backoff.delay(attempt);
                 let slot = slots.acquire(1).await;
-                match Box::pin(storage.prepare(&leader)).await {
+                let prepared = Box::pin(storage.prepare(&leader)).await;
+                match prepared.inspect_err(|error| waiting.note(error)) {
                     Ok(archived) => break archived,
                     // The store is still being checked right after a start.
                     Err(error) if delay < MAX_BACKOFF / 10 => {

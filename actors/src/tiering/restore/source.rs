@@ -7,6 +7,7 @@ use odeon_model::{LeaderEpoch, PartitionId, TopicId, Uuid};
 
 use super::{Result, StoredPartition, StoredTopic, concurrently, other};
 use crate::controller::TopicOrigin;
+use crate::tiering::branches::BRANCHES;
 use crate::tiering::group_offsets::{GroupOffsets, Offsets};
 use crate::tiering::manifest::TAKEN_OVER;
 use crate::tiering::repair::GAP;
@@ -78,18 +79,21 @@ impl Source<'_> {
             !self.exists && self.keep_intact(&remote, &mut manifest, &objects).await?;
         if is_shortened {
             let (first, last) = (manifest.next_offset(), newest.next_offset() - 1);
-            notes.push(format!("partition {index} is restored without offsets {first} to {last}, whose objects are missing or corrupt"));
+            notes.push(format!("partition {index} is restored without offsets {first} to {last}, whose objects are missing or \
+                 corrupt"));
         }
-        for branch in remote.branches().await? {
-            let (key, end) = (remote.branch_key(branch.number), branch.next_offset());
-            notes.push(format!("partition {index} has another history up to offset {end}, which is set aside in {key}"));
+        if objects.contains(BRANCHES) && !remote.branch_names().await?.is_empty() {
+            notes.push(format!(
+                "partition {index} has records that a take-over has set aside, in {}/{BRANCHES}",
+                remote.directory
+            ));
         }
         if let Some(writer) = self
             .writer
             .filter(|writer| take_over && manifest.owner != *writer)
         {
             if is_shortened {
-                remote.set_aside(&newest).await?;
+                remote.set_aside(&newest, &manifest, 0).await?;
             }
             manifest.owner = writer;
             manifest.leader_epoch = if self.exists {

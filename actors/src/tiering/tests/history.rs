@@ -3,7 +3,7 @@
 use odeon_log::Anchor;
 use odeon_records::{BatchBuilder, BatchHeader};
 
-use crate::tiering::lineage::{agree, anchored_end};
+use crate::tiering::lineage::{anchored_end, first_conflict};
 use crate::tiering::repair::{GAP, append};
 use crate::tiering::{Manifest, RemoteSegment};
 
@@ -52,17 +52,25 @@ fn anchors_prove_a_manifest_only_up_to_the_last_segment_that_it_lists() {
 #[test]
 fn batches_agree_despite_compaction_but_not_with_other_records_at_the_same_offsets() {
     let local = [batch(0, &["a", "b"]), batch(2, &["c"])];
-    assert!(agree(&local, &local));
-    assert!(agree(&local, &local[1..]) && agree(&local[1..], &local));
+    for (own, other) in [
+        (&local[..], &local[..]),
+        (&local, &local[1..]),
+        (&local[1..], &local),
+    ] {
+        assert_eq!(first_conflict(own, other), None);
+    }
     let compacted = BatchHeader {
         record_count: 1,
         crc: 0,
         ..local[0]
     };
-    assert!(agree(&local, &[compacted]));
-    assert!(!agree(&local, &[local[0], batch(2, &["x"])]));
-    assert!(!agree(&local, &[batch(0, &["a"])]));
-    assert!(!agree(&local, &[batch(1, &["b", "c"])]));
+    assert_eq!(first_conflict(&local, &[compacted]), None);
+    assert_eq!(
+        first_conflict(&local, &[local[0], batch(2, &["x"])]),
+        Some(2)
+    );
+    assert_eq!(first_conflict(&local, &[batch(0, &["a"])]), Some(0));
+    assert_eq!(first_conflict(&local, &[batch(1, &["b", "c"])]), Some(0));
 }
 
 #[test]
@@ -72,11 +80,10 @@ fn a_rebuild_takes_the_attempt_that_is_continued_and_lists_uncovered_offsets_as_
         ..Manifest::default()
     };
     let found = [
-        (segment(10, 25, 2), false),
-        (segment(10, 20, 3), false),
-        (segment(20, 35, 4), true),
-        (segment(20, 30, 5), false),
-        (segment(40, 50, 6), false),
+        segment(10, 25, 2),
+        segment(10, 20, 3),
+        segment(20, 30, 5),
+        segment(40, 50, 6),
     ];
     append(&mut manifest, &found);
     manifest.validate().unwrap();

@@ -28,7 +28,7 @@ impl Worker {
         }
         let writer = self.writer()?;
         let newest = self.load().await?;
-        let (mut own, lineage) = self.find_history(&newest).await?;
+        let (mut own, lineage) = self.find_history(&newest, writer).await?;
         self.publish(&own, lineage.shared_end);
         let (view, offset) = (&self.route.view, lineage.shared_end);
         if view.reader.view().tiered_end() > Some(offset) {
@@ -38,13 +38,19 @@ impl Worker {
         newest.check_writer(writer, view.leader_epoch)?;
         let (log_start, local_start) = (view.log_start_offset(), view.reader.view().local_start());
         if newest.is_taken_over() {
-            // The operator has chosen this log. The other writer's deletions do not apply to its local records.
+            // The operator has chosen this log, so only its own deletions apply.
             own.truncate(if own.log_start > local_start {
                 0
             } else {
                 offset
             });
-        } else if lineage.relation != Relation::Continues || own.number != newest.number {
+            let start = own
+                .log_start
+                .min(local_start)
+                .max(view.reader.view().durable_log_start());
+            own.segments.retain(|one| one.end_offset > start);
+            own.log_start = start;
+        } else if lineage.relation != Relation::Continues || own != newest {
             return Err(TieringError::Diverged(offset));
         }
         if own.segments.is_empty() {
@@ -61,8 +67,9 @@ impl Worker {
         if self.context.storage.checked().is_err() {
             return Ok(None);
         }
-        if own.segments != newest.segments && !newest.segments.is_empty() {
-            self.remote.set_aside(&newest).await?;
+        if own.segments != newest.segments {
+            let log_end = view.reader.view().log_end();
+            self.remote.set_aside(&newest, &own, log_end).await?;
         }
         (own.number, own.owner, own.leader_epoch) = (newest.number, writer, view.leader_epoch);
         for segment in own
@@ -114,6 +121,7 @@ impl Worker {
     async fn find_history(
         &mut self,
         newest: &Manifest,
+        writer: Option<Uuid>,
     ) -> Result<(Manifest, Lineage), TieringError> {
         let reader = &self.route.view.reader;
         let comparison = Comparison {
@@ -123,13 +131,20 @@ impl Worker {
             known: self.compared,
         };
         let mut own = newest.clone();
-        if comparison.proven_end(newest).max(newest.log_start) < reader.view().local_start() {
+        let (log_start, local_start) = (reader.view().log_start(), reader.view().local_start());
+        let is_foreign = Some(newest.owner) != writer || newest.is_taken_over();
+        if comparison.proven_end(newest).max(newest.log_start) < local_start
+            || (is_foreign && newest.log_start > log_start)
+        {
+            let readable = |one: &Manifest| {
+                comparison.proven_end(one).min(local_start)
+                    - one.log_start.clamp(log_start, local_start.max(log_start))
+            };
             let branches = self.remote.branches().await?.into_iter();
             own = branches
                 .chain([own])
-                .max_by_key(|one| comparison.proven_end(one))
+                .max_by_key(|one| readable(one).max(0))
                 .unwrap_or_default();
-            own.log_start = own.log_start.max(newest.log_start);
         }
         let proven_end = comparison.proven_end(&own);
         let is_long = own.segments_from(proven_end).len() > QUICK_COMPARISON;

@@ -9,8 +9,8 @@
 //! | 5 | cordoned (KIP-1066) |
 //!
 //! Deviations: from version 2, a directory with lost records lists them in a tagged field of Odeon's own. The
-//! leader of a tiered partition reports its remote size and upload lag in another. A request with that tag gets only the
-//! [failures of tiered storage](super::store_failures).
+//! leader of a tiered partition reports its remote size and upload lag in another. A request with that tag gets only
+//! the failures of tiered storage, as `store_failures.rs` describes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -56,7 +56,7 @@ pub async fn handle(
     let node = context.node().clone();
     let failures = move || store_failures::describe(&node, &field);
     DescribeLogDirsResponse {
-        unknown_tagged_fields: vec![context.node().blocking.run(failures).await],
+        unknown_tagged_fields: Vec::from_iter(context.node().blocking.run(failures).await),
         ..Default::default()
     }
 }

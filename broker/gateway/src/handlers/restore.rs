@@ -57,7 +57,7 @@ async fn respond(context: &RequestContext, json: &[u8]) -> Result<Value, String>
     let request = serde_json::from_slice::<RestoreRequest>(json);
     match request.map_err(|error| format!("invalid request: {error}"))? {
         RestoreRequest::List => {
-            let listing = restore::list(store).await;
+            let listing = restore::list(&node.image.get(), store).await;
             Ok(json!(listing.map_err(|error| error.to_string())?))
         }
         RestoreRequest::Restore(options) => {
@@ -69,7 +69,7 @@ async fn respond(context: &RequestContext, json: &[u8]) -> Result<Value, String>
             let result = Box::pin(with_schemas(context, store, &options)).await;
             if let Ok(topic) = &result
                 && options.take_over
-                && !topic.existed
+                && (!topic.existed || topic.needs_take_over)
             {
                 context.audit("topic_restored", |event| {
                     event

@@ -5,22 +5,20 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use odeon_actors::node::NodeHandle;
-use odeon_metadata::TopicImage;
 use odeon_model::{PartitionId, TieredStats};
 use odeon_protocol::RawTaggedField;
 use serde_json::{Value, json};
 
 /// A shorter failure is no problem, because a retry may still succeed.
-const LASTING_MS: u64 = 15_000;
+const LASTING: Duration = Duration::from_secs(15);
 
 const UPLOAD_STALLED: &str = "upload_stalled";
 const HISTORY_UNREADABLE: &str = "history_unreadable";
 const NEEDS_TAKE_OVER: &str = "needs_take_over";
 const AWAITING_STORE: &str = "awaiting_store";
-
-const NO_STORE: &str = "it has no store; set remote.log.storage.system.enable and rsm.config.* as on the other brokers";
 
 /// The failures by kind and [`signature`].
 #[derive(Default)]
@@ -32,62 +30,34 @@ struct Failure {
     partitions: BTreeMap<Arc<str>, Vec<PartitionId>>,
 }
 
-/// Returns the response's field for the request's.
-pub(super) fn describe(node: &NodeHandle, request: &RawTaggedField) -> RawTaggedField {
+/// Returns the response's field for the request's, or `None` if this broker has no store.
+pub(super) fn describe(node: &NodeHandle, request: &RawTaggedField) -> Option<RawTaggedField> {
+    let tiering = node.tiering.as_ref()?;
     let (image, mut failures) = (node.image.get(), Failures::default());
     let is_wanted = |name: &str| request.value.is_empty() || request.value == name.as_bytes();
     for topic in image.topics().filter(|topic| is_wanted(&topic.name)) {
-        for (index, partition) in &topic.partitions {
-            if partition.leader == node.node_id {
-                failures.add_led(node, topic, *index);
+        let partitions = topic.partitions.iter();
+        for (&index, _) in partitions.filter(|(_, one)| one.leader == node.node_id) {
+            if let Some(route) = node.routing.get(topic.id, index) {
+                let stats = tiering.stats(&route.view).unwrap_or_default();
+                let cause = stats.error.as_deref().unwrap_or_default();
+                kinds(&stats).for_each(|kind| failures.add(kind, cause, &topic.name, index));
+            } else if let Some(cause) = tiering.awaited(topic.id, index, LASTING) {
+                failures.add(AWAITING_STORE, &cause, &topic.name, index);
             }
         }
     }
-    // This does not wait for LASTING_MS, so that a rolling restart stops at the first node with a wrong key.
-    if let Some(cause) = node.tiering.as_ref().and_then(|tiering| tiering.problem())
-        && request.value.is_empty()
-    {
+    // A failed check counts immediately, so that a rolling restart stops at the first node with a wrong key.
+    if let Some(cause) = tiering.problem().filter(|_| request.value.is_empty()) {
         failures.entry(UPLOAD_STALLED, &cause, "");
     }
-    RawTaggedField {
+    Some(RawTaggedField {
         tag: TieredStats::TAG,
         value: failures.into_json().to_string().into(),
-    }
+    })
 }
 
 impl Failures {
-    /// Adds the failures of a partition whose leader is this node according to the metadata.
-    fn add_led(&mut self, node: &NodeHandle, topic: &TopicImage, index: PartitionId) {
-        let mut add = |kind, cause: &str| self.add(kind, cause, &topic.name, index);
-        match (&node.tiering, node.routing.get(topic.id, index)) {
-            (Some(tiering), Some(route)) => {
-                let stats = tiering.stats(&route.view).unwrap_or_default();
-                for kind in kinds(&stats) {
-                    add(kind, stats.error.as_deref().unwrap_or("no cause"));
-                }
-            }
-            (Some(tiering), None) => {
-                if let Some(cause) = tiering.problem()
-                    && node.topic_config(&topic.name).tiering.is_some()
-                {
-                    add(AWAITING_STORE, &cause);
-                }
-            }
-            (None, Some(route)) if route.view.reader.tiering().is_some() => {
-                let log = route.view.reader.view();
-                if log.local_start() > log.log_start() {
-                    add(HISTORY_UNREADABLE, NO_STORE);
-                } else {
-                    add(UPLOAD_STALLED, NO_STORE);
-                }
-            }
-            (None, None) if node.topic_config(&topic.name).tiering.is_some() => {
-                add(AWAITING_STORE, NO_STORE);
-            }
-            (None, _) => {}
-        }
-    }
-
     fn add(&mut self, kind: &'static str, cause: &str, topic: &Arc<str>, index: PartitionId) {
         let partitions = &mut self.entry(kind, cause, topic).partitions;
         partitions.entry(topic.clone()).or_default().push(index);
@@ -113,7 +83,7 @@ impl Failures {
 
 /// Returns the problems of a partition. Stalled uploads count only if they are its only one.
 fn kinds(stats: &TieredStats) -> impl Iterator<Item = &'static str> {
-    let lasts = stats.error.is_some() && stats.failing_ms >= LASTING_MS;
+    let lasts = stats.error.is_some() && Duration::from_millis(stats.failing_ms) >= LASTING;
     let kinds = [
         (stats.needs_take_over).then_some(NEEDS_TAKE_OVER),
         (lasts && stats.is_unreadable).then_some(HISTORY_UNREADABLE),

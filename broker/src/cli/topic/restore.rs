@@ -101,14 +101,17 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
     }
     let (mut results, mut failure) = (Vec::new(), None);
     let reclaimed = Box::pin(take_over::prepare(&admin, &args, &selected)).await?;
-    for (number, (name, id)) in (1..).zip(&selected) {
+    for (number, ((name, id), reclaim)) in (1..).zip(selected.iter().zip(reclaimed)) {
         let bar = output::spinner();
         bar.set_message(format!(
             "{} ({number} of {})",
             printable(name),
             selected.len()
         ));
-        let result = restore(&admin, &args, id, reclaimed.contains(id), &bar).await;
+        let result = match reclaim {
+            Ok(reclaim) => restore(&admin, &args, id, reclaim, &bar).await,
+            Err(failure) => Err(failure),
+        };
         bar.finish_and_clear();
         match result {
             Ok((topic, failures)) => {

@@ -216,8 +216,8 @@ pub(super) fn check_size(configs: &ConfigMap) -> Result<(), Refusal> {
 
 /// Writes a record for each key whose current and proposed values differ.
 fn write(draft: &mut Draft, resource: &ConfigResource, proposed: &ConfigMap) {
-    if resource.kind == ConfigResourceType::Topic && !proposed.contains_key(REMOTE_OWNER) {
-        super::tiering::delete_objects(draft, &resource.name);
+    if resource.kind == ConfigResourceType::Topic {
+        super::tiering::change_owner(draft, &resource.name, proposed);
     }
     let existing = draft.image.config_map(resource);
     let record = |name: &String, value: Option<&String>| ConfigRecord {

@@ -8,7 +8,7 @@
 
 use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage, TIERING_VERSION_FEATURE};
 use odeon_model::config::{ConfigMap, REMOTE_OWNER};
-use odeon_model::{ErrorCode, TopicId, Uuid};
+use odeon_model::{ErrorCode, LeaderEpoch, TopicId, Uuid};
 use odeon_schema::metadata::{ConfigRecord, PartitionChangeRecord};
 
 use super::{Decisions, Draft};
@@ -77,6 +77,32 @@ pub(super) fn delete_objects(draft: &mut Draft, topic: &str) {
     }
 }
 
+/// Handles a change of a topic's settings. A read-only topic stays so if its tiering is disabled and enabled again,
+/// because its id still names the original's objects.
+pub(super) fn change_owner(draft: &mut Draft, topic: &str, proposed: &ConfigMap) {
+    let Some(topic_id) = draft.image.topic(topic).map(|topic| topic.id) else {
+        return;
+    };
+    let read_only = || Some(READ_ONLY.to_owned());
+    match proposed
+        .get(REMOTE_OWNER)
+        .and_then(|owner| owner.parse().ok())
+    {
+        Some(owner) if writer_of(&draft.image, topic_id).is_none() => {
+            draft.push(entry(WRITERS, topic_id, None));
+            draft.push(entry(WRITERS, owner, read_only()));
+        }
+        Some(_) => {}
+        None => {
+            let owner = owner_of(&draft.image, topic);
+            if owner.is_some_and(|owner| writer_of(&draft.image, owner).is_none()) {
+                draft.push(entry(WRITERS, topic_id, read_only()));
+            }
+            delete_objects(draft, topic);
+        }
+    }
+}
+
 /// Returns whether a topic is tiered, or objects are still to be deleted.
 pub(super) fn is_in_use(image: &MetadataImage) -> bool {
     !remote_deletions(image).is_empty()
@@ -122,11 +148,12 @@ impl Decisions {
         Ok(())
     }
 
-    /// Gives a tiered topic a new writer token, and its leaders new epochs, so that each compares its log with the store.
+    /// Gives a tiered topic a new writer token, and its leaders new epochs, so that they compare their logs again.
     pub(in crate::controller) fn set_remote_writer(
         draft: &mut Draft,
         topic_id: TopicId,
         writer: Uuid,
+        stored_epoch: LeaderEpoch,
     ) -> Result<(), Refusal> {
         let topic = draft.image.topic_by_id(topic_id).cloned();
         let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
@@ -137,13 +164,21 @@ impl Decisions {
             return Ok(());
         }
         draft.push(entry(WRITERS, owner, Some(writer.to_string())));
-        for (index, partition) in topic.partitions.iter().filter(|(_, one)| one.has_leader()) {
-            draft.push(PartitionChangeRecord {
-                topic_id,
-                partition_id: *index,
-                leader: partition.leader,
-                ..Default::default()
-            });
+        for (index, partition) in &topic.partitions {
+            if partition.leader_epoch < stored_epoch {
+                let mut raised = partition.to_record(topic_id, *index);
+                raised.leader_epoch = stored_epoch;
+                raised.partition_epoch = raised.partition_epoch.saturating_add(1);
+                draft.push(raised);
+            }
+            if partition.has_leader() {
+                draft.push(PartitionChangeRecord {
+                    topic_id,
+                    partition_id: *index,
+                    leader: partition.leader,
+                    ..Default::default()
+                });
+            }
         }
         Ok(())
     }

@@ -2,7 +2,7 @@ use odeon_metadata::{TIERING_VERSION_FEATURE, broker_features};
 use odeon_model::config::REMOTE_OWNER;
 
 use super::*;
-use crate::controller::remote_deletions;
+use crate::controller::{recovered_image, remote_deletions, writer_of};
 
 /// A cluster with a store, and with the topic `t`, which is not tiered yet.
 fn cluster() -> Cluster {
@@ -109,6 +109,39 @@ fn disabling_tiering_or_deleting_the_topic_records_the_owner_until_the_objects_a
     cluster.decide(|_, draft, _| Decisions::finish_remote_deletion(draft, id, first));
     assert_eq!(remote_deletions(&cluster.image), [(id, second)]);
     assert!(!set_level(&mut cluster, 0));
+}
+
+#[test]
+fn a_recovered_cluster_neither_writes_nor_deletes_until_it_takes_the_topic_over() {
+    let mut cluster = cluster();
+    let id = cluster.image.topic("t").unwrap().id;
+    set(&mut cluster, "remote.log.delete.on.disable", "true");
+    set(&mut cluster, "remote.storage.enable", "true");
+    let writer = |cluster: &Cluster| writer_of(&cluster.image, owner(cluster, "t").unwrap());
+    assert_eq!(writer(&cluster), owner(&cluster, "t"));
+    cluster.image = recovered_image(&cluster.image, "copy", &Rng::from_seed(1)).unwrap();
+    // Format 10 stores it like this.
+    let resource = ConfigResource::topic("odeon:remote-writers");
+    assert_eq!(
+        cluster.image.config_map(&resource),
+        ConfigMap::from([(owner(&cluster, "t").unwrap().to_string(), "none".to_owned())])
+    );
+    for enable in ["false", "true"] {
+        assert_eq!(
+            set(&mut cluster, "remote.storage.enable", enable),
+            ErrorCode::None
+        );
+    }
+    assert_eq!(writer(&cluster), None);
+    assert!(remote_deletions(&cluster.image).is_empty());
+
+    let taken =
+        cluster.decide(|_, draft, _| Decisions::set_remote_writer(draft, id, Uuid::ONE, 3_000_000));
+    assert_eq!((taken, writer(&cluster)), (Ok(()), Some(Uuid::ONE)));
+    assert_eq!(cluster.partition("t").1, 3_000_000);
+    cluster.decide(|d, draft, _| d.delete_topics(draft, vec![TopicRef::Id(id)]));
+    assert_eq!(remote_deletions(&cluster.image), [(id, Uuid::ONE)]);
+    assert!(cluster.image.config_map(&resource).is_empty());
 }
 
 #[test]

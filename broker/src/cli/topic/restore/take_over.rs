@@ -21,21 +21,25 @@ const COMPARISON_WAIT: Duration = Duration::from_secs(5);
 /// The manifest numbers of a topic's partitions that another cluster may write.
 type Watched = BTreeMap<PartitionId, u64>;
 
-/// Returns the ids of the topics whose leaders need a take-over. Fails if it would fence a live owner.
-pub(super) async fn prepare<'a>(
+/// Returns for each topic whether its leaders need a take-over, or why it cannot be inspected. Fails if a take-over
+/// would fence a live owner.
+pub(super) async fn prepare(
     admin: &Admin,
     args: &RestoreArgs,
-    selected: &[(&'a String, &'a String)],
-) -> Result<BTreeSet<&'a String>, Failure> {
+    selected: &[(&String, &String)],
+) -> Result<Vec<Result<bool, Failure>>, Failure> {
     let bar = output::spinner();
-    let (mut reclaimed, mut watched) = (BTreeSet::new(), Vec::new());
+    let (mut reclaimed, mut watched) = (Vec::new(), Vec::new());
     let clock = SystemClock::new();
     let deadline = clock.monotonic() + COMPARISON_WAIT;
     for &(name, id) in selected {
         bar.set_message(format!("inspecting {}", printable(name)));
-        // The restore reports a topic's failure, and continues with the others.
-        let Ok(topic) = describe(admin, args, id).await else {
-            continue;
+        let topic = match describe(admin, args, id).await {
+            Ok(topic) => topic,
+            Err(failure) => {
+                reclaimed.push(Err(failure));
+                continue;
+            }
         };
         let mut blocked = BTreeSet::new();
         if topic.existed && !topic.needs_take_over {
@@ -49,8 +53,8 @@ pub(super) async fn prepare<'a>(
                     .filter(|(_, one)| one.as_ref().is_some_and(|one| one.needs_take_over))
                     .map(|(index, _)| *index),
             );
-            reclaimed.extend((!blocked.is_empty()).then_some(id));
         }
+        reclaimed.push(Ok(!blocked.is_empty()));
         let others = topic
             .partitions
             .iter()
@@ -107,16 +111,19 @@ pub(super) async fn finish(
                 .await
                 .map(drop);
         };
-        if clock.monotonic() > deadline {
-            let mut stats = poll(admin, args, topic, Duration::ZERO, |_| true).await?;
-            let error = stats
-                .remove(&waiting.partition)
-                .flatten()
-                .and_then(|stats| stats.error);
+        let mut stats = poll(admin, args, topic, Duration::ZERO, |_| true).await?;
+        let stats = stats
+            .remove(&waiting.partition)
+            .flatten()
+            .unwrap_or_default();
+        let lacks_records =
+            stats.is_unreadable && !stats.needs_take_over && stats.remote_bytes.is_some();
+        if lacks_records || clock.monotonic() > deadline {
             let failure = Failure::new(format!(
                 "the topic is taken over, but partition {} is not uploaded yet: {}",
                 waiting.partition,
-                error
+                stats
+                    .error
                     .as_deref()
                     .unwrap_or("its leader has not finished comparing its log with the store")
             ));
