@@ -234,8 +234,16 @@ impl LogWriter {
     /// its offsets.
     ///
     /// # Errors
-    /// `Fenced`, `Io`, `Closed`, `Offline`.
+    /// `OffsetOutOfRange` if `offset` is negative; `Fenced`, `Io`, `Closed`, `Offline`.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> Result<()> {
+        if offset < 0 {
+            return Err(LogError::OffsetOutOfRange {
+                partition: self.shared.partition.clone(),
+                offset,
+                log_start: 0,
+                log_end: Offset::MAX,
+            });
+        }
         let mut core = self.core()?;
         self.shared.unstage(&mut core);
         self.shared.judge(self.shared.leave_journal(&mut core))?;

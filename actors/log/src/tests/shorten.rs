@@ -234,6 +234,9 @@ fn a_follower_that_is_too_far_behind_starts_anew() {
     let mut bed = Bed::new();
     let (log, mut writer) = three_segments(&bed, LogConfig::default());
     writer.truncate_fully_and_start_at(1000).unwrap();
+    // A leader's negative offset is rejected, and changes nothing.
+    let error = writer.truncate_fully_and_start_at(-1).unwrap_err();
+    assert!(matches!(error, LogError::OffsetOutOfRange { .. }));
     let check = |log: &Log| {
         assert_eq!((log.view().log_start(), log.view().log_end()), (1000, 1000));
         assert_eq!(
