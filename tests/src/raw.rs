@@ -58,16 +58,6 @@ impl RawConnection {
         }
     }
 
-    /// The client's end.
-    ///
-    /// # Panics
-    /// The socket is gone.
-    pub fn local_address(&self) -> SocketAddr {
-        self.stream
-            .local_addr()
-            .expect("a connected socket has an address")
-    }
-
     /// Sends bytes as they are. A connection that the node closed swallows them.
     pub async fn send_bytes(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes).await;

@@ -53,12 +53,6 @@ impl Quota {
         self.left -= i128::from(bytes);
     }
 
-    /// Forgets what would take longer than this to earn: one large request shall not be felt for hours.
-    pub fn forgive(&mut self, beyond: Duration) {
-        let most = i128::from(self.rate) * i128::from(beyond.as_secs());
-        self.left = self.left.max(-most);
-    }
-
     /// How long nothing may go; `None` when something may. A rate of 0 is looked at once a second.
     pub fn wait(&mut self, now: Duration) -> Option<Duration> {
         self.earn(now);

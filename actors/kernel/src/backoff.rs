@@ -9,33 +9,25 @@ use crate::Ambient;
 /// Each is up to 25% longer at random, so that tasks that failed together do not retry together. None exceeds `max`:
 /// there, delays vary from 80% to 100% of it. In a simulation, the jitter follows from the seed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Backoff {
     /// The delay after the first failure.
     pub initial: Duration,
     /// The longest delay.
     pub max: Duration,
-    /// Only for supervisors: a child that ran this long starts again with the initial delay.
+    /// Only for supervisors: a child that ran this long starts again with the initial delay. Default: twice `max`.
+    #[doc(hidden)]
     pub reset_after: Duration,
-    /// Only for supervisors: after this many consecutive restarts, the child stays failed.
-    pub give_up_after: Option<u32>,
 }
 
 impl Backoff {
-    /// A supervisor restarts with this backoff indefinitely, and resets it after a run of twice `max`.
+    /// Creates a backoff with this first and this longest delay.
     pub const fn new(initial: Duration, max: Duration) -> Self {
         Self {
             initial,
             max,
             reset_after: max.saturating_mul(2),
-            give_up_after: None,
         }
-    }
-
-    /// Makes a supervisor give up after `restarts` consecutive restarts.
-    #[must_use]
-    pub fn give_up_after(mut self, restarts: u32) -> Self {
-        self.give_up_after = Some(restarts);
-        self
     }
 
     /// The delay before retry number `retry`, counted from 1.

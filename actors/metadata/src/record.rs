@@ -76,13 +76,6 @@ macro_rules! metadata_records {
         }
 
         impl MetadataRecord {
-            /// Kafka's number of this type of record.
-            pub fn api_key(&self) -> i16 {
-                match self {
-                    $(Self::$variant(_) => $record::API_KEY,)*
-                }
-            }
-
             /// Kafka's name of this type of record.
             pub fn name(&self) -> &'static str {
                 match self {

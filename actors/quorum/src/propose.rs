@@ -47,7 +47,7 @@ pub enum ProposeError {
     #[error("too many proposals are pending")]
     Overloaded,
     /// It may or may not be committed, now or later. Before deciding anything again in the same
-    /// term, wait for [`Quorum::barrier`](crate::Quorum::barrier).
+    /// term, propose an empty entry and wait until it is applied.
     #[error("the outcome is unknown")]
     Unknown,
     /// The quorum has ended. Nothing was written.

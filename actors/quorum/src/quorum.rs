@@ -10,8 +10,6 @@ use futures_util::future::BoxFuture;
 use odeon_kernel::clock::SharedClock;
 use odeon_kernel::locks;
 use odeon_kernel::{Blocking, spawn, watch};
-use openraft::ReadPolicy;
-use openraft::errors::{LinearizableReadError, RaftError};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 
@@ -34,23 +32,10 @@ mod succession;
 
 use boot::{engine_config, open};
 
-/// Why a read barrier was not passed.
+/// The error of a request to a replica that has stopped.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum ReadError {
-    /// This node does not lead.
-    #[error("this node does not lead the quorum (leader: {leader:?})")]
-    NotLeader {
-        /// The node that does, as far as is known.
-        leader: Option<i32>,
-    },
-    /// No majority confirmed that this node still leads.
-    #[error("a majority of voters did not confirm this node's leadership")]
-    NoQuorum,
-    /// The quorum has ended.
-    #[error("the quorum has stopped")]
-    Stopped,
-}
+#[error("the quorum has stopped")]
+pub struct Stopped;
 
 /// A replica of the quorum. Clones are the same replica; it runs until [`Quorum::shutdown`], or
 /// until [`Quorum::failed`] says otherwise.
@@ -272,71 +257,10 @@ impl Quorum {
         receiver.await.unwrap_or(Err(ProposeError::Unknown))
     }
 
-    /// Proposes entries that follow each other; returns their indexes once all are applied.
-    ///
-    /// # Errors
-    /// The first failure. Earlier entries may have been applied. Later ones were not, unless the error is
-    /// [`ProposeError::Unknown`].
-    pub async fn propose_many(
-        &self,
-        expected_term: u64,
-        entries: Vec<Bytes>,
-    ) -> Result<Vec<u64>, ProposeError> {
-        let proposer = self.proposer(expected_term);
-        let mut waiting = Vec::with_capacity(entries.len());
-        for entry in entries {
-            let (sender, receiver) = oneshot::channel();
-            proposer.propose(entry, move |outcome| {
-                let _ = sender.send(outcome);
-            });
-            waiting.push(receiver);
-        }
-        let mut indexes = Vec::with_capacity(waiting.len());
-        for receiver in waiting {
-            indexes.push(receiver.await.unwrap_or(Err(ProposeError::Unknown))?);
-        }
-        Ok(indexes)
-    }
-
     /// Returns a non-blocking proposer for `term`. Its entries report through callbacks, keep their order, and fail
     /// together.
     pub fn proposer(&self, term: u64) -> Proposer {
         Proposer::new(term, self.shared.inbox.clone())
-    }
-
-    /// Waits until everything that was appended before is applied on this node, and returns the
-    /// index reached. To be called before deciding anything in a term in which a proposal's
-    /// outcome is unknown: the entry may still be in flight.
-    ///
-    /// # Errors
-    /// As [`Quorum::propose`].
-    pub async fn barrier(&self, term: u64) -> Proposed {
-        self.propose(term, Bytes::new()).await
-    }
-
-    /// Waits until a majority confirms that this node leads and everything committed up to now is
-    /// applied here; returns the index reached. What is read afterwards is not stale.
-    ///
-    /// # Errors
-    /// When this node does not lead, or cannot be sure of it.
-    pub async fn read_index(&self) -> Result<u64, ReadError> {
-        match self
-            .shared
-            .parts
-            .raft
-            .ensure_linearizable(ReadPolicy::ReadIndex)
-            .await
-        {
-            Ok(read) => Ok(read.index()),
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
-                let leader = forward.leader_id.map(|leader| leader.node_id);
-                Err(ReadError::NotLeader { leader })
-            }
-            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                Err(ReadError::NoQuorum)
-            }
-            Err(RaftError::Fatal(_)) => Err(ReadError::Stopped),
-        }
     }
 
     /// Watches the leadership. A leader may act only while its role is [`ready`](QuorumRole::ready), and only in that
@@ -371,14 +295,14 @@ impl Quorum {
     ///
     /// # Errors
     /// When the replica has ended.
-    pub async fn take_snapshot(&self) -> Result<(), ReadError> {
+    pub async fn take_snapshot(&self) -> Result<(), Stopped> {
         self.shared
             .parts
             .raft
             .trigger()
             .snapshot()
             .await
-            .map_err(|_| ReadError::Stopped)
+            .map_err(|_| Stopped)
     }
 
     /// Stops the replica: a leader resigns, pending proposals fail, and all writes are synced. Not cancel safe.

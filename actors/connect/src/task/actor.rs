@@ -92,10 +92,8 @@ impl Task {
         let max = self.record.config.get("errors.retry.delay.max.ms");
         let max = max.and_then(|max| max.trim().parse().ok());
         let max = max.map_or(DEFAULT_MAX_BACKOFF, Duration::from_millis);
-        let backoff = Backoff {
-            reset_after: BACKOFF_RESET,
-            ..Backoff::new(FIRST_BACKOFF, max.max(FIRST_BACKOFF))
-        };
+        let mut backoff = Backoff::new(FIRST_BACKOFF, max.max(FIRST_BACKOFF));
+        backoff.reset_after = BACKOFF_RESET;
         let task = Arc::clone(self);
         let start = move |parent| {
             task.progress().messages = MessageCounter::current();

@@ -52,7 +52,6 @@ impl SimClock {
     }
 
     /// Advances time in one jump and fires the timers that are due. A woken task runs afterwards and sees the new time.
-    /// [`SimClock::run_for`] advances timer by timer instead.
     pub fn advance(&self, duration: Duration) {
         let mut state = self.lock();
         let target = state.now.saturating_add(duration);
@@ -96,19 +95,6 @@ impl SimClock {
         for _ in 0..SETTLE_ROUNDS {
             tokio::task::yield_now().await;
         }
-    }
-
-    /// Advances time by `duration`, one timer at a time, and lets the woken tasks run in between.
-    pub async fn run_for(&self, duration: Duration) {
-        let target = self.monotonic().saturating_add(duration);
-        self.settle().await;
-        while self.next_timer().is_some_and(|deadline| deadline <= target) {
-            self.step();
-            self.settle().await;
-        }
-        let rest = target.saturating_sub(self.monotonic());
-        self.advance(rest);
-        self.settle().await;
     }
 
     /// Advances time whenever all other tasks are waiting, until the guard is dropped. Requires a current-thread

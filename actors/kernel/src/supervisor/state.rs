@@ -215,14 +215,6 @@ impl Machine {
                 child.restarts_in_row = 0;
             }
             child.restarts_in_row = child.restarts_in_row.saturating_add(1);
-            if backoff
-                .give_up_after
-                .is_some_and(|most| child.restarts_in_row > most)
-            {
-                child.status = Status::Failed;
-                self.step_group();
-                return;
-            }
             child.status = Status::Pausing;
             child.delay_token += 1;
             let delay = backoff.starting_at(child.restarts_in_row);

@@ -21,7 +21,7 @@ pub enum ChildState {
     BackingOff,
     /// It ended normally and is not to be restarted.
     Done,
-    /// It is not restarted, after a fatal error or too many consecutive failures.
+    /// It is not restarted, after a fatal error.
     Failed,
 }
 

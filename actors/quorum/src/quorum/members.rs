@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use odeon_kernel::clock::timeout;
 
-use super::{Quorum, ReadError};
+use super::{Quorum, Stopped};
 use crate::members::MemberError;
 use crate::network::{Answer, Question};
 use crate::role::QuorumStatus;
@@ -59,14 +59,14 @@ impl Quorum {
     ///
     /// # Errors
     /// When the replica has ended.
-    pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), ReadError> {
+    pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), Stopped> {
         self.shared
             .parts
             .raft
             .trigger()
             .transfer_leader(to)
             .await
-            .map_err(|_| ReadError::Stopped)
+            .map_err(|_| Stopped)
     }
 
     /// Offers the lead, if this node has it, to the voter that is furthest, and waits a little for it

@@ -3,7 +3,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_kernel::clock::{Clock, SystemClock};
 use odeon_kernel::disk::{Disk, RealDisk};
 use odeon_model::Uuid;
 
@@ -209,20 +208,21 @@ async fn many_proposals_keep_their_order_and_share_syncs() {
     let quorum = Quorum::start(alone(dir.path(), &recorder)).await.unwrap();
     let term = ready(&quorum).await;
     let entries: Vec<Bytes> = (0..2_000).map(|n| text(&n.to_string())).collect();
-    let (clock, many) = (SystemClock::new(), entries.clone());
-    let start = clock.monotonic();
-    let indexes = quorum.propose_many(term, many).await.unwrap();
-    println!("2000 entries in {:?}", clock.monotonic() - start);
+    let (proposer, (sender, outcomes)) = (quorum.proposer(term), std::sync::mpsc::channel());
+    for entry in &entries {
+        let sender = sender.clone();
+        proposer.propose(entry.clone(), move |outcome| sender.send(outcome).unwrap());
+    }
+    let barrier = quorum.propose(term, Bytes::new()).await.unwrap();
+    let indexes: Vec<u64> = outcomes.try_iter().map(Result::unwrap).collect();
+    assert!(indexes[1_999] < barrier);
     assert!(indexes.is_sorted_by(|a, b| a < b));
     let applied: Vec<Bytes> = recorder.texts().iter().map(|entry| text(entry)).collect();
     assert_eq!(applied, entries);
-    let read = quorum.read_index().await.unwrap();
-    assert!(read >= *indexes.last().unwrap());
     let status = quorum.status();
     assert_eq!((status.leader_id, status.leader_epoch), (1, term));
     assert_eq!(status.voters.len(), 1);
     assert_eq!(status.voters[0].log_end_offset, status.high_watermark);
-    assert!(quorum.barrier(term).await.unwrap() > read);
     quorum.shutdown().await;
 }
 

@@ -145,8 +145,6 @@ async fn three_voters_elect_replicate_and_outlive_a_cut_leader() {
         !role.ready && role.leader.is_none()
     })
     .await;
-    let deposed = cluster.quorums[&first].read_index().await;
-    assert!(deposed.is_err(), "{deposed:?}");
 
     cluster.network.heal_all();
     until(&cluster.quorums[&first], |role| {

@@ -119,27 +119,7 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         self,
         map: impl Fn(Option<&K>, V) -> W + Send + Sync + 'static,
     ) -> Stream<'p, K, W> {
-        self.stateless(
-            "map-values",
-            false,
-            move |Record {
-                      key,
-                      value,
-                      timestamp,
-                  },
-                  out,
-                  task| {
-                let value = map(key.as_ref(), value);
-                out.send(
-                    Record {
-                        key,
-                        value,
-                        timestamp,
-                    },
-                    task,
-                )
-            },
-        )
+        self.replace_values(move |key, value| Ok::<_, BoxError>(map(key, value)))
     }
 
     /// Replaces each value, with a function that can fail. An error goes to the error handler.
@@ -154,26 +134,24 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         self,
         map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static,
     ) -> Stream<'p, K, W> {
-        self.stateless(
-            "map-values",
-            false,
-            move |Record {
-                      key,
-                      value,
-                      timestamp,
-                  },
-                  out,
-                  task| {
-                out.send(
-                    Record {
-                        key,
-                        value: map(value).map_err(failed)?,
-                        timestamp,
-                    },
-                    task,
-                )
-            },
-        )
+        self.replace_values(move |_, value| map(value))
+    }
+
+    fn replace_values<W: Data, E: Into<BoxError>>(
+        self,
+        map: impl Fn(Option<&K>, V) -> Result<W, E> + Send + Sync + 'static,
+    ) -> Stream<'p, K, W> {
+        self.stateless("map-values", false, move |record, out, task| {
+            let value = map(record.key.as_ref(), record.value).map_err(failed)?;
+            out.send(
+                Record {
+                    key: record.key,
+                    value,
+                    timestamp: record.timestamp,
+                },
+                task,
+            )
+        })
     }
 
     /// Replaces each value with any number of values. Return an `Option` to map and filter in one step.
@@ -227,22 +205,10 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         self,
         select: impl Fn(Option<&K>, &V) -> L + Send + Sync + 'static,
     ) -> Stream<'p, L, V> {
-        self.stateless(
-            "select-key",
-            true,
-            move |Record {
-                      key,
-                      value,
-                      timestamp,
-                  },
-                  out,
-                  task| {
-                out.send(
-                    Record::new(select(key.as_ref(), &value), value, timestamp),
-                    task,
-                )
-            },
-        )
+        self.stateless("select-key", true, move |record, out, task| {
+            let key = select(record.key.as_ref(), &record.value);
+            out.send(Record::new(key, record.value, record.timestamp), task)
+        })
     }
 
     /// Replaces each key and value. The next aggregation or join repartitions the stream.
@@ -272,21 +238,12 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     where
         I: IntoIterator<Item = (L, W)>,
     {
-        self.stateless(
-            "flat-map",
-            true,
-            move |Record {
-                      key,
-                      value,
-                      timestamp,
-                  },
-                  out,
-                  task| {
-                map(key, value)
-                    .into_iter()
-                    .try_for_each(|(key, value)| out.send(Record::new(key, value, timestamp), task))
-            },
-        )
+        self.stateless("flat-map", true, move |record, out, task| {
+            let mut pairs = map(record.key, record.value).into_iter();
+            pairs.try_for_each(|(key, value)| {
+                out.send(Record::new(key, value, record.timestamp), task)
+            })
+        })
     }
 
     /// Replaces each whole record, which can also remove its key or change its time. The next aggregation or

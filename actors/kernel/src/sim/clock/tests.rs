@@ -33,25 +33,6 @@ async fn a_dropped_sleep_leaves_no_timer() {
 }
 
 #[tokio::test]
-async fn running_for_a_time_sees_every_timer_at_its_own_time() {
-    let clock = SimClock::default();
-    let ticks = Arc::new(Mutex::new(Vec::new()));
-    let ticker = {
-        let (clock, ticks) = (clock.clone(), ticks.clone());
-        TaskGuard::spawn(async move {
-            loop {
-                clock.sleep(SECOND).await;
-                ticks.lock().unwrap().push(clock.monotonic().as_secs());
-            }
-        })
-    };
-    clock.run_for(SECOND * 3 + SECOND / 2).await;
-    assert_eq!(*ticks.lock().unwrap(), [1, 2, 3]);
-    assert_eq!(clock.monotonic(), SECOND * 3 + SECOND / 2);
-    drop(ticker);
-}
-
-#[tokio::test]
 async fn time_runs_by_itself_while_all_wait() {
     let clock = SimClock::new(5);
     let guard = clock.run_by_itself();

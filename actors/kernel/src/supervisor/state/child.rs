@@ -24,7 +24,7 @@ pub(super) enum Status {
     Pausing,
     /// Ended normally, not to be restarted.
     Done,
-    /// Not restarted, after a fatal error or too many consecutive failures.
+    /// Not restarted, after a fatal error.
     Failed,
 }
 

@@ -212,25 +212,6 @@ fn pauses_grow_up_to_the_cap_and_start_over_after_a_long_run() {
 }
 
 #[test]
-fn a_child_that_gives_up_is_left_alone_until_it_is_asked_for() {
-    let mut machine = machine(Strategy::OneForOne, 0);
-    let backoff = Backoff::new(at(1), at(5)).give_up_after(1);
-    let key = machine
-        .add(&"a".into(), Restart::Permanent, Some(backoff), false)
-        .unwrap();
-    machine.bring_up(key);
-    machine.effects();
-    machine.start_failed(key, "no", at(0));
-    let token = machine.child(key).unwrap().delay_token;
-    machine.delay_over(key, token);
-    machine.start_failed(key, "no", at(1));
-    machine.effects();
-    assert_eq!(states(&machine), [ChildState::Failed]);
-    machine.restart_now(key);
-    assert_eq!(settle(&mut machine, at(2)), ["+0"]);
-}
-
-#[test]
 fn a_fatal_error_leaves_a_child_failed_without_a_restart() {
     let mut machine = machine(Strategy::OneForOne, 0);
     let key = machine
@@ -241,6 +222,8 @@ fn a_fatal_error_leaves_a_child_failed_without_a_restart() {
     machine.exited(key, &Exit::Fatal("no".to_owned()), at(1));
     assert_eq!(machine.effects(), []);
     assert_eq!(states(&machine), [ChildState::Failed]);
+    machine.restart_now(key);
+    assert_eq!(settle(&mut machine, at(2)), ["+0"]);
 }
 
 #[test]

@@ -19,15 +19,16 @@ async fn a_child_with_back_off_is_retried_with_growing_pauses_and_never_escalate
             attempts.push(clock.monotonic());
             async { Err::<ActorCell, _>(StartError::from("not yet")) }
         })
-        .backoff(Backoff::new(Duration::from_secs(1), Duration::from_secs(4)).give_up_after(5))
+        .backoff(Backoff::new(Duration::from_secs(1), Duration::from_secs(4)))
     };
     let children = vec![stage.puppet("a", Restart::Permanent), spec];
     let root = Supervisor::start_root(stage.options(), children)
         .await
         .unwrap();
-    until(&stage, &root, "flaky", ChildState::Failed).await;
+    while attempts.lock().unwrap().len() < 6 {
+        stage.clock.sleep(Duration::from_millis(100)).await;
+    }
     let attempts = attempts.lock().unwrap().clone();
-    assert_eq!(attempts.len(), 6);
     for (pair, least) in attempts.windows(2).zip([1.0, 2.0, 3.2, 3.2, 3.2]) {
         assert!((least..least + 1.0).contains(&(pair[1] - pair[0]).as_secs_f64()));
     }

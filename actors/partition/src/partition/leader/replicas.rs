@@ -278,11 +278,6 @@ impl Replicas {
                 false => in_sync(id),
             })
             .collect();
-        assert!(
-            wanted.contains(&self.own) || lost.contains(&self.own) || !self.all.contains(&self.own),
-            "leader {} would leave its ISR without resigning",
-            self.own
-        );
         let is_same =
             wanted.len() == self.isr.len() && wanted.iter().all(|id| self.isr.contains(id));
         // Requesting the current ISR again resolves earlier requests with an unknown outcome.
