@@ -79,8 +79,9 @@ impl Source<'_> {
             !self.exists && self.keep_intact(&remote, &mut manifest, &objects).await?;
         if is_shortened {
             let (first, last) = (manifest.next_offset(), newest.next_offset() - 1);
-            notes.push(format!("partition {index} is restored without offsets {first} to {last}, whose objects are missing or \
-                 corrupt"));
+            notes.push(format!(
+                "partition {index} is restored without offsets {first} to {last}, whose objects are missing or corrupt"
+            ));
         }
         if objects.contains(BRANCHES) && !remote.branch_names().await?.is_empty() {
             notes.push(format!(
