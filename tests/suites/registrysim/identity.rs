@@ -224,6 +224,10 @@ fn a_clone_keeps_the_originals_copy_and_avoids_its_ids_and_an_outage_is_reported
         assert_eq!(original.add("later", 2).await, 2);
         let failure = || original.registry().store_failure(Duration::from_secs(15));
         original.until(|| failure().is_some()).await;
+        let admin = original.admin().await;
+        let health = Box::pin(admin.health(Duration::from_secs(5))).await;
+        let problems = format!("{:?}", health.unwrap().problems);
+        assert!(problems.contains("schemas are not saved"), "{problems}");
         original.cluster.store(1).set_faults(StoreFaults::default());
         original.until(|| failure().is_none()).await;
         assert_eq!(world.saved(), ["first later"]);

@@ -53,8 +53,8 @@ pub async fn handle(
     let Some(field) = fields.find(|field| field.tag == TieredStats::TAG) else {
         return directories(context, request.topics).await;
     };
-    let node = context.node().clone();
-    let failures = move || store_failures::describe(&node, &field);
+    let gateway = context.gateway.clone();
+    let failures = move || store_failures::describe(&gateway, &field);
     DescribeLogDirsResponse {
         unknown_tagged_fields: Vec::from_iter(context.node().blocking.run(failures).await),
         ..Default::default()

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_actors::node::NodeHandle;
 use odeon_model::{PartitionId, TieredStats};
 use odeon_protocol::RawTaggedField;
 use serde_json::{Value, json};
+
+use crate::context::GatewayState;
 
 /// A shorter failure is no problem, because a retry may still succeed.
 const LASTING: Duration = Duration::from_secs(15);
@@ -31,7 +32,8 @@ struct Failure {
 }
 
 /// Returns the response's field for the request's, or `None` if this broker has no store.
-pub(super) fn describe(node: &NodeHandle, request: &RawTaggedField) -> Option<RawTaggedField> {
+pub(super) fn describe(gateway: &GatewayState, request: &RawTaggedField) -> Option<RawTaggedField> {
+    let node = &gateway.node;
     let tiering = node.tiering.as_ref()?;
     let (image, mut failures) = (node.image.get(), Failures::default());
     let is_wanted = |name: &str| request.value.is_empty() || request.value == name.as_bytes();
@@ -48,7 +50,9 @@ pub(super) fn describe(node: &NodeHandle, request: &RawTaggedField) -> Option<Ra
         }
     }
     // A failed check counts immediately, so that a rolling restart stops at the first node with a wrong key.
-    if let Some(cause) = tiering.problem().filter(|_| request.value.is_empty()) {
+    let unsaved_schemas = || gateway.registry.store_failure(LASTING);
+    let own = tiering.problem().or_else(unsaved_schemas);
+    if let Some(cause) = own.filter(|_| request.value.is_empty()) {
         failures.entry(UPLOAD_STALLED, &cause, "");
     }
     Some(RawTaggedField {

@@ -38,7 +38,7 @@ const NOT_IN_THE_STORE: &str = "\
 The store does not have:
   - records from each END offset on, so a committed transaction can be incomplete
   - the groups' latest commits (by default, up to five minutes), and the state of share groups
-  - topics without tiered storage, such as compacted topics, schemas and connectors
+  - topics without tiered storage, such as compacted topics and connectors
   - users, ACLs, quotas and the brokers' settings";
 
 /// How long a broker may take for one topic.
