@@ -56,7 +56,7 @@ fn count_large(bytes: usize) {
     }
 }
 
-// SAFETY: each method passes its arguments to mimalloc unchanged, and `count` neither allocates nor panics.
+// SAFETY: each method passes its arguments to mimalloc unchanged, and counting neither allocates nor panics.
 #[expect(unsafe_code, reason = "the trait is unsafe")]
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
@@ -73,7 +73,9 @@ unsafe impl GlobalAlloc for Allocator {
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        count(size);
+        if size > LARGE_BYTES {
+            count_large(size.saturating_sub(layout.size()));
+        }
         unsafe { MiMalloc.realloc(block, layout, size) }
     }
 
