@@ -2,8 +2,8 @@
 //! keep its schemas under the same name.
 
 use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
+use odeon_model::ErrorCode;
 use odeon_model::config::ConfigMap;
-use odeon_model::{ErrorCode, TopicId};
 use odeon_schema::metadata::ConfigRecord;
 
 use crate::refusal::Refusal;
@@ -31,12 +31,12 @@ pub fn forgotten_ids(image: &MetadataImage) -> Option<String> {
 }
 
 /// Returns the record that sets [`forgotten_ids`].
-pub(crate) fn forget_ids(event: &str, topic_id: TopicId) -> ConfigRecord {
+pub(crate) fn forget_ids(event: String) -> ConfigRecord {
     ConfigRecord {
         resource_type: ConfigResourceType::Topic.code(),
         resource_name: EVENTS.to_owned(),
         name: FORGOTTEN_IDS.to_owned(),
-        value: Some(format!("{event} topic {topic_id}")),
+        value: Some(event),
         ..Default::default()
     }
 }

@@ -31,7 +31,7 @@ use crate::state::State;
 use crate::{Request, Response, Rights, Transport, routes};
 use leader::{Command, Leadership};
 pub use reader::Reader;
-pub use restore::SavedSchemas;
+pub use restore::{ImportNotes, SavedSchemas};
 
 /// How long a request waits for the topic's leader.
 const TIMEOUT: Duration = Duration::from_secs(15);

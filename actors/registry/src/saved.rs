@@ -146,6 +146,13 @@ fn list(items: BTreeSet<String>) -> String {
     }
 }
 
+fn describe<'a>(versions: impl Iterator<Item = &'a Version>) -> Option<String> {
+    let describe =
+        |one: &Version| format!("{} (version {} of {})", one.id, one.version, one.subject);
+    let all: BTreeSet<_> = versions.map(describe).collect();
+    (!all.is_empty()).then(|| list(all))
+}
+
 /// The union of the copies that may belong to a topic's records.
 #[derive(Debug, Default)]
 pub(crate) struct Union {
@@ -170,6 +177,8 @@ pub(crate) struct Import {
 pub(crate) enum Rejection {
     /// It uses these ids for other schemas.
     Conflict(String),
+    /// It uses these ids, and the copies disagree on their schemas.
+    Ambiguous(String),
     Other(String),
 }
 
@@ -216,33 +225,31 @@ impl Union {
         (!ids.is_empty()).then(|| list(ids))
     }
 
-    fn check_ids(&self, state: &State, placed: &[Version]) -> Result<(), Rejection> {
-        let known = placed.iter().filter(|one| conflicts(state, one));
-        let mut taken: Vec<&Version> = known
-            .flat_map(|one| state.with_id(one.context(), one.id))
-            .collect();
-        let own = state.versions.values().map(|one| &**one);
-        taken.extend(own.filter(|one| conflicts(&self.ambiguous, one)));
-        let describe =
-            |one: &&Version| format!("{} (version {} of {})", one.id, one.version, one.subject);
-        if taken.is_empty() {
-            return Ok(());
-        }
-        Err(Rejection::Conflict(list(
-            taken.iter().map(describe).collect(),
-        )))
+    /// Rejects a registry with an ambiguous id, because the records may have another of that id's schemas.
+    fn check_ambiguous_ids(&self, state: &State) -> Result<(), Rejection> {
+        let ambiguous = self.ambiguous.versions.values();
+        let taken = describe(ambiguous.flat_map(|one| state.with_id(one.context(), one.id)));
+        taken.map_or(Ok(()), |ids| Err(Rejection::Ambiguous(ids)))
     }
 
-    /// Plans the import into `state`. No version of `state` changes.
+    /// Plans the import into `state`. No version of `state` changes. With `is_written_here`, the topic's records
+    /// have the ids of `state`.
     pub(crate) fn import(
         &self,
         state: &State,
+        is_written_here: bool,
         skip: &Skip,
         max_bytes: usize,
     ) -> Result<Import, Rejection> {
         state.check_readable().map_err(Rejection::Other)?;
         let mut new = placed(state, &self.state);
-        self.check_ids(state, &new)?;
+        let known = new.iter().filter(|one| conflicts(state, one));
+        if let Some(ids) = describe(known.flat_map(|one| state.with_id(one.context(), one.id))) {
+            return Err(Rejection::Conflict(ids));
+        }
+        if !is_written_here {
+            self.check_ambiguous_ids(state)?;
+        }
         new.retain(|one| !state.versions.contains_key(&one.key()));
         let bytes: usize = new.iter().map(Version::bytes).sum();
         if bytes > 0 && state.bytes() + bytes > max_bytes {

@@ -11,6 +11,8 @@ use odeon_tests::damage::Backup;
 use super::*;
 use crate::client_machine::observer;
 
+mod imports;
+
 const TIERED: &str = "payments";
 const GAP: i64 = 1_000_000;
 
@@ -59,6 +61,14 @@ impl World {
         (original, backup)
     }
 
+    async fn recover(&self, backup: &Backup) -> Simulation {
+        let recover = |cluster: &TestCluster| {
+            backup.put_back(cluster.disk(1)).unwrap();
+            cluster.recover(1, None).unwrap();
+        };
+        self.start(recover).await
+    }
+
     fn keys(&self, text: &str) -> Vec<String> {
         let objects = self.bucket.objects();
         let keys = objects.keys().filter(|key| key.contains(text));
@@ -78,8 +88,17 @@ impl World {
     }
 
     async fn restore(&self, into: &Simulation, take_over: bool) -> Result<StoredTopic, String> {
+        self.restore_nth(0, into, take_over).await
+    }
+
+    async fn restore_nth(
+        &self,
+        topic: usize,
+        into: &Simulation,
+        take_over: bool,
+    ) -> Result<StoredTopic, String> {
         let request = RestoreRequest::Restore(RestoreOptions {
-            id: self.keys("/topic.json")[0].replace("/topic.json", ""),
+            id: self.keys("/topic.json")[topic].replace("/topic.json", ""),
             take_over,
             ..RestoreOptions::default()
         });
@@ -190,11 +209,7 @@ fn two_recoveries_of_one_backup_load_later_schemas_and_skip_to_different_ids_onc
         original.until(|| world.saved() == ["first later"]).await;
         let (before, mut ids) = (world.keys("schemas"), Vec::new());
         for _ in 0..2 {
-            let recover = |cluster: &TestCluster| {
-                backup.put_back(cluster.disk(1)).unwrap();
-                cluster.recover(1, None).unwrap();
-            };
-            let drill = world.start(recover).await;
+            let drill = world.recover(&backup).await;
             drill
                 .until(|| drill.registry().statistics().versions == 2)
                 .await;
@@ -305,5 +320,60 @@ fn ids_are_skipped_after_an_unclean_election_and_after_the_topics_deletion() {
             .until("the deletion", |image| image.topic(TOPIC).is_none())
             .await;
         assert!(simulation.add("again", 5).await > GAP);
+    });
+}
+
+#[test]
+fn ids_are_skipped_while_a_follower_has_committed_records_that_the_leader_lacks() {
+    with_store(async |world| {
+        let builder = ClusterBuilder::new(3).voters(1);
+        let simulation = Simulation {
+            cluster: Box::pin(builder.simulated(&world.clock, &world.rng).start()).await,
+            rng: world.rng.clone(),
+            acknowledged: Mutex::default(),
+        };
+        let (cluster, admin) = (&simulation.cluster, simulation.admin().await);
+        assert_eq!(simulation.add("first", 1).await, 1);
+        let one_copy = [ConfigChange::Set("min.insync.replicas".into(), "1".into())];
+        admin.alter_topic_configs(TOPIC, &one_copy).await.unwrap();
+        let mut client = cluster.client("admin");
+        client.reassign(1, TOPIC, 0, &[2, 3]).await.unwrap();
+        let partition = || {
+            cluster
+                .image(1)
+                .unwrap()
+                .partition(TOPIC, 0)
+                .unwrap()
+                .clone()
+        };
+        simulation.until(|| partition().replicas.len() == 2).await;
+        let leader = partition().leader;
+        let follower = 5 - leader;
+        let backup = Backup::take(&cluster.disk(leader).fork(), Path::new("/data")).unwrap();
+        assert_eq!(simulation.add("lost", 2).await, 2);
+        // The follower learns the high watermark.
+        cluster.clock().sleep(Duration::from_secs(1)).await;
+        cluster.stop(follower).await;
+        cluster.stop(leader).await;
+        backup.put_back(cluster.disk(leader)).unwrap();
+        Box::pin(cluster.restart(leader)).await;
+        simulation.until(|| partition().has_leader()).await;
+        Box::pin(cluster.restart(follower)).await;
+        cluster.clock().sleep(Duration::from_secs(3)).await;
+        let health = Box::pin(admin.health(Duration::from_secs(5))).await;
+        let problems = health.unwrap().problems;
+        let kinds = Vec::from_iter(problems.iter().map(|one| one.kind.name()));
+        assert!(
+            kinds.contains(&"replica_conflict") && !kinds.contains(&"data_loss"),
+            "{problems:?}"
+        );
+        let id = simulation.add("new", 3).await;
+        assert!(id > GAP, "{id}");
+
+        let schemas = [TopicPartition::new(TOPIC, 0)];
+        admin.accept_losses(follower, &schemas).await.unwrap();
+        simulation.until(|| partition().isr.len() == 2).await;
+        admin.accept_losses(follower, &schemas).await.unwrap();
+        assert_eq!(simulation.add("next", 4).await, id + 1);
     });
 }

@@ -19,10 +19,11 @@ use odeon_actors::tiering::{RemoteStorage, Store, StoreError};
 use odeon_kernel::Backoff;
 use odeon_kernel::clock::timeout;
 use odeon_kernel::locks::lock;
+use odeon_mesh::is_recovered;
 use odeon_metadata::{MetadataImage, NO_LEADER};
 use odeon_model::{NodeId, TopicId, Uuid};
 
-use super::changes::is_recovered;
+use super::changes::local_loss;
 use super::{Registry, Snapshot};
 use crate::saved;
 use crate::state::State;
@@ -31,10 +32,14 @@ pub(super) const ROOT: &str = "schemas";
 pub(super) const LINK_PREFIX: &str = "schemas.";
 /// The largest copy, and the most that is read of several.
 pub(super) const MAX_BYTES: usize = 1 << 30;
+/// How much of a copy one request reads. The size of a store's response is limited.
+const RANGE_BYTES: usize = 1 << 20;
 /// The most copies of one registry. There is one, unless the cluster was cloned or rolled back.
 pub(super) const MAX_COPIES: usize = 16;
 /// How often the store is listed without a change, to notice a deleted copy or the copy of a clone.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// How often the local replica's losses are polled, because nothing signals those of a follower.
+const LOSS_INTERVAL: Duration = Duration::from_secs(1);
 /// The least time between two passes, and the rate that a large, busy registry does not exceed.
 const PAUSE: Duration = Duration::from_millis(100);
 const BYTES_PER_MS: usize = 8 << 10;
@@ -61,7 +66,7 @@ struct Progress {
     links: BTreeSet<String>,
     /// Whether a topic is not in the store yet, and therefore has no link.
     awaits_topic: bool,
-    /// The keys of the copies that were imported for read-only topics.
+    /// The sources that were imported whole for read-only topics.
     imported: BTreeSet<Vec<String>>,
     has_imported: bool,
     saved_bytes: usize,
@@ -103,10 +108,20 @@ pub(super) async fn copies(store: &dyn Store, registry: &str) -> Result<BTreeSet
 
 /// Returns `None` if the object has been deleted.
 pub(super) async fn download(store: &dyn Store, key: &str) -> Result<Option<Bytes>, String> {
-    match store.get(key, 0..MAX_BYTES as u64).await {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(StoreError::NotFound(_)) => Ok(None),
-        Err(error) => Err(error.to_string()),
+    let mut bytes = Vec::new();
+    loop {
+        // The ranges overlap by one byte, because S3 rejects a range that starts at the object's end.
+        bytes.pop();
+        let start = bytes.len() as u64;
+        let part = match store.get(key, start..start + RANGE_BYTES as u64).await {
+            Ok(part) => part,
+            Err(StoreError::NotFound(_)) => return Ok(None),
+            Err(error) => return Err(error.to_string()),
+        };
+        bytes.extend_from_slice(&part);
+        if part.len() < RANGE_BYTES || bytes.len() > MAX_BYTES {
+            return Ok(Some(bytes.into()));
+        }
     }
 }
 
@@ -122,13 +137,15 @@ impl Registry {
     pub(super) async fn archive(&self) {
         let node = &self.0.node;
         let (mut image, mut view) = (node.image.clone(), self.0.view.watch());
-        let may_import = node.tiering.is_some() && is_recovered(node);
+        let may_import = node.tiering.is_some() && is_recovered(&node.cluster_id);
         let has_work = |image: &MetadataImage| {
             node.config.roles.broker && (may_import || schemas_topic::is_owned(image, NAME))
         };
         let (mut progress, mut check_at, mut retries) = (Progress::default(), Duration::ZERO, 0);
+        let loss = local_loss(node);
         while image.wait_for(has_work).await.is_ok() {
             view.see();
+            let known_loss = loss();
             let is_due = node.clock.monotonic() >= check_at;
             // A failure leaves the loss in the cluster's health.
             let _ = self.skip_lost_ids().await;
@@ -145,11 +162,17 @@ impl Registry {
             node.clock
                 .sleep(PAUSE + Duration::from_millis(transfer as u64))
                 .await;
+            let new_loss = async {
+                while loss() == known_loss {
+                    node.clock.sleep(LOSS_INTERVAL).await;
+                }
+            };
             let changed = async {
                 tokio::select! {
                     biased;
                     _ = image.changed() => {}
                     _ = view.changed() => {}
+                    () = new_loss => {}
                 }
             };
             let idle = check_at.saturating_sub(node.clock.monotonic());
@@ -201,7 +224,7 @@ impl Registry {
             let imported =
                 self.import_for(storage.store(), &topics.read_only, &mut progress.imported);
             result = result.and(imported.await.map_err(|reason| {
-                format!("the schemas in tiered storage are not loaded, so some records may not decode: {reason}")
+                format!("not all schemas in tiered storage are loaded, so records may not decode: {reason}")
             }));
             progress.has_imported = true;
         }

@@ -6,32 +6,29 @@ use std::time::Duration;
 use md5::{Digest, Md5};
 use odeon_actors::controller::{InternalTopic, NewTopic};
 use odeon_actors::node::NodeHandle;
+use odeon_actors::partition::losses;
 use odeon_actors::schemas_topic::{self, NAME, OWNER, REQUIRED_CONFIGS};
 use odeon_kernel::Backoff;
 use odeon_kernel::clock::timeout;
-use odeon_model::{ErrorCode, TopicPartition};
+use odeon_mesh::is_recovered;
+use odeon_model::{ErrorCode, LossKind, TopicPartition};
 
 use super::leader::{self, Command};
 use super::{MAX_BACKOFF, Registry, Snapshot, TIMEOUT};
 use crate::ids::Skip;
 use crate::record::Record;
 
-/// How the id of a cluster begins that `odeon cluster recover` has made.
-const RECOVERED: &str = "recovered";
-
-pub(super) fn is_recovered(node: &NodeHandle) -> bool {
-    node.cluster_id.starts_with(RECOVERED)
-}
-
 /// Returns a function that describes the losses which this node's replica of `_schemas` reports. They include unclean
-/// elections. It does not keep the node alive.
+/// elections, and committed records that its leader lacks. It does not keep the node alive.
 pub(super) fn local_loss(node: &NodeHandle) -> impl Fn() -> Option<String> + use<> {
-    let logs = Arc::downgrade(&node.logs);
+    let (logs, routing) = (Arc::downgrade(&node.logs), Arc::downgrade(&node.routing));
     move || {
         let log = logs.upgrade()?.get(&TopicPartition::new(NAME, 0))?;
-        let ranges = log.lost_ranges();
-        let (start, end) = (ranges.first()?.start, ranges.last()?.end);
-        Some(format!("lost {} in {start}..{end}", ranges.len()))
+        let mut losses = losses::of_replica(&*routing.upgrade()?, &log);
+        losses.retain(|loss| loss.kind != LossKind::Corrupt);
+        // An accepted conflict becomes a loss with the same description, which causes no second skip.
+        let (start, end) = (losses.first()?.offsets.start, losses.last()?.offsets.end);
+        Some(format!("lost {} in {start}..{end}", losses.len()))
     }
 }
 
@@ -40,7 +37,8 @@ impl Registry {
     pub(super) fn skip(&self, snapshot: &Snapshot, more: Option<String>) -> Skip {
         let node = &self.0.node;
         let mut events = Vec::from_iter(more);
-        events.extend(is_recovered(node).then(|| format!("cluster {}", node.cluster_id)));
+        events
+            .extend(is_recovered(&node.cluster_id).then(|| format!("cluster {}", node.cluster_id)));
         events.extend(schemas_topic::forgotten_ids(&node.image.get()));
         events.extend(snapshot.loss.clone());
         events.sort();

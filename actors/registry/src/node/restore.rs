@@ -19,16 +19,31 @@ const ATTEMPTS: usize = 5;
 pub struct SavedSchemas {
     store: SharedStore,
     topic: TopicId,
+    is_written_here: bool,
     registries: BTreeSet<String>,
+}
+
+/// The notes on an import, for the operator.
+#[derive(Debug, Default)]
+pub struct ImportNotes {
+    /// What was imported.
+    pub imported: Vec<String>,
+    /// What the registry still lacks, and the remedy.
+    pub missing: Vec<String>,
 }
 
 impl SavedSchemas {
     /// Follows the links of the cluster that owns the topic's manifests. It has imported the schemas of the earlier
-    /// owners. If it is unknown or has no link, all links count.
+    /// owners. If it is unknown or has no link, all links count. `is_written_here` means that this cluster has the
+    /// topic and is not a read-only copy, so that the records which it serves have its own ids.
     ///
     /// # Errors
     /// A request to the store fails.
-    pub async fn find(store: &SharedStore, topic: TopicId) -> Result<Self, String> {
+    pub async fn find(
+        store: &SharedStore,
+        topic: TopicId,
+        is_written_here: bool,
+    ) -> Result<Self, String> {
         let names = store.list(&topic.to_string()).await;
         let names = names.map_err(|error| error.to_string())?;
         let mut links: Vec<(&str, &str)> = names
@@ -46,6 +61,7 @@ impl SavedSchemas {
         Ok(Self {
             store: store.clone(),
             topic,
+            is_written_here,
             registries: links.iter().map(|link| link.1.to_owned()).collect(),
         })
     }
@@ -65,8 +81,26 @@ impl SavedSchemas {
         Ok(keys)
     }
 
-    fn explain(&self, rejection: Rejection) -> String {
+    /// Describes a link whose registry has none of the copies `keys`.
+    fn without_copies(&self, keys: &[String]) -> Option<String> {
+        let has_copy = |registry: &&String| {
+            let directory = format!("{ROOT}/{registry}/");
+            keys.iter().any(|key| key.starts_with(&directory))
+        };
+        let registry = self.registries.iter().find(|one| !has_copy(one))?;
+        Some(format!(
+            "the store has no schemas under {ROOT}/{registry}. Put that directory back from a backup. Or import the \
+             schemas under their ids, and delete the objects */{LINK_PREFIX}*.{registry} from the store"
+        ))
+    }
+
+    fn explain(&self, rejection: Rejection, keys: &[String]) -> String {
         match rejection {
+            Rejection::Ambiguous(ids) => format!(
+                "this cluster's registry uses ids that clones or rollbacks gave to different schemas, so records may \
+                 be decoded wrongly: {ids}. {}",
+                keep_one_history(keys)
+            ),
             Rejection::Other(reason) => format!("the schemas cannot be restored: {reason}"),
             Rejection::Conflict(ids) => format!(
                 "this cluster's registry and the store have different schemas with the same id, so records would be \
@@ -77,6 +111,14 @@ impl SavedSchemas {
             ),
         }
     }
+}
+
+fn keep_one_history(keys: &[String]) -> String {
+    format!(
+        "Stop the clusters that did not write the topic's records, move their copies of the schemas out of the store \
+         until the topic is taken over, and try again. The copies are {}",
+        keys.join(", ")
+    )
 }
 
 /// Returns the owners of a topic's manifests, or none if one is corrupt. `names` lists the topic's directory.
@@ -101,7 +143,7 @@ async fn owners(
 
 impl Registry {
     /// Imports the schemas under their ids, or with `is_dry_run` only checks that it could. Returns notes for the
-    /// operator, or `None` if the store has no schemas. It can be repeated.
+    /// operator, or `None` if the topic has no link. It can be repeated.
     ///
     /// # Errors
     /// The registry has one of the ids for another schema, is full or unavailable; or the store cannot be read.
@@ -109,24 +151,26 @@ impl Registry {
         &self,
         schemas: &SavedSchemas,
         is_dry_run: bool,
-    ) -> Result<Option<Vec<String>>, String> {
-        let Some((keys, union)) = self.load(schemas).await? else {
+    ) -> Result<Option<ImportNotes>, String> {
+        if schemas.registries.is_empty() {
             return Ok(None);
-        };
+        }
+        let (keys, union) = self.load(schemas).await?;
         let plan = |snapshot: Arc<Snapshot>| {
             let (union, skip) = (union.clone(), self.skip(&snapshot, None));
             let max_bytes = self.0.max_bytes;
+            let is_written_here = schemas.is_written_here;
             let planned = self.offload(true, move || {
-                union.import(&snapshot.state, &skip, max_bytes)
+                union.import(&snapshot.state, is_written_here, &skip, max_bytes)
             });
             async {
                 planned
                     .await
-                    .map_err(|rejection| schemas.explain(rejection))
+                    .map_err(|rejection| schemas.explain(rejection, &keys))
             }
         };
         let import = plan(self.current().await?).await?;
-        let mut notes = Vec::new();
+        let mut notes = ImportNotes::default();
         if !self.has_foreign_topic() {
             if !is_dry_run && !import.records.is_empty() {
                 self.change(|snapshot| async { Ok(plan(snapshot).await?.records) })
@@ -136,57 +180,68 @@ impl Registry {
                     "imported schemas from tiered storage"
                 );
             }
-            notes.extend(describe(&import, is_dry_run));
+            notes.imported = describe(&import, is_dry_run);
         } else if import.versions > 0 {
-            notes.push(format!(
+            notes.missing.push(format!(
                 "another registry owns {NAME} and lacks {} of the schema versions in {}; import them under their ids \
                  before it accepts new schemas",
                 import.versions,
                 keys.join(", ")
             ));
         }
-        notes.extend(union.ambiguous_ids().map(|ids| {
+        notes.missing.extend(union.ambiguous_ids().map(|ids| {
             format!(
                 "these schema ids are not restored, because clones or rollbacks of the cluster gave them to different \
-                 schemas: {ids}. Of {}, delete the copies that do not belong to the records, and repeat the command",
-                keys.join(", ")
+                 schemas: {ids}. {}",
+                keep_one_history(&keys)
             )
         }));
+        notes.missing.extend(schemas.without_copies(&keys));
         Ok(Some(notes))
     }
 
     /// Imports the schemas of read-only topics, whose newest records the original cluster has written. `imported` has
-    /// the keys of the copies that need not be read again.
+    /// the sources that need not be read again. Returns the first error, after it has imported all that it can.
     pub(super) async fn import_for(
         &self,
         store: &SharedStore,
         topics: &[TopicId],
         imported: &mut BTreeSet<Vec<String>>,
     ) -> Result<(), String> {
-        let registries = store.list(ROOT).await.map_err(|error| error.to_string())?;
-        if registries.is_empty() {
-            return Ok(());
-        }
         let (mut seen, mut current) = (BTreeSet::new(), BTreeSet::new());
+        let mut errors = Vec::new();
         for topic in topics {
-            let schemas = SavedSchemas::find(store, *topic).await?;
+            let schemas = SavedSchemas::find(store, *topic, false).await?;
             if seen.insert(schemas.registries.clone()) {
-                let keys = schemas.keys().await?;
-                if !imported.contains(&keys) {
-                    self.restore(&schemas, false).await?;
+                match self.import_whole(&schemas, imported).await {
+                    Ok(source) => current.extend([source]),
+                    Err(reason) => errors.push(reason),
                 }
-                current.insert(keys);
             }
         }
         *imported = current;
-        Ok(())
+        errors.into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// Returns the keys of the copies and their union, if there are any.
-    async fn load(
+    /// Fails if a schema is left out. Returns the source, which is the keys of the copies and the linked registries.
+    async fn import_whole(
         &self,
         schemas: &SavedSchemas,
-    ) -> Result<Option<(Vec<String>, Arc<Union>)>, String> {
+        imported: &BTreeSet<Vec<String>>,
+    ) -> Result<Vec<String>, String> {
+        let mut source = schemas.keys().await?;
+        source.extend(schemas.registries.iter().cloned());
+        if !imported.contains(&source)
+            && let Some(mut notes) = self.restore(schemas, false).await?
+            && let Some(reason) = notes.missing.pop()
+        {
+            return Err(reason);
+        }
+        Ok(source)
+    }
+
+    /// Returns the keys of the copies and their union.
+    async fn load(&self, schemas: &SavedSchemas) -> Result<(Vec<String>, Arc<Union>), String> {
         'listing: for _ in 0..ATTEMPTS {
             let keys = schemas.keys().await?;
             let (mut states, mut total_bytes) = (Vec::new(), 0);
@@ -210,11 +265,8 @@ impl Registry {
                     )
                 })?);
             }
-            if states.is_empty() {
-                return Ok(None);
-            }
             let union = self.offload(true, move || Union::of(states)).await;
-            return Ok(Some((keys, Arc::new(union))));
+            return Ok((keys, Arc::new(union)));
         }
         Err("the schemas in the store keep changing; stop the cluster that writes them".to_owned())
     }

@@ -47,7 +47,7 @@ impl Topic {
         };
         let union = Union::of(copies.iter().map(stored).collect());
         for batches in 0..10 {
-            let import = union.import(&self.state, &Skip::default(), 8 << 20)?;
+            let import = union.import(&self.state, false, &Skip::default(), 8 << 20)?;
             if import.records.is_empty() {
                 return Ok(batches);
             }
@@ -156,7 +156,8 @@ fn confluents_topic_is_restored_whole_and_a_large_one_in_several_batches() {
         assert_eq!(restored.import(&[&source]), Ok(batches));
         assert_eq!(restored.import(&[&source]), Ok(0));
         assert!(restored.send(EVERYTHING, "") == source.send(EVERYTHING, ""));
-        let full = Union::of(vec![source.state]).import(&State::default(), &Skip::default(), 100);
+        let full =
+            Union::of(vec![source.state]).import(&State::default(), false, &Skip::default(), 100);
         assert!(
             matches!(full, Err(Rejection::Other(reason)) if reason.contains("odeon.registry.max.bytes"))
         );
@@ -220,9 +221,21 @@ fn an_id_that_two_clones_gave_to_different_schemas_is_left_out_with_its_referrer
     let mut other = Topic::default();
     other.add("shared", "shared");
     other.add("third", "third");
-    let conflict = Rejection::Conflict("2 (version 1 of third)".to_owned());
+    let conflict = Rejection::Ambiguous("2 (version 1 of third)".to_owned());
     assert_eq!(other.import(&[&first, &second]), Err(conflict));
-    assert!(first.clone().import(&[&first, &second]).is_ok());
+}
+
+#[test]
+fn an_ambiguous_id_is_a_conflict_even_with_one_of_its_schemas_unless_the_topic_is_written_here() {
+    let (mut first, mut second) = (Topic::default(), Topic::default());
+    first.add("a", "a");
+    second.add("b", "b");
+    let conflict = Rejection::Ambiguous("1 (version 1 of b)".to_owned());
+    assert_eq!(second.clone().import(&[&first, &second]), Err(conflict));
+    assert_eq!(second.clone().import(&[&second]), Ok(0));
+    let union = Union::of(vec![first.state, second.state.clone()]);
+    let import = union.import(&second.state, true, &Skip::default(), 8 << 20);
+    assert_eq!(import.unwrap().versions, 0);
 }
 
 #[test]

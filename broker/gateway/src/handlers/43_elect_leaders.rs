@@ -125,13 +125,18 @@ async fn accept_losses(
 }
 
 /// The report of a loss is what makes the registry skip the ids that it may have forgotten, so it stays until that is
-/// done. Accepting corruption or a conflict causes a new report.
+/// done. Corruption, or a replica that a conflict keeps out of the ISR, can prevent the skip. Those are accepted
+/// without one, which causes a new report.
 async fn may_clear_schemas_loss(context: &RequestContext, log: &Log) -> bool {
     let losses = losses::of_replica(&context.node().routing, log);
-    if losses.iter().any(|loss| loss.kind != LossKind::Lost) {
+    let has = |kind| losses.iter().any(|loss| loss.kind == kind);
+    if has(LossKind::Corrupt) {
         return true;
     }
     let skipped = Box::pin(context.gateway.registry.skip_lost_ids()).await;
+    if has(LossKind::Conflict) {
+        return true;
+    }
     if let Err(reason) = &skipped {
         tracing::warn!(
             reason,

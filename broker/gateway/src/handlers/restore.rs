@@ -82,7 +82,8 @@ async fn respond(context: &RequestContext, json: &[u8]) -> Result<Value, String>
     }
 }
 
-/// Restores the schemas first, so that no record can be read without its schema.
+/// Restores the schemas after the topic is validated and before it is created, so that a rejected topic changes
+/// nothing, and no record can be read without its schema.
 async fn with_schemas(
     context: &RequestContext,
     store: &SharedStore,
@@ -98,16 +99,27 @@ async fn with_schemas(
         .topic_by_id(id)
         .and_then(|topic| owner_of(&image, &topic.name));
     let is_written_here = owner.and_then(|owner| writer_of(&image, owner)).is_some();
-    let schemas = SavedSchemas::find(store, id).await?;
+    let tiering = node.tiering_context();
+    let dry_run = RestoreOptions {
+        take_over: false,
+        ..options.clone()
+    };
+    let mut topic = restore::restore(&tiering, store, &dry_run)
+        .await
+        .map_err(|error| error.to_string())?;
+    let schemas = SavedSchemas::find(store, id, is_written_here).await?;
     let notes = match registry.restore(&schemas, !options.take_over).await {
-        Ok(Some(notes)) => notes,
+        Ok(Some(notes)) => [notes.imported, notes.missing].concat(),
         Ok(None) if is_written_here => Vec::new(),
         Ok(None) => vec![NO_SCHEMAS.to_owned()],
         Err(reason) if options.take_over => return Err(reason),
         Err(reason) => vec![format!("--take-over would fail: {reason}")],
     };
-    let topic = restore::restore(&node.tiering_context(), store, options).await;
-    let mut topic = topic.map_err(|error| error.to_string())?;
+    if options.take_over {
+        topic = restore::restore(&tiering, store, options)
+            .await
+            .map_err(|error| error.to_string())?;
+    }
     topic.notes.extend(notes);
     // The previous cluster may have saved schemas, and uploaded their records, until it was fenced.
     if options.take_over

@@ -1,7 +1,7 @@
 //! The failures of tiered storage that `odeon cluster health` requests with a tagged field of DescribeLogDirs.
 //!
 //! The request's field has a topic's name, or is empty for all topics. The response's field has a JSON array with one
-//! object for each kind and cause. The kinds are those of the client's `ProblemKind`.
+//! object for each kind and cause. The kinds are those of the client's `ProblemKind`, and [`SCHEMAS`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +20,8 @@ const UPLOAD_STALLED: &str = "upload_stalled";
 const HISTORY_UNREADABLE: &str = "history_unreadable";
 const NEEDS_TAKE_OVER: &str = "needs_take_over";
 const AWAITING_STORE: &str = "awaiting_store";
+/// Clients report it as [`UPLOAD_STALLED`], with a text of its own. Its cause includes the remedy.
+const SCHEMAS: &str = "schemas";
 
 /// The failures by kind and [`signature`].
 #[derive(Default)]
@@ -50,10 +52,10 @@ pub(super) fn describe(gateway: &GatewayState, request: &RawTaggedField) -> Opti
         }
     }
     // A failed check counts immediately, so that a rolling restart stops at the first node with a wrong key.
-    let unsaved_schemas = || gateway.registry.store_failure(LASTING);
-    let own = tiering.problem().or_else(unsaved_schemas);
-    if let Some(cause) = own.filter(|_| request.value.is_empty()) {
-        failures.entry(UPLOAD_STALLED, &cause, "");
+    let schemas = || Some((SCHEMAS, gateway.registry.store_failure(LASTING)?));
+    let own = tiering.problem().map(|cause| (UPLOAD_STALLED, cause));
+    if let Some((kind, cause)) = own.or_else(schemas).filter(|_| request.value.is_empty()) {
+        failures.entry(kind, &cause, "");
     }
     Some(RawTaggedField {
         tag: TieredStats::TAG,

@@ -185,6 +185,10 @@ impl Group<'_> {
                  `--ignore needs_take_over`."
                     .to_owned(),
             ),
+            _ if self.signature.is_some() && self.example.1.kind == "schemas" => (
+                "cannot save or load schemas in tiered storage",
+                "The node retries by itself.".to_owned(),
+            ),
             _ => (
                 "cannot upload to tiered storage, so segments stay on the local disks",
                 REPAIR.to_owned(),

@@ -131,7 +131,8 @@ impl Decisions {
             draft.push(partition.to_record(topic_id, index));
         }
         if topic.origin.is_some() && topic.configs.iter().any(|(key, _)| key == REMOTE_OWNER) {
-            draft.push(schemas_topic::forget_ids("restored", topic_id));
+            // All restores are one event. After one skip the registry's ids are random, and more would use them up.
+            draft.push(schemas_topic::forget_ids("restored topics".to_owned()));
         }
         Ok(TopicCreation {
             name: topic.name.clone(),
@@ -256,7 +257,8 @@ impl Decisions {
                 {
                     super::tiering::delete_objects(draft, name);
                     if name == schemas_topic::NAME {
-                        draft.push(schemas_topic::forget_ids("deleted", *topic_id));
+                        let event = format!("deleted topic {topic_id}");
+                        draft.push(schemas_topic::forget_ids(event));
                     }
                     draft.push(RemoveTopicRecord {
                         topic_id: *topic_id,
