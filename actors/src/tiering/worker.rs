@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use odeon_kernel::Backoff;
 use odeon_kernel::clock::timeout;
+use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::task::catch_panic;
 use odeon_log::{Anchor, ClosedSegment};
 use odeon_model::Uuid;
@@ -147,6 +148,9 @@ impl Worker {
     async fn round(&mut self) -> Result<bool, TieringError> {
         let context = self.context.clone();
         let opened = self.open().await;
+        if is_planted(Bug::OutageStopsRetention) && opened.is_err() {
+            return opened.map(|_| false);
+        }
         let log = self.expiry().apply().await;
         let (Some(current), Some(log)) = (opened?, log?) else {
             return Ok(false);
