@@ -1,8 +1,10 @@
 //! What a cluster must serve, upload and report.
 
 use std::sync::Mutex;
+use std::time::Duration;
 
 use odeon_actors::tiering::StoreFaults;
+use odeon_kernel::Clock;
 use odeon_kernel::locks::lock;
 use odeon_model::ErrorCode;
 use odeon_tests::ClusterClient;
@@ -11,6 +13,10 @@ use odeon_tests::cluster::ops::{Tried, Trouble};
 use super::super::TOPIC;
 use super::World;
 use super::site::{Ledger, Site};
+
+/// How long requests may still fail while uploads must resume. A rebuild or a comparison of many segments starts again
+/// after any failure, so it may need a store that works.
+const FAULTY: Duration = Duration::from_secs(3);
 
 impl World {
     /// The first offset of a history that no total retention may have deleted.
@@ -124,6 +130,12 @@ impl Site {
     /// Checks that a new record is uploaded, and that the store then has this history and no other.
     pub(super) async fn check_uploads(&self) {
         let end = self.ledger().values.len() + 1;
+        let deadline = self.world.clock.monotonic() + FAULTY;
+        let is_over = || self.has_uploaded(end) || self.world.clock.monotonic() >= deadline;
+        self.until("the store's faults end", is_over).await;
+        if !self.has_uploaded(end) {
+            self.set_store_faults(StoreFaults::default());
+        }
         self.until("it uploads", || self.has_uploaded(end)).await;
         let (start, kept) = (self.world.manifest().log_start as usize, self.first_kept());
         assert!(

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use odeon_model::NodeId;
 use odeon_tests::damage::Backup;
 
+use super::super::TOPIC;
 use super::site::{Ledger, Site};
 
 /// How a cluster is made.
@@ -104,7 +106,7 @@ impl Site {
             Origin::Restored => {}
         }
         copy.boot().await;
-        if origin == Origin::Restored {
+        if origin == Origin::Restored || copy.awaits_take_over().await {
             copy.take_over().await;
         }
         // As in a drill, which only reads.
@@ -116,6 +118,36 @@ impl Site {
         copy.begin(&source, inherited_min).await;
         copy.until_in_sync().await;
         copy
+    }
+
+    /// Waits until the leader starts, or reports that it cannot start without a take-over. Only a recovered cluster
+    /// may do so, if the store has leader epochs from an earlier recovery that are above its own.
+    async fn awaits_take_over(&self) -> bool {
+        let is_waiting = |id| {
+            let node = self.cluster.with_node(id, |node| node.handle().clone())?;
+            let topic_id = node.image.get().topic(TOPIC)?.id;
+            let cause = node
+                .tiering
+                .as_ref()?
+                .awaited(topic_id, 0, Duration::ZERO)?;
+            Some(cause.contains("--take-over"))
+        };
+        let has_asked = || self.cluster.ids().any(|id| is_waiting(id) == Some(true));
+        self.until("its leader starts", || {
+            self.stats().is_some() || has_asked()
+        })
+        .await;
+        if !has_asked() {
+            return false;
+        }
+        let stored_epoch = self.world.manifest().epochs.last().map(|last| last.0);
+        let own_epoch = self.cluster.leader_of(TOPIC, 0).map(|leader| leader.1);
+        assert!(
+            self.is_read_only.load(Ordering::SeqCst) && stored_epoch > own_epoch,
+            "cluster {} does not start without a take-over",
+            self.number
+        );
+        true
     }
 
     fn recover(&self, snapshot: &Snapshot) {

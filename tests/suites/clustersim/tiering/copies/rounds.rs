@@ -1,5 +1,6 @@
 //! The faults. A round begins and ends with one running cluster, which owns the store.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use odeon_actors::tiering::StoreFaults;
@@ -164,9 +165,6 @@ async fn damage_manifests(site: &Site) {
         }
     }
     site.disturb().await;
-    site.work().await;
-    // A rebuild reads every segment's `.meta` object, and starts again if one request fails.
-    site.set_store_faults(StoreFaults::default());
     site.check_uploads().await;
 }
 
@@ -237,8 +235,8 @@ async fn copy(original: Site) -> Site {
         return copy;
     }
     match origin {
-        Origin::Recovered => original.check_uploads().await,
-        Origin::Restored => copy.check_uploads().await,
+        _ if copy.is_read_only.load(Ordering::SeqCst) => original.check_uploads().await,
+        Origin::Recovered | Origin::Restored => copy.check_uploads().await,
         Origin::Cloned => {}
     }
     Box::pin(compete([original, copy])).await
