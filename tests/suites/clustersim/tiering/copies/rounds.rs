@@ -247,11 +247,7 @@ async fn compete(sites: [Site; 2]) -> Site {
     let world = sites[0].world.clone();
     let take_overs = world.rng.below(3);
     for turn in 0..=take_overs {
-        sites[0]
-            .until("one of two clusters reports the other", || {
-                sites.iter().any(Site::needs_take_over)
-            })
-            .await;
+        until_one_reports(&sites).await;
         for site in &sites {
             site.check_reports_foreign_segments().await;
             site.check_serves_all().await;
@@ -259,6 +255,8 @@ async fn compete(sites: [Site; 2]) -> Site {
         if turn == take_overs {
             break;
         }
+        // A failed request hides the report until the next attempt.
+        until_one_reports(&sites).await;
         let (loser, owner) = world.pick(&[(&sites[0], &sites[1]), (&sites[1], &sites[0])]);
         let (loser, owner) = if loser.needs_take_over() {
             (loser, owner)
@@ -276,4 +274,11 @@ async fn compete(sites: [Site; 2]) -> Site {
     let kept = world.rng.below(2) as usize;
     sites[1 - kept].end();
     sites[kept].clone()
+}
+
+async fn until_one_reports(sites: &[Site; 2]) {
+    let reports = || sites.iter().any(Site::needs_take_over);
+    sites[0]
+        .until("one of two clusters reports the other", reports)
+        .await;
 }
