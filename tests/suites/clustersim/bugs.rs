@@ -63,7 +63,6 @@ fn a_watermark_that_counts_unsynced_followers_is_found() {
 }
 
 #[test]
-#[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn truncating_to_the_high_watermark_is_found() {
     find(Bug::CutToWatermark, Records, 0, COMMITTED_RECORD_LOST);
 }
@@ -76,7 +75,12 @@ fn an_isr_change_from_an_old_epoch_is_found() {
 
 #[test]
 fn acknowledging_before_the_sync_is_found() {
-    find(Bug::EarlyAcknowledgement, Records, 0, COMMITTED_RECORD_LOST);
+    find(
+        Bug::EarlyAcknowledgement,
+        Records,
+        0,
+        &["would pass the leader's own log"],
+    );
 }
 
 #[test]
@@ -135,7 +139,7 @@ fn compaction_that_drops_tombstones_immediately_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_partition_that_two_consumers_work_on_is_found() {
-    find(Bug::EagerHandover, Records, 0, &["works on it"]);
+    find(Bug::EagerHandover, Records, 0, &["owners.len() <= 1"]);
 }
 
 #[test]
@@ -205,6 +209,39 @@ fn removing_a_segment_before_its_upload_is_found() {
         Suite::Tiering,
         0,
         &["before their upload"],
+    );
+}
+
+#[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
+fn trusting_the_segments_of_another_history_is_found() {
+    find(
+        Bug::TrustedManifest,
+        Suite::Copies,
+        18,
+        &["another history's record"],
+    );
+}
+
+#[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
+fn a_recovered_copy_that_writes_to_the_store_is_found() {
+    find(
+        Bug::RecoveredWriter,
+        Suite::Copies,
+        2,
+        &["before its take-over"],
+    );
+}
+
+#[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
+fn an_outage_that_stops_total_retention_is_found() {
+    find(
+        Bug::OutageStopsRetention,
+        Suite::Copies,
+        2,
+        &["within total retention"],
     );
 }
 
