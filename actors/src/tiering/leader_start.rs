@@ -24,6 +24,8 @@ pub(crate) struct StartingLeader {
     pub(crate) may_have_lost: bool,
     /// Whether the cluster was recovered after the log's last record was written.
     pub(crate) predates_recovery: bool,
+    /// Whether the operator has postponed retention, in order to keep a backup's expired records.
+    pub(crate) keeps_expired: bool,
 }
 
 /// What a leader's cluster may do with a manifest.
@@ -69,11 +71,11 @@ impl StartingLeader {
             Relation::Diverged | Relation::Behind => {}
         }
         let is_backup = self.predates_recovery || view.log_end() == 0;
-        // Until its take-over, a backup keeps the records that the original has deleted since.
+        // Continuing at the tiered end also gives up the local records that the original has deleted since.
         let keeps_all =
             manifest.log_start <= view.local_start() || view.local_start() == view.log_end();
         match access {
-            Access::ReadOnly => is_backup && keeps_all,
+            Access::ReadOnly => is_backup && (keeps_all || !self.keeps_expired),
             Access::Foreign => false,
             Access::TakenOver => is_backup,
             Access::Writer(_) => self.may_have_lost || is_backup,

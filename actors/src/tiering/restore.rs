@@ -123,20 +123,28 @@ pub async fn restore(
             "the topic has {count} partitions, and the limit is {MAX_PARTITIONS}"
         )));
     }
+    let stored = file.as_ref().map(|file| file.settings.clone());
     let topic = plan(&image, id, file, options);
     let mut source = Source {
         store,
         id,
         count,
         exists: topic.existed,
+        wants_set_aside: options.set_aside,
         writer: None,
     };
+    if topic.existed && options.set_aside {
+        return Err(other(
+            "--set-aside needs a cluster that does not have the topic",
+        ));
+    }
     if topic.existed {
         let owner = owner_of(&image, &topic.topic);
-        let owner = owner
-            .ok_or_else(|| other("the topic exists in this cluster without tiered storage"))?;
+        let owner = owner.ok_or_else(|| {
+            other("the topic is not tiered in this cluster; set remote.storage.enable=true first")
+        })?;
         source.writer = writer_of(&image, owner);
-        return reclaim::run(node, source, topic, options).await;
+        return reclaim::run(node, source, topic, stored.as_ref(), options).await;
     }
     if image.topic(&topic.topic).is_some() {
         return Err(other(

@@ -258,7 +258,10 @@ fn a_live_owner_is_taken_over_only_by_force_and_takes_its_topic_back() {
         uploaded(&old) == Some(written.lines().count() as i64 - 1)
     });
     assert_eq!(old.ok(READ, ""), written);
-    assert_eq!(new.ok(READ, ""), taken + "new-1\nnew-2\n");
+    assert_eq!(new.ok(READ, ""), format!("{taken}new-1\nnew-2\n"));
+    let third = start(store.path(), &[]);
+    third.ok("topic restore --take-over --force --set-aside", "");
+    assert_eq!(third.ok(READ, ""), taken + "new-1\n");
 }
 
 /// The files of a directory whose names end with `suffix`, in order.

@@ -30,6 +30,8 @@ pub struct ImportNotes {
     pub imported: Vec<String>,
     /// What the registry still lacks, and the remedy.
     pub missing: Vec<String>,
+    /// Whether that includes ids with several schemas, among which only the operator can choose.
+    pub is_ambiguous: bool,
 }
 
 impl SavedSchemas {
@@ -189,6 +191,7 @@ impl Registry {
                 keys.join(", ")
             ));
         }
+        notes.is_ambiguous = union.ambiguous_ids().is_some();
         notes.missing.extend(union.ambiguous_ids().map(|ids| {
             format!(
                 "these schema ids are not restored, because clones or rollbacks of the cluster gave them to different \

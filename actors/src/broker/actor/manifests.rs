@@ -22,6 +22,7 @@ use crate::partition::Archived;
 use crate::tiering::StartingLeader;
 
 const CONCURRENT_LOADS: u64 = 8;
+const DEFAULT_RETENTION_CHECK_MS: i64 = 300_000;
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
@@ -72,6 +73,8 @@ impl Manifests {
             owner: tiering.owner,
             writer,
             leader_epoch: partition.leader_epoch,
+            keeps_expired: arguments.config.logs.retention_check_interval_ms
+                > DEFAULT_RETENTION_CHECK_MS,
             is_replicated: partition.replicas.len() > 1,
             may_have_lost: may_lack_records(log, partition)
                 || (writer.is_none() && log.view().log_end() == 0),

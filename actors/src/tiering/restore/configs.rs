@@ -1,6 +1,8 @@
 //! The settings of a restored topic.
 
-use odeon_model::config::{ConfigMap, find_topic};
+use odeon_model::config::{BrokerLayers, ConfigMap, TopicConfig, find_topic};
+
+use super::StoredPartition;
 
 /// Returns the stored settings with the `given` ones, and adds a note for each change.
 ///
@@ -51,9 +53,49 @@ pub(super) fn restored(
     configs
 }
 
+/// Returns whether a backup's settings would delete records that the store has, or keep less than the `stored` ones.
+pub(super) fn loses_history(
+    own: &ConfigMap,
+    stored: Option<&ConfigMap>,
+    partitions: &[StoredPartition],
+    now_ms: i64,
+) -> bool {
+    // A negative limit is none.
+    let limits = |configs: &ConfigMap| {
+        let config = TopicConfig::resolve(configs, BrokerLayers::default());
+        [config.retention_ms, config.retention_bytes]
+            .map(|limit| u64::try_from(limit).unwrap_or(u64::MAX))
+    };
+    let needed = partitions.iter().map(|one| {
+        let age_ms = one
+            .oldest_ms
+            .map_or(0, |ms| now_ms.saturating_sub(ms).max(0));
+        [age_ms.unsigned_abs(), one.size_bytes]
+    });
+    let [own_ms, own_bytes] = limits(own);
+    needed
+        .chain(stored.map(limits))
+        .any(|[ms, bytes]| ms > own_ms || bytes > own_bytes)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_backup_loses_history_if_records_have_expired_or_the_retention_was_raised_since() {
+        let map = |text: &str| odeon_model::parse_properties(text).unwrap();
+        let partitions = [StoredPartition {
+            oldest_ms: Some(50),
+            size_bytes: 10,
+            ..StoredPartition::default()
+        }];
+        let loses = |own, stored| loses_history(&map(own), Some(&map(stored)), &partitions, 100);
+        assert!(!loses("retention.ms=60", "retention.ms=55") && !loses("", ""));
+        assert!(loses("retention.ms=40", "retention.ms=40"));
+        assert!(loses("retention.ms=60", "retention.ms=-1"));
+        assert!(loses("retention.bytes=5", "retention.bytes=5"));
+    }
 
     #[test]
     fn retention_is_unlimited_unless_given_and_the_disks_keep_their_limit() {

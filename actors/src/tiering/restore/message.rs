@@ -29,6 +29,9 @@ pub struct RestoreOptions {
     /// Whether to take over a topic that the cluster has, because a leader has found records that are not its own.
     #[serde(default)]
     pub reclaim: bool,
+    /// Whether to restore the history that the last take-over has set aside, in the partitions that have one.
+    #[serde(default)]
+    pub set_aside: bool,
     /// Another name than the stored one.
     pub name: Option<String>,
     /// By default, the stored replication factor, or the number of brokers if that is lower.
@@ -78,6 +81,9 @@ pub struct StoredPartition {
     pub max_timestamp: Option<i64>,
     /// The offsets of segments whose objects are missing. Reading them fails.
     pub missing: Vec<Range<Offset>>,
+    /// The time from which the oldest segment's retention counts, in milliseconds since the Unix epoch.
+    #[serde(default)]
+    pub oldest_ms: Option<i64>,
     /// The number of its manifest, which rises with every write.
     #[serde(default)]
     pub manifest_number: u64,

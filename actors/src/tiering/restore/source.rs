@@ -23,6 +23,8 @@ pub(super) struct Source<'a> {
     pub(super) count: PartitionId,
     /// Whether the cluster has the topic. Its leaders then decide which segments stay.
     pub(super) exists: bool,
+    /// Whether to read the manifests that the last take-over has replaced.
+    pub(super) wants_set_aside: bool,
     /// The cluster's writer token, if it has one.
     pub(super) writer: Option<Uuid>,
 }
@@ -75,17 +77,34 @@ impl Source<'_> {
         let objects = BTreeSet::from_iter(self.store.list(&remote.directory).await?);
         let is_foreign = newest.number > 0 && Some(newest.owner) != self.writer;
         let (mut manifest, mut notes) = (newest.clone(), Vec::new());
+        if self.wants_set_aside
+            && is_foreign
+            && let [.., replaced, _] = remote.branch_names().await?[..]
+        {
+            manifest = Manifest {
+                number: newest.number,
+                owner: newest.owner,
+                leader_epoch: latest_epoch(&newest),
+                ..remote.branch(replaced).await?
+            };
+        }
+        let end = manifest.next_offset();
         let is_shortened =
             !self.exists && self.keep_intact(&remote, &mut manifest, &objects).await?;
         if is_shortened {
-            let (first, last) = (manifest.next_offset(), newest.next_offset() - 1);
+            let (first, last) = (manifest.next_offset(), end - 1);
             notes.push(format!(
                 "partition {index} is restored without offsets {first} to {last}, whose objects are missing or corrupt"
             ));
         }
-        if objects.contains(BRANCHES) && !remote.branch_names().await?.is_empty() {
+        if objects.contains(BRANCHES)
+            && let [.., replaced, _] = remote.branch_names().await?[..]
+            && !self.wants_set_aside
+        {
             notes.push(format!(
-                "partition {index} has records that a take-over has set aside, in {}/{BRANCHES}",
+                "partition {index} has another history up to offset {}, which a take-over has set aside in \
+                 {}/{BRANCHES}; a cluster without the topic restores it with --set-aside",
+                remote.branch(replaced).await?.next_offset(),
                 remote.directory
             ));
         }
@@ -93,8 +112,10 @@ impl Source<'_> {
             .writer
             .filter(|writer| take_over && manifest.owner != *writer)
         {
-            if is_shortened {
-                remote.set_aside(&newest, &manifest, 0).await?;
+            if manifest.segments != newest.segments && (is_shortened || self.wants_set_aside) {
+                remote
+                    .set_aside(&newest, &manifest, manifest.next_offset())
+                    .await?;
             }
             manifest.owner = writer;
             manifest.leader_epoch = if self.exists {
@@ -177,6 +198,7 @@ fn summary(
             .map(|one| one.max_timestamp)
             .filter(|ms| *ms >= 0)
             .max(),
+        oldest_ms: segments.first().map(|first| first.newest_ms),
         manifest_number: manifest.number,
         leader_epoch: manifest.leader_epoch,
         ..StoredPartition::default()

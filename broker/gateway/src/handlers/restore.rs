@@ -108,6 +108,16 @@ async fn with_schemas(
         .await
         .map_err(|error| error.to_string())?;
     let schemas = SavedSchemas::find(store, id, is_written_here).await?;
+    // After the take-over, the topic's link names this registry, and no repetition could import the missing ids.
+    if options.take_over
+        && !is_written_here
+        && let Some(notes) = registry
+            .restore(&schemas, true)
+            .await?
+            .filter(|notes| notes.is_ambiguous)
+    {
+        return Err(notes.missing.join("; "));
+    }
     let notes = match registry.restore(&schemas, !options.take_over).await {
         Ok(Some(notes)) => [notes.imported, notes.missing].concat(),
         Ok(None) if is_written_here => Vec::new(),

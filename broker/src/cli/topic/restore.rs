@@ -33,7 +33,8 @@ Start the new cluster with the old one's store settings, and restore before clie
 Restored topics have unlimited retention unless --config sets one.
 
 --take-over also resumes the uploads of a topic that this cluster has: after `cluster recover`, a rollback, or another
-cluster's take-over. It keeps this cluster's records, and sets other records in the store aside.";
+cluster's take-over. It keeps this cluster's records, and sets other records in the store aside. A backup's retention
+becomes unlimited only if it would delete history.";
 const NOT_IN_THE_STORE: &str = "\
 The store does not have:
   - records from each END offset on, so a committed transaction can be incomplete
@@ -61,6 +62,9 @@ pub(in crate::cli) struct RestoreArgs {
     /// Take the topics over even if another cluster is still writing them to the store.
     #[arg(long, requires = "take_over")]
     force: bool,
+    /// Restore the history that an earlier take-over has set aside, in place of the current one.
+    #[arg(long)]
+    set_aside: bool,
     /// Only show what the store has. This is the default.
     #[arg(long, conflicts_with = "take_over")]
     dry_run: bool,
@@ -84,6 +88,7 @@ impl RestoreArgs {
     fn dry_run_of(&self, id: &str) -> RestoreOptions {
         RestoreOptions {
             id: id.to_owned(),
+            set_aside: self.set_aside,
             name: self.name.clone(),
             replication_factor: self.replication_factor,
             configs: self.configs.iter().cloned().collect(),
@@ -208,6 +213,8 @@ async fn restore(
     let mut failures = Vec::new();
     if args.take_over && topic.needs_take_over {
         Box::pin(take_over::finish(admin, args, &mut topic)).await?;
+    } else if topic.needs_take_over {
+        Box::pin(take_over::preview(admin, args, &mut topic)).await?;
     } else if args.take_over {
         Box::pin(until_served(
             admin,

@@ -16,7 +16,8 @@ use crate::controller::message::Refusal;
 
 /// The config resource that maps topic ids to owners. It is no legal topic name, so clients cannot read or change it.
 const DELETIONS: &str = "odeon:remote-deletions";
-/// The config resource that maps owners to their writer tokens, where those differ.
+/// The config resource that maps owners to their writer tokens, where those differ. A topic that is not tiered has its
+/// id in place of an owner.
 const WRITERS: &str = "odeon:remote-writers";
 const READ_ONLY: &str = "none";
 
@@ -51,9 +52,10 @@ fn entry(resource: &str, key: Uuid, value: Option<String>) -> ConfigRecord {
 
 /// Returns the records that keep a recovered cluster from changing the store, also by a pending deletion.
 pub(in crate::controller) fn give_up_writing(image: &MetadataImage) -> Vec<ConfigRecord> {
-    let owners = image
-        .topics()
-        .filter_map(|topic| owner_of(image, &topic.name));
+    // The original may enable tiering for any topic, whose id then names its objects.
+    let has_store = image.feature(TIERING_VERSION_FEATURE) > 0;
+    let topics = image.topics().filter(|_| has_store);
+    let owners = topics.map(|topic| owner_of(image, &topic.name).unwrap_or(topic.id));
     let deletions = remote_deletions(image).into_iter();
     owners
         .map(|owner| entry(WRITERS, owner, Some(READ_ONLY.to_owned())))
@@ -64,12 +66,12 @@ pub(in crate::controller) fn give_up_writing(image: &MetadataImage) -> Vec<Confi
 /// Records that a topic's objects must be deleted, if it is tiered and not read-only. Call it before the topic or its
 /// owner is removed.
 pub(super) fn delete_objects(draft: &mut Draft, topic: &str) {
-    let topic_id = draft.image.topic(topic).map(|topic| topic.id);
-    let Some((topic_id, owner)) = topic_id.zip(owner_of(&draft.image, topic)) else {
+    let Some(topic_id) = draft.image.topic(topic).map(|topic| topic.id) else {
         return;
     };
+    let owner = owner_of(&draft.image, topic).unwrap_or(topic_id);
     let writer = writer_of(&draft.image, owner);
-    if let Some(writer) = writer {
+    if let Some(writer) = writer.filter(|_| owner != topic_id) {
         draft.push(entry(DELETIONS, topic_id, Some(writer.to_string())));
     }
     if writer != Some(owner) {
@@ -77,8 +79,8 @@ pub(super) fn delete_objects(draft: &mut Draft, topic: &str) {
     }
 }
 
-/// Handles a change of a topic's settings. A read-only topic stays so if its tiering is disabled and enabled again,
-/// because its id still names the original's objects.
+/// Handles a change of a topic's settings. A recovered topic is read-only whenever its tiering is enabled, because its
+/// id names the original's objects.
 pub(super) fn change_owner(draft: &mut Draft, topic: &str, proposed: &ConfigMap) {
     let Some(topic_id) = draft.image.topic(topic).map(|topic| topic.id) else {
         return;
@@ -94,8 +96,10 @@ pub(super) fn change_owner(draft: &mut Draft, topic: &str, proposed: &ConfigMap)
         }
         Some(_) => {}
         None => {
-            let owner = owner_of(&draft.image, topic);
-            if owner.is_some_and(|owner| writer_of(&draft.image, owner).is_none()) {
+            let Some(owner) = owner_of(&draft.image, topic) else {
+                return;
+            };
+            if writer_of(&draft.image, owner).is_none() {
                 draft.push(entry(WRITERS, topic_id, read_only()));
             }
             delete_objects(draft, topic);

@@ -104,7 +104,9 @@ pub(super) async fn finish(
             .iter()
             .find(|one| one.leader_epoch < 0 || one.is_foreign)
         else {
-            (topic.partitions, topic.notes) = (now.partitions, now.notes);
+            topic.notes.retain(|note| !now.notes.contains(note));
+            topic.notes.extend(now.notes);
+            topic.partitions = now.partitions;
             let is_writing =
                 |stats: &TieredStats| stats.remote_bytes.is_some() && !stats.needs_take_over;
             return poll(admin, args, topic, COMPARISON_WAIT, is_writing)
@@ -131,6 +133,29 @@ pub(super) async fn finish(
         }
         clock.sleep(POLL_INTERVAL * 5).await;
     }
+}
+
+/// Adds a note for each partition whose newest records in the store are not this cluster's.
+pub(super) async fn preview(
+    admin: &Admin,
+    args: &RestoreArgs,
+    topic: &mut StoredTopic,
+) -> Result<(), Failure> {
+    let stats = poll(admin, args, topic, Duration::ZERO, |_| true).await?;
+    for stored in &topic.partitions {
+        let own = stats.get(&stored.partition).and_then(Option::as_ref);
+        let own = own.filter(|own| own.needs_take_over && own.remote_bytes.is_some());
+        let shared_end = own.map(|own| own.remote_end_offset.unwrap_or(stored.start_offset));
+        if let Some(first) = shared_end.filter(|end| *end < stored.end_offset) {
+            topic.notes.push(format!(
+                "partition {} lacks the store's records from about offset {first} to {}; a take-over sets them aside, \
+                 unless the cluster is recovered and nothing was written to the partition since",
+                stored.partition,
+                stored.end_offset - 1
+            ));
+        }
+    }
+    Ok(())
 }
 
 async fn describe(admin: &Admin, args: &RestoreArgs, id: &str) -> Result<StoredTopic, Failure> {
