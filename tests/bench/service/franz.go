@@ -2,7 +2,10 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -19,9 +22,23 @@ func newGroupID(o options) string {
 	return fmt.Sprint(o.topic, "-", time.Now().UnixNano())
 }
 
+// tlsConfig returns nil for plaintext.
+func tlsConfig(o options) *tls.Config {
+	if o.authority == "" {
+		return nil
+	}
+	pem, err := os.ReadFile(o.authority)
+	authorities := x509.NewCertPool()
+	if !authorities.AppendCertsFromPEM(pem) {
+		fail("no certificate was read from "+o.authority, err)
+	}
+	return &tls.Config{RootCAs: authorities}
+}
+
 func newFranz(o options, r *recorder) (client, error) {
+	security := kgo.DialTLSConfig(tlsConfig(o))
 	brokers := kgo.SeedBrokers(strings.Split(o.bootstrap, ",")...)
-	producer, err := kgo.NewClient(brokers, kgo.DefaultProduceTopic(o.topic), kgo.ProducerLinger(linger),
+	producer, err := kgo.NewClient(brokers, security, kgo.DefaultProduceTopic(o.topic), kgo.ProducerLinger(linger),
 		kgo.ProducerBatchCompression(kgo.Lz4Compression()), kgo.MaxBufferedRecords(maxBufferedRecords),
 		// With the default of 5 s, a run would wait that long for a topic that was just created.
 		kgo.MetadataMinAge(250*time.Millisecond))
@@ -34,7 +51,7 @@ func newFranz(o options, r *recorder) (client, error) {
 	if !o.consumes {
 		return f, nil
 	}
-	f.consumer, err = kgo.NewClient(brokers, kgo.ConsumerGroup(newGroupID(o)), kgo.ConsumeTopics(o.topic),
+	f.consumer, err = kgo.NewClient(brokers, security, kgo.ConsumerGroup(newGroupID(o)), kgo.ConsumeTopics(o.topic),
 		kgo.ConsumeStartOffset(kgo.NewOffset().AtEnd()), kgo.FetchMaxWait(500*time.Millisecond),
 		kgo.MetadataMinAge(250*time.Millisecond))
 	if err != nil {

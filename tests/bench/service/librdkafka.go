@@ -18,8 +18,16 @@ type librdkafka struct {
 	closed chan struct{}
 }
 
+// withSecurity adds the settings for TLS, if the options ask for it.
+func withSecurity(o options, settings kafka.ConfigMap) *kafka.ConfigMap {
+	if o.authority != "" {
+		settings["security.protocol"], settings["ssl.ca.location"] = "SSL", o.authority
+	}
+	return &settings
+}
+
 func newLibrdkafka(o options, r *recorder) (client, error) {
-	producer, err := kafka.NewProducer(&kafka.ConfigMap{
+	producer, err := kafka.NewProducer(withSecurity(o, kafka.ConfigMap{
 		"bootstrap.servers":            o.bootstrap,
 		"enable.idempotence":           true,
 		"enable.sparse.connections":    o.sparse,
@@ -28,7 +36,7 @@ func newLibrdkafka(o options, r *recorder) (client, error) {
 		"queue.buffering.max.messages": maxBufferedRecords,
 		"go.delivery.report.fields":    "none",
 		"log_level":                    2,
-	})
+	}))
 	if err != nil {
 		return nil, err
 	}
@@ -44,12 +52,12 @@ func newLibrdkafka(o options, r *recorder) (client, error) {
 		close(l.closed)
 		return l, nil
 	}
-	consumer, err := kafka.NewConsumer(&kafka.ConfigMap{
+	consumer, err := kafka.NewConsumer(withSecurity(o, kafka.ConfigMap{
 		"bootstrap.servers": o.bootstrap,
 		"group.id":          newGroupID(o),
 		"auto.offset.reset": "latest",
 		"log_level":         2,
-	})
+	}))
 	if err != nil {
 		return nil, err
 	}

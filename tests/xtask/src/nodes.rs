@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use odeon_launcher::{Process, send_signal};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -34,8 +35,17 @@ pub(crate) struct Nodes {
     processes: Mutex<BTreeMap<usize, Process>>,
     /// `host:port,host:port,...`, in the order of the ids.
     pub(crate) addresses: String,
-    /// librdkafka's settings for the listeners with TLS, addresses included; empty if there are none.
-    pub(crate) tls_settings: Vec<String>,
+    pub(crate) tls: Option<TlsListeners>,
+    /// The size of each Kafka node's heap.
+    pub(crate) heap_gb: u32,
+}
+
+/// What a client needs to connect with TLS.
+#[derive(Debug)]
+pub(crate) struct TlsListeners {
+    pub(crate) addresses: String,
+    /// The certificate authority's PEM file.
+    pub(crate) authority: PathBuf,
 }
 
 impl Nodes {
@@ -52,35 +62,45 @@ impl Nodes {
         settings: &str,
     ) -> Result<Self> {
         let mut nodes = Self::prepare(home, make, count)?;
-        for id in 1..=count {
-            let path = nodes.folder.join(format!("{id}.properties"));
-            fs::write(&path, fs::read_to_string(&path)? + settings)?;
-        }
+        nodes.configure(settings)?;
         // Linux applies scheduling policies only among the processes of one session.
         nodes.has_own_sessions = false;
         nodes.launch()
     }
 
-    /// The same with a second listener that uses TLS, also for replication. `odeon` issues the certificate.
+    /// The same with a second listener that uses TLS, also for replication. `odeon` issues the certificate, which all
+    /// clusters in `home` share.
     pub(crate) fn start_with_tls(
         home: &Path,
         make: &Make,
         count: usize,
         odeon: &Path,
     ) -> Result<Self> {
-        let stores = fresh(&home.join(format!("{}-{count}-stores", make.folder())))?;
-        let mut init = Command::new(odeon);
-        sh::output(init.args(["secure", "init", "--dir"]).arg(&stores))?;
+        let stores = home.join("stores");
+        if !stores.exists() {
+            let mut init = Command::new(odeon);
+            sh::output(init.args(["secure", "init", "--dir"]).arg(fresh(&stores)?))?;
+        }
         Self::prepare_with(home, make, count, Some(&stores))?.launch()
     }
 
-    fn launch(self) -> Result<Self> {
+    /// Adds lines to every node's properties file.
+    pub(crate) fn configure(&self, settings: &str) -> Result<()> {
+        for id in 1..=self.count {
+            let path = self.folder.join(format!("{id}.properties"));
+            fs::write(&path, fs::read_to_string(&path)? + settings)?;
+        }
+        Ok(())
+    }
+
+    /// Starts all nodes, and waits until they serve.
+    pub(crate) fn launch(self) -> Result<Self> {
         (1..=self.count).try_for_each(|id| self.spawn(id))?;
         self.wait_ready()?;
         Ok(self)
     }
 
-    /// The same without starting anything; the directories are ready.
+    /// Creates a new cluster's directories, and starts nothing.
     pub(crate) fn prepare(home: &Path, make: &Make, count: usize) -> Result<Self> {
         Self::prepare_with(home, make, count, None)
     }
@@ -114,15 +134,12 @@ impl Nodes {
             .iter()
             .map(|[_, _, _, tls, ..]| format!("127.0.0.1:{tls}"))
             .collect();
-        let tls_settings = stores.map(|stores| {
-            vec![
-                format!("bootstrap.servers={}", with_tls.join(",")),
-                "security.protocol=SSL".to_owned(),
-                format!("ssl.ca.location={}/ca.pem", stores.display()),
-            ]
-        });
         Ok(Self {
-            tls_settings: tls_settings.unwrap_or_default(),
+            tls: stores.map(|stores| TlsListeners {
+                addresses: with_tls.join(","),
+                authority: stores.join("ca.pem"),
+            }),
+            heap_gb: 1,
             addresses: addresses.collect::<Vec<_>>().join(","),
             folder,
             count,
@@ -138,7 +155,10 @@ impl Nodes {
         line.extend(["setpriv", "--pdeathsig", "KILL"].map(String::from));
         match &self.make {
             Make::Kafka(jars) => {
-                line.extend(["java", "-Xms1g", "-Xmx1g"].map(String::from));
+                line.push("java".to_owned());
+                line.extend(["-Xms", "-Xmx"].map(|option| format!("{option}{}g", self.heap_gb)));
+                // The CPU time of a compiler thread can only be read while the thread exists.
+                line.push("-XX:-UseDynamicNumberOfCompilerThreads".to_owned());
                 line.extend(java_options(jars));
                 line.push("kafka.Kafka".to_owned());
             }
@@ -152,14 +172,48 @@ impl Nodes {
 
     /// Starts a node with an empty log, after killing it if it runs. Does not wait until it serves.
     pub(crate) fn spawn(&self, id: usize) -> Result<()> {
-        self.processes().remove(&id);
-        let (line, log) = (self.command_line(), self.folder.join(format!("{id}.log")));
+        self.kill(id);
+        let (line, log) = (self.command_line(), self.log(id));
         fs::write(&log, "")?;
         let mut command = Command::new(&line[0]);
         command.args(&line[1..]).arg(format!("{id}.properties"));
         let process = Process::start_logged(command.current_dir(&self.folder), &log)?;
         self.processes().insert(id, process);
         Ok(())
+    }
+
+    /// Kills a node if it runs, and waits until it has exited.
+    pub(crate) fn kill(&self, id: usize) {
+        self.processes().remove(&id);
+    }
+
+    /// The file with a node's output.
+    pub(crate) fn log(&self, id: usize) -> PathBuf {
+        self.folder.join(format!("{id}.log"))
+    }
+
+    /// The ids of the started nodes that have exited.
+    pub(crate) fn exited(&self) -> Vec<usize> {
+        let mut processes = self.processes();
+        let exited = processes
+            .iter_mut()
+            .filter_map(|(id, process)| process.try_wait().ok()?.map(|_| *id));
+        exited.collect()
+    }
+
+    /// Sends SIGTERM to all nodes together, and returns whether they exit within `limit`.
+    pub(crate) fn terminate(&self, limit: Duration) -> bool {
+        for process in self.processes().values_mut() {
+            if let Ok(None) = process.try_wait() {
+                send_signal(process.id(), "TERM");
+            }
+        }
+        let have_exited = || {
+            (self.exited().len() == self.pids().len())
+                .then_some(())
+                .ok_or(())
+        };
+        odeon_launcher::poll(limit, have_exited).is_ok()
     }
 
     /// Waits until every started node serves.

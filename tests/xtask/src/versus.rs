@@ -1,7 +1,8 @@
 //! `cargo xtask versus`: Apache Kafka and Odeon in turn on this machine, under the same load.
 //!
 //! By default it measures an ordinary service's load with default settings (`service.rs`). `--peak` floods few
-//! partitions with librdkafka instead (`rows.rs`), and `--gate` runs both and fails if a goal is missed.
+//! partitions with librdkafka instead (`rows.rs`), and `--gate` runs both and fails if a goal is missed. `scale`
+//! compares clusters with thousands of partitions (`scale.rs`).
 //!
 //! Both brokers run all the time and are loaded in alternating order, with the same congestion control
 //! (`namespace.rs`). Kafka's JIT compiler is warmed up first. For the peak loads, the page cache grows into memory that
@@ -12,7 +13,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use clap::Args;
+use clap::{Args, Subcommand};
 
 use crate::compat::broker::{fresh, kafka_jars};
 use crate::compat::{self, given_odeon};
@@ -33,6 +34,7 @@ mod progress;
 mod rival;
 mod rivals;
 mod rows;
+mod scale;
 mod service;
 mod soak;
 mod stats;
@@ -47,9 +49,20 @@ use service::Service;
 pub(crate) use stats::Spread;
 
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Arguments {
+    #[command(subcommand)]
+    benchmark: Option<Benchmark>,
     /// Only the rows whose names contain this; the service load's begin with "service"
     row: Option<String>,
+    /// Only these service loads from franz-go, in this order, such as 1/6/1000,3/48/full
+    #[arg(
+        long = "rows",
+        value_name = "NODES/PARTITIONS/RATE",
+        value_delimiter = ','
+    )]
+    #[arg(conflicts_with_all = ["row", "peak", "clients", "ops", "curves", "idle", "soak"])]
+    loads: Vec<service::Row>,
     /// The peak loads and the start-up times instead of the service load; mostly in page-cache mode
     #[arg(long)]
     peak: bool,
@@ -62,6 +75,12 @@ pub(crate) struct Arguments {
     /// Leave Kafka out of the service load
     #[arg(long, conflicts_with_all = ["gate", "peak"])]
     no_kafka: bool,
+    /// Leave Odeon's page-cache mode out of the service load
+    #[arg(long, conflicts_with = "peak")]
+    no_page_cache: bool,
+    /// How long Kafka runs under each row of the service load before that row is measured
+    #[arg(long, value_name = "SECONDS", default_value_t = 180)]
+    warm_up: u16,
     /// Instead, compare odeon-client, librdkafka and the Java client on one Odeon node
     #[arg(long, conflicts_with_all = ["ops", "curves", "idle", "soak", "list"])]
     clients: bool,
@@ -77,8 +96,8 @@ pub(crate) struct Arguments {
     /// Only a soak test of one Odeon node at half of its peak rate
     #[arg(long, value_name = "MINUTES", conflicts_with_all = ["row", "ops", "gate", "curves", "idle"])]
     soak: Option<f64>,
-    /// Only TLS on both brokers, with kcat as the client
-    #[arg(long, conflicts_with_all = ["row", "ops", "gate", "curves", "idle", "soak", "clients", "list"])]
+    /// Run the selected rows of the service load over TLS; without a selection, measure TLS with kcat
+    #[arg(long, conflicts_with_all = ["peak", "ops", "gate", "curves", "idle", "soak", "clients", "list"])]
     tls: bool,
     /// Another binary of Odeon to compare with; in the peak loads it takes Kafka's place
     #[arg(long, value_name = "BINARY", conflicts_with_all = ["gate", "ops", "curves", "idle", "soak", "clients"])]
@@ -89,9 +108,15 @@ pub(crate) struct Arguments {
     /// How often each row is measured on each broker [default: 3 for the service load, otherwise 5]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pairs: Option<u16>,
-    /// How long each run is measured; a peak load also ends at 950 MB [default: 4 for the service load, otherwise 1.5]
+    /// How long each run is measured; a peak load also ends at 950 MB [default: 8 for the service load, otherwise 1.5]
     #[arg(long, value_parser = positive_seconds)]
     seconds: Option<f64>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Benchmark {
+    /// Three nodes with thousands of partitions: creation, idle cost, a kill, a restart and a read
+    Scale(scale::Arguments),
 }
 
 fn positive_seconds(text: &str) -> std::result::Result<f64, &'static str> {
@@ -118,12 +143,15 @@ impl Arguments {
 
     /// The selected rows of the service load and of the peak loads.
     fn rows(&self) -> (Vec<service::Row>, Vec<&'static Row>) {
+        if !self.loads.is_empty() {
+            return (self.loads.clone(), Vec::new());
+        }
         let part = self.row.as_deref().unwrap_or_default();
         let (mut service, mut peak) = (service::named(part), rows::named(part));
         service.retain(|_| !self.peak && !self.is_special());
         let has_peak =
             self.peak || self.gate || self.list || self.row.is_some() || self.is_special();
-        peak.retain(|row| has_peak && (!self.gate || row.is_judged()));
+        peak.retain(|row| has_peak && !self.tls && (!self.gate || row.is_judged()));
         (service, peak)
     }
 
@@ -153,6 +181,9 @@ struct Bench {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
+    if let Some(Benchmark::Scale(scale)) = &arguments.benchmark {
+        return scale::run(scale, &binary(arguments)?);
+    }
     let (service_rows, peak_rows) = arguments.rows();
     if service_rows.is_empty() && peak_rows.is_empty() && !arguments.clients {
         return Err("no row has that in its name; --list names them".into());
@@ -169,7 +200,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     let odeon = binary(arguments)?;
     let baseline = arguments.baseline.as_deref().map(existing).transpose()?;
-    if arguments.tls {
+    if arguments.tls && arguments.row.is_none() && arguments.loads.is_empty() {
         return tls::run(&odeon, baseline.as_deref(), pairs);
     }
     // The namespace has no network, so everything is fetched and built first.
@@ -179,7 +210,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         .then(|| kafka_jars(&sh::target().join("compat")))
         .transpose()?;
     let program = (!service_rows.is_empty())
-        .then(service::program)
+        .then(|| service::program("service"))
         .transpose()?;
     has_peak.then(load::program).transpose()?;
     if namespace::rerun_with_reno(("ODEON_BINARY", &odeon))? {
@@ -197,18 +228,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     );
     let mut missed = 0;
     if let Some(program) = &program {
-        let home = fresh(&std::path::absolute(sh::target().join("versus/data"))?)?;
-        let service = Service {
-            program,
-            odeon: &odeon,
-            baseline: baseline.as_deref(),
-            jars: jars.filter(|_| !arguments.no_kafka),
-            home: &home,
-            rounds: arguments.pairs.map_or(service::ROUNDS, usize::from),
-            seconds: arguments.seconds.unwrap_or(service::SECONDS),
-        };
-        missed += service.measure(&service_rows)?;
-        fs::remove_dir_all(&home)?;
+        let makes = service::makes(
+            &odeon,
+            baseline.as_deref(),
+            jars.filter(|_| !arguments.no_kafka),
+        );
+        missed += measure_service(arguments, program, &odeon, makes, &service_rows)?;
     }
     if has_peak {
         let mut bench = prepare(odeon, pairs, seconds, minutes(arguments, &peak_rows))?;
@@ -217,6 +242,31 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         fs::remove_dir_all(&bench.home)?;
     }
     judged(arguments, missed)
+}
+
+/// Measures the service load, and returns how many goals are missed.
+fn measure_service(
+    arguments: &Arguments,
+    program: &Path,
+    odeon: &Path,
+    makes: Vec<(service::System, Make)>,
+    rows: &[service::Row],
+) -> Result<usize> {
+    let home = fresh(&std::path::absolute(sh::target().join("versus/data"))?)?;
+    let service = Service {
+        program,
+        odeon,
+        makes,
+        has_page_cache: !arguments.no_page_cache,
+        has_tls: arguments.tls,
+        warm_up_seconds: arguments.warm_up.into(),
+        home: &home,
+        rounds: arguments.pairs.map_or(service::ROUNDS, usize::from),
+        seconds: arguments.seconds.unwrap_or(service::SECONDS),
+    };
+    let missed = service.measure(rows)?;
+    fs::remove_dir_all(&home)?;
+    Ok(missed)
 }
 
 /// The binary to measure: the one that `ODEON_BINARY` names, or a build of this checkout.

@@ -20,9 +20,9 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const TOPIC: &str = "counted";
 /// Each node leads eight of them.
 const PARTITIONS: i32 = 24;
-/// The columns that perf counts. Only the mesh sends with `sendto`, usually twice for a call.
+/// The columns that perf counts. Socket writes include the response to the client, and need Linux 6.3.
 const EVENTS: [(&str, &str); 4] = [
-    ("Mesh writes", "syscalls:sys_enter_sendto"),
+    ("Socket writes", "sock:sock_send_length"),
     ("Flushes", "syscalls:sys_enter_fdatasync"),
     ("Context switches", "context-switches"),
     ("System calls", "raw_syscalls:sys_enter"),

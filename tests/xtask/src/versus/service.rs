@@ -4,9 +4,11 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Instant;
 
 use super::load::{PAGE_CACHE, TIMEOUT_S};
 use super::progress::Progress;
+use super::stats::cpu_s;
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
@@ -15,14 +17,17 @@ mod report;
 mod rows;
 mod run;
 
-use report::{Measured, System};
+use report::Measured;
+pub(super) use report::System;
 pub(super) use rows::{Row, named};
 pub(super) use run::program;
 use run::{Load, Sample};
 
 /// How often each row is measured on each system, and for how many seconds, unless the command line says otherwise.
 pub(super) const ROUNDS: usize = 3;
-pub(super) const SECONDS: f64 = 4.0;
+pub(super) const SECONDS: f64 = 8.0;
+/// The longest run of Kafka's warm-up. At full speed, three minutes in one topic would take tens of gigabytes.
+const WARM_UP_RUN_SECONDS: f64 = 30.0;
 /// What a run takes besides its measured time: the group forms, the load warms up, and the disk is synced.
 const OVERHEAD_SECONDS: f64 = 2.5;
 
@@ -31,104 +36,108 @@ const OVERHEAD_SECONDS: f64 = 2.5;
 pub(super) struct Service<'a> {
     pub(super) program: &'a Path,
     pub(super) odeon: &'a Path,
-    /// Another binary of Odeon to compare with.
-    pub(super) baseline: Option<&'a Path>,
-    /// Kafka's jars; `None` leaves Kafka out.
-    pub(super) jars: Option<PathBuf>,
+    /// The brokers to compare, Odeon included.
+    pub(super) makes: Vec<(System, Make)>,
+    pub(super) has_page_cache: bool,
+    /// Whether clients and nodes connect with TLS.
+    pub(super) has_tls: bool,
+    /// How long Kafka runs under a row's load before the row is measured.
+    pub(super) warm_up_seconds: f64,
     /// Where the data goes.
     pub(super) home: &'a Path,
     pub(super) rounds: usize,
     pub(super) seconds: f64,
 }
 
+/// The brokers to compare. Kafka needs its jars.
+pub(super) fn makes(
+    odeon: &Path,
+    baseline: Option<&Path>,
+    jars: Option<PathBuf>,
+) -> Vec<(System, Make)> {
+    let mut makes = vec![(System::Odeon, Make::Odeon(odeon.to_owned()))];
+    makes.extend(baseline.map(|binary| (System::Baseline, Make::Odeon(binary.to_owned()))));
+    makes.extend(jars.map(|jars| (System::Kafka, Make::Kafka(jars))));
+    makes
+}
+
 impl Service<'_> {
     /// Measures the rows, prints their tables and goals, and returns how many goals are missed.
+    ///
+    /// # Errors
+    /// A row failed. The later rows are still measured, on new clusters.
     pub(super) fn measure(&self, rows: &[Row]) -> Result<usize> {
         let progress = Progress::start(self.minutes(rows));
         let mut all = Vec::new();
-        for nodes in [1, 3] {
-            let rows: Vec<&Row> = rows.iter().filter(|row| row.nodes == nodes).collect();
-            if rows.is_empty() {
-                continue;
-            }
-            let clusters = self.start(nodes, &rows, &progress)?;
-            for row in rows {
+        for same_size in rows.chunk_by(|a, b| a.nodes == b.nodes) {
+            let mut clusters = Vec::new();
+            for row in same_size {
                 progress.say(row.name());
-                let measured = self.measure_row(row, &clusters)?;
-                eprint!("{}", report::lines(&measured));
-                all.push(measured);
+                let started = self.start_missing(row, &mut clusters);
+                match started.and_then(|()| self.measure_row(row, &clusters)) {
+                    Ok(measured) => {
+                        eprint!("{}", report::text(std::slice::from_ref(&measured)));
+                        all.push(measured);
+                    }
+                    Err(error) => {
+                        eprintln!("FAILED {}: {error}", row.name());
+                        clusters.clear();
+                    }
+                }
             }
         }
-        print!("{}", report::tables(&all));
-        let verdicts: Vec<_> = all.iter().flat_map(report::verdicts).collect();
-        verdicts.iter().for_each(|(_, line)| println!("{line}"));
-        Ok(verdicts.iter().filter(|(is_met, _)| !is_met).count())
+        print!("\n{}", report::text(&all));
+        if all.len() < rows.len() {
+            let (failed, logs) = (rows.len() - all.len(), self.home.display());
+            return Err(
+                format!("{failed} of the rows failed; the nodes' logs are in {logs}").into(),
+            );
+        }
+        let verdicts = all.iter().flat_map(report::verdicts);
+        Ok(verdicts.filter(|(is_met, _)| !is_met).count())
     }
 
     /// Roughly how long the rows take on two cores.
-    pub(super) fn minutes(&self, rows: &[Row]) -> f64 {
-        let runs = rows.iter().map(|row| self.systems(row).len() * self.rounds);
-        let mut seconds = runs.sum::<usize>() as f64 * (self.seconds + OVERHEAD_SECONDS);
-        for nodes in [1, 3] {
-            let has_kafka =
-                |row: &Row| row.nodes == nodes && self.systems(row).contains(&System::Kafka);
-            if rows.iter().any(has_kafka) {
-                seconds += 2.0 * self.warm_up_seconds(nodes) + 20.0 * nodes as f64;
-            }
-        }
-        seconds / 60.0
+    fn minutes(&self, rows: &[Row]) -> f64 {
+        let runs = self.rounds as f64 * (self.seconds + OVERHEAD_SECONDS);
+        let seconds = |system| match system {
+            System::Kafka => runs + 1.1 * self.warm_up_seconds + 10.0,
+            _ => runs,
+        };
+        rows.iter()
+            .flat_map(|row| self.systems(row))
+            .map(seconds)
+            .sum::<f64>()
+            / 60.0
     }
 
     fn systems(&self, row: &Row) -> Vec<System> {
-        // Kafka's failover waits for a session timeout; `cargo xtask failover --kafka` measures it.
-        let systems = [
-            (System::Odeon, true),
-            (System::Baseline, self.baseline.is_some()),
-            (System::Kafka, self.jars.is_some() && !row.kills),
-            (System::PageCache, row.nodes > 1 && !row.kills),
-        ];
-        let wanted = systems.into_iter().filter(|(_, is_wanted)| *is_wanted);
-        wanted.map(|(system, _)| system).collect()
-    }
-
-    /// How long Kafka's JIT compiler sees each of two loads before the first row.
-    fn warm_up_seconds(&self, nodes: usize) -> f64 {
-        self.seconds * if nodes == 1 { 4.0 } else { 7.0 }
-    }
-
-    /// Starts the clusters that the rows need, and warms Kafka up.
-    fn start(
-        &self,
-        nodes: usize,
-        rows: &[&Row],
-        progress: &Progress,
-    ) -> Result<Vec<(System, Nodes)>> {
-        let makes = [
-            (System::Kafka, self.jars.clone().map(Make::Kafka)),
-            (
-                System::Baseline,
-                self.baseline.map(|binary| Make::Odeon(binary.to_owned())),
-            ),
-            (System::Odeon, Some(Make::Odeon(self.odeon.to_owned()))),
-        ];
-        let mut clusters = Vec::new();
-        for (system, make) in makes {
-            let is_needed = rows.iter().any(|row| self.systems(row).contains(&system));
-            let Some(make) = make.filter(|_| is_needed) else {
-                continue;
-            };
-            progress.say(format_args!("starting {}, nodes: {nodes}", system.name()));
-            let cluster = Nodes::start(self.home, &make, nodes)?;
-            if system == System::Kafka {
-                for row in Row::warm_ups(nodes) {
-                    let load = self.create("warm-up", &row, system, &cluster)?;
-                    load.run(self.warm_up_seconds(nodes))?;
-                    self.delete(&load)?;
-                }
-            }
-            clusters.push((system, cluster));
+        let mut systems = Vec::from_iter(self.makes.iter().map(|(system, _)| *system));
+        if row.kills {
+            // Kafka's failover waits for a session timeout; `cargo xtask failover --kafka` measures it.
+            systems.retain(|system| *system != System::Kafka);
+        } else if self.has_page_cache && (row.nodes > 1 || row.rate == 0) {
+            systems.push(System::PageCache);
         }
-        Ok(clusters)
+        systems
+    }
+
+    /// Starts the clusters that a row needs and that do not run yet.
+    fn start_missing(&self, row: &Row, clusters: &mut Vec<(System, Nodes)>) -> Result<()> {
+        for (system, make) in &self.makes {
+            if !self.systems(row).contains(system)
+                || clusters.iter().any(|(owner, _)| owner == system)
+            {
+                continue;
+            }
+            let cluster = if self.has_tls {
+                Nodes::start_with_tls(self.home, make, row.nodes, self.odeon)?
+            } else {
+                Nodes::start(self.home, make, row.nodes)?
+            };
+            clusters.push((*system, cluster));
+        }
+        Ok(())
     }
 
     fn measure_row(&self, row: &Row, clusters: &[(System, Nodes)]) -> Result<Measured> {
@@ -139,22 +148,33 @@ impl Service<'_> {
                 .find(|(owner, _)| *owner == system.cluster());
             let (_, cluster) = cluster.ok_or("a cluster was not started")?;
             let topic = format!("service-{system:?}").to_lowercase();
-            loads.push((
-                system,
-                self.create(&topic, row, system, cluster)?,
-                Vec::new(),
-            ));
+            let load = self.create(&topic, row, system, cluster)?;
+            if system == System::Kafka {
+                let runs = (self.warm_up_seconds / WARM_UP_RUN_SECONDS).ceil();
+                for _ in 0..runs as usize {
+                    self.run_alone(system, &load, self.warm_up_seconds / runs)?;
+                }
+            }
+            loads.push((system, load, Vec::new()));
         }
         for round in 0..self.rounds {
             for turn in 0..loads.len() {
                 // The order rotates, so that no system always follows the same other one.
                 let index = (round + turn) % loads.len();
                 let (system, load, samples) = &mut loads[index];
-                samples.push(match row.neighbour {
+                let idle = clusters
+                    .iter()
+                    .filter(|(owner, _)| *owner != system.cluster());
+                let idle = Vec::from_iter(idle.flat_map(|(_, cluster)| cluster.pids()));
+                let began = Instant::now();
+                let idle_before = cpu_s(&idle);
+                let mut sample = match row.neighbour {
                     Some(neighbour) => self.run_beside(neighbour, *system, load)?,
                     None if row.kills => self.kill_once(*system, load, round)?,
-                    None => load.run(self.seconds)?,
-                });
+                    None => self.run_alone(*system, load, self.seconds)?,
+                };
+                sample.idle_cores = (cpu_s(&idle) - idle_before) / began.elapsed().as_secs_f64();
+                samples.push(sample);
             }
         }
         let mut samples = Vec::new();
@@ -163,6 +183,16 @@ impl Service<'_> {
             samples.push((system, taken));
         }
         Ok(Measured { row: *row, samples })
+    }
+
+    /// Measures once. A run at full speed writes gigabytes, so the topic is then created again.
+    fn run_alone(&self, system: System, load: &Load<'_>, seconds: f64) -> Result<Sample> {
+        let sample = load.run(seconds)?;
+        if load.row.rate == 0 {
+            self.delete(load)?;
+            self.create(&load.topic, &load.row, system, load.cluster)?;
+        }
+        Ok(sample)
     }
 
     /// Kills a leader under load and restarts it. A restarted node leads nothing, so the topic is then created again.

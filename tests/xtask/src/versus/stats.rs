@@ -55,17 +55,38 @@ pub(crate) fn short(value: f64) -> String {
 /// Hundredths of a second, the unit of /proc on every Linux.
 const TICKS_PER_SECOND: f64 = 100.0;
 
+/// The name, and the user and system time so far, in the `stat` file of a process or a thread.
+fn name_and_cpu_s(stat: &Path) -> Option<(String, f64)> {
+    let stat = fs::read_to_string(stat).ok()?;
+    // The name in brackets may hold anything; user and system time are the 12th and 13th after it.
+    let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
+    let ticks = |index| fields.split(' ').nth(index)?.parse::<f64>().ok();
+    Some((
+        name.to_owned(),
+        (ticks(11)? + ticks(12)?) / TICKS_PER_SECOND,
+    ))
+}
+
 /// User and system time of processes so far.
 pub(crate) fn cpu_s(pids: &[u32]) -> f64 {
-    let ticks = |pid: &u32| {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // The name in brackets may hold anything; user and system time are the 12th and 13th after it.
-        let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
-        let user: f64 = fields.get(11)?.parse().ok()?;
-        let system: f64 = fields.get(12)?.parse().ok()?;
-        Some(user + system)
-    };
-    pids.iter().filter_map(ticks).sum::<f64>() / TICKS_PER_SECOND
+    let of_process = |pid| name_and_cpu_s(Path::new(&format!("/proc/{pid}/stat")));
+    pids.iter()
+        .filter_map(of_process)
+        .map(|(_, seconds)| seconds)
+        .sum()
+}
+
+/// The same of only those threads whose names end with one of `suffixes`. Linux truncates a name to 15 bytes.
+pub(crate) fn threads_cpu_s(pids: &[u32], suffixes: &[&str]) -> f64 {
+    let threads = pids
+        .iter()
+        .flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task")))
+        .flatten();
+    threads
+        .filter_map(|thread| name_and_cpu_s(&thread.ok()?.path().join("stat")))
+        .filter(|(name, _)| suffixes.iter().any(|suffix| name.ends_with(suffix)))
+        .map(|(_, seconds)| seconds)
+        .sum()
 }
 
 /// Resident memory of processes, in 10^6 bytes.

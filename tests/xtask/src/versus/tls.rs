@@ -109,12 +109,12 @@ impl Bench<'_> {
         let measure = |arguments: &[&str]| -> Result<[f64; 2]> {
             let mut kcat = Command::new("kcat");
             kcat.args(["-t", topic]).args(arguments);
-            let plain = [format!("bootstrap.servers={}", nodes.addresses)];
-            let settings = match &nodes.tls_settings[..] {
-                [] => &plain[..],
-                tls => tls,
+            match &nodes.tls {
+                Some(tls) => kcat
+                    .args(["-b", &tls.addresses, "-X", "security.protocol=SSL", "-X"])
+                    .arg(format!("ssl.ca.location={}", tls.authority.display())),
+                None => kcat.args(["-b", &nodes.addresses]),
             };
-            kcat.args(settings.iter().flat_map(|setting| ["-X", setting]));
             let (pids, begun) = (nodes.pids(), Instant::now());
             let before = cpu_s(&pids);
             sh::run(kcat.stdin(Stdio::null()).stdout(Stdio::null()))?;

@@ -8,7 +8,7 @@ use crate::versus::stats::Spread;
 
 /// A broker and its settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum System {
+pub(crate) enum System {
     Odeon,
     /// The binary of `--baseline`.
     Baseline,
@@ -18,7 +18,7 @@ pub(super) enum System {
 }
 
 impl System {
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Odeon => "Odeon",
             Self::Baseline => "baseline",
@@ -48,6 +48,7 @@ type Metric = fn(&Sample) -> f64;
 const RATE: Metric = |sample| sample.figures.records as f64 / sample.figures.seconds;
 const P99: Metric = |sample| sample.figures.end_to_end_p99_ms;
 const CPU: Metric = |sample| sample.broker_cores * 1e6 / RATE(sample);
+const THREAD_SHARE: Metric = |sample| 100.0 * sample.watched_cores / sample.broker_cores;
 const PAUSE: Metric = |sample| sample.figures.ack_max_ms;
 
 const COLUMNS: &[(&str, Metric)] = &[
@@ -58,7 +59,9 @@ const COLUMNS: &[(&str, Metric)] = &[
     ("End-to-end p99, ms", P99),
     ("Ack p99, ms", |sample| sample.figures.ack_p99_ms),
     ("Broker CPU, µs/record", CPU),
+    ("JIT compiler or system thread, % of CPU", THREAD_SHARE),
     ("Memory, MB", |sample| sample.peak_mb),
+    ("Idle brokers, cores", |sample| sample.idle_cores),
     ("Other load, cores", |sample| sample.other_cores),
 ];
 const FAILOVER_COLUMNS: &[(&str, Metric)] = &[("Longest wait for an ack, ms", PAUSE)];
@@ -84,7 +87,7 @@ impl Measured {
 }
 
 /// A row's lines in its table: each system's medians, with their ranges.
-pub(super) fn lines(measured: &Measured) -> String {
+fn lines(measured: &Measured) -> String {
     let line = |(system, _): &(System, _)| {
         let spreads = measured.columns().iter();
         let spreads = spreads.filter_map(|(_, metric)| measured.spread(*system, *metric));
@@ -99,8 +102,14 @@ pub(super) fn lines(measured: &Measured) -> String {
     measured.samples.iter().map(line).collect()
 }
 
+/// The tables of the rows, and then their goals.
+pub(super) fn text(all: &[Measured]) -> String {
+    let verdicts = all.iter().flat_map(verdicts).map(|(_, line)| line + "\n");
+    tables(all) + &verdicts.collect::<String>()
+}
+
 /// One Markdown table for each cluster size, and one for the failover.
-pub(super) fn tables(all: &[Measured]) -> String {
+fn tables(all: &[Measured]) -> String {
     let table = |rows: &[Measured]| {
         let names: Vec<&str> = rows[0].columns().iter().map(|(name, _)| *name).collect();
         let (nodes, rule) = (rows[0].row.nodes, "--:|".repeat(names.len()));
@@ -114,31 +123,23 @@ pub(super) fn tables(all: &[Measured]) -> String {
     all.chunk_by(|a, b| kind(a) == kind(b)).map(table).collect()
 }
 
-/// For each goal whose systems were measured: whether it is met, and a line that says so.
+/// For each goal whose systems were measured: whether it is met, and a line that says so. Odeon is also to need no more
+/// CPU time than the baseline, and to have at least its rate at full speed.
 pub(super) fn verdicts(measured: &Measured) -> Vec<(bool, String)> {
-    let judge = |goal: &Goal| {
+    let row = &measured.row;
+    let judge = |(goal, other): (&Goal, System)| {
+        let over = |what: &str| format!("{what} over {}'s", other.name());
+        let own = |metric| measured.spread(System::Odeon, metric);
         let (what, figure, bound) = match *goal {
-            Goal::P99 => ("p99 over Kafka's", measured.ratio(System::Kafka, P99)?, 1.0),
-            Goal::Cpu(share) => (
-                "CPU over Kafka's",
-                measured.ratio(System::Kafka, CPU)?,
-                share,
+            Goal::P99 => (over("p99"), measured.ratio(other, P99)?, 1.0),
+            Goal::Cpu(share) => (over("CPU"), measured.ratio(other, CPU)?, share),
+            Goal::Rate => (over("rate"), measured.ratio(other, RATE)?, 1.0),
+            Goal::SystemThread => (
+                "system thread, %".to_owned(),
+                own(THREAD_SHARE)?.median,
+                5.0,
             ),
-            Goal::Rate => (
-                "rate over Kafka's",
-                measured.ratio(System::Kafka, RATE)?,
-                1.0,
-            ),
-            Goal::P99OfPageCache => (
-                "p99 over page-cache mode's",
-                measured.ratio(System::PageCache, P99)?,
-                1.5,
-            ),
-            Goal::Pause(ms) => (
-                "longest wait, ms",
-                measured.spread(System::Odeon, PAUSE)?.most,
-                ms,
-            ),
+            Goal::Pause(ms) => ("longest wait, ms".to_owned(), own(PAUSE)?.most, ms),
         };
         let (is_met, words) = match goal {
             Goal::Rate => (figure >= bound, "at least"),
@@ -146,10 +147,13 @@ pub(super) fn verdicts(measured: &Measured) -> Vec<(bool, String)> {
         };
         Some((
             is_met,
-            verdict(is_met, &measured.row.name(), what, figure, words, bound),
+            verdict(is_met, &row.name(), &what, figure, words, bound),
         ))
     };
-    measured.row.goals.iter().filter_map(judge).collect()
+    let mut goals = Vec::from_iter(row.goals.iter().map(|goal| (goal, System::Kafka)));
+    goals.extend((!row.kills).then_some((&Goal::Cpu(1.0), System::Baseline)));
+    goals.extend((row.rate == 0).then_some((&Goal::Rate, System::Baseline)));
+    goals.into_iter().filter_map(judge).collect()
 }
 
 #[cfg(test)]
@@ -178,9 +182,16 @@ mod tests {
         measured
             .samples
             .push((System::Kafka, vec![sample(10.0, 0.1)]));
+        measured
+            .samples
+            .push((System::Baseline, vec![sample(10.0, 0.05)]));
         let [(true, p99), (false, cpu)] = &verdicts(&measured)[..] else {
             panic!("{:?}", verdicts(&measured));
         };
-        assert!(p99.ends_with("0.900 (at most 1)") && cpu.ends_with("0.600 (at most 0.5)"));
+        assert!(p99.ends_with("p99 over Kafka's 0.900 (at most 1)"), "{p99}");
+        assert!(
+            cpu.ends_with("CPU over baseline's 1.20 (at most 1)"),
+            "{cpu}"
+        );
     }
 }

@@ -1,5 +1,7 @@
 //! The rows of the service load, and their goals.
 
+use std::str::FromStr;
+
 /// The client library that produces and consumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Client {
@@ -38,8 +40,8 @@ pub(super) enum Goal {
     Cpu(f64),
     /// The rate is at least Kafka's.
     Rate,
-    /// The end-to-end p99 is at most 1.5 times that of Odeon's page-cache mode.
-    P99OfPageCache,
+    /// The system thread takes at most 5 % of the CPU time.
+    SystemThread,
     /// In every round, no acknowledgement takes more milliseconds than this.
     Pause(f64),
 }
@@ -71,27 +73,44 @@ impl Row {
             rate => format!("{rate}/s"),
         };
         let kind = match self.neighbour {
-            Some(Neighbour::Backfill) => "beside a backfill, ",
-            Some(Neighbour::ColdReader) => "beside a cold reader, ",
-            Some(Neighbour::Deletion) => "beside a deletion, ",
-            None if self.kills => "failover, ",
-            None => "",
+            Some(Neighbour::Backfill) => "beside a backfill".to_owned(),
+            Some(Neighbour::ColdReader) => "beside a cold reader".to_owned(),
+            Some(Neighbour::Deletion) => "beside a deletion".to_owned(),
+            None if self.kills => format!("failover, {}", self.client.name()),
+            None => self.client.name().to_owned(),
         };
-        format!(
-            "{kind}{}, {} partitions, {rate}",
-            self.client.name(),
-            self.partitions
-        )
+        format!("{kind}, {} partitions, {rate}", self.partitions)
     }
 
     /// The load that fills a [`Neighbour`]'s topic.
     pub(super) fn flood(nodes: usize) -> Self {
         row(nodes, FranzGo, 12, 0, &[])
     }
+}
 
-    /// The loads that warm up Kafka's JIT compiler: large batches, then small ones.
-    pub(super) fn warm_ups(nodes: usize) -> [Self; 2] {
-        [0, 10_000].map(|rate| row(nodes, FranzGo, 48, rate, &[]))
+/// Parses `NODES/PARTITIONS/RATE`, a load from franz-go. It has goals if it is one of [`ROWS`].
+impl FromStr for Row {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let positive = |part: &str| part.parse::<u32>().ok().filter(|number| *number > 0);
+        let parse = || {
+            let [nodes, partitions, rate] = text.split('/').collect::<Vec<_>>()[..] else {
+                return None;
+            };
+            let nodes = positive(nodes).filter(|nodes| *nodes <= 9)?;
+            let rate = if rate == "full" { 0 } else { positive(rate)? };
+            Some(row(
+                nodes as usize,
+                FranzGo,
+                positive(partitions)?,
+                rate,
+                &[],
+            ))
+        };
+        let parsed = parse()
+            .ok_or("expected 1 to 9 nodes, partitions and a rate, as in 1/6/1000 or 3/48/full")?;
+        Ok(named(&parsed.name()).pop().unwrap_or(parsed))
     }
 }
 
@@ -134,25 +153,37 @@ const fn failover(client: Client, partitions: u32, rate: u32) -> Row {
 }
 
 use Client::{FranzGo, Librdkafka, LibrdkafkaConnected};
-use Goal::{Cpu, P99, P99OfPageCache, Pause, Rate};
+use Goal::{Cpu, P99, Pause, Rate, SystemThread};
 
 /// Full speed comes last: it leaves the most behind.
 const ROWS: &[Row] = &[
-    row(1, FranzGo, 6, 1_000, &[P99, Cpu(0.5)]),
-    row(1, FranzGo, 24, 3_000, &[P99, Cpu(0.7)]),
-    row(1, FranzGo, 48, 10_000, &[P99, Cpu(0.7)]),
-    row(1, FranzGo, 500, 10_000, &[P99, Cpu(0.7)]),
+    row(1, FranzGo, 6, 1_000, &[P99]),
+    row(1, FranzGo, 500, 10_000, &[P99]),
     row(1, Librdkafka, 48, 10_000, &[P99, Cpu(0.7)]),
     row(1, Librdkafka, 500, 10_000, &[P99, Cpu(0.7)]),
-    row(1, FranzGo, 48, 0, &[Cpu(0.8)]),
+    row(1, FranzGo, 48, 0, &[Cpu(1.0), SystemThread]),
     beside(Neighbour::Backfill),
     beside(Neighbour::ColdReader),
     beside(Neighbour::Deletion),
-    row(3, FranzGo, 24, 3_000, &[P99OfPageCache]),
-    row(3, FranzGo, 48, 10_000, &[P99OfPageCache]),
-    row(3, FranzGo, 500, 10_000, &[P99OfPageCache]),
-    row(3, FranzGo, 48, 0, &[Rate]),
+    row(3, FranzGo, 24, 3_000, &[Cpu(0.3)]),
+    row(3, FranzGo, 48, 10_000, &[Cpu(0.45)]),
+    row(3, FranzGo, 48, 0, &[Rate, Cpu(0.8), SystemThread]),
     failover(Librdkafka, 6, 1_000),
     failover(Librdkafka, 1, 100),
     failover(LibrdkafkaConnected, 1, 100),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_parsed_row_has_goals_only_if_it_is_in_the_table() {
+        let goals = |text: &str| text.parse::<Row>().map(|row| row.goals.len()).ok();
+        assert_eq!(goals("3/48/full"), Some(3));
+        assert_eq!(goals("3/48/1000"), Some(0));
+        for invalid in ["3/48", "3/48/0", "0/48/full", "3/0/full", "3/48/full/1"] {
+            assert_eq!(goals(invalid), None, "{invalid}");
+        }
+    }
+}

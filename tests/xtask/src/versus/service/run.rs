@@ -11,10 +11,13 @@ use serde::Deserialize;
 use super::Row;
 use crate::nodes::Nodes;
 use crate::sh::{self, Result};
-use crate::versus::stats::{cpu_s, forget_peak, machine_s, peak_mb};
+use crate::versus::stats::{cpu_s, forget_peak, machine_s, peak_mb, threads_cpu_s};
 
 /// How long the files of a deleted topic may stay.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The threads whose share of the CPU time is reported: Java's JIT compilers, and Odeon's system thread.
+const WATCHED_THREADS: [&str; 2] = ["CompilerThre", "odeon-system"];
 
 type AtStart<'a> = &'a mut dyn FnMut() -> Result<()>;
 
@@ -35,6 +38,10 @@ pub(super) struct Sample {
     pub(super) figures: Figures,
     /// The cores that all brokers used during the measured interval.
     pub(super) broker_cores: f64,
+    /// The part of those that [`WATCHED_THREADS`] used.
+    pub(super) watched_cores: f64,
+    /// The cores that the brokers of the other clusters used during the run.
+    pub(super) idle_cores: f64,
     pub(super) peak_mb: f64,
     /// The cores that other processes, kernel threads and the host took.
     pub(super) other_cores: f64,
@@ -49,12 +56,12 @@ pub(super) struct Load<'a> {
     pub(super) row: Row,
 }
 
-/// Builds the load program, which needs Go and a C compiler.
-pub(crate) fn program() -> Result<PathBuf> {
-    let program = std::path::absolute(sh::target().join("versus/service"))?;
+/// Builds a package of the Go module in `tests/bench`: `service`, which also needs a C compiler, or `service/scale`.
+pub(crate) fn program(package: &str) -> Result<PathBuf> {
+    let program = std::path::absolute(sh::target().join("versus").join(package.replace('/', "-")))?;
     let mut go = Command::new("go");
     go.args(["build", "-buildvcs=false", "-o"]).arg(&program);
-    sh::run(go.current_dir(sh::root().join("tests/bench/service")))?;
+    sh::run(go.current_dir(sh::root().join("tests/bench").join(package)))?;
     Ok(program)
 }
 
@@ -62,8 +69,13 @@ impl Load<'_> {
     /// The load program, for a measurement of `seconds`.
     pub(super) fn command(&self, seconds: f64) -> Command {
         let mut command = Command::new(self.program);
+        match &self.cluster.tls {
+            Some(tls) => command
+                .args(["-bootstrap", &tls.addresses, "-ca"])
+                .arg(&tls.authority),
+            None => command.args(["-bootstrap", &self.cluster.addresses]),
+        };
         command.args([
-            format!("-bootstrap={}", self.cluster.addresses),
             format!("-topic={}", self.topic),
             format!("-client={}", self.row.client.name()),
             format!("-partitions={}", self.row.partitions),
@@ -118,19 +130,28 @@ impl Load<'_> {
         let mut next_line =
             || -> Result<String> { Ok(lines.next().ok_or("the load program failed")??) };
         let pids = self.cluster.pids();
-        let times = || [cpu_s(&pids), cpu_s(&[client]), machine_s()];
+        let times = || {
+            [
+                cpu_s(&pids),
+                threads_cpu_s(&pids, &WATCHED_THREADS),
+                cpu_s(&[client]),
+                machine_s(),
+            ]
+        };
         next_line()?;
         forget_peak(&pids);
         let (began, before) = (Instant::now(), times());
         at_start()?;
         next_line()?;
         let (seconds, after) = (began.elapsed().as_secs_f64(), times());
-        let [broker_cores, client_cores, all_cores] =
-            [0, 1, 2].map(|index| (after[index] - before[index]) / seconds);
+        let [broker_cores, watched_cores, client_cores, all_cores] =
+            [0, 1, 2, 3].map(|index| (after[index] - before[index]) / seconds);
         Ok(Sample {
             peak_mb: peak_mb(&pids),
             figures: serde_json::from_str(&next_line()?)?,
             broker_cores,
+            watched_cores,
+            idle_cores: 0.0,
             other_cores: (all_cores - broker_cores - client_cores).max(0.0),
         })
     }
