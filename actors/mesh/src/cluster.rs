@@ -6,6 +6,7 @@
 //! handshake.rs   authenticates the other end of a connection
 //! peer.rs        a LinkSupervisor per node: dials, picks the link, detects failures;  peer/state.rs decides
 //! link.rs        one connection's shared state;  stream.rs  its byte stream
+//! data.rs        the link's data connections;  data/connection.rs  their frames
 //! options.rs     settings and errors
 //! gate.rs        the only actor that other nodes address
 //! server.rs      ractor_cluster's node server and its events
@@ -16,8 +17,8 @@
 //! deadlines and size limits before a message reaches the server. The server's own listener, on a loopback port, closes
 //! every connection.
 //!
-//! Everything runs on the runtime on which [`ClusterMesh::start`] is awaited. The actor library's registries are
-//! process-wide, so a process can start only one mesh in its lifetime.
+//! Everything but the data connections runs on the runtime on which [`ClusterMesh::start`] is awaited. The actor
+//! library's registries are process-wide, so a process can start only one mesh in its lifetime.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -36,12 +37,15 @@ use odeon_model::NodeId;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::services::Services;
-use crate::{CallFuture, Handler, Incarnation, LinkEvent, LinkEvents, Mesh, MeshError};
+use crate::services::{self, Services};
+use crate::{
+    CallFuture, DataService, Handler, Incarnation, LinkEvent, LinkEvents, Mesh, MeshError,
+};
 
 mod accept;
 mod call;
 pub(crate) mod channel;
+mod data;
 mod gate;
 mod handshake;
 mod identity;
@@ -281,6 +285,26 @@ impl Mesh for ClusterMesh {
         })
     }
 
+    fn call_data(
+        &self,
+        to: NodeId,
+        service: &'static str,
+        request: Bytes,
+        deadline: Duration,
+    ) -> CallFuture {
+        let inner = Arc::clone(&self.inner);
+        Box::pin(async move {
+            let reply = data::call(&inner, to, service, request, deadline);
+            let reply = timeout(&*inner.clock, deadline, reply).await;
+            reply.unwrap_or(Err(MeshError::DeadlineExceeded))
+        })
+    }
+
+    fn register_data(&self, name: &'static str, service: DataService) {
+        let max_bytes = self.inner.options.max_message_bytes;
+        self.inner.services.register_data(name, service, max_bytes);
+    }
+
     fn register(&self, service: &'static str, handler: Handler) {
         self.inner.services.register(service, handler);
     }
@@ -385,17 +409,12 @@ impl Inner {
         service: &str,
         request: Bytes,
     ) -> Result<Bytes, MeshError> {
-        let reply = self.services.run(from, service, request).await?;
+        let reply = services::run(self.services.get(service), from, service, request).await?;
         self.check_size(&reply)?;
         Ok(reply)
     }
 
     fn check_size(&self, message: &Bytes) -> Result<(), MeshError> {
-        let (bytes, max_bytes) = (message.len(), self.options.max_message_bytes);
-        if bytes > max_bytes {
-            Err(MeshError::TooLarge { bytes, max_bytes })
-        } else {
-            Ok(())
-        }
+        crate::check_size(message.len(), self.options.max_message_bytes)
     }
 }

@@ -14,6 +14,8 @@
 //! - The bytes in flight on a link are bounded. Further calls wait in arrival order, within their deadlines.
 //! - A peer's confirmed exit is distinguished from a lost link: see [`LinkEvent`].
 //!
+//! Large replies can bypass the links: see [`Mesh::call_data`].
+//!
 //! [`LocalNetwork`] connects any number of nodes within one process, and can inject faults. [`ClusterMesh`] connects
 //! processes.
 
@@ -30,16 +32,18 @@ use tokio::sync::mpsc;
 pub mod cluster;
 mod codec;
 pub mod contract;
+mod data;
 mod local;
 mod services;
 
-pub use cluster::channel::{Channel, Destination, Duplex, Keys, LinkSecurity, Opening, Wire};
+pub use cluster::channel::{Channel, Destination, Keys, LinkSecurity, Opening, Wire};
 pub use cluster::lineage::{is_recovered, is_successor, successor_id};
 pub use cluster::{
     ClusterError, ClusterMesh, ClusterOptions, IdentifyError, Identity, LinkStatus, PREAMBLE,
     Secret,
 };
 pub use codec::{CodecError, MAX_NESTING, call, decode, encode, payload, serve};
+pub use data::{Chunk, DataService, FileRange, MAX_DATA_BYTES, ReplyLimits};
 pub use local::{Cut, LinkFault, LocalMesh, LocalNetwork, LocalOptions};
 
 /// The largest request or reply, unless configured otherwise: 1 MiB.
@@ -132,6 +136,13 @@ impl MeshError {
     }
 }
 
+fn check_size(bytes: usize, max_bytes: usize) -> Result<(), MeshError> {
+    if bytes > max_bytes {
+        return Err(MeshError::TooLarge { bytes, max_bytes });
+    }
+    Ok(())
+}
+
 /// One node's endpoint in the mesh.
 pub trait Mesh: Send + Sync + Debug + 'static {
     /// This node's id.
@@ -158,6 +169,24 @@ pub trait Mesh: Send + Sync + Debug + 'static {
 
     /// Registers `handler` for requests to `service`, replacing any earlier handler.
     fn register(&self, service: &'static str, handler: Handler);
+
+    /// Like [`Mesh::call`], for a [`DataService`]. If possible, the call uses a data connection, so that it neither
+    /// delays the calls on the link nor waits for them. Each service has one such connection to each node: concurrent
+    /// calls may use the link, which allows only smaller replies. A lost connection can cancel the handler.
+    fn call_data(
+        &self,
+        to: NodeId,
+        service: &'static str,
+        request: Bytes,
+        deadline: Duration,
+    ) -> CallFuture {
+        self.call(to, service, request, deadline)
+    }
+
+    /// Like [`Mesh::register`], for a service that handles both [`Mesh::call_data`] and [`Mesh::call`].
+    fn register_data(&self, name: &'static str, service: DataService) {
+        self.register(name, service.in_memory(MAX_MESSAGE_BYTES));
+    }
 
     /// Removes the handler of `service`. Requests that are already being handled still get their replies.
     fn unregister(&self, service: &'static str);

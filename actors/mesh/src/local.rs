@@ -2,7 +2,7 @@
 //!
 //! Messages are passed as bytes and in separate tasks, so that code cannot work here by accident and then fail between
 //! processes. Faults are set per direction: a request uses the link from caller to callee, and its reply uses the
-//! reverse link.
+//! reverse link. Data calls use a second pair of links, which has the same faults but its own budget and size limit.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -90,7 +90,7 @@ struct Inner {
 #[derive(Default)]
 struct State {
     nodes: HashMap<NodeId, Arc<Node>>,
-    links: HashMap<(NodeId, NodeId), Arc<Link>>,
+    links: HashMap<(NodeId, NodeId, Path), Arc<Link>>,
     last_incarnation: Incarnation,
     sights: links::Sights,
 }
@@ -106,7 +106,14 @@ struct Node {
     listeners: Mutex<Vec<mpsc::UnboundedSender<LinkEvent>>>,
 }
 
-/// One direction between two nodes.
+/// Which of two nodes' connections a call uses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Path {
+    Control,
+    Data,
+}
+
+/// One direction of a path between two nodes.
 struct Link {
     fault: Mutex<LinkFault>,
     /// Counts `Cut::Known` partitions. Each increment fails the calls in flight on this link.
@@ -179,12 +186,14 @@ impl LocalNetwork {
 
     /// Sets the faults in the direction `from` → `to`.
     pub fn set_fault(&self, from: NodeId, to: NodeId, fault: LinkFault) {
-        let link = self.inner.link(from, to);
-        *locks::lock(&link.fault) = fault;
-        if fault.cut == Some(Cut::Known) {
-            link.breaks.send_modify(|breaks| *breaks += 1);
-        }
+        self.inner.link(from, to, Path::Control).set_fault(fault);
+        self.set_data_fault(from, to, fault);
         self.inner.look_around();
+    }
+
+    /// Sets the faults of only the data connections in the direction `from` → `to`. This causes no link event.
+    pub fn set_data_fault(&self, from: NodeId, to: NodeId, fault: LinkFault) {
+        self.inner.link(from, to, Path::Data).set_fault(fault);
     }
 
     /// Partitions two nodes from each other, in both directions.
@@ -244,7 +253,7 @@ impl Inner {
         self.lock().nodes.get(&id).cloned()
     }
 
-    fn link(&self, from: NodeId, to: NodeId) -> Arc<Link> {
+    fn link(&self, from: NodeId, to: NodeId, path: Path) -> Arc<Link> {
         let new = || {
             Arc::new(Link {
                 fault: Mutex::default(),
@@ -253,7 +262,12 @@ impl Inner {
                 calls: Arc::new(Semaphore::new(self.options.max_calls_per_link)),
             })
         };
-        Arc::clone(self.lock().links.entry((from, to)).or_insert_with(new))
+        Arc::clone(
+            self.lock()
+                .links
+                .entry((from, to, path))
+                .or_insert_with(new),
+        )
     }
 
     /// Decides whether a message that is sent now arrives, and after what delay.
@@ -311,6 +325,13 @@ impl Node {
 }
 
 impl Link {
+    fn set_fault(&self, fault: LinkFault) {
+        *locks::lock(&self.fault) = fault;
+        if fault.cut == Some(Cut::Known) {
+            self.breaks.send_modify(|breaks| *breaks += 1);
+        }
+    }
+
     /// Completes at the first `Cut::Known` partition after this call.
     fn broken(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut breaks = self.breaks.subscribe();

@@ -8,19 +8,40 @@ use odeon_kernel::locks;
 use odeon_kernel::task::catch_panic;
 use odeon_model::NodeId;
 
-use crate::{Handler, MeshError};
+use crate::{DataService, Handler, MeshError};
 
 /// The services of a node, by name.
 #[derive(Default)]
-pub(crate) struct Services(Mutex<HashMap<&'static str, Handler>>);
+pub(crate) struct Services(Mutex<HashMap<&'static str, Service>>);
+
+struct Service {
+    /// Handles the requests that arrive on a link.
+    handler: Handler,
+    data: Option<DataService>,
+}
 
 impl Services {
-    fn lock(&self) -> MutexGuard<'_, HashMap<&'static str, Handler>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<&'static str, Service>> {
         locks::lock(&self.0)
     }
 
-    pub(crate) fn register(&self, service: &'static str, handler: Handler) {
-        self.lock().insert(service, handler);
+    pub(crate) fn register(&self, name: &'static str, handler: Handler) {
+        let data = None;
+        self.lock().insert(name, Service { handler, data });
+    }
+
+    /// Registers a data service, whose replies on a link have at most `max_link_bytes`.
+    pub(crate) fn register_data(
+        &self,
+        name: &'static str,
+        data: DataService,
+        max_link_bytes: usize,
+    ) {
+        let service = Service {
+            handler: data.in_memory(max_link_bytes),
+            data: Some(data),
+        };
+        self.lock().insert(name, service);
     }
 
     pub(crate) fn unregister(&self, service: &'static str) {
@@ -31,22 +52,32 @@ impl Services {
         self.lock().clear();
     }
 
-    pub(crate) fn get(&self, service: &str) -> Option<Handler> {
-        self.lock().get(service).cloned()
+    pub(crate) fn get(&self, name: &str) -> Option<Handler> {
+        Some(self.lock().get(name)?.handler.clone())
     }
 
-    /// Runs a service's handler. A panic becomes `MeshError::Failed`.
-    pub(crate) async fn run(
-        &self,
-        from: NodeId,
-        service: &str,
-        request: Bytes,
-    ) -> Result<Bytes, MeshError> {
-        let handler = self.get(service);
-        let handler = handler.ok_or_else(|| MeshError::UnknownService(service.to_owned()))?;
-        let reply = catch_panic(async move { handler(from, request).await }).await;
-        reply
-            .map_err(MeshError::Failed)?
-            .map_err(MeshError::Refused)
+    pub(crate) fn get_data(&self, name: &str) -> Option<DataService> {
+        self.lock().get(name)?.data.clone()
     }
+
+    /// The runtime of the data services, which all of a node's must share.
+    pub(crate) fn data_runtime(&self) -> Option<tokio::runtime::Handle> {
+        let services = self.lock();
+        let data = services.values().find_map(|service| service.data.as_ref());
+        data.map(|data| data.runtime.clone())
+    }
+}
+
+/// Runs the handler of `service`, if it has one. A panic becomes `MeshError::Failed`.
+pub(crate) async fn run(
+    handler: Option<Handler>,
+    from: NodeId,
+    service: &str,
+    request: Bytes,
+) -> Result<Bytes, MeshError> {
+    let handler = handler.ok_or_else(|| MeshError::UnknownService(service.to_owned()))?;
+    let reply = catch_panic(async move { handler(from, request).await }).await;
+    reply
+        .map_err(MeshError::Failed)?
+        .map_err(MeshError::Refused)
 }

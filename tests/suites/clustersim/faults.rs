@@ -161,6 +161,17 @@ fn is_not_heard(world: &World, id: NodeId, kind: u64) {
             cluster.isolate(id);
             heal_later(world, 5_000);
         }
+        19 if world.rng.below(2) == 0 => {
+            // Only the data connections stall or break, so heartbeats and Raft continue.
+            let fault = LinkFault {
+                cut: Some(cut),
+                ..LinkFault::default()
+            };
+            for other in others {
+                cluster.network().set_data_fault(id, other, fault);
+            }
+            heal_later(world, 6_000);
+        }
         19 => {
             let other = *world.pick(&others).expect("there are others");
             cluster.network().cut(id, other, cut);

@@ -14,7 +14,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::channel::{Channel, Keys, Opening, Wire};
 use super::handshake::{self, HandshakeError, Hello, PREAMBLE, Proved, Purpose};
 use super::peer::{Offer, PeerMessage};
-use super::{Inner, lineage};
+use super::{Inner, data, lineage};
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// The most subjects that are logged within one interval.
@@ -125,12 +125,14 @@ async fn handshake(
         }
         return proved.decide(&mut stream, Err(reason)).await;
     }
-    if proved.peer.purpose == Purpose::Probe {
-        return proved
-            .decide(&mut stream, Err("the connection was only a probe".into()))
-            .await;
+    match proved.peer.purpose {
+        Purpose::Probe => {
+            let reason = "the connection was only a probe".to_owned();
+            proved.decide(&mut stream, Err(reason)).await?;
+        }
+        Purpose::Data => data::accept(inner, stream, proved).await?,
+        Purpose::Link => offer(inner, stream, proved),
     }
-    offer(inner, stream, proved);
     Ok(())
 }
 
@@ -138,10 +140,9 @@ async fn handshake(
 fn offer(inner: &Arc<Inner>, stream: Wire, proved: Proved) {
     let peer = inner.peer(proved.peer.node).actor;
     let offer = Offer { stream, proved };
-    let (clock, limit) = (inner.clock.clone(), inner.options.handshake_limit);
+    let limit = inner.options.handshake_limit;
     inner.runtime.spawn(async move {
         // The supervisor may still be starting.
-        drop(clock);
         if peer.ready(limit).await.is_ok() {
             let _ = peer.cast(PeerMessage::Offered(Box::new(offer)));
         }
@@ -188,6 +189,12 @@ impl Inner {
         lineage::check(&self.cluster_id(), peer)?;
         lock(&self.admitted).insert(peer.node, peer.clone());
         Ok(())
+    }
+
+    /// Returns whether `node` advertised data connections in its last handshake.
+    pub(super) fn serves_data(&self, node: NodeId) -> bool {
+        let admitted = lock(&self.admitted);
+        admitted.get(&node).is_some_and(|peer| peer.serves_data)
     }
 
     /// Returns whether `node` was admitted only because this node did not know its own cluster yet.

@@ -46,7 +46,7 @@ pub(super) async fn call(
     tokio::select! {
         biased;
         answer = answer => match answer {
-            Ok(reply) => gate::decode(reply),
+            Ok(reply) => gate::decode(reply.into()),
             // The session has ended.
             Err(_) => Err(MeshError::LinkLost(to)),
         },

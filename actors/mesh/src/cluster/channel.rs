@@ -1,22 +1,24 @@
 //! A connection that is ready for the handshake: its plain or encrypted stream, and the keys that are valid on it.
 //!
-//! The mesh does not implement TLS or listeners. The node supplies both through [`LinkSecurity`].
+//! The mesh does not configure TLS or listeners. The node supplies both through [`LinkSecurity`].
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
+use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use ractor_cluster::{BoxRead, BoxWrite};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
 
 use super::Secret;
 
 /// A bidirectional byte stream.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
+trait Duplex: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Duplex for S {}
 
@@ -25,7 +27,7 @@ pub enum Wire {
     /// A socket.
     Plain(TcpStream),
     /// An encrypted stream over a socket.
-    Encrypted(Box<dyn Duplex>),
+    Encrypted(Box<TlsStream<BufReader<TcpStream>>>),
 }
 
 /// The credentials with which the two ends of a connection authenticate. The handshake succeeds if they share a key.
@@ -93,6 +95,16 @@ impl Wire {
         }
     }
 
+    /// Makes the current runtime drive the socket, instead of the one that opened it.
+    pub(super) fn move_to_current_runtime(&mut self) -> io::Result<()> {
+        let socket = match self {
+            Self::Plain(socket) => socket,
+            Self::Encrypted(stream) => stream.get_mut().0.get_mut(),
+        };
+        *socket = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
+    }
+
     fn stream(self: Pin<&mut Self>) -> Pin<&mut dyn Duplex> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream),
@@ -127,6 +139,18 @@ impl AsyncWrite for Wire {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.stream().poll_write(context, buf)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.stream().poll_write_vectored(context, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -24,6 +24,8 @@ mod tests;
 const SCOPE: &str = "odeon-mesh-1";
 /// The maximum length of a service name.
 const NAME_BYTES: usize = 255;
+/// The most bytes that precede the payload of a request.
+pub(super) const REQUEST_HEAD_BYTES: usize = 9 + NAME_BYTES;
 
 /// A message to a gate.
 #[derive(Debug)]
@@ -128,7 +130,7 @@ pub(super) fn request(link: u64, service: &str, request: &[u8]) -> Vec<u8> {
 }
 
 /// Decodes a request into the link's number, the service name and the payload.
-fn parse(body: &Bytes) -> Option<(u64, &str, Bytes)> {
+pub(super) fn parse(body: &Bytes) -> Option<(u64, &str, Bytes)> {
     let (number, rest) = body.split_first_chunk::<8>()?;
     let (len, rest) = rest.split_first()?;
     let (name, request) = rest.split_at_checked(usize::from(*len))?;
@@ -178,7 +180,7 @@ async fn respond(inner: &Inner, link: &Link, answer: Vec<u8>, reply: RpcReplyPor
     drop(reply.send(answer));
 }
 
-const OK: u8 = 0;
+pub(super) const OK: u8 = 0;
 const UNKNOWN_SERVICE: u8 = 1;
 const REFUSED: u8 = 2;
 const FAILED: u8 = 3;
@@ -187,7 +189,8 @@ const TOO_LARGE: u8 = 4;
 /// The maximum length of the error text in a reply.
 const REASON_BYTES: usize = 4096;
 
-fn encode(answer: Result<Bytes, MeshError>) -> Vec<u8> {
+/// Encodes a reply.
+pub(super) fn encode(answer: Result<Bytes, MeshError>) -> Vec<u8> {
     let with = |status: u8, tail: &[u8]| {
         let mut out = Vec::with_capacity(1 + tail.len());
         out.push(status);
@@ -211,8 +214,7 @@ fn encode(answer: Result<Bytes, MeshError>) -> Vec<u8> {
 }
 
 /// Decodes a reply into its payload or error.
-pub(super) fn decode(reply: Vec<u8>) -> Result<Bytes, MeshError> {
-    let reply = Bytes::from(reply);
+pub(super) fn decode(reply: Bytes) -> Result<Bytes, MeshError> {
     let unreadable = || MeshError::Failed("malformed reply".to_owned());
     let status = reply.first().copied().ok_or_else(unreadable)?;
     let tail = reply.slice(1..);

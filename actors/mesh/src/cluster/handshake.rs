@@ -49,6 +49,8 @@ pub(super) enum Purpose {
     Link,
     /// To identify the node at an address. The connection is closed afterwards.
     Probe,
+    /// To carry calls to data services. Only a node that [advertises](Hello::serves_data) it can decode this.
+    Data,
 }
 
 /// A node's description of itself.
@@ -61,6 +63,9 @@ pub(super) struct Hello {
     /// Whether `cluster` is empty because the node has no metadata log. Older releases neither send nor read it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_new: bool,
+    /// Whether the node accepts data connections. Releases up to 0.1.1 do not.
+    #[serde(default)]
+    pub(super) serves_data: bool,
     pub(super) purpose: Purpose,
     #[serde(with = "serde_bytes")]
     nonce: [u8; 32],
@@ -79,6 +84,7 @@ impl Hello {
             incarnation,
             cluster,
             is_new: false,
+            serves_data: true,
             purpose,
             nonce,
         }
@@ -310,6 +316,7 @@ fn encoded(hello: &Hello) -> Vec<u8> {
     let purpose = match hello.purpose {
         Purpose::Link => 0,
         Purpose::Probe => 1,
+        Purpose::Data => 2,
     };
     let mut out = Vec::with_capacity(128);
     out.extend_from_slice(&hello.node.to_be_bytes());

@@ -12,6 +12,7 @@ use odeon_model::NodeId;
 use ractor::{ActorRef, ActorStatus};
 use tokio::sync::Semaphore;
 
+use super::data::Connections;
 use super::gate::{self, GateMessage};
 use super::{ClusterOptions, Secret};
 use crate::Incarnation;
@@ -50,6 +51,7 @@ pub(super) struct Link {
     queued: Mutex<VecDeque<(Duration, Permit)>>,
     /// The peer's gate and the node server's number of the session, once it is ready.
     gate: Mutex<Option<(u64, ActorRef<GateMessage>)>>,
+    pub(super) data: Connections,
     read_bytes: AtomicU64,
     written_bytes: AtomicU64,
 }
@@ -75,6 +77,7 @@ impl Link {
             budget: ByteBudget::new(options.link_budget_bytes),
             queued: Mutex::default(),
             gate: Mutex::default(),
+            data: Connections::default(),
             read_bytes: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
         }
@@ -82,6 +85,7 @@ impl Link {
 
     /// Closes the link, which fails its calls and ends its stream. Returns false if it was already closed.
     pub(super) fn close(&self) -> bool {
+        self.data.close();
         self.passage.send_replace(Passage::Closed) != Passage::Closed
     }
 
@@ -94,6 +98,15 @@ impl Link {
         let mut passage = self.passage.subscribe();
         // This cannot fail, because `self` owns the sender.
         drop(passage.wait_for(|now| *now == Passage::Closed).await);
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        *self.passage.borrow() == Passage::Open
+    }
+
+    /// Completes when it is closed or stalled.
+    pub(super) async fn interrupted(&self) {
+        drop(self.passage().wait_for(|now| *now != Passage::Open).await);
     }
 
     /// Stalls or resumes the link, unless it is closed.

@@ -29,8 +29,7 @@ use crate::{Incarnation, LinkEvent};
 mod dial;
 mod state;
 
-use dial::Outcome;
-pub(super) use dial::identify;
+pub(super) use dial::{Outcome, dial, identify};
 use state::{Action, Dialled, Event, PeerState};
 
 /// An incoming connection that is authenticated, but not yet accepted or rejected.

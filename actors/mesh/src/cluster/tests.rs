@@ -11,6 +11,7 @@ use crate::contract::{Change, Testbed};
 use crate::{Incarnation, Mesh};
 
 mod control;
+mod data;
 mod hostile;
 mod process;
 mod proxy;

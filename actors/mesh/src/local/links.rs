@@ -6,7 +6,7 @@ use odeon_kernel::locks;
 use odeon_model::NodeId;
 use tokio::sync::mpsc;
 
-use super::{Cut, Inner, Node, State};
+use super::{Cut, Inner, Node, Path, State};
 use crate::{Incarnation, LinkEvent, LinkEvents};
 
 /// For each observer and peer: the peer's last known incarnation, and whether the link to it was up.
@@ -81,7 +81,7 @@ fn look(state: &mut State, observer: NodeId, peer: NodeId) {
 
 fn worst_cut(state: &State, a: NodeId, b: NodeId) -> Option<Cut> {
     let cut = |from, to| {
-        let link = state.links.get(&(from, to))?;
+        let link = state.links.get(&(from, to, Path::Control))?;
         locks::lock(&link.fault).cut
     };
     match (cut(a, b), cut(b, a)) {

@@ -9,8 +9,11 @@ use odeon_kernel::clock::timeout;
 use odeon_model::NodeId;
 use tokio::sync::oneshot;
 
-use super::{Inner, Link, Node, Passage};
-use crate::{CallFuture, Handler, Incarnation, LinkEvents, Mesh, MeshError};
+use super::{Inner, Link, Node, Passage, Path};
+use crate::{
+    CallFuture, DataService, Handler, Incarnation, LinkEvents, MAX_DATA_BYTES, Mesh, MeshError,
+    check_size, services,
+};
 
 /// The bytes that are charged to a link for each message, in addition to its payload.
 const OVERHEAD_BYTES: u64 = 64;
@@ -25,6 +28,30 @@ pub struct LocalMesh {
 impl LocalMesh {
     pub(super) fn new(network: Arc<Inner>, node: Arc<Node>) -> Self {
         Self { network, node }
+    }
+
+    fn call_on(
+        &self,
+        path: Path,
+        to: NodeId,
+        service: &'static str,
+        request: Bytes,
+        deadline: Duration,
+    ) -> CallFuture {
+        let call = Call {
+            network: Arc::clone(&self.network),
+            from: Arc::clone(&self.node),
+            there: self.network.link(self.node.id, to, path),
+            back: self.network.link(to, self.node.id, path),
+            path,
+            to,
+            service,
+        };
+        Box::pin(async move {
+            let clock = Arc::clone(&call.network.clock);
+            let answer = timeout(clock.as_ref(), deadline, call.run(request)).await;
+            answer.unwrap_or(Err(MeshError::DeadlineExceeded))
+        })
     }
 }
 
@@ -53,19 +80,24 @@ impl Mesh for LocalMesh {
         request: Bytes,
         deadline: Duration,
     ) -> CallFuture {
-        let call = Call {
-            network: Arc::clone(&self.network),
-            from: Arc::clone(&self.node),
-            there: self.network.link(self.node.id, to),
-            back: self.network.link(to, self.node.id),
-            to,
-            service,
-        };
-        Box::pin(async move {
-            let clock = Arc::clone(&call.network.clock);
-            let answer = timeout(clock.as_ref(), deadline, call.run(request)).await;
-            answer.unwrap_or(Err(MeshError::DeadlineExceeded))
-        })
+        self.call_on(Path::Control, to, service, request, deadline)
+    }
+
+    fn call_data(
+        &self,
+        to: NodeId,
+        service: &'static str,
+        request: Bytes,
+        deadline: Duration,
+    ) -> CallFuture {
+        self.call_on(Path::Data, to, service, request, deadline)
+    }
+
+    fn register_data(&self, name: &'static str, service: DataService) {
+        if !self.node.is_down() {
+            let max_bytes = self.network.options.max_message_bytes;
+            self.node.services.register_data(name, service, max_bytes);
+        }
     }
 
     fn register(&self, service: &'static str, handler: Handler) {
@@ -96,6 +128,7 @@ struct Call {
     from: Arc<Node>,
     there: Arc<Link>,
     back: Arc<Link>,
+    path: Path,
     to: NodeId,
     service: &'static str,
 }
@@ -103,7 +136,7 @@ struct Call {
 impl Call {
     async fn run(self, request: Bytes) -> Answer {
         let to = self.to;
-        self.network.check_size(&request)?;
+        check_size(request.len(), self.network.options.max_message_bytes)?;
         if self.from.is_down() {
             return Err(MeshError::Unreachable(to));
         }
@@ -170,9 +203,21 @@ impl Call {
     }
 
     async fn handle(&self, callee: &Node, request: Bytes) -> Answer {
-        let from = self.from.id;
-        let reply = callee.services.run(from, self.service, request).await?;
-        self.network.check_size(&reply)?;
+        let (handler, max_bytes) = match self.path {
+            Path::Control => (
+                callee.services.get(self.service),
+                self.network.options.max_message_bytes,
+            ),
+            Path::Data => {
+                let service = callee.services.get_data(self.service);
+                (
+                    service.map(|service| service.in_memory(MAX_DATA_BYTES)),
+                    MAX_DATA_BYTES,
+                )
+            }
+        };
+        let reply = services::run(handler, self.from.id, self.service, request).await?;
+        check_size(reply.len(), max_bytes)?;
         Ok(reply)
     }
 }
@@ -181,15 +226,6 @@ impl Inner {
     async fn travel(&self, delay: Duration) {
         if !delay.is_zero() {
             self.clock.sleep(delay).await;
-        }
-    }
-
-    fn check_size(&self, message: &Bytes) -> Result<(), MeshError> {
-        let (bytes, max_bytes) = (message.len(), self.options.max_message_bytes);
-        if bytes > max_bytes {
-            Err(MeshError::TooLarge { bytes, max_bytes })
-        } else {
-            Ok(())
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The security of the links between nodes: when they are encrypted, and with which listener's stores.
 //!
-//! Two nodes share one link, which carries both metadata and records. It goes to the controller listener of a voter
-//! and to the inter-broker listener of any other node. So if only one of the two listeners uses TLS, its stores also
-//! protect the links that arrive at the other:
+//! The link between two nodes and their data connections, which carry the records, go to the controller listener of a
+//! voter and to the inter-broker listener of any other node. So if only one of the two listeners uses TLS, its stores
+//! also protect the connections that arrive at the other:
 //!
 //! | Listener that is plaintext | Links to it | Links that it accepts |
 //! |---|---|---|

@@ -32,14 +32,14 @@ fn every_answer_arrives_as_it_was_given() {
         }),
     ];
     for answer in answers {
-        assert_eq!(decode(encode(answer.clone())), answer);
+        assert_eq!(decode(encode(answer.clone()).into()), answer);
     }
 }
 
 #[test]
 fn a_reply_that_cannot_be_read_is_a_failure() {
     for reply in [vec![], vec![9], vec![TOO_LARGE], vec![TOO_LARGE; 12]] {
-        let read = decode(reply.clone());
+        let read = decode(reply.clone().into());
         assert!(
             matches!(read, Err(MeshError::Failed(_))),
             "{reply:?}: {read:?}"

@@ -144,3 +144,13 @@ async fn a_login_needs_the_password_of_a_listed_user() {
         assert!(!succeeds(&wrong, &acceptor).await);
     }
 }
+
+#[test]
+fn a_hello_of_an_older_release_advertises_no_data_connections() {
+    let hello = Hello::new(1, 1, String::new(), Purpose::Link);
+    let mut bytes = encode(&hello, MAX_BYTES).unwrap().to_vec();
+    assert!(decode::<Hello>(&bytes, MAX_BYTES).unwrap().serves_data);
+    let field = bytes.windows(11).position(|name| name == b"serves_data");
+    bytes[field.unwrap()] = b'_';
+    assert!(!decode::<Hello>(&bytes, MAX_BYTES).unwrap().serves_data);
+}

@@ -24,11 +24,12 @@ pub(in crate::cluster) enum Outcome {
     Failed,
     /// This incarnation responded, but did not accept the connection as a link.
     Declined(Incarnation),
-    /// This incarnation accepted the connection as the link.
+    /// This incarnation accepted the connection for its purpose.
     Linked(Incarnation, u64, Wire, Secret),
 }
 
-pub(super) async fn dial(
+/// Dials `node` on the current runtime, and calls `connected` once the TCP connection is established.
+pub(in crate::cluster) async fn dial(
     inner: &Arc<Inner>,
     node: NodeId,
     address: &str,

@@ -13,11 +13,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 
 use super::control::{Order, Payload, Report, receive, report, send};
-use crate::{ClusterMesh, ClusterOptions, Mesh, Secret, handler};
+use crate::{Chunk, ClusterMesh, ClusterOptions, DataService, Mesh, ReplyLimits, Secret, handler};
 
 /// Set in a node's process: where the test listens, the node's id, its life, its address, its
 /// secret.
 pub(super) const VARIABLE: &str = "ODEON_MESH_TEST_NODE";
+/// The data service that every node offers, and calls with `call_data`.
+pub(super) const DATA: &str = "data";
 
 #[test]
 fn a_node_of_a_testbed() {
@@ -54,6 +56,18 @@ async fn run(control: &str, address: &str, options: ClusterOptions) {
         TaskGuard::spawn(async move { mesh.serve(listener).await })
     };
     mesh.register("ping", handler(|_, request| async { Ok(request) }));
+    // A separate runtime, as in a node. The reply has the largest size that its connection allows.
+    let data = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .thread_name("data")
+        .enable_all()
+        .build()
+        .unwrap();
+    let fill = |_, _, limits: ReplyLimits| async move {
+        assert_eq!(std::thread::current().name(), Some("data"));
+        Ok(vec![Chunk::Memory(vec![7; limits.max_bytes].into())])
+    };
+    mesh.register_data(DATA, DataService::new(data.handle().clone(), fill));
     let (say, mut said) = mpsc::unbounded_channel();
     say.send(Report::Runs(incarnation, address)).unwrap();
     let _writes = TaskGuard::spawn(async move {
@@ -79,6 +93,7 @@ async fn run(control: &str, address: &str, options: ClusterOptions) {
     while let Ok(order) = receive(&mut orders).await {
         node.obey(order);
     }
+    data.shutdown_background();
 }
 
 struct Node {
@@ -114,7 +129,10 @@ impl Node {
                 request,
                 deadline,
             } => {
-                let answer = self.mesh.call(to, service.leak(), request.0, deadline);
+                let answer = match &*service.leak() {
+                    DATA => self.mesh.call_data(to, DATA, request.0, deadline),
+                    service => self.mesh.call(to, service, request.0, deadline),
+                };
                 let say = self.say.clone();
                 let task = TaskGuard::spawn(async move {
                     let answer = answer.await.map(Payload).map_err(Into::into);

@@ -1,0 +1,227 @@
+//! Data connections, which carry the calls to data services past the node server and the mesh's runtime.
+//!
+//! A connection belongs to a link and closes with it. It carries one call at a time, which the caller's own task writes
+//! and reads. A call that fails or is dropped closes its connection. A call that finds no idle connection uses the link
+//! and starts a dial, so no call waits for a handshake or depends on its success.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use odeon_kernel::locks::lock;
+use odeon_kernel::task::catch_panic;
+use odeon_kernel::{Backoff, TaskGuard};
+use odeon_model::NodeId;
+
+use super::channel::Wire;
+use super::handshake::{HandshakeError, Proved, Purpose};
+use super::link::Link;
+use super::peer::{Outcome, dial};
+use super::{Inner, call, gate};
+use crate::{Chunk, MAX_DATA_BYTES, MeshError, ReplyLimits};
+
+mod connection;
+
+use connection::Connection;
+
+/// The most connections that a node serves for one peer. A further one replaces the oldest, which the peer may have
+/// abandoned without this node noticing.
+const MAX_SERVED: usize = 8;
+/// The backoff between dials, until a call succeeds on a connection.
+const REDIAL: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
+/// The number of such dials after which a warning is logged. A starting peer rejects the first ones.
+const WARN_AFTER: u32 = 8;
+
+/// The data connections of one link.
+#[derive(Debug, Default)]
+pub(super) struct Connections(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    is_closed: bool,
+    outgoing: BTreeMap<&'static str, Outgoing>,
+    /// The tasks that serve incoming connections, oldest first.
+    served: VecDeque<TaskGuard<()>>,
+}
+
+/// The connection for the calls to one service.
+#[derive(Debug, Default)]
+struct Outgoing {
+    idle: Option<Connection>,
+    /// The last dial, including the backoff before it.
+    dial: Option<TaskGuard<()>>,
+    /// The number of dials since the last call that succeeded on a connection.
+    failures: u32,
+}
+
+impl Connections {
+    /// Closes the idle and the incoming connections, and accepts no more.
+    pub(super) fn close(&self) {
+        let closed = State {
+            is_closed: true,
+            ..State::default()
+        };
+        let state = std::mem::replace(&mut *lock(&self.0), closed);
+        drop(state);
+    }
+
+    /// Changes the state unless the link is closed.
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> Option<T> {
+        let mut state = lock(&self.0);
+        (!state.is_closed).then(|| change(&mut state))
+    }
+
+    fn outgoing<T>(
+        &self,
+        service: &'static str,
+        change: impl FnOnce(&mut Outgoing) -> T,
+    ) -> Option<T> {
+        self.update(|state| change(state.outgoing.entry(service).or_default()))
+    }
+}
+
+/// Performs a call. The caller enforces the deadline by dropping the future.
+pub(super) async fn call(
+    inner: &Arc<Inner>,
+    to: NodeId,
+    service: &'static str,
+    request: Bytes,
+    deadline: Duration,
+) -> Result<Bytes, MeshError> {
+    inner.check_size(&request)?;
+    let link = inner.link_to(to).filter(|link| link.is_open());
+    let taken = link.and_then(|link| Some((take(inner, &link, service)?, link)));
+    let Some((mut connection, link)) = taken else {
+        return Box::pin(call::call(inner, to, service, request, deadline)).await;
+    };
+    let request = gate::request(link.number, service, &request);
+    let exchange = async {
+        connection
+            .send(&[], vec![Chunk::Memory(request.into())])
+            .await?;
+        connection.receive(MAX_DATA_BYTES + 1).await
+    };
+    let reply = tokio::select! {
+        biased;
+        reply = exchange => reply.map_err(|error| {
+            tracing::debug!(node = to, service, %error, "a data connection to a cluster node failed");
+            MeshError::LinkLost(to)
+        })?,
+        () = link.interrupted() => return Err(MeshError::LinkLost(to)),
+    };
+    link.data.outgoing(service, |outgoing| {
+        outgoing.idle = Some(connection);
+        outgoing.failures = 0;
+    });
+    gate::decode(reply)
+}
+
+/// Takes the service's idle connection. If there is none, starts a dial for a later call.
+fn take(inner: &Arc<Inner>, link: &Arc<Link>, service: &'static str) -> Option<Connection> {
+    link.data.outgoing(service, |outgoing| {
+        let may_dial = outgoing.dial.as_ref().is_none_or(TaskGuard::is_finished);
+        if outgoing.idle.is_none() && may_dial && inner.serves_data(link.peer) {
+            let dial = connect(inner.clone(), link.clone(), service, outgoing.failures);
+            outgoing.dial = Some(TaskGuard::spawn(dial));
+            outgoing.failures = outgoing.failures.saturating_add(1);
+        }
+        outgoing.idle.take()
+    })?
+}
+
+/// Dials a connection on the current runtime, after a backoff for the earlier `failures`.
+async fn connect(inner: Arc<Inner>, link: Arc<Link>, service: &'static str, failures: u32) {
+    let node = link.peer;
+    if failures >= WARN_AFTER && inner.may_warn(&format!("data {node}")) {
+        tracing::warn!(
+            node,
+            "data connections to a cluster node keep failing; replication from it uses the slower control link"
+        );
+    }
+    if failures > 0 {
+        inner.clock.sleep(REDIAL.delay(failures)).await;
+    }
+    let address = inner.peer(node).address.borrow().clone();
+    if let Some(address) = address
+        && let Outcome::Linked(incarnation, _, wire, _) =
+            dial(&inner, node, &address, Purpose::Data, || ()).await
+        && incarnation == link.life
+    {
+        link.data.outgoing(service, |outgoing| {
+            outgoing.idle = Some(Connection::new(wire))
+        });
+    }
+}
+
+/// Sends the verdict on an incoming data connection, and serves it on the runtime of the data services.
+pub(super) async fn accept(
+    inner: &Arc<Inner>,
+    mut wire: Wire,
+    proved: Proved,
+) -> Result<(), HandshakeError> {
+    let link = inner.link_to(proved.peer.node);
+    let link = link.filter(|link| link.life == proved.peer.incarnation);
+    let Some((link, runtime)) = link.zip(inner.services.data_runtime()) else {
+        let reason = "the node has no link to the caller, or no data service yet".to_owned();
+        return proved.decide(&mut wire, Err(reason)).await;
+    };
+    proved.decide(&mut wire, Ok(())).await?;
+    let _runtime = runtime.enter();
+    wire.move_to_current_runtime()?;
+    let (inner, node) = (Arc::clone(inner), link.peer);
+    let task = TaskGuard::spawn(async move {
+        let Err(error) = serve(&inner, node, Connection::new(wire)).await;
+        tracing::debug!(node, %error, "a data connection from a cluster node ended");
+    });
+    link.data.update(|state| {
+        state.served.retain(|task| !task.is_finished());
+        if state.served.len() == MAX_SERVED {
+            state.served.pop_front();
+        }
+        state.served.push_back(task);
+    });
+    Ok(())
+}
+
+async fn serve(
+    inner: &Inner,
+    from: NodeId,
+    mut connection: Connection,
+) -> io::Result<std::convert::Infallible> {
+    let limits = ReplyLimits {
+        max_bytes: MAX_DATA_BYTES,
+        allows_files: connection.allows_files(),
+    };
+    loop {
+        let max_bytes = inner.options.max_message_bytes + gate::REQUEST_HEAD_BYTES;
+        let body = connection.receive(max_bytes).await?;
+        let (_, service, request) = gate::parse(&body).ok_or(io::ErrorKind::InvalidData)?;
+        match respond(inner, from, service, request, limits).await {
+            Ok(chunks) => connection.send(&[gate::OK], chunks).await?,
+            Err(error) => {
+                connection
+                    .send(&gate::encode(Err(error)), Vec::new())
+                    .await?
+            }
+        }
+    }
+}
+
+async fn respond(
+    inner: &Inner,
+    from: NodeId,
+    name: &str,
+    request: Bytes,
+    limits: ReplyLimits,
+) -> Result<Vec<Chunk>, MeshError> {
+    let service = inner.services.get_data(name);
+    let service = service.ok_or_else(|| MeshError::UnknownService(name.to_owned()))?;
+    let reply = catch_panic(async move { (service.handler)(from, request, limits).await }).await;
+    let chunks = reply
+        .map_err(MeshError::Failed)?
+        .map_err(MeshError::Refused)?;
+    crate::check_size(chunks.iter().map(Chunk::size_bytes).sum(), limits.max_bytes)?;
+    Ok(chunks)
+}
