@@ -1,4 +1,4 @@
-//! How followers get what their leaders have: a pull over the mesh, batched by node.
+//! Replication: followers pull from their leaders over the mesh's data connections, batched by node.
 //!
 //! ```text
 //! node of the followers                               node of the leaders

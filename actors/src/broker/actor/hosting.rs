@@ -162,7 +162,6 @@ impl BrokerState {
             routing: arguments.routing.clone(),
             image: arguments.image.clone(),
             quota: arguments.quotas.follower.clone(),
-            handle: None,
             clock: arguments.clock.clone(),
             rng: arguments.rng.clone(),
         });

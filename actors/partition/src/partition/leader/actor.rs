@@ -252,21 +252,23 @@ impl Actor for PartitionLeader {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             LeaderMsg::Append {
+                number,
                 ticket,
                 batch,
                 acks,
                 origin,
                 reply,
             } => {
-                state.append(&myself, *batch, acks, origin, reply);
+                let is_first = state.unwritten.is_empty();
+                state.append(*batch, acks, origin, reply);
                 if state.ticket.is_none() && !state.unwritten.is_empty() {
                     state.ticket = ticket;
                 }
+                if is_first {
+                    state.begin_write(&myself, number).await?;
+                }
             }
-            LeaderMsg::Flush => {
-                let _ticket = state.ticket.take();
-                state.flush(&myself).await?;
-            }
+            LeaderMsg::Flush => state.flush(&myself).await?,
             LeaderMsg::Sync(IoEvent::Turn(turn)) => state.run_sync(&myself, turn)?,
             LeaderMsg::Sync(IoEvent::Done(done, _ticket)) => state.synced(&myself, done)?,
             LeaderMsg::Sync(IoEvent::Maintained(maintained)) => {

@@ -1,6 +1,7 @@
 //! The handle through which other components send messages to a PartitionLeader. It outlives the actor's restarts.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use odeon_kernel::Slot;
 use odeon_model::config::TopicConfig;
@@ -16,24 +17,35 @@ use crate::partition::newest::Settings;
 
 /// A handle to the current incarnation of a leader. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct LeaderHandle {
+pub struct LeaderHandle(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
     slot: Slot<LeaderMsg>,
     settings: Settings,
     batcher: Batcher,
+    /// The number of appends that have been sent. It wraps around.
+    appends: AtomicU32,
 }
 
 impl LeaderHandle {
     pub(super) fn new(slot: Slot<LeaderMsg>, settings: Settings, batcher: Batcher) -> Self {
-        Self {
+        Self(Arc::new(Shared {
             slot,
             settings,
             batcher,
-        }
+            appends: AtomicU32::new(0),
+        }))
+    }
+
+    /// Whether no append has been sent after the one with this number.
+    pub(super) fn is_latest(&self, number: u32) -> bool {
+        self.0.appends.load(Ordering::Relaxed) == number.wrapping_add(1)
     }
 
     /// Directs all further messages to a new incarnation.
     pub(super) fn attach(&self, leader: ActorRef<LeaderMsg>) {
-        self.slot.publish(leader);
+        self.0.slot.publish(leader);
     }
 
     /// Queues a batch after those queued before it. The reply comes when `acks` is satisfied. If the receiver closes
@@ -46,8 +58,9 @@ impl LeaderHandle {
     ) -> oneshot::Receiver<Result<Appended, AppendError>> {
         let (reply, receiver) = oneshot::channel();
         // A failed send drops the reply, which means that the outcome is unknown. The client retries.
-        let _ = self.slot.cast(LeaderMsg::Append {
-            ticket: self.batcher.ticket_for(batch.size_bytes()),
+        let _ = self.0.slot.cast(LeaderMsg::Append {
+            number: self.0.appends.fetch_add(1, Ordering::Relaxed),
+            ticket: self.0.batcher.ticket_for(batch.size_bytes()),
             batch: Box::new(batch),
             acks,
             origin,
@@ -77,7 +90,7 @@ impl LeaderHandle {
         timeout: impl Future<Output = ()>,
     ) -> Result<Offset, ErrorCode> {
         let ((saving, saved), (reply, mut replied)) = (oneshot::channel(), oneshot::channel());
-        let _ = self.slot.cast(LeaderMsg::DeleteRecords {
+        let _ = self.0.slot.cast(LeaderMsg::DeleteRecords {
             before_offset,
             saving,
             reply,
@@ -107,19 +120,22 @@ impl LeaderHandle {
     /// Reports that a committed manifest of `owner` has the log up to `end`. A restart of the leader loses the message.
     pub fn set_tiered_end(&self, owner: Uuid, end: Offset, segment_id: Option<u64>) {
         let _ = self
+            .0
             .slot
             .cast(LeaderMsg::TieredEnd((owner, end, segment_id)));
     }
 
     /// Requests log maintenance.
     pub(crate) fn maintain(&self) {
-        let _ = self.slot.cast(LeaderMsg::Maintain);
+        let _ = self.0.slot.cast(LeaderMsg::Maintain);
     }
 
     /// Applies changed settings, which also hold after a restart of the actor.
     pub fn configure(&self, config: Arc<TopicConfig>, producer_id_expiration_ms: i64) {
-        self.settings.put(config.clone(), producer_id_expiration_ms);
-        let _ = self.slot.cast(LeaderMsg::Configure {
+        self.0
+            .settings
+            .put(config.clone(), producer_id_expiration_ms);
+        let _ = self.0.slot.cast(LeaderMsg::Configure {
             config,
             producer_id_expiration_ms,
         });
@@ -127,7 +143,7 @@ impl LeaderHandle {
 
     /// Reports the replicas and the ISR that the controller has committed.
     pub fn set_replicas(&self, all: Vec<NodeId>, isr: Vec<NodeId>, partition_epoch: i32) {
-        let _ = self.slot.cast(LeaderMsg::SetReplicas {
+        let _ = self.0.slot.cast(LeaderMsg::SetReplicas {
             all,
             isr,
             partition_epoch,
@@ -136,19 +152,20 @@ impl LeaderHandle {
 
     /// Makes the leader check whether its ISR should change.
     pub fn check_isr(&self) {
-        let _ = self.slot.cast(LeaderMsg::CheckIsr);
+        let _ = self.0.slot.cast(LeaderMsg::CheckIsr);
     }
 
     /// Reports a follower's position.
     pub(crate) fn report(&self, follower: NodeId, report: Report) {
         let _ = self
+            .0
             .slot
-            .cast(LeaderMsg::Report(follower, report, self.batcher.ticket()));
+            .cast(LeaderMsg::Report(follower, report, self.0.batcher.ticket()));
     }
 
     async fn ask<R>(&self, message: impl FnOnce(oneshot::Sender<R>) -> LeaderMsg) -> Option<R> {
         let (reply, receiver) = oneshot::channel();
-        self.slot.cast(message(reply)).ok()?;
+        self.0.slot.cast(message(reply)).ok()?;
         receiver.await.ok()
     }
 }

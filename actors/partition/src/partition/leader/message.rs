@@ -99,6 +99,8 @@ pub(super) type AppendReply = oneshot::Sender<Result<Appended, AppendError>>;
 pub(super) enum LeaderMsg {
     /// Append one batch.
     Append {
+        /// Counts the appends to this partition.
+        number: u32,
         /// Held until the batch is written.
         ticket: Option<Ticket>,
         /// The checked batch, boxed to keep the mailbox small.

@@ -7,12 +7,13 @@
 //! - **Sends** each follower its part of a response.
 
 mod actor;
+mod inbox;
 mod state;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use odeon_kernel::Slot;
@@ -24,6 +25,7 @@ use ractor::ActorRef;
 
 pub use actor::FetcherArguments;
 use actor::{FetcherMsg, ReplicaFetcher};
+use inbox::{Inbox, Update};
 pub(crate) use state::Reporting;
 
 use super::Key;
@@ -36,13 +38,16 @@ pub fn child_name(source: NodeId) -> String {
 }
 
 /// Returns a fetcher's child specification and handle.
-pub fn child(mut arguments: FetcherArguments) -> (ChildSpec, FetcherHandle) {
+pub fn child(arguments: FetcherArguments) -> (ChildSpec, FetcherHandle) {
     let slot = Slot::new(arguments.clock.clone());
-    let handle = FetcherHandle { slot: slot.clone() };
-    arguments.handle = Some(handle.clone());
+    let handle = FetcherHandle {
+        slot: slot.clone(),
+        inbox: Arc::new(Mutex::new(Inbox::new())),
+    };
+    let own = handle.clone();
     let name = child_name(arguments.source);
     let spec = ChildSpec::actor(name, Restart::Permanent, &slot, move || {
-        (ReplicaFetcher, arguments.clone())
+        (ReplicaFetcher, (arguments.clone(), own.clone()))
     });
     let backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
     (spec.backoff(backoff), handle)
@@ -76,27 +81,41 @@ impl Fetchers {
 #[derive(Debug, Clone)]
 pub struct FetcherHandle {
     slot: Slot<FetcherMsg>,
+    inbox: Arc<Mutex<Inbox<FollowerHandle>>>,
 }
 
 impl FetcherHandle {
     /// Directs all further messages to a new incarnation.
     fn attach(&self, fetcher: ActorRef<FetcherMsg>) {
         self.slot.publish(fetcher);
+        // The previous incarnation may have been woken for updates that it never took.
+        let _ = self.slot.cast(FetcherMsg::Updated);
+    }
+
+    fn send(&self, update: Update<FollowerHandle>) {
+        let mut inbox = locks::lock(&self.inbox);
+        if inbox.push(update) && self.slot.cast(FetcherMsg::Updated).is_err() {
+            // A fetcher that restarts requests all positions.
+            *inbox = Inbox::new();
+        }
+    }
+
+    fn take(&self, awaited: usize) -> Vec<Update<FollowerHandle>> {
+        locks::lock(&self.inbox).take(awaited)
     }
 
     /// Registers a follower and its position.
     pub(crate) fn follow(&self, key: Key, follower: FollowerHandle, at: Position) {
-        // A fetcher that restarts requests all positions.
-        let _ = self.slot.cast(FetcherMsg::Follow { key, follower, at });
+        self.send(Update::Follow(key, follower, at));
     }
 
     /// Reports a follower's new position, and its topic's durability.
     pub(crate) fn moved(&self, key: Key, at: Position, durability: Durability) {
-        let _ = self.slot.cast(FetcherMsg::Moved(key, at, durability));
+        self.send(Update::Moved(key, at, durability));
     }
 
     /// Unregisters the follower of this epoch.
     pub fn unfollow(&self, key: Key, leader_epoch: LeaderEpoch) {
-        let _ = self.slot.cast(FetcherMsg::Unfollow { key, leader_epoch });
+        self.send(Update::Unfollow(key, leader_epoch));
     }
 }

@@ -11,8 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_kernel::locks;
 use odeon_kernel::{Blocking, SharedClock, Waiter, Watch, spawn};
-use odeon_log::{LogError, LogHead};
-use odeon_mesh::{Mesh, decode, handler};
+use odeon_mesh::{Chunk, DataService, Mesh, ReplyLimits, decode};
 use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
 
@@ -20,17 +19,20 @@ use super::Key;
 use super::session::{DeferredWatermarks, Follower, Next};
 use super::subscription::{Queue, Subscription};
 use super::wire::{
-    FETCH, Fetch, FetchResponse, MAX_HEAD_BYTES, MAX_PARTS, Outcome, PROGRESS, Part, Progress,
-    REPLY_BYTES,
+    FETCH, Fetch, FetchResponse, MAX_HEAD_BYTES, MAX_PARTS, MIN_REPLY_BYTES, Outcome, PROGRESS,
+    Part, Progress,
 };
 use crate::partition::leader::Report;
 use crate::partition::view::PartitionView;
 use crate::partition::{Route, RoutingTable};
 use crate::quota::BrokerQuota;
 
+mod reading;
 mod sessions;
 #[cfg(test)]
 mod tests;
+
+use reading::{Space, put_head, read};
 
 /// The upper limit for a fetch's `max_wait_ms`.
 const MAX_WAIT: Duration = Duration::from_secs(5);
@@ -49,7 +51,7 @@ struct Inner {
     quota: Arc<BrokerQuota>,
     clock: SharedClock,
     blocking: Blocking,
-    /// Builds the responses, because calls arrive on a runtime that must not wait for a disk.
+    /// The runtime of the partitions, which also builds and sends the responses.
     data: tokio::runtime::Handle,
     /// Whether consumers read from followers, which then need each high watermark immediately.
     has_readers: bool,
@@ -118,37 +120,27 @@ impl ReplicaServer {
     /// Registers the replication services with the mesh, replacing those of an earlier server.
     pub fn serve(&self, mesh: &dyn Mesh) {
         let server = self.clone();
-        mesh.register(
-            FETCH,
-            handler(move |from, request: Bytes| {
-                let server = server.clone();
-                async move {
-                    let fetch: Fetch = parse(&request)?;
-                    let data = server.inner.data.clone();
-                    let responding = data.spawn(async move {
-                        let response = server.fetch(from, fetch).await;
-                        response.to_bytes().map_err(|error| error.to_string())
-                    });
-                    let response = responding.await;
-                    response.unwrap_or_else(|error| Err(error.to_string()))
-                }
-            }),
-        );
+        let fetch = move |from, request, limits| {
+            let server = server.clone();
+            async move {
+                let response = server.fetch(from, parse(&request)?, limits).await;
+                response.into_chunks().map_err(|error| error.to_string())
+            }
+        };
+        mesh.register_data(FETCH, DataService::new(self.inner.data.clone(), fetch));
         let server = self.clone();
-        mesh.register(
+        let progress = move |from, request, _| {
+            let server = server.clone();
+            async move {
+                let progress = parse(&request)?;
+                let session = server.session(from, &progress);
+                server.take(&session.ok_or("unknown replication session")?, progress);
+                Ok(Vec::new())
+            }
+        };
+        mesh.register_data(
             PROGRESS,
-            handler(move |from, request: Bytes| {
-                let server = server.clone();
-                async move {
-                    let progress: Progress = parse(&request)?;
-                    let data = server.inner.data.clone();
-                    let taken = data.spawn(async move { server.progress(from, progress) });
-                    match taken.await {
-                        Ok(true) => Ok(Bytes::new()),
-                        _ => Err("unknown replication session".to_owned()),
-                    }
-                }
-            }),
+            DataService::new(self.inner.data.clone(), progress),
         );
     }
 
@@ -176,14 +168,6 @@ impl ReplicaServer {
             older.end();
         }
         Some(session)
-    }
-
-    /// Applies a progress report. Returns false if the session is unknown.
-    fn progress(&self, from: NodeId, progress: Progress) -> bool {
-        let session = self.session(from, &progress);
-        session
-            .map(|session| self.take(&session, progress))
-            .is_some()
     }
 
     fn take(&self, session: &Arc<Session>, progress: Progress) {
@@ -217,7 +201,7 @@ impl ReplicaServer {
         let reader = route.view.reader.clone();
         spawn(async move {
             let verified = blocking
-                .run(move || reader.verify(offset, REPLY_BYTES))
+                .run(move || reader.verify(offset, MIN_REPLY_BYTES))
                 .await;
             if verified.is_ok_and(|verified| verified.damage.is_some()) {
                 route.leader.check_isr();
@@ -226,13 +210,18 @@ impl ReplicaServer {
     }
 
     /// Responds when there is data for a follower on node `from`, or when the maximum wait has elapsed.
-    async fn fetch(&self, from: NodeId, fetch: Fetch) -> FetchResponse {
+    async fn fetch(&self, from: NodeId, fetch: Fetch, limits: ReplyLimits) -> FetchResponse<Chunk> {
         let unknown = FetchResponse {
             known: false,
             parts: Vec::new(),
         };
         let Some(session) = self.session(from, &fetch.progress) else {
             return unknown;
+        };
+        let space = Space {
+            bytes: fetch.records_bytes(limits.max_bytes),
+            is_first: true,
+            allows_files: limits.allows_files,
         };
         self.take(&session, fetch.progress);
         let wait = Duration::from_millis(fetch.max_wait_ms.into()).min(MAX_WAIT);
@@ -245,14 +234,14 @@ impl ReplicaServer {
             if session.queue.is_closed() {
                 return unknown;
             }
-            let parts = self.collect(&session).await;
+            let parts = self.collect(&session, space).await;
             if !parts.is_empty() {
                 break parts;
             }
             tokio::select! {
                 biased;
                 () = waiter.wait() => self.inner.routing.batcher().settled(clock).await,
-                () = &mut deadline => break self.collect(&session).await,
+                () = &mut deadline => break self.collect(&session, space).await,
             }
         };
         let due = session
@@ -268,20 +257,19 @@ impl ReplicaServer {
     }
 
     /// Returns the parts of the changed partitions, as many as fit. Those with only a new high watermark are deferred.
-    async fn collect(&self, session: &Arc<Session>) -> Vec<Part> {
+    async fn collect(&self, session: &Arc<Session>, mut space: Space) -> Vec<Part<Chunk>> {
         let mut parts = Vec::new();
-        let mut left = REPLY_BYTES;
         // Changes that occur meanwhile go into the next response.
         for _ in 0..session.queue.len() {
-            if left == 0 || parts.len() == MAX_PARTS {
+            if space.bytes == 0 || parts.len() == MAX_PARTS {
                 break;
             }
             let Some(key) = session.queue.next() else {
                 break;
             };
-            let part = self.part(session, key, left, parts.is_empty());
-            if let Some(part) = part.await {
-                left = left.saturating_sub(part.records.len());
+            if let Some(part) = self.part(session, key, space).await {
+                space.bytes = space.bytes.saturating_sub(part.records.size_bytes());
+                space.is_first = false;
                 parts.push(part);
             }
         }
@@ -293,14 +281,16 @@ impl ReplicaServer {
         &self,
         session: &Arc<Session>,
         key: Key,
-        left: usize,
-        first: bool,
-    ) -> Option<Part> {
+        mut space: Space,
+    ) -> Option<Part<Chunk>> {
         session.repeat_report(key, &self.inner.routing);
         let (view, follower, next, leader) = session.plan(key)?;
         let view = view.as_deref();
         let mut part = follower.part(key, &leader);
         let is_throttled = view.is_some_and(PartitionView::throttles_leader);
+        if is_throttled {
+            space.bytes = space.bytes.min(MIN_REPLY_BYTES);
+        }
         match next {
             Next::Nothing => return None,
             Next::SendWatermark if self.inner.has_readers => {}
@@ -316,9 +306,9 @@ impl ReplicaServer {
                     .inner
                     .blocking
                     .run(move || reader.head_at(owner, start));
-                put_head(&mut part, head.await, left);
+                put_head(&mut part, head.await, space.bytes);
             }
-            Next::Send => match self.read(view?, &follower, left, first).await {
+            Next::Send => match read(view?, follower.at, space, self.inner.blocking).await {
                 Ok(Some(read)) if view?.reader.provenance() == part.provenance => {
                     (part.records, part.is_piece) = read;
                 }
@@ -338,7 +328,7 @@ impl ReplicaServer {
         }
         session.told(&part);
         if is_throttled {
-            self.inner.quota.spend(part.records.len());
+            self.inner.quota.spend(part.records.size_bytes());
         }
         Some(part)
     }
@@ -362,52 +352,6 @@ impl ReplicaServer {
             });
         }
         true
-    }
-
-    /// Reads from the follower's log end: whole batches, or a piece of a batch that is larger than a response. Returns
-    /// `None` if the first batch does not fit in the rest of the response.
-    async fn read(
-        &self,
-        view: &PartitionView,
-        follower: &Follower,
-        left: usize,
-        first: bool,
-    ) -> Result<Option<(Bytes, bool)>, LogError> {
-        let (from, bound) = (follower.at.log_end, view.log_end_offset());
-        let (reader, blocking) = (&view.reader, self.inner.blocking);
-        let has = follower.at.has_bytes as usize;
-        if has == 0 {
-            let read = reader
-                .read_aside(blocking, (from, left), bound, false)
-                .await?;
-            if read.too_large_bytes.is_none() {
-                return Ok((!read.records.is_empty()).then_some((read.records, false)));
-            }
-        }
-        if !first {
-            return Ok(None);
-        }
-        let reader = reader.clone();
-        let piece = blocking.run(move || reader.read_piece(from, has, REPLY_BYTES, bound));
-        Ok(piece.await?.map(|piece| (piece.bytes, piece.has_more)))
-    }
-}
-
-/// Puts up to `max_bytes` of a head into a part, after the bytes that the follower has. If the head changes between
-/// two pieces, its checksum fails and the follower starts again.
-fn put_head(part: &mut Part, head: Result<LogHead, LogError>, max_bytes: usize) {
-    match head {
-        Ok(head) => {
-            let bytes = Bytes::from(head.encode());
-            let from = bytes.len().min(part.after.1 as usize);
-            let to = bytes.len().min(from + max_bytes);
-            part.outcome = Outcome::Tiered;
-            (part.records, part.is_piece) = (bytes.slice(from..to), to < bytes.len());
-        }
-        Err(error) => {
-            tracing::warn!(partition = ?part.key, %error, "failed to read the producer state for a new replica");
-            part.outcome = Outcome::Failed;
-        }
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_log::Provenance;
+use odeon_mesh::Chunk;
 use odeon_model::{LeaderEpoch, Offset, Uuid};
 
 use super::Key;
@@ -149,7 +150,7 @@ impl Follower {
     }
 
     /// Returns the next part with only the leader's offsets. The caller may add an outcome or records.
-    pub(super) fn part(&self, key: Key, leader: &Leader) -> Part {
+    pub(super) fn part(&self, key: Key, leader: &Leader) -> Part<Chunk> {
         Part {
             key,
             leader_epoch: self.at.leader_epoch,
@@ -166,7 +167,7 @@ impl Follower {
             tiered: leader.tiered(),
             number: self.sent.wrapping_add(1),
             after: (self.at.log_end, self.at.has_bytes),
-            records: Bytes::new(),
+            records: Chunk::Memory(Bytes::new()),
             is_piece: false,
         }
     }

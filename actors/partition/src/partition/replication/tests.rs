@@ -1,7 +1,13 @@
+use bytes::Bytes;
+use odeon_mesh::{Chunk, FileRange, MAX_DATA_BYTES, MAX_MESSAGE_BYTES};
 use odeon_model::Uuid;
+use odeon_records::BatchBuilder;
 
 use super::session::{DeferredWatermarks, Follower, Leader, Next};
-use super::wire::{FetchResponse, Outcome, Part, Position};
+use super::wire::{
+    Fetch, FetchResponse, MAX_HEAD_BYTES, MAX_PARTS, MAX_REPLY_BYTES, MIN_REPLY_BYTES, Outcome,
+    Part, Position,
+};
 
 /// A follower in epoch 5 that has all it has on disk.
 pub(super) fn at(log_end: i64, last_epoch: i32) -> Position {
@@ -134,44 +140,16 @@ fn a_report_that_predates_a_part_does_not_resend_it() {
     assert_eq!(follower.sent, 0x9e37_79b9);
 }
 
-#[test]
-fn a_response_round_trips_and_truncated_ones_are_rejected() {
-    let part = |partition, records: &'static str| Part {
-        key: (Uuid([7; 16]), partition),
-        leader_epoch: 5,
-        outcome: Outcome::Diverging(3, 4),
-        high_watermark: 1,
-        log_start: 2,
-        sync_to: 4,
-        copied_to: 0,
-        provenance: Default::default(),
-        tiered: None,
-        number: 3,
-        after: (4, 5),
-        records: records.into(),
-        is_piece: partition == 1,
-    };
-    let response = FetchResponse {
-        known: true,
-        parts: vec![part(0, "one"), part(1, ""), part(2, "three")],
-    };
-    let bytes = response.to_bytes().unwrap();
-    assert_eq!(FetchResponse::parse(bytes.clone()).unwrap(), response);
-    for len in 0..bytes.len() {
-        assert!(FetchResponse::parse(bytes.slice(..len)).is_err(), "{len}");
-    }
-}
-
-#[test]
-fn the_largest_response_head_fits_its_limit() {
+/// A part of epoch 5 whose other fields have their longest encoding.
+fn part<R>(records: R) -> Part<R> {
     let max = i64::MAX;
-    let part = Part {
+    Part {
         key: (Uuid([255; 16]), i32::MAX),
-        leader_epoch: i32::MAX,
+        leader_epoch: 5,
         outcome: Outcome::Diverging(i32::MAX, max),
-        high_watermark: max,
-        log_start: max,
-        sync_to: max,
+        high_watermark: max - 4,
+        log_start: max - 5,
+        sync_to: max - 6,
         copied_to: max - 1,
         provenance: odeon_log::Provenance {
             removed_to: max - 2,
@@ -181,17 +159,83 @@ fn the_largest_response_head_fits_its_limit() {
         tiered: Some((Uuid([255; 16]), max, Some(u64::MAX))),
         number: u32::MAX,
         after: (max, u32::MAX),
-        records: bytes::Bytes::new(),
-        is_piece: false,
+        records,
+        is_piece: true,
+    }
+}
+
+fn encode(parts: Vec<Part<Chunk>>) -> Vec<Chunk> {
+    FetchResponse { known: true, parts }.into_chunks().unwrap()
+}
+
+#[test]
+fn a_response_round_trips_and_truncated_ones_are_rejected() {
+    let records = ["one", "", "three"].map(Bytes::from);
+    let parts = records.clone().map(Chunk::Memory).map(part);
+    let bytes = Chunk::concat(&encode(parts.into())).unwrap();
+    let parsed = FetchResponse::parse(bytes.clone()).unwrap();
+    assert_eq!(parsed.parts, records.map(part));
+    for len in 0..bytes.len() {
+        assert!(FetchResponse::parse(bytes.slice(..len)).is_err(), "{len}");
+    }
+}
+
+#[derive(Debug)]
+struct InFile(usize);
+
+impl FileRange for InFile {
+    fn size_bytes(&self) -> usize {
+        self.0
+    }
+
+    fn send(&mut self, _: std::os::fd::BorrowedFd<'_>) -> std::io::Result<()> {
+        Err(std::io::ErrorKind::Unsupported.into())
+    }
+}
+
+#[test]
+fn records_from_a_file_are_rejected_if_a_batch_of_another_epoch_has_replaced_one() {
+    let batch = |epoch: i32| {
+        let mut builder = BatchBuilder::new();
+        builder.push(1, None, Some(b"x"), &[]).unwrap();
+        let mut bytes = builder.build().unwrap().to_vec();
+        bytes[12..16].copy_from_slice(&epoch.to_be_bytes());
+        bytes
     };
-    let response = FetchResponse {
-        known: true,
-        parts: vec![part; super::wire::MAX_PARTS],
+    for (epochs, is_accepted) in [([5, 5], true), ([5, 6], false), ([4, 5], false)] {
+        let records = Bytes::from(epochs.map(batch).concat());
+        let mut chunks = encode(vec![part(Chunk::File(Box::new(InFile(records.len()))))]);
+        *chunks.last_mut().unwrap() = Chunk::Memory(records);
+        let parsed = FetchResponse::parse(Chunk::concat(&chunks).unwrap());
+        assert_eq!(parsed.is_ok(), is_accepted, "{epochs:?}");
+    }
+}
+
+#[test]
+fn the_records_of_a_response_fit_the_request_and_the_connection() {
+    for (max_bytes, limit_bytes, expected) in [
+        (0, MAX_DATA_BYTES, MIN_REPLY_BYTES),
+        (500_000, MAX_DATA_BYTES, 500_000),
+        (usize::MAX, MAX_DATA_BYTES, MAX_REPLY_BYTES),
+        (usize::MAX, MAX_MESSAGE_BYTES, 384 * 1024 - 4),
+    ] {
+        let fetch = Fetch {
+            progress: Default::default(),
+            max_wait_ms: 0,
+            max_bytes,
+        };
+        assert_eq!(fetch.records_bytes(limit_bytes), expected);
+    }
+}
+
+#[test]
+fn the_largest_response_head_fits_its_limit() {
+    let largest = |_| Part {
+        leader_epoch: i32::MAX,
+        ..part(Chunk::File(Box::new(InFile(usize::MAX))))
     };
-    assert_eq!(
-        FetchResponse::parse(response.to_bytes().unwrap()).unwrap(),
-        response
-    );
+    let chunks = encode((0..MAX_PARTS).map(largest).collect());
+    assert!(chunks[1].size_bytes() <= MAX_HEAD_BYTES);
 }
 
 #[test]

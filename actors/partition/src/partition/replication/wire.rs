@@ -4,10 +4,11 @@
 //! replica-fetch response:  length of the head, u32   head, MessagePack   records of all parts
 //! ```
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use odeon_log::Provenance;
-use odeon_mesh::{CodecError, decode, encode};
+use odeon_mesh::{Chunk, CodecError, decode, encode};
 use odeon_model::{BrokerEpoch, LeaderEpoch, Offset, PartitionId, TopicId, Uuid};
+use odeon_records::split_batches;
 use serde::{Deserialize, Serialize};
 
 use super::Key;
@@ -20,8 +21,10 @@ pub(super) const PROGRESS: &str = "replica-progress";
 pub(super) const MAX_HEAD_BYTES: usize = 640 * 1024;
 /// Positions in one request, so that it stays below [`MAX_HEAD_BYTES`].
 pub(super) const MAX_CHANGES: usize = 3_000;
-/// The maximum size of the records in one response. A larger batch is sent in pieces.
-pub(super) const REPLY_BYTES: usize = 256 * 1024;
+/// The lowest value of [`Fetch::max_bytes`], and the only one of releases up to 0.1.1.
+pub(super) const MIN_REPLY_BYTES: usize = 256 * 1024;
+/// The highest value of [`Fetch::max_bytes`].
+pub(super) const MAX_REPLY_BYTES: usize = 2_000 * 1024;
 /// The maximum number of parts in one response.
 pub(super) const MAX_PARTS: usize = 1_700;
 
@@ -83,6 +86,19 @@ pub(super) struct Fetch {
     pub(super) progress: Progress,
     /// How long the leader's node may wait for data.
     pub(super) max_wait_ms: u32,
+    /// The maximum size of the records in the response. A larger batch is sent in pieces.
+    #[serde(default)]
+    pub(super) max_bytes: usize,
+}
+
+impl Fetch {
+    /// The most bytes of records in a response of at most `limit_bytes`.
+    pub(super) fn records_bytes(&self, limit_bytes: usize) -> usize {
+        let fitting = limit_bytes.saturating_sub(4 + MAX_HEAD_BYTES);
+        self.max_bytes
+            .min(fitting)
+            .clamp(MIN_REPLY_BYTES, MAX_REPLY_BYTES)
+    }
 }
 
 /// The result of a fetch for one partition.
@@ -132,6 +148,9 @@ pub(super) struct Head {
     pub(super) bytes: u32,
     /// Whether the batch continues in the next response.
     pub(super) is_piece: bool,
+    /// Whether the records were sent directly from the leader's file. They are then all of `leader_epoch`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) file: bool,
 }
 
 fn is_zero(offset: &Offset) -> bool {
@@ -141,9 +160,9 @@ fn is_zero(offset: &Offset) -> bool {
 /// A manifest's owner, the tiered end, and the id of the remote segment that ends there if the leader has it.
 pub(crate) type TieredEnd = (Uuid, Offset, Option<u64>);
 
-/// A partition's part of a response, with its records.
+/// A partition's part of a response, with its records. On the leader's node they are a [`Chunk`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Part {
+pub(crate) struct Part<R = Bytes> {
     /// The partition.
     pub key: Key,
     /// The leader epoch of the request.
@@ -167,7 +186,7 @@ pub(crate) struct Part {
     /// The position that the records continue: the follower's log end, and its bytes of the batch there.
     pub after: (Offset, u32),
     /// Whole batches, or a piece of one.
-    pub records: Bytes,
+    pub records: R,
     /// Whether `records` are a piece of one batch that is not its last.
     pub is_piece: bool,
 }
@@ -181,13 +200,14 @@ struct Heads {
 
 /// The response to a fetch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct FetchResponse {
+pub(super) struct FetchResponse<R = Bytes> {
     pub(super) known: bool,
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Vec<Part<R>>,
 }
 
-impl FetchResponse {
-    pub(super) fn to_bytes(&self) -> Result<Bytes, CodecError> {
+impl FetchResponse<Chunk> {
+    /// Encodes the response without copying its records.
+    pub(super) fn into_chunks(self) -> Result<Vec<Chunk>, CodecError> {
         let parts = self.parts.iter().map(|part| Head {
             topic_id: part.key.0,
             partition: part.key.1,
@@ -204,24 +224,23 @@ impl FetchResponse {
             anchor: part.tiered.and_then(|(_, _, segment_id)| segment_id),
             number: part.number,
             after: part.after,
-            bytes: u32::try_from(part.records.len()).unwrap_or(u32::MAX),
+            bytes: u32::try_from(part.records.size_bytes()).unwrap_or(u32::MAX),
             is_piece: part.is_piece,
+            file: matches!(part.records, Chunk::File(_)),
         });
         let heads = Heads {
             known: self.known,
             parts: parts.collect(),
         };
         let head = encode(&heads, MAX_HEAD_BYTES)?;
-        let records: usize = self.parts.iter().map(|part| part.records.len()).sum();
-        let mut bytes = BytesMut::with_capacity(4 + head.len() + records);
-        bytes.put_u32(u32::try_from(head.len()).unwrap_or(u32::MAX));
-        bytes.put(head);
-        for part in &self.parts {
-            bytes.put_slice(&part.records);
-        }
-        Ok(bytes.freeze())
+        let head_bytes = u32::try_from(head.len()).unwrap_or(u32::MAX);
+        let head = [Bytes::copy_from_slice(&head_bytes.to_be_bytes()), head];
+        let records = self.parts.into_iter().map(|part| part.records);
+        Ok(head.into_iter().map(Chunk::Memory).chain(records).collect())
     }
+}
 
+impl FetchResponse {
     /// Decodes a response without copying its records.
     pub(super) fn parse(mut bytes: Bytes) -> Result<Self, CodecError> {
         let short = || CodecError::Decode("the response is too short".to_owned());
@@ -237,6 +256,12 @@ impl FetchResponse {
             let len = head.bytes as usize;
             if rest.len() < len {
                 return Err(short());
+            }
+            let records = rest.split_to(len);
+            if head.file && has_other_epoch(&records, head.leader_epoch) {
+                return Err(CodecError::Decode(
+                    "the leader's log was replaced while it was sent".to_owned(),
+                ));
             }
             parts.push(Part {
                 key: (head.topic_id, head.partition),
@@ -254,11 +279,18 @@ impl FetchResponse {
                 tiered: head.tiered.map(|(owner, end)| (owner, end, head.anchor)),
                 number: head.number,
                 after: head.after,
-                records: rest.split_to(len),
+                records,
                 is_piece: head.is_piece,
             });
         }
         let known = heads.known;
         Ok(Self { known, parts })
     }
+}
+
+/// Whether a batch has another epoch. A leader that is deposed during a send from its file can truncate the file and
+/// write its successor's batches there. A follower that appended those to the old history would never truncate it.
+fn has_other_epoch(records: &Bytes, leader_epoch: LeaderEpoch) -> bool {
+    let mut batches = split_batches(records.clone()).map_while(Result::ok);
+    batches.any(|(header, _)| header.partition_leader_epoch != leader_epoch)
 }

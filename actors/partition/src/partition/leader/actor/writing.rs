@@ -17,7 +17,6 @@ use crate::partition::writing::write;
 impl Leading {
     pub(super) fn append(
         &mut self,
-        myself: &ActorRef<LeaderMsg>,
         mut batch: PreparedBatch,
         acks: Acks,
         origin: Origin,
@@ -59,10 +58,24 @@ impl Leading {
             ack: PendingAck { appended, reply },
             traffic: (!is_marker && !staged.duplicate).then_some(traffic),
         });
-        if self.unwritten.len() == 1 {
-            // `Flush` follows all appends that are queued now, so they share one write.
-            let _ = myself.cast(LeaderMsg::Flush);
+    }
+
+    /// Writes the first staged batch, which came from the append with this number. If more appends are queued,
+    /// `Flush` follows them, so that all share one write.
+    pub(super) async fn begin_write(
+        &mut self,
+        myself: &ActorRef<LeaderMsg>,
+        number: u32,
+    ) -> Result<(), LogError> {
+        let handle = self.arguments.handle.as_ref();
+        if self.unwritten.is_empty() {
+            return Ok(());
         }
+        if handle.is_some_and(|handle| handle.is_latest(number)) {
+            return self.flush(myself).await;
+        }
+        let _ = myself.cast(LeaderMsg::Flush);
+        Ok(())
     }
 
     /// Returns whether the batch uses `LogAppendTime`. That time was set before the order of batches was known, so it
@@ -79,6 +92,7 @@ impl Leading {
     }
 
     pub(super) async fn flush(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
+        let _ticket = self.ticket.take();
         let unwritten = std::mem::take(&mut self.unwritten);
         let (blocking, clock) = (self.arguments.blocking, &self.arguments.clock);
         let written = match write(&mut self.writer, blocking, clock).await {

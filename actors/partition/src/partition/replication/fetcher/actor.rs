@@ -8,17 +8,18 @@ use std::time::Duration;
 use odeon_kernel::{Backoff, Rng, SharedClock, TaskGuard, Watch, spawn};
 use odeon_mesh::{Mesh, encode};
 use odeon_metadata::MetadataImage;
+use odeon_model::NodeId;
 use odeon_model::config::Durability;
-use odeon_model::{LeaderEpoch, NodeId};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::FetcherHandle;
+use super::inbox::Update;
 use super::state::{FetcherState, Reporting, Send};
 use crate::partition::RoutingTable;
 use crate::partition::follower::FollowerHandle;
 use crate::partition::replication::Key;
 use crate::partition::replication::wire::{
-    FETCH, Fetch, FetchResponse, MAX_HEAD_BYTES, Outcome, PROGRESS, Part, Position, Progress,
+    FETCH, Fetch, FetchResponse, MAX_HEAD_BYTES, Outcome, PROGRESS, Part, Progress,
 };
 use crate::quota::BrokerQuota;
 
@@ -52,27 +53,17 @@ pub struct FetcherArguments {
     pub image: Watch<MetadataImage>,
     /// The rate limit for throttled followers.
     pub quota: Arc<BrokerQuota>,
-    /// The actor's own handle, which [`child`](super::child) sets.
-    pub handle: Option<FetcherHandle>,
     /// The node's clock.
     pub clock: SharedClock,
     /// Generates the ids of replication sessions.
     pub rng: Arc<Rng>,
 }
 
-/// The actor sends all but the first three to itself.
+/// The actor sends all but the first to itself.
 #[derive(Debug)]
 pub(super) enum FetcherMsg {
-    /// Register a follower.
-    Follow {
-        key: Key,
-        follower: FollowerHandle,
-        at: Position,
-    },
-    /// A follower's new position, and its topic's durability.
-    Moved(Key, Position, Durability),
-    /// Unregister a follower.
-    Unfollow { key: Key, leader_epoch: LeaderEpoch },
+    /// The inbox has updates from followers.
+    Updated,
     /// A fetch ended; `None` if it failed.
     Fetched {
         session: u64,
@@ -82,8 +73,6 @@ pub(super) enum FetcherMsg {
     Reported { session: u64, taken: bool },
     /// The followers have not all reported in time.
     Overdue,
-    /// Send the positions that have been collected.
-    Flush,
     /// Request these partitions again, after a backoff or a throttle delay.
     Again(Vec<Key>),
     /// Begin a new session.
@@ -95,38 +84,39 @@ impl ractor::Message for FetcherMsg {}
 #[derive(Debug)]
 pub(super) struct Fetching {
     arguments: FetcherArguments,
+    handle: FetcherHandle,
     state: FetcherState<FollowerHandle>,
     backoff: Backoff,
     /// Sends `Overdue` while the next fetch waits for followers.
     report_timer: Option<TaskGuard<()>>,
-    is_flush_queued: bool,
+    /// When the last fetch was sent.
+    fetched_at: Duration,
 }
 
 #[ractor::async_trait]
 impl Actor for ReplicaFetcher {
     type Msg = FetcherMsg;
     type State = Fetching;
-    type Arguments = FetcherArguments;
+    type Arguments = (FetcherArguments, FetcherHandle);
 
     async fn pre_start(
         &self,
         myself: ActorRef<FetcherMsg>,
-        arguments: FetcherArguments,
+        (arguments, handle): Self::Arguments,
     ) -> Result<Fetching, ActorProcessingErr> {
         // Positions arrive from here on, and earlier ones are requested again.
-        if let Some(handle) = &arguments.handle {
-            handle.attach(myself);
-            for follower in arguments.routing.followers_of(arguments.source) {
-                follower.report(handle.clone());
-            }
+        handle.attach(myself);
+        for follower in arguments.routing.followers_of(arguments.source) {
+            follower.report(handle.clone());
         }
         let session = arguments.rng.next_u64();
         Ok(Fetching {
             arguments,
+            handle,
             state: FetcherState::new(session),
             backoff: BACKOFF,
             report_timer: None,
-            is_flush_queued: false,
+            fetched_at: Duration::ZERO,
         })
     }
 
@@ -136,23 +126,15 @@ impl Actor for ReplicaFetcher {
         message: FetcherMsg,
         fetching: &mut Fetching,
     ) -> Result<(), ActorProcessingErr> {
+        if matches!(message, FetcherMsg::Updated) && fetching.state.is_fetching() {
+            // One progress report then has all followers of a journal commit.
+            let FetcherArguments { routing, clock, .. } = &fetching.arguments;
+            routing.batcher().settled(clock).await;
+        }
+        fetching.take_updates(&myself);
         let state = &mut fetching.state;
         let current = state.session();
         match message {
-            FetcherMsg::Follow { key, follower, at } => state.follow(key, follower, at),
-            FetcherMsg::Moved(key, at, durability) => {
-                state.moved(key, at);
-                if durability == Durability::PageCache {
-                    state.saw_page_cache(
-                        fetching.arguments.clock.monotonic(),
-                        FollowerHandle::report_deferred,
-                    );
-                }
-                fetching.throttle(&myself, key);
-                fetching.collect_positions(&myself).await;
-            }
-            FetcherMsg::Flush => fetching.is_flush_queued = false,
-            FetcherMsg::Unfollow { key, leader_epoch } => state.unfollow(key, leader_epoch),
             FetcherMsg::Fetched { session, response } if session == current => {
                 fetching.fetched(&myself, response);
             }
@@ -176,15 +158,39 @@ impl Actor for ReplicaFetcher {
                 let session = fetching.arguments.rng.next_u64();
                 state.begin(session);
             }
-            // A result of an older session.
-            _ => return Ok(()),
+            // `Updated`, or a result of an older session.
+            _ => {}
         }
+        fetching.take_updates(&myself);
         fetching.send(&myself);
         Ok(())
     }
 }
 
 impl Fetching {
+    /// Applies the followers' updates until the inbox is empty.
+    fn take_updates(&mut self, myself: &ActorRef<FetcherMsg>) {
+        while let updates = self.handle.take(self.state.awaited())
+            && !updates.is_empty()
+        {
+            for update in updates {
+                match update {
+                    Update::Follow(key, follower, at) => self.state.follow(key, follower, at),
+                    Update::Unfollow(key, leader_epoch) => self.state.unfollow(key, leader_epoch),
+                    Update::Moved(key, at, durability) => {
+                        self.state.moved(key, at);
+                        if durability == Durability::PageCache {
+                            let now = self.arguments.clock.monotonic();
+                            self.state
+                                .saw_page_cache(now, FollowerHandle::report_deferred);
+                        }
+                        self.throttle(myself, key);
+                    }
+                }
+            }
+        }
+    }
+
     /// Withholds a throttled follower's position until the quota allows more records. A follower that has reached the
     /// high watermark is exempt, because producers may be waiting for it.
     fn throttle(&mut self, myself: &ActorRef<FetcherMsg>, key: Key) {
@@ -201,22 +207,9 @@ impl Fetching {
         self.arguments.routing.throttles_follower(key.0, key.1)
     }
 
-    /// Delays a progress report until the other followers of the same journal commit have reported too.
-    async fn collect_positions(&mut self, myself: &ActorRef<FetcherMsg>) {
-        if self.state.is_fetching() && !self.is_flush_queued {
-            self.is_flush_queued = true;
-            let batcher = self.arguments.routing.batcher();
-            batcher.settled(&self.arguments.clock).await;
-            let _ = myself.cast(FetcherMsg::Flush);
-        }
-    }
-
     fn send(&mut self, myself: &ActorRef<FetcherMsg>) {
         if !self.state.is_awaiting() {
             self.report_timer = None;
-        }
-        if self.is_flush_queued {
-            return;
         }
         let image = self.arguments.image.get();
         let broker = image.broker(self.arguments.node_id);
@@ -232,16 +225,18 @@ impl Fetching {
         }
     }
 
-    fn fetch(&self, myself: &ActorRef<FetcherMsg>, progress: Progress) {
+    fn fetch(&mut self, myself: &ActorRef<FetcherMsg>, progress: Progress) {
         let session = progress.session;
         let fetch = Fetch {
             progress,
             max_wait_ms: MAX_WAIT_MS,
+            max_bytes: self.state.max_bytes(),
         };
+        self.fetched_at = self.arguments.clock.monotonic();
         let deadline = Duration::from_millis(MAX_WAIT_MS.into()) + TIMEOUT;
         let call = encode(&fetch, MAX_HEAD_BYTES).map(|request| {
             let (mesh, source) = (&self.arguments.mesh, self.arguments.source);
-            mesh.call(source, FETCH, request, deadline)
+            mesh.call_data(source, FETCH, request, deadline)
         });
         let (myself, source) = (myself.clone(), self.arguments.source);
         spawn(async move {
@@ -261,7 +256,7 @@ impl Fetching {
         let session = progress.session;
         let call = encode(&progress, MAX_HEAD_BYTES).map(|request| {
             let (mesh, source) = (&self.arguments.mesh, self.arguments.source);
-            mesh.call(source, PROGRESS, request, TIMEOUT)
+            mesh.call_data(source, PROGRESS, request, TIMEOUT)
         });
         let myself = myself.clone();
         spawn(async move {
@@ -280,9 +275,10 @@ impl Fetching {
         self.backoff = BACKOFF;
         self.state.fetched();
         let size_bytes = response.parts.iter().map(|part| part.records.len()).sum();
-        let reporting = self
-            .state
-            .reporting(size_bytes, self.arguments.clock.monotonic());
+        let now = self.arguments.clock.monotonic();
+        self.state
+            .measured(size_bytes, now.saturating_sub(self.fetched_at));
+        let reporting = self.state.reporting(size_bytes, now);
         let _sending = self.arguments.routing.batcher().ticket();
         let mut again = Vec::new();
         for part in response.parts {

@@ -8,12 +8,18 @@ use std::time::Duration;
 use odeon_model::{BrokerEpoch, LeaderEpoch, Offset};
 
 use crate::partition::replication::Key;
-use crate::partition::replication::wire::{Change, MAX_CHANGES, Position, Progress, REPLY_BYTES};
+use crate::partition::replication::wire::{
+    Change, MAX_CHANGES, MAX_REPLY_BYTES, MIN_REPLY_BYTES, Position, Progress,
+};
 
 /// How long fetches stay pipelined after a large response or a `page-cache` write.
 pub(super) const PIPELINED_FOR: Duration = Duration::from_secs(1);
 /// The same after a slow sync. It is shorter, because fast disks have an occasional one too.
 const PIPELINED_AFTER_SLOW_SYNC: Duration = Duration::from_millis(100);
+/// A response of this size shows a heavy load.
+const LARGE_BYTES: usize = MIN_REPLY_BYTES / 2;
+/// The size of responses is limited to what the connection has recently carried in this time, far within the timeout.
+const REPLY_TIME: Duration = Duration::from_millis(250);
 
 /// When a follower in `fsync` mode reports the records that it has received. The next fetch waits for that report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,6 +59,8 @@ pub(super) struct FetcherState<H> {
     awaited: BTreeSet<Key>,
     /// When [`Reporting::Pipelined`] ends, in monotonic time.
     pipelined_until: Duration,
+    /// The most bytes of records that the next fetch requests.
+    max_bytes: usize,
 }
 
 impl<H> FetcherState<H> {
@@ -71,6 +79,7 @@ impl<H> FetcherState<H> {
             high_watermarks: BTreeMap::new(),
             awaited: BTreeSet::new(),
             pipelined_until: Duration::ZERO,
+            max_bytes: MIN_REPLY_BYTES,
         }
     }
 
@@ -84,6 +93,7 @@ impl<H> FetcherState<H> {
         (self.begins, self.is_known) = (true, false);
         self.changed = self.followed.keys().copied().collect();
         self.forgotten.clear();
+        self.max_bytes = MIN_REPLY_BYTES;
         (self.is_fetching, self.is_reporting) = (false, false);
     }
 
@@ -153,10 +163,22 @@ impl<H> FetcherState<H> {
         (self.is_fetching, self.is_known) = (false, true);
     }
 
+    pub(super) fn max_bytes(&self) -> usize {
+        self.max_bytes
+    }
+
+    /// Adapts the size of responses to a fetch that returned this many bytes of records after this time.
+    pub(super) fn measured(&mut self, size_bytes: usize, elapsed: Duration) {
+        if size_bytes >= LARGE_BYTES {
+            let bytes = size_bytes as f64 * REPLY_TIME.div_duration_f64(elapsed);
+            self.max_bytes = (bytes as usize).clamp(MIN_REPLY_BYTES, MAX_REPLY_BYTES);
+        }
+    }
+
     /// Decides how the followers report a response with this many bytes of records. If responses are large, one for
     /// each sync would limit the throughput.
     pub(super) fn reporting(&mut self, size_bytes: usize, now: Duration) -> Reporting {
-        if size_bytes >= REPLY_BYTES / 2 {
+        if size_bytes >= LARGE_BYTES {
             self.pipelined_until = now + PIPELINED_FOR;
         }
         match now < self.pipelined_until {
@@ -184,6 +206,11 @@ impl<H> FetcherState<H> {
     /// Makes the next fetch wait for this follower's position.
     pub(super) fn awaits(&mut self, key: Key) {
         self.awaited.insert(key);
+    }
+
+    /// The number of followers for whose positions the next fetch waits.
+    pub(super) fn awaited(&self) -> usize {
+        self.awaited.len()
     }
 
     pub(super) fn is_awaiting(&self) -> bool {

@@ -4,7 +4,9 @@ use odeon_model::Uuid;
 
 use super::state::{FetcherState, PIPELINED_FOR, Reporting, Send};
 use crate::partition::replication::tests::at;
-use crate::partition::replication::wire::{MAX_CHANGES, Position, Progress, REPLY_BYTES};
+use crate::partition::replication::wire::{
+    MAX_CHANGES, MAX_REPLY_BYTES, MIN_REPLY_BYTES, Position, Progress,
+};
 
 const ONE: (Uuid, i32) = (Uuid::ONE, 0);
 const TWO: (Uuid, i32) = (Uuid::ONE, 1);
@@ -159,7 +161,7 @@ fn fetches_are_pipelined_only_for_a_while_after_a_large_response() {
     let mut state = FetcherState::<()>::new(1);
     assert_eq!(state.reporting(1, Duration::ZERO), Reporting::AfterSync);
     assert_eq!(
-        state.reporting(REPLY_BYTES, Duration::ZERO),
+        state.reporting(MIN_REPLY_BYTES, Duration::ZERO),
         Reporting::Pipelined
     );
     assert_eq!(state.reporting(1, PIPELINED_FOR / 2), Reporting::Pipelined);
@@ -181,4 +183,46 @@ fn a_page_cache_topic_does_not_wait_for_the_sync_of_another_topic() {
     assert_eq!(requests, 1);
     assert_eq!(fetch(&mut state).changes[0].key(), ONE);
     assert_eq!(state.reporting(1, Duration::ZERO), Reporting::Pipelined);
+}
+
+#[test]
+fn responses_grow_on_a_fast_connection_and_shrink_on_a_slow_one_or_after_a_failure() {
+    let mut state = FetcherState::<()>::new(1);
+    assert_eq!(state.max_bytes(), MIN_REPLY_BYTES);
+    for (size_bytes, elapsed_ms, expected) in [
+        (MIN_REPLY_BYTES, 0, MAX_REPLY_BYTES),
+        // An idle wait shows nothing about the connection.
+        (100, 500, MAX_REPLY_BYTES),
+        (2_000_000, 1_000, 500_000),
+        (500_000, 2_000, MIN_REPLY_BYTES),
+        (MIN_REPLY_BYTES, 125, 2 * MIN_REPLY_BYTES),
+    ] {
+        state.measured(size_bytes, Duration::from_millis(elapsed_ms));
+        assert_eq!(state.max_bytes(), expected);
+    }
+    state.begin(2);
+    assert_eq!(state.max_bytes(), MIN_REPLY_BYTES);
+}
+
+#[test]
+fn the_inbox_wakes_the_fetcher_once_for_the_awaited_positions_and_immediately_for_other_updates() {
+    use odeon_model::config::Durability::{Fsync, PageCache};
+
+    use super::inbox::{Inbox, Update};
+
+    let moved = |durability| Update::<()>::Moved((Uuid::ONE, 0), at(1, 1), durability);
+    let mut inbox = Inbox::new();
+    assert!(inbox.take(3).is_empty());
+    let wakes = [(); 4].map(|()| inbox.push(moved(Fsync)));
+    assert_eq!(wakes, [false, false, true, false]);
+    assert_eq!(inbox.take(3).len(), 4);
+    for (awaited, update) in [
+        (0, moved(Fsync)),
+        (3, moved(PageCache)),
+        (3, Update::Unfollow((Uuid::ONE, 0), 5)),
+    ] {
+        assert!(inbox.take(awaited).is_empty());
+        assert!(inbox.push(update));
+        assert_eq!(inbox.take(awaited).len(), 1);
+    }
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, MutexGuard};
 
 use odeon_kernel::locks;
 use odeon_kernel::sim::{Bug, is_planted};
+use odeon_mesh::Chunk;
 use odeon_model::LeaderEpoch;
 
 use super::{Entry, Session};
@@ -128,7 +129,7 @@ impl Session {
     }
 
     /// Builds the part for a deferred high watermark, unless it was sent meanwhile or more than offsets are due.
-    pub(super) fn watermark_part(&self, key: Key) -> Option<Part> {
+    pub(super) fn watermark_part(&self, key: Key) -> Option<Part<Chunk>> {
         let (_, follower, next, leader) = self.plan(key)?;
         // Retention may have moved the log start meanwhile, which does not wake the session.
         if !matches!(
@@ -164,7 +165,7 @@ impl Session {
     }
 
     /// Records that a part is being sent. The follower must report back unless the part has only offsets.
-    pub(super) fn told(&self, part: &Part) {
+    pub(super) fn told(&self, part: &Part<Chunk>) {
         let mut entries = self.entries();
         let Some(entry) = entries.get_mut(&part.key) else {
             return;
@@ -179,7 +180,7 @@ impl Session {
                 entry.follower.told = (part.high_watermark, part.log_start);
                 entry.follower.sent_sync_to = part.sync_to;
                 entry.follower.sent_tiered = part.tiered;
-                entry.follower.is_busy = !part.records.is_empty();
+                entry.follower.is_busy = part.records.size_bytes() > 0;
             }
             Outcome::Diverging(..) | Outcome::OutOfRange(_) | Outcome::Tiered => {
                 entry.follower.is_busy = true

@@ -41,7 +41,7 @@ fn a_response_from_an_older_epoch_does_not_change_the_followers_entry() {
         tiered: None,
         number: 8,
         after: (3, 0),
-        records: Bytes::from_static(b"records"),
+        records: odeon_mesh::Chunk::Memory(Bytes::from_static(b"records")),
         is_piece: false,
     };
     record_position(4);
