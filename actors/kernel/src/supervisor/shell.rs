@@ -46,7 +46,7 @@ pub(crate) struct Shell {
     myself: ActorRef<SupervisorMsg>,
     machine: Machine,
     /// Sorted in start order, which is the order in which starts are aborted when the supervisor is killed.
-    entries: BTreeMap<Key, Entry>,
+    entries: BTreeMap<Key, Box<Entry>>,
     by_actor: HashMap<ActorId, Key>,
     /// Starts whose result was not handled yet, and exits that may belong to them.
     starts_under_way: usize,
@@ -142,7 +142,7 @@ impl Shell {
             removed: Vec::new(),
             counter: self.counter.new_child(),
         };
-        self.entries.insert(key, entry);
+        self.entries.insert(key, Box::new(entry));
         Some(key)
     }
 

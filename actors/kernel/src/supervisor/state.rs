@@ -51,7 +51,8 @@ pub(crate) enum Exit {
 pub(crate) struct Machine {
     strategy: Strategy,
     intensity: Intensity,
-    children: BTreeMap<Key, ChildRecord>,
+    /// Boxed, because ascending keys leave the nodes of the map half empty.
+    children: BTreeMap<Key, Box<ChildRecord>>,
     names: HashMap<Arc<str>, Key>,
     next_key: Key,
     /// Times of the restarts within the window.
@@ -90,12 +91,12 @@ impl Machine {
     }
 
     pub(crate) fn child(&self, key: Key) -> Option<&ChildRecord> {
-        self.children.get(&key)
+        self.children.get(&key).map(|child| &**child)
     }
 
     /// All children in start order.
     pub(crate) fn children(&self) -> impl DoubleEndedIterator<Item = (Key, &ChildRecord)> {
-        self.children.iter().map(|(key, child)| (*key, child))
+        self.children.iter().map(|(key, child)| (*key, &**child))
     }
 
     /// Adds a child that is down; `None` when the name is taken.
@@ -125,7 +126,7 @@ impl Machine {
             restarts_in_row: 0,
             delay_token: 0,
         };
-        self.children.insert(key, child);
+        self.children.insert(key, Box::new(child));
         Some(key)
     }
 

@@ -148,7 +148,8 @@ pub(crate) enum Check {
 /// All producers of one log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProducerStates {
-    producers: HashMap<ProducerId, ProducerEntry>,
+    /// Boxed, because the smallest table has four slots and most logs have one producer.
+    producers: HashMap<ProducerId, Box<ProducerEntry>>,
 }
 
 impl ProducerStates {
@@ -164,12 +165,12 @@ impl ProducerStates {
 
     /// Returns a producer's state.
     pub fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
-        self.producers.get(&id)
+        self.producers.get(&id).map(|entry| &**entry)
     }
 
     /// All producers, in no order.
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
-        self.producers.iter().map(|(id, entry)| (*id, entry))
+        self.producers.iter().map(|(id, entry)| (*id, &**entry))
     }
 
     pub(crate) fn entry_mut(&mut self, id: ProducerId) -> &mut ProducerEntry {
@@ -179,7 +180,7 @@ impl ProducerStates {
     /// Puts back what [`ProducerStates::get`] returned before a change.
     pub(crate) fn restore(&mut self, id: ProducerId, previous: Option<ProducerEntry>) {
         match previous {
-            Some(entry) => self.producers.insert(id, entry),
+            Some(entry) => self.producers.insert(id, Box::new(entry)),
             None => self.producers.remove(&id),
         };
     }

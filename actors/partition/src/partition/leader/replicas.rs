@@ -92,7 +92,8 @@ pub(super) struct Replicas {
     is_change_in_flight: bool,
     /// An ISR change got no response, and may still be applied.
     is_unknown: bool,
-    followers: BTreeMap<NodeId, Follower>,
+    /// Boxed, because a node of the map has room for eleven.
+    followers: BTreeMap<NodeId, Box<Follower>>,
     /// Where this leader's epoch begins.
     epoch_start: Offset,
     log_start: Offset,
@@ -180,7 +181,10 @@ impl Replicas {
             caught_up_at,
             last_report: (log_end, now),
         };
-        self.followers.insert(id, follower);
+        match self.followers.get_mut(&id) {
+            Some(known) => **known = follower,
+            None => drop(self.followers.insert(id, Box::new(follower))),
+        }
         true
     }
 
