@@ -24,35 +24,55 @@ const MAX_EPOCHS: usize = 8;
 
 /// The local replicas that matter to elections. Pure.
 #[derive(Debug, Default)]
-struct Replicas {
+pub(super) struct Replicas {
     /// Replicas that have no leader or are in the ELR.
-    watched: BTreeSet<Key>,
+    pub(super) watched: BTreeSet<Key>,
     /// Replicas that are eligible only because an earlier process was in sync.
-    inherited: BTreeSet<Key>,
+    pub(super) inherited: BTreeSet<Key>,
 }
 
 impl Replicas {
-    fn update(&mut self, node: NodeId, before: &MetadataImage, image: &MetadataImage) {
+    /// Returns the watched replicas to report now: those whose partition has changed, or all if a broker has. An ISR
+    /// change of one partition must not cost a pass over all of them.
+    pub(super) fn update(
+        &mut self,
+        node: NodeId,
+        before: &MetadataImage,
+        image: &MetadataImage,
+    ) -> Vec<Key> {
         let is_first = before.broker(node).is_none();
-        for changed in MetadataDelta::between(before, image).topics {
-            let keys = changed
-                .partitions
-                .iter()
-                .map(|index| (changed.topic.id, *index));
-            self.watched.extend(keys);
+        let delta = MetadataDelta::between(before, image);
+        for topic in &delta.deleted_topics {
+            for index in topic.partitions.keys() {
+                self.watched.remove(&(topic.id, *index));
+                self.inherited.remove(&(topic.id, *index));
+            }
         }
-        let partition = |key: &Key| image.partition_by_id(key.0, key.1);
-        self.watched.retain(|key| {
-            let local =
-                partition(key).filter(|one| one.replicas.len() > 1 && one.replicas.contains(&node));
-            local.is_some_and(|one| !one.has_leader() || one.elr.contains(&node))
-        });
-        if is_first {
-            self.inherited.clone_from(&self.watched);
+        let mut due = Vec::new();
+        for changed in &delta.topics {
+            for index in &changed.partitions {
+                let key = (changed.topic.id, *index);
+                let watched = changed.topic.partition(*index).filter(|one| {
+                    let is_local = one.replicas.len() > 1 && one.replicas.contains(&node);
+                    is_local && (!one.has_leader() || one.elr.contains(&node))
+                });
+                if watched.is_some() {
+                    self.watched.insert(key);
+                    due.push(key);
+                } else {
+                    self.watched.remove(&key);
+                }
+                if !watched.is_some_and(|one| one.is_eligible(node)) {
+                    self.inherited.remove(&key);
+                } else if is_first {
+                    self.inherited.insert(key);
+                }
+            }
         }
-        self.inherited.retain(|key| {
-            self.watched.contains(key) && partition(key).is_some_and(|one| one.is_eligible(node))
-        });
+        if delta.brokers.is_empty() && delta.removed_brokers.is_empty() {
+            return due;
+        }
+        self.watched.iter().copied().collect()
     }
 }
 
@@ -60,20 +80,34 @@ impl Replicas {
 pub(super) async fn run(arguments: BrokerArguments, mut acted_on: Watch<MetadataImage>) {
     let mut before = Arc::new(MetadataImage::new(arguments.cluster_id.clone()));
     let mut replicas = Replicas::default();
+    let clock = &arguments.clock;
+    let mut repeat_at = Duration::ZERO;
     loop {
         let image = acted_on.see();
-        replicas.update(arguments.node_id, &before, &image);
-        send(&arguments, &image, &replicas).await;
+        let mut due = replicas.update(arguments.node_id, &before, &image);
+        if clock.monotonic() >= repeat_at {
+            due = replicas.watched.iter().copied().collect();
+        }
+        send(&arguments, &image, &replicas, &due).await;
+        if due.len() == replicas.watched.len() {
+            repeat_at = clock.monotonic() + INTERVAL;
+        }
         before = image;
+        let wait = repeat_at.saturating_sub(clock.monotonic());
         tokio::select! {
             biased;
             changed = acted_on.changed() => if changed.is_err() { return },
-            () = arguments.clock.sleep(INTERVAL), if !replicas.watched.is_empty() => {}
+            () = clock.sleep(wait), if !replicas.watched.is_empty() => {}
         }
     }
 }
 
-async fn send(arguments: &BrokerArguments, image: &MetadataImage, replicas: &Replicas) {
+async fn send(
+    arguments: &BrokerArguments,
+    image: &MetadataImage,
+    replicas: &Replicas,
+    due: &[Key],
+) {
     let Some(own) = image
         .broker(arguments.node_id)
         .filter(|own| own.is_active())
@@ -81,7 +115,7 @@ async fn send(arguments: &BrokerArguments, image: &MetadataImage, replicas: &Rep
         return;
     };
     let describe = |key: &Key| report(arguments, image, *key, !replicas.inherited.contains(key));
-    let reports: Vec<_> = replicas.watched.iter().filter_map(describe).collect();
+    let reports: Vec<_> = due.iter().filter_map(describe).collect();
     for logs in reports.chunks(MAX_REPORTS) {
         let request = AssignDirectories {
             broker_id: own.id,

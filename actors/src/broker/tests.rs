@@ -3,9 +3,11 @@ use std::sync::Arc;
 use odeon_metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use odeon_model::{TopicPartition, Uuid};
 use odeon_schema::metadata::{
-    ConfigRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
+    ConfigRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord,
+    TopicRecord,
 };
 
+use super::log_reports::Replicas;
 use super::reconcile::{Action, Which, actions, is_stray, renewed};
 
 const NODE: i32 = 1;
@@ -62,6 +64,42 @@ fn which() -> Which {
 
 fn held(image: &MetadataImage) -> Arc<PartitionImage> {
     image.partition_by_id(ID, 0).unwrap().clone()
+}
+
+#[test]
+fn a_new_image_reports_only_the_changed_logs_unless_a_broker_has_changed() {
+    let register = |broker_id| {
+        MetadataRecord::RegisterBroker(RegisterBrokerRecord {
+            broker_id,
+            ..Default::default()
+        })
+    };
+    let mut records = topic(&[1, 2], -1);
+    records.push(register(NODE));
+    let (mut replicas, mut image) = (Replicas::default(), empty());
+    let mut step = |records| {
+        let next = apply(&image, records);
+        let due = replicas.update(NODE, &image, &next);
+        image = next;
+        let due: Vec<i32> = due.iter().map(|key| key.1).collect();
+        (due, replicas.watched.len(), replicas.inherited.len())
+    };
+    assert_eq!(step(records), (vec![0], 1, 1));
+    let second = MetadataRecord::Partition(PartitionRecord {
+        partition_id: 1,
+        topic_id: ID,
+        replicas: vec![1, 2],
+        leader: -1,
+        ..Default::default()
+    });
+    assert_eq!(step(vec![second]), (vec![1], 2, 1));
+    assert_eq!(step(vec![register(2)]), (vec![0, 1], 2, 1));
+    assert_eq!(step(vec![change(2, &[2])]), (vec![], 1, 0));
+    let delete = MetadataRecord::RemoveTopic(RemoveTopicRecord {
+        topic_id: ID,
+        ..Default::default()
+    });
+    assert_eq!(step(vec![delete]), (vec![], 0, 0));
 }
 
 #[test]
