@@ -7,7 +7,7 @@ use odeon_model::config::TopicConfig;
 
 use crate::group::GroupRouter;
 use crate::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::partition::Route;
+use crate::partition::{Event, Route, Summaries};
 use crate::transaction::TransactionRouter;
 
 /// The coordinators on this node: one for each partition of an internal topic that it leads.
@@ -21,13 +21,16 @@ pub struct Coordinators {
 
 impl Coordinators {
     /// Starts the coordinator of a newly led partition, if its topic has coordinators. It replaces an older epoch's.
-    pub async fn lead(&self, route: &Route) {
+    pub async fn lead(&self, route: &Route, summaries: &Summaries) {
         let partition = route.view.partition;
         match &*route.view.topic {
             OFFSETS_TOPIC => self.groups.lead(partition, route.clone()).await,
             TRANSACTIONS_TOPIC => self.transactions.lead(partition, route.clone()).await,
-            _ => {}
+            _ => return,
         }
+        let event =
+            Event::Info("started group or transaction coordinators, which load their partitions");
+        summaries.note(event, route.view.reader.partition());
     }
 
     /// Stops the coordinator of a partition that is not led here any more.

@@ -21,6 +21,7 @@ use odeon_model::config::ConfigMap;
 use odeon_model::{NodeId, TopicPartition};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
+use crate::partition::{Event, Summaries};
 use crate::quota::BrokerQuota;
 use crate::settings::broker_setting;
 
@@ -94,6 +95,7 @@ impl ractor::Message for CleanerMsg {}
 pub struct CleanerState {
     arguments: CleanerArguments,
     agenda: Agenda,
+    summaries: Summaries,
     running: BTreeMap<TopicPartition, TaskGuard<()>>,
     _timer: TaskGuard<()>,
 }
@@ -125,7 +127,7 @@ impl CleanerArguments {
     }
 
     /// Compacts a log at the rate that the quota allows.
-    async fn clean(self, mut cleaning: Cleaning) -> Result<(), LogError> {
+    async fn clean(self, mut cleaning: Cleaning, summaries: Summaries) -> Result<(), LogError> {
         let partition = cleaning.partition().clone();
         loop {
             while let Some(wait) = self.quota.wait() {
@@ -141,13 +143,20 @@ impl CleanerArguments {
                 CleaningStep::Went(bytes) => self.quota.spend(bytes),
                 CleaningStep::Overtaken => return Ok(()),
                 CleaningStep::Done(done) => {
-                    tracing::info!(
+                    tracing::debug!(
                         %partition,
                         from = done.offsets.start,
                         to = done.offsets.end,
                         bytes_before = done.bytes_before,
                         bytes_after = done.bytes_after,
                         "compacted a partition's log"
+                    );
+                    summaries.note(
+                        Event::Info("compacted the logs of partitions"),
+                        format_args!(
+                            "{partition} from {} to {} bytes",
+                            done.bytes_before, done.bytes_after
+                        ),
                     );
                     return Ok(());
                 }
@@ -207,9 +216,11 @@ impl CleanerState {
             arguments.logs.begin_cleaning(&log, dirt, limits)
         });
         let (myself, name) = (myself.clone(), partition.clone());
+        let summaries = self.summaries.clone();
         let task = TaskGuard::spawn(async move {
             let trouble = match cleaning {
-                Some(Ok(cleaning)) => match catch_panic(arguments.clean(cleaning)).await {
+                Some(Ok(cleaning)) => match catch_panic(arguments.clean(cleaning, summaries)).await
+                {
                     Ok(cleaned) => cleaned.err().and_then(|error| Trouble::of(&error)),
                     Err(why) => Some(Trouble { why, retry: RETRY }),
                 },
@@ -248,6 +259,7 @@ impl Actor for Cleaner {
             }
         });
         Ok(CleanerState {
+            summaries: Summaries::new(arguments.clock.clone()),
             arguments,
             agenda,
             running: BTreeMap::new(),

@@ -13,6 +13,7 @@ use odeon_kernel::{Blocking, SharedClock, TaskGuard, Waiter, spawn};
 use odeon_log::{LogManager, Move, MoveStep};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
+use crate::partition::{Event, Summaries};
 use crate::quota::BrokerQuota;
 
 /// Bytes that are copied of one log before it is the next one's turn.
@@ -52,6 +53,7 @@ impl ractor::Message for MoverMsg {}
 #[derive(Debug)]
 pub struct MoverState {
     arguments: MoverArguments,
+    summaries: Summaries,
     /// A step is arranged.
     is_arranged: bool,
     _watching: TaskGuard<()>,
@@ -77,6 +79,7 @@ impl Actor for Mover {
             }
         });
         Ok(MoverState {
+            summaries: Summaries::new(arguments.clock.clone()),
             arguments,
             is_arranged: false,
             _watching: watching,
@@ -113,7 +116,15 @@ impl MoverState {
                     Duration::ZERO
                 }
                 Ok(MoveStep::Waits) => BUSY,
-                Ok(MoveStep::Done | MoveStep::Gone) => continue,
+                Ok(MoveStep::Done) => {
+                    let (partition, dir) = (current.partition(), current.directory());
+                    self.summaries.note(
+                        Event::Info("moved replicas to another log directory"),
+                        format_args!("{partition} to {}", dir.path().display()),
+                    );
+                    continue;
+                }
+                Ok(MoveStep::Gone) => continue,
                 Err(error) => {
                     let partition = current.partition();
                     tracing::error!(%partition, %error, "failed to move a replica to another log directory");

@@ -18,6 +18,7 @@ pub mod losses;
 pub mod newest;
 pub mod replication;
 pub mod routing;
+pub mod summaries;
 mod syncing;
 pub mod traffic;
 pub mod view;
@@ -28,6 +29,7 @@ pub use guards::Guard;
 pub use isr::IsrChanger;
 pub use leader::{Acks, AppendError, Appended, Archived, LeaderHandle, LeaderStatus, Origin};
 pub use routing::{Followed, Route, RoutingTable, Suspension};
+pub use summaries::{Event, Summaries};
 pub use view::PartitionView;
 
 use odeon_log::LogError;

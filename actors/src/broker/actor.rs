@@ -18,15 +18,14 @@ use odeon_model::config::{BrokerConfig, ConfigMap};
 use odeon_model::{BrokerEpoch, NodeId, TopicId, Uuid};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use super::logs::set_aside;
-use super::reconcile::{Action, Which, actions, is_stray, renewed};
+use super::reconcile::{Action, Which, actions, renewed};
 use super::session::Session;
 use super::{directories, log_reports, suspension};
 use crate::controller::{ControllerHandle, Refusal};
 use crate::coordinators::Coordinators;
 use crate::partition::replication::fetcher::{self, Fetchers};
 use crate::partition::replication::server::ReplicaServer;
-use crate::partition::{IsrChanger, RoutingTable};
+use crate::partition::{IsrChanger, RoutingTable, Summaries};
 use crate::quota::ReplicationQuotas;
 
 /// How many partitions change their role concurrently. Each change waits for other actors or for a disk.
@@ -36,6 +35,7 @@ const RETRY: Duration = Duration::from_secs(1);
 
 mod hosting;
 mod manifests;
+mod strays;
 mod wanted;
 
 use hosting::set_replicas;
@@ -144,6 +144,7 @@ impl ractor::Message for BrokerMsg {}
 pub struct BrokerState {
     arguments: BrokerArguments,
     acted_on: View<MetadataImage>,
+    summaries: Summaries,
     /// The logs that existed at the start, until they are checked for strays. A later one may belong to an import
     /// whose topic is not created yet.
     unchecked_logs: Option<Vec<odeon_log::Log>>,
@@ -198,6 +199,7 @@ impl Actor for BrokerActor {
         let acted_on = View::new(MetadataImage::new(arguments.cluster_id.clone()));
         let log_reports = TaskGuard::spawn(log_reports::run(arguments.clone(), acted_on.watch()));
         Ok(BrokerState {
+            summaries: Summaries::new(arguments.clock.clone()),
             arguments,
             acted_on,
             unchecked_logs,
@@ -323,37 +325,6 @@ impl BrokerState {
             .fetchers
             .retain(|source| living.contains(&*fetcher::child_name(source)));
         arguments.coordinators.forget_the_dead().await;
-    }
-
-    /// Renames the directories of logs that belong to no partition of this broker. Like Kafka, it does not delete them.
-    async fn set_strays_aside(
-        &mut self,
-        image: &Arc<MetadataImage>,
-        unchecked: Vec<odeon_log::Log>,
-    ) {
-        let (node, logs, known) = (self.arguments.node_id, &self.arguments.logs, image.clone());
-        let logs = logs.clone();
-        let is_wanted = move |name: &_, topic_id| !is_stray(node, &known, name, topic_id);
-        let sort_out = move || logs.set_failed_aside(is_wanted);
-        if let Err(error) = self.arguments.blocking.run(sort_out).await {
-            tracing::error!(%error, "failed to set aside logs that could not be loaded; they stay in place");
-        }
-        for log in unchecked {
-            let (name, topic_id) = (log.partition(), log.topic_id());
-            if is_stray(self.arguments.node_id, image, name, topic_id) {
-                let which = Which {
-                    topic: name.topic.clone(),
-                    topic_id,
-                    partition: name.partition,
-                };
-                self.stop(&which).await;
-                let (logs, partition) = (self.arguments.logs.clone(), name.clone());
-                let moved = move || set_aside(&logs, &partition, topic_id);
-                if let Err(error) = self.arguments.blocking.run(moved).await {
-                    tracing::error!(partition = %name, %error, "failed to rename a stray log; it stays in place");
-                }
-            }
-        }
     }
 
     /// Logs each offline replica once, not with every retry.

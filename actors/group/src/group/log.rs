@@ -30,16 +30,13 @@ pub(crate) async fn load(
         skipped,
         ..
     } = replayed;
-    // The first group request creates 50 empty partitions, which are not worth a line each.
-    if records > 0 || skipped > 0 {
-        tracing::info!(
-            partition,
-            groups = groups.len(),
-            records,
-            skipped,
-            "group coordinator loaded a partition of __consumer_offsets"
-        );
-    }
+    tracing::debug!(
+        partition,
+        groups = groups.len(),
+        records,
+        skipped,
+        "group coordinator loaded a partition of __consumer_offsets"
+    );
     Ok(groups)
 }
 

@@ -31,13 +31,10 @@ pub(super) async fn load(
         Ok(())
     })
     .await?;
-    let ids = transactions.len();
-    if ids > 0 {
-        tracing::info!(
-            partition,
-            transactional_ids = ids,
-            "transaction coordinator loaded a partition of __transaction_state"
-        );
-    }
+    tracing::debug!(
+        partition,
+        transactional_ids = transactions.len(),
+        "transaction coordinator loaded a partition of __transaction_state"
+    );
     Ok(transactions)
 }

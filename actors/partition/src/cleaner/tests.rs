@@ -11,6 +11,7 @@ fn cleaner() -> CleanerState {
     let rate = "log.cleaner.io.max.bytes.per.second";
     let quota = BrokerQuota::new(rate, 1, image.clone(), properties.clone(), clock.clone());
     CleanerState {
+        summaries: Summaries::new(clock.clone()),
         arguments: CleanerArguments {
             logs: manager(&SimDisk::new(clock.clone()), &clock),
             quota: Arc::new(quota),

@@ -46,7 +46,7 @@ impl BrokerState {
             set_replicas(&route, partition);
             let coordinators = &arguments.coordinators;
             if coordinators.misses(&which.topic, which.partition) {
-                coordinators.lead(&route).await;
+                coordinators.lead(&route, &self.summaries).await;
             }
             return Ok(());
         }
@@ -72,6 +72,7 @@ impl BrokerState {
             config,
             producer_id_expiration_ms: wanted.producer_id_expiration_ms,
             settings: Settings::default(),
+            summaries: self.summaries.clone(),
             batcher: arguments.routing.batcher().clone(),
             blocking: arguments.blocking,
             clock: arguments.clock.clone(),
@@ -79,7 +80,7 @@ impl BrokerState {
         self.start(which, spec).await?;
         let route = Route { leader, view };
         arguments.routing.insert(route.clone());
-        arguments.coordinators.lead(&route).await;
+        arguments.coordinators.lead(&route, &self.summaries).await;
         Ok(())
     }
 
@@ -110,6 +111,7 @@ impl BrokerState {
             config,
             producer_id_expiration_ms: wanted.producer_id_expiration_ms,
             settings: Settings::default(),
+            summaries: self.summaries.clone(),
             batcher: arguments.routing.batcher().clone(),
             blocking: arguments.blocking,
             clock: arguments.clock.clone(),
@@ -205,7 +207,8 @@ impl BrokerState {
             log.set_config(settings);
             return Ok(Opened { log, config });
         }
-        let open = move || open(&logs, &name, topic_id, settings);
+        let summaries = self.summaries.clone();
+        let open = move || open(&logs, &name, topic_id, settings, &summaries);
         let log = arguments.blocking.run(open).await?;
         Ok(Opened { log, config })
     }

@@ -326,8 +326,17 @@ impl Group {
             .filter(|(topic, partition, _)| !self.undecided.has(topic, *partition))
             .map(|(topic, partition, _)| (topic.clone(), partition))
             .collect();
-        for (topic, partition) in expired {
+        if !expired.is_empty() {
+            let examples = &expired[..expired.len().min(3)];
             tracing::info!(
+                group = id,
+                count = expired.len(),
+                ?examples,
+                "committed offsets expired"
+            );
+        }
+        for (topic, partition) in expired {
+            tracing::debug!(
                 group = id,
                 topic = &*topic,
                 partition,

@@ -263,7 +263,7 @@ impl LogManager {
         // Still under `changes`, because a cancellation would now delete the log's own directory.
         lock(&self.futures).remove(partition);
         self.note_home(current);
-        tracing::info!(
+        tracing::debug!(
             %partition,
             from = %from.path().display(),
             to = %to.path().display(),

@@ -23,6 +23,7 @@ use crate::partition::newest::Settings;
 use crate::partition::replication::Key;
 use crate::partition::replication::fetcher::{FetcherHandle, Reporting};
 use crate::partition::replication::wire::{Outcome, Part, Position, TieredEnd};
+use crate::partition::summaries::Summaries;
 use crate::partition::syncing::IoEvent;
 use crate::partition::view::PartitionView;
 use crate::partition::write_behind::WriteBehind;
@@ -67,6 +68,8 @@ pub struct FollowerArguments {
     pub producer_id_expiration_ms: i64,
     /// The latest settings, if they have changed. A restarted actor uses them instead of the two fields above.
     pub settings: Settings,
+    /// Logs the events that many partitions have together.
+    pub summaries: Summaries,
     /// Lets the node's replicas share journal commits and responses.
     pub batcher: Batcher,
     /// The pool for blocking I/O.

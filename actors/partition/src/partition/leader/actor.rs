@@ -22,6 +22,7 @@ use super::state::{InitialOffsets, LeaderState, Rules};
 use crate::partition::batching::{Batcher, Ticket};
 use crate::partition::isr::IsrChanger;
 use crate::partition::newest::Settings;
+use crate::partition::summaries::Summaries;
 use crate::partition::syncing::IoEvent;
 use crate::partition::view::PartitionView;
 use crate::partition::write_behind::WriteBehind;
@@ -66,6 +67,8 @@ pub struct LeaderArguments {
     pub producer_id_expiration_ms: i64,
     /// The latest settings, if they have changed. A restarted actor uses them instead of the two fields above.
     pub settings: Settings,
+    /// Logs the events that many partitions have together.
+    pub summaries: Summaries,
     /// Lets the node's replicas share journal commits and responses.
     pub batcher: Batcher,
     /// The pool for blocking I/O.

@@ -7,6 +7,7 @@ use ractor::ActorRef;
 
 use super::{FollowerMsg, Following};
 use crate::partition::replication::wire::Part;
+use crate::partition::summaries::Event;
 
 impl Following {
     /// Prepares the log for the records of `part`. Returns `false` if they must be dropped and requested again.
@@ -48,11 +49,15 @@ impl Following {
             self.retry_later(myself);
             return Ok(());
         }
-        tracing::warn!(
+        tracing::debug!(
             partition = %self.arguments.log.partition(),
             log_end = self.arguments.log.view().log_end(),
             removed_to = part.provenance.removed_to,
             "the leader has removed tombstones or markers that this follower lacks; copying the whole log again"
+        );
+        self.arguments.summaries.note(
+            Event::Warn("leaders have removed tombstones or markers that followers lack; copying the whole logs again"),
+            self.arguments.log.partition(),
         );
         self.state = Default::default();
         self.start_at(part.log_start).await?;

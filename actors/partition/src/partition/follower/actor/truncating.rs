@@ -13,6 +13,7 @@ use ractor::ActorRef;
 use super::{FollowerMsg, Following};
 use crate::partition::follower::state::lost_by_truncation;
 use crate::partition::replication::wire::Part;
+use crate::partition::summaries::Event;
 
 impl Following {
     fn metadata(&self) -> Option<Arc<PartitionImage>> {
@@ -22,6 +23,12 @@ impl Following {
             .get()
             .partition_by_id(topic_id, partition)
             .cloned()
+    }
+
+    fn note_at(&self, message: &'static str, offset: i64) {
+        let partition = self.arguments.log.partition();
+        let example = format_args!("{partition} at offset {offset}");
+        self.arguments.summaries.note(Event::Info(message), example);
     }
 
     /// Truncates the log where it diverges from the leader's, or keeps it and raises an alarm.
@@ -89,12 +96,16 @@ impl Following {
 
     async fn truncate(&mut self, offset: i64) -> Result<(), LogError> {
         let high_watermark = self.arguments.log.view().high_watermark();
-        tracing::info!(
+        tracing::debug!(
             partition = %self.arguments.log.partition(),
             log_end = self.arguments.log.view().log_end(),
             offset,
             high_watermark,
             "follower's log diverges from the leader's; truncating it"
+        );
+        self.note_at(
+            "followers are truncating logs that diverge from their leaders'",
+            offset,
         );
         let writer = self.writer.clone();
         let cut = move || {
@@ -160,11 +171,13 @@ impl Following {
             self.retry_later(myself);
             return Ok(());
         }
-        tracing::info!(
+        tracing::debug!(
             partition = %self.arguments.log.partition(),
             offset = head.local_start,
             "follower is restarting its log at the given offset; remote storage has the earlier records"
         );
+        let message = "followers are restarting their logs; remote storage has the earlier records";
+        self.note_at(message, head.local_start);
         let mut writer = self.writer.clone();
         self.arguments
             .blocking
@@ -176,10 +189,14 @@ impl Following {
     }
 
     pub(super) async fn start_at(&mut self, offset: i64) -> Result<(), LogError> {
-        tracing::info!(
+        tracing::debug!(
             partition = %self.arguments.log.partition(),
             offset,
             "follower is discarding its log and restarting it at the given offset"
+        );
+        self.note_at(
+            "followers are discarding their logs and restarting them",
+            offset,
         );
         let writer = self.writer.clone();
         let begin = move || {

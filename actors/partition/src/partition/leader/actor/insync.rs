@@ -11,7 +11,8 @@ use ractor::ActorRef;
 use super::{LeaderArguments, LeaderMsg, Leading};
 use crate::controller::PartitionAlteration;
 use crate::partition::isr::Altered;
-use crate::partition::leader::replicas::{LogHealth, Report};
+use crate::partition::leader::replicas::{LogHealth, Report, WantedIsr};
+use crate::partition::summaries::Event;
 
 /// The backoff after a failed ISR change.
 const RETRY: Duration = Duration::from_millis(100);
@@ -86,14 +87,7 @@ impl Leading {
         let lag_max = arguments.lag_max;
         self.decide.set_log_start(arguments.log.view().log_start());
         if let Some(wanted) = self.decide.wanted_isr(lag_max, now, health, may_join) {
-            tracing::info!(
-                topic = &*arguments.view.topic,
-                partition = arguments.view.partition,
-                isr = ?self.decide.isr(),
-                wanted = ?wanted.isr,
-                lost = ?wanted.lost,
-                "leader is requesting an ISR change"
-            );
+            self.log_isr_change(&wanted);
             let alteration = PartitionAlteration {
                 topic_id: arguments.view.topic_id,
                 partition: arguments.view.partition,
@@ -111,6 +105,29 @@ impl Leading {
             });
         }
         self.schedule_lag_check(myself);
+    }
+
+    fn log_isr_change(&self, wanted: &WantedIsr) {
+        let (partition, isr) = (self.arguments.log.partition(), self.decide.isr());
+        let new: Vec<NodeId> = wanted.isr.iter().map(|(id, _)| *id).collect();
+        if !wanted.lost.is_empty() {
+            tracing::warn!(
+                %partition,
+                ?isr,
+                wanted = ?new,
+                lost = ?wanted.lost,
+                "leader is requesting an ISR change to remove replicas that lost records, or are corrupt or full"
+            );
+            return;
+        }
+        tracing::debug!(%partition, ?isr, wanted = ?wanted.isr, "leader is requesting an ISR change");
+        let event = if isr.iter().all(|id| new.contains(id)) {
+            Event::Info("leaders are requesting an ISR change to add replicas")
+        } else {
+            Event::Info("leaders are requesting an ISR change to remove lagging replicas")
+        };
+        let example = format_args!("{partition} {isr:?} to {new:?}");
+        self.arguments.summaries.note(event, example);
     }
 
     /// Applies the current metadata, because the arguments of a restarted leader are out of date.

@@ -9,6 +9,7 @@ use odeon_model::config::Durability;
 use ractor::ActorRef;
 
 use super::{LeaderMsg, Leading};
+use crate::partition::summaries::Event;
 use crate::partition::syncing;
 
 impl Leading {
@@ -47,13 +48,18 @@ impl Leading {
         self.arguments.view.signal.notify();
         let retained = retained?;
         if retained.segments > 0 {
-            tracing::info!(
+            tracing::debug!(
                 topic = &*self.arguments.view.topic,
                 partition = self.arguments.view.partition,
                 segments = retained.segments,
                 bytes = retained.bytes,
                 log_start = retained.log_start,
                 "retention removed segments"
+            );
+            let (partition, log_start) = (self.arguments.log.partition(), retained.log_start);
+            self.arguments.summaries.note(
+                Event::Info("retention removed segments of partitions"),
+                format_args!("{partition} below offset {log_start}"),
             );
         }
         self.schedule_file_deletion(myself, self.arguments.clock.monotonic())

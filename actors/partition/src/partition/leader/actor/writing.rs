@@ -12,6 +12,7 @@ use crate::partition::leader::message::{
     Acks, AppendError, AppendReply, Appended, LeaderMsg, Origin,
 };
 use crate::partition::log_error_code;
+use crate::partition::summaries::Event;
 use crate::partition::writing::write;
 
 impl Leading {
@@ -100,7 +101,10 @@ impl Leading {
             Err(error) => return self.failed_write(myself, unwritten, error),
         };
         if std::mem::take(&mut self.is_full) {
-            tracing::info!(partition = %self.arguments.log.partition(), "partition accepts writes again");
+            let partition = self.arguments.log.partition();
+            tracing::debug!(%partition, "partition accepts writes again");
+            let event = Event::Info("partitions accept writes again");
+            self.arguments.summaries.note(event, partition);
         }
         self.complete_write(written.log_end, unwritten);
         self.sync_behind(myself)?;
