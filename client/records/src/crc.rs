@@ -29,8 +29,8 @@ pub(crate) fn crc(bytes: &[u8]) -> u32 {
     checksum_with_params(*CRC_32C, bytes) as u32
 }
 
-/// Of two pieces, one behind the other.
-pub(crate) fn crc_of_both(first: &[u8], second: &[u8]) -> u32 {
+/// Returns the CRC-32C of `first` followed by `second`.
+pub fn crc_of_both(first: &[u8], second: &[u8]) -> u32 {
     if prefers_instruction() {
         return crc32c::crc32c_append(crc32c::crc32c(first), second);
     }

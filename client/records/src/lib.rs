@@ -24,6 +24,7 @@ mod walk;
 pub use builder::BatchBuilder;
 pub use compression::{Codec, Compression};
 pub use control::{ControlRecord, control_batch};
+pub use crc::crc_of_both;
 pub use error::RecordsError;
 pub use header::{BatchHeader, HEADER_BYTES, NO_TIMESTAMP, TimestampType, batch_crc, check_crc};
 pub use prepared::PreparedBatch;

@@ -24,6 +24,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use crc_fast::crc32_iscsi as crc32c;
 use odeon_model::{Offset, TopicPartition, Uuid};
+use odeon_records::crc_of_both;
 
 use crate::format::index_entry::{be_i64, be_u32};
 use crate::format::names::is_legal_topic;
@@ -131,11 +132,17 @@ pub(crate) struct Entry {
 impl Entry {
     /// Returns the size in a journal file.
     pub(crate) fn size_bytes(&self) -> usize {
-        FRAME_BYTES + FIXED_BYTES + self.partition.topic.len() + self.batches.len()
+        self.head_bytes() + self.batches.len()
     }
 
-    /// Appends the entry to `out`. Topic names have at most 249 bytes, and entries are far smaller than 4 GiB.
-    pub(crate) fn encode(&self, salt: u32, out: &mut Vec<u8>) {
+    /// Returns the size of what precedes the batches.
+    pub(crate) fn head_bytes(&self) -> usize {
+        FRAME_BYTES + FIXED_BYTES + self.partition.topic.len()
+    }
+
+    /// Appends what precedes the batches to `out`. Topic names have at most 249 bytes, and entries are far smaller
+    /// than 4 GiB.
+    pub(crate) fn encode_head(&self, salt: u32, out: &mut Vec<u8>) {
         out.put_u32((self.size_bytes() - FRAME_BYTES) as u32);
         out.put_u32(0);
         let body = out.len();
@@ -147,8 +154,7 @@ impl Entry {
         out.put_i64(self.end_offset);
         out.put_u8(self.partition.topic.len() as u8);
         out.put_slice(self.partition.topic.as_bytes());
-        out.put_slice(&self.batches);
-        let crc = crc32c(&out[body..]) ^ salt;
+        let crc = crc_of_both(&out[body..], &self.batches) ^ salt;
         out[body - 4..body].copy_from_slice(&crc.to_be_bytes());
     }
 

@@ -11,7 +11,7 @@ use super::rotation::ActiveFile;
 use super::{Journal, Submitted};
 use crate::error::{At, Result};
 use crate::file_io::dir::DirState;
-use crate::format::journal::{FILES, HEADER_BYTES, Header};
+use crate::format::journal::{FILES, Header};
 
 /// A file grows by at most this number of zeros at a time. An fsync of blocks that were written before needs no
 /// commit of the file system's own journal, which halves its time.
@@ -90,6 +90,22 @@ impl CommittedEntries {
     }
 }
 
+/// Lists the bytes of a commit without copying its batches. `heads` has `header_bytes` of the file's header, and then
+/// the head of each entry.
+fn interleave<'a>(
+    mut heads: &'a [u8],
+    mut header_bytes: usize,
+    entries: &'a [Submitted],
+) -> Vec<IoSlice<'a>> {
+    let mut slices = Vec::with_capacity(2 * entries.len());
+    for Submitted { entry, .. } in entries {
+        let head;
+        (head, heads) = heads.split_at(std::mem::take(&mut header_bytes) + entry.head_bytes());
+        slices.extend([IoSlice::new(head), IoSlice::new(&entry.batches)]);
+    }
+    slices
+}
+
 impl Journal {
     /// Returns the number of entries, from the first, that it made durable.
     fn commit(&self, dir: &DirState, entries: &[Submitted]) -> Result<usize> {
@@ -104,23 +120,26 @@ impl Journal {
         let Some(active) = self.file_for(&mut files, sequence, size_bytes as u64)? else {
             return Ok(0);
         };
-        let mut buffer = Vec::with_capacity(HEADER_BYTES + size_bytes);
+        let mut heads = Vec::new();
         if active.position == 0 {
-            active.header.encode(&mut buffer);
+            active.header.encode(&mut heads);
         }
-        let mut count = 0;
+        let (header_bytes, mut count) = (heads.len(), 0);
+        let mut end = active.position + header_bytes as u64;
         for Submitted { entry, .. } in entries {
-            if active.position + (buffer.len() + entry.size_bytes()) as u64 > limit {
+            end += entry.size_bytes() as u64;
+            if end > limit {
                 break;
             }
             let salt = active.header.salt;
-            entry.encode(if count == 0 { !salt } else { salt }, &mut buffer);
+            entry.encode_head(if count == 0 { !salt } else { salt }, &mut heads);
             // Also if the write fails, because some of it may reach the file.
             active.last_sequence = entry.sequence;
             count += 1;
         }
         if count > 0 {
-            self.write(dir, active, &buffer, limit)?;
+            let slices = interleave(&heads, header_bytes, &entries[..count]);
+            self.write(dir, active, slices, limit)?;
         }
         Ok(count)
     }
@@ -129,11 +148,11 @@ impl Journal {
         &self,
         dir: &DirState,
         active: &mut ActiveFile,
-        buffer: &[u8],
+        mut slices: Vec<IoSlice<'_>>,
         limit: u64,
     ) -> Result<()> {
         let (slot, path) = (&mut active.slot, &self.dir);
-        let end = active.position + buffer.len() as u64;
+        let end = active.position + slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
         let mut len = slot.len;
         let header = Header {
             synced_len: Some(len as u32),
@@ -148,7 +167,6 @@ impl Journal {
                 .at("writing the journal in", path)?;
             active.header = header;
         }
-        let mut slices = vec![IoSlice::new(buffer)];
         if end > len {
             len = (end + end.min(GROWTH_BYTES)).min(limit);
             let space = || self.disk.space_bytes(path);

@@ -8,6 +8,13 @@ const HEADER: Header = Header {
     synced_len: None,
 };
 
+impl Entry {
+    fn encode(&self, salt: u32, out: &mut Vec<u8>) {
+        self.encode_head(salt, out);
+        out.extend_from_slice(&self.batches);
+    }
+}
+
 fn entry(sequence: Sequence) -> Entry {
     Entry {
         sequence,
