@@ -63,6 +63,17 @@ impl Buffer {
     pub fn freeze(self) -> Bytes {
         Bytes::from_owner(self)
     }
+
+    /// Returns the first `len` bytes. They are copied if they are less than half, because their holder is charged
+    /// only for them and would keep the whole buffer.
+    pub(crate) fn freeze_first(mut self, len: usize) -> Bytes {
+        let is_small_part = len < self.len / 2;
+        self.truncate(len);
+        if is_small_part {
+            return Bytes::copy_from_slice(self.as_ref());
+        }
+        self.freeze()
+    }
 }
 
 impl AsRef<[u8]> for Buffer {
@@ -130,6 +141,18 @@ mod tests {
             let mut second = Buffer::of(len);
             second.as_mut().fill(2);
             assert!(second.freeze().iter().all(|byte| *byte == 2));
+        }
+    }
+
+    #[test]
+    fn only_a_small_part_of_a_buffer_is_copied() {
+        for (len, is_copied) in [(49, true), (50, false), (100, false)] {
+            let mut buffer = Buffer::of(100);
+            buffer.as_mut().fill(7);
+            let address = buffer.as_ref().as_ptr();
+            let bytes = buffer.freeze_first(len);
+            assert_eq!(bytes, vec![7; len]);
+            assert_eq!(bytes.as_ptr() != address, is_copied, "{len}");
         }
     }
 

@@ -80,8 +80,8 @@ impl LogReader {
             let Some(segment) = found.ok().and_then(|at| segments.get(at)) else {
                 return Ok(None);
             };
-            let most = max_bytes.min(PART_BYTES_MAX) as u64;
-            let limit = segment.size().min(position + most);
+            let below = self.bytes_below(segment, position, upper_bound);
+            let limit = position + max_bytes.min(PART_BYTES_MAX).min(below) as u64;
             if limit < position + PART_BYTES_MIN || self.must_verify(segment, position) {
                 return Ok(None);
             }

@@ -178,6 +178,14 @@ impl LogReader {
         (base == segment.base_offset).then(|| (position < segment.size()).then_some(position))
     }
 
+    /// Returns at least the size of the batches from `position` up to offset `upper`. It is exact if that offset's
+    /// position is cached, as that of a high watermark usually is.
+    pub(super) fn bytes_below(&self, segment: &Segment, position: u64, upper: Offset) -> usize {
+        let end = self.known_position(segment, upper).flatten();
+        let end = end.unwrap_or_else(|| segment.size());
+        usize::try_from(end.saturating_sub(position)).unwrap_or(usize::MAX)
+    }
+
     fn read_part(
         &self,
         segment: &Segment,
@@ -193,6 +201,10 @@ impl LogReader {
             min_one_batch,
         } = wanted;
         let left = usize::try_from(segment.size() - position).unwrap_or(usize::MAX);
+        let verifies = from == Source::Scrub || self.must_verify(segment, position);
+        // Verification also looks at the batch after the last one.
+        let below = self.bytes_below(segment, position, upper);
+        let max_read = max_bytes.min(if verifies { left } else { below });
         let (file, path) = (segment.log.get()?, segment.log.path());
         let fetch = |bytes: usize| -> Result<Option<Buffer>> {
             let mut buffer = Buffer::of(bytes.min(left));
@@ -207,8 +219,8 @@ impl LogReader {
             }))
         };
         // A large read is wasted if the first batch turns out not to fit, so its header is read first.
-        let probes = !min_one_batch && max_bytes.min(left) > PROBE_FROM_BYTES;
-        let first_bytes = if probes { 0 } else { max_bytes };
+        let probes = !min_one_batch && max_read > PROBE_FROM_BYTES;
+        let first_bytes = if probes { 0 } else { max_read };
         let Some(mut buffer) = fetch(first_bytes.max(HEADER_BYTES))? else {
             return Ok(None);
         };
@@ -236,7 +248,7 @@ impl LogReader {
             return Ok(Some(found));
         }
         if probes || size > buffer.as_ref().len() {
-            let Some(whole) = fetch(size.max(max_bytes))? else {
+            let Some(whole) = fetch(size.max(max_read))? else {
                 return Ok(None);
             };
             buffer = whole;
@@ -258,14 +270,13 @@ impl LogReader {
                 break;
             }
         }
-        if from == Source::Scrub || self.must_verify(segment, position) {
+        if verifies {
             let Some(intact) = self.intact_prefix(segment, (position, offset), bytes, end, from)?
             else {
                 return Ok(None);
             };
             (end, found.next_offset) = intact;
         }
-        buffer.truncate(end);
         let next_position = position + end as u64;
         self.shared.positions.put(
             generation,
@@ -273,7 +284,7 @@ impl LogReader {
             segment.base_offset,
             next_position,
         );
-        found.records = buffer.freeze();
+        found.records = buffer.freeze_first(end);
         Ok(Some(found))
     }
 

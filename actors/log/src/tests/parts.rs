@@ -2,6 +2,8 @@ use std::io::{ErrorKind, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 
+use odeon_kernel::sim::DiskOp;
+
 use super::*;
 
 /// What a socket takes of a part, in as many steps as it needs.
@@ -100,6 +102,21 @@ fn what_is_better_read_is_no_part() {
     let log = bed.create(LogConfig::default());
     let _writer = filled(&log, 10);
     assert!(log.reader().part(0, 1 << 20, 100).unwrap().is_none());
+}
+
+#[test]
+fn batches_above_the_bound_do_not_make_a_read_a_large_one() {
+    let bed = Bed::simulated();
+    let log = bed.create(LogConfig::default());
+    let _writer = filled(&log, 10);
+    let disk = bed.sim.as_ref().unwrap();
+    // Only a large read probes the first header.
+    for (bound, reads) in [(20, 1), (100, 2)] {
+        let before = disk.count(DiskOp::Read);
+        let read = log.reader().read(0, 1 << 20, bound, false).unwrap();
+        assert_eq!(read.next_offset, bound);
+        assert_eq!(disk.count(DiskOp::Read) - before, reads);
+    }
 }
 
 #[test]

@@ -297,7 +297,7 @@ async fn read_batches(
         if max_bytes > range.max_bytes {
             gateway.responses.wait_for(&context.memory, max_bytes).await;
         }
-        let mut read = match reader.read_cached(offset, max_bytes, bound, false)? {
+        let read = match reader.read_cached(offset, max_bytes, bound, false)? {
             Some(read) => read,
             None => {
                 let read =
@@ -308,10 +308,6 @@ async fn read_batches(
         if let Some(bytes) = read.too_large_bytes.filter(|_| range.at_least_one) {
             max_bytes = bytes;
             continue;
-        }
-        // The buffer also holds the bytes that were read after the records, for which the budget is not charged.
-        if read.records.len() < max_bytes / 2 && read.next_offset < view.log_end_offset() {
-            read.records = Bytes::copy_from_slice(&read.records);
         }
         return Ok((read, None));
     }
