@@ -19,6 +19,7 @@ pub struct PreparedBatch {
     head: [u8; HEADER_BYTES],
     body: Bytes,
     max_timestamp_delta: i32,
+    pub(crate) inspected_bytes: u32,
 }
 
 impl PreparedBatch {
@@ -47,6 +48,7 @@ impl PreparedBatch {
             header,
             body,
             max_timestamp_delta,
+            inspected_bytes: 0,
         }
     }
 
@@ -68,6 +70,11 @@ impl PreparedBatch {
     /// The batch's size in bytes, header included.
     pub fn size_bytes(&self) -> usize {
         HEADER_BYTES + self.body.len()
+    }
+
+    /// The decompressed size of the records that [`validate`](crate::validate) has read; 0 for a trusted batch.
+    pub fn inspected_bytes(&self) -> usize {
+        self.inspected_bytes as usize
     }
 
     /// The offset of the first record that has the batch's max timestamp, where the batch was

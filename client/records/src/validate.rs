@@ -180,13 +180,10 @@ pub fn validate(batch: Bytes, rules: &ValidationRules) -> Result<PreparedBatch, 
         ids = schema_ids::collect(&payload, sides)?;
         Ok::<_, ValidationError>((payload, findings))
     };
-    let (mut prepared, max_timestamp) = match rules.target {
+    let (mut prepared, findings) = match rules.target {
         TargetCompression::Codec(target) if target.compression != source => {
             let (payload, findings) = inspect_whole()?;
-            (
-                recompress(header, payload, target, findings)?,
-                findings.max_timestamp,
-            )
+            (recompress(header, payload, target, findings)?, findings)
         }
         _ => {
             let findings = match sides {
@@ -194,16 +191,14 @@ pub fn validate(batch: Bytes, rules: &ValidationRules) -> Result<PreparedBatch, 
                 _ => inspect_whole()?.1,
             };
             let delta = findings.max_timestamp_delta;
-            (
-                PreparedBatch::from_parts(header, body, delta),
-                findings.max_timestamp,
-            )
+            (PreparedBatch::from_parts(header, body, delta), findings)
         }
     };
     prepared.schema_ids = ids;
+    prepared.inspected_bytes = u32::try_from(findings.size_bytes).unwrap_or(u32::MAX);
     match rules.timestamp_type {
         TimestampType::CreateTime => {
-            prepared.set_max_timestamp(TimestampType::CreateTime, max_timestamp);
+            prepared.set_max_timestamp(TimestampType::CreateTime, findings.max_timestamp);
         }
         TimestampType::LogAppendTime => prepared.set_log_append_time(rules.now_ms),
     }

@@ -54,6 +54,15 @@ fn validate_within(
     }
 }
 
+/// How many of Tokio's operations a result of [`validate_within`] has cost. A failure counts as the whole limit.
+fn operations(result: Option<&Result<PreparedBatch, ValidationError>>, max_bytes: usize) -> usize {
+    let bytes = match result {
+        Some(Ok(batch)) => batch.inspected_bytes().max(batch.size_bytes()),
+        Some(Err(_)) | None => max_bytes,
+    };
+    bytes.div_ceil(OPERATION_BYTES)
+}
+
 impl ProduceCost {
     /// Validates a batch without blocking the connection's thread for long.
     pub(super) async fn validate(
@@ -82,10 +91,11 @@ impl ProduceCost {
         }
         if !recompresses && records.len() <= MAX_INLINE_BYTES / 2 {
             let max_bytes = (records.len() * INLINE_RATIO).clamp(OPERATION_BYTES, MAX_INLINE_BYTES);
-            for _ in 0..max_bytes / OPERATION_BYTES {
+            let result = validate_within(records.clone(), rules, max_bytes);
+            for _ in 0..operations(result.as_ref(), max_bytes) {
                 tokio::task::coop::consume_budget().await;
             }
-            if let Some(result) = validate_within(records.clone(), rules, max_bytes) {
+            if let Some(result) = result {
                 return result;
             }
         }
@@ -121,5 +131,26 @@ impl ProduceCost {
         errors.truncate(MAX_RECORD_ERRORS.saturating_sub(self.record_errors).max(1));
         errors.shrink_to_fit();
         self.record_errors += errors.len();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use odeon_records::BatchBuilder;
+
+    use super::*;
+
+    #[test]
+    fn a_batch_costs_its_decompressed_size_or_else_the_limit() {
+        for (value_bytes, expected) in [(100, 1), (100_000, 4), (2 << 20, 32)] {
+            for codec in [Compression::Gzip, Compression::Lz4, Compression::Zstd] {
+                let mut builder = BatchBuilder::new().codec(codec);
+                let value = vec![0; value_bytes];
+                builder.push(1, None, Some(&value), &[]).unwrap();
+                let batch = builder.build().unwrap().into();
+                let result = validate_within(batch, ValidationRules::default(), 1 << 20);
+                assert_eq!(operations(result.as_ref(), 1 << 20), expected, "{codec:?}");
+            }
+        }
     }
 }

@@ -6,7 +6,7 @@ use odeon_model::ErrorCode;
 use super::{ValidationError, ValidationRules};
 use crate::compression::Scratch;
 use crate::header::NO_TIMESTAMP;
-use crate::walk::{MIN_RECORD_BYTES, RecordShape, SliceSource, WindowSource, walk};
+use crate::walk::{MIN_RECORD_BYTES, RecordShape, SliceSource, Source, WindowSource, walk};
 use crate::{BatchHeader, Compression, TimestampType};
 
 pub(super) const MAX_RECORD_ERRORS: usize = 1_000;
@@ -17,6 +17,8 @@ pub(super) struct Findings {
     pub(super) max_timestamp: i64,
     /// The first record that has it.
     pub(super) max_timestamp_delta: i32,
+    /// The decompressed size of the records.
+    pub(super) size_bytes: u64,
 }
 
 /// Walks over the records as they were sent.
@@ -32,13 +34,14 @@ pub(super) fn inspect_body(
         return inspect_slice(body, header, source, rules);
     };
     let mut inspector = Inspector::new(header, rules);
+    let mut records = WindowSource::new(window);
     walk(
-        &mut WindowSource::new(window),
+        &mut records,
         header.record_count as usize,
         &rules.limits,
         |index, shape| inspector.see(index, shape),
     )?;
-    inspector.finish()
+    inspector.finish(records.position())
 }
 
 /// Walks over records that came in the codec `source` and are not compressed now.
@@ -62,7 +65,7 @@ pub(super) fn inspect_slice(
         &limits,
         |index, shape| inspector.see(index, shape),
     )?;
-    inspector.finish()
+    inspector.finish(payload.len() as u64)
 }
 
 /// Judges one record after the other.
@@ -99,6 +102,7 @@ impl<'a> Inspector<'a> {
             found: Findings {
                 max_timestamp: NO_TIMESTAMP,
                 max_timestamp_delta: 0,
+                size_bytes: 0,
             },
             errors: Vec::new(),
             error_count: 0,
@@ -111,10 +115,8 @@ impl<'a> Inspector<'a> {
         let timestamp = self.base_timestamp.wrapping_add(shape.timestamp_delta);
         let in_range = timestamp >= self.earliest && timestamp <= self.latest;
         if timestamp > self.found.max_timestamp {
-            self.found = Findings {
-                max_timestamp: timestamp,
-                max_timestamp_delta: index as i32,
-            };
+            self.found.max_timestamp = timestamp;
+            self.found.max_timestamp_delta = index as i32;
         }
         if shape.offset_delta as usize != index
             || (self.rules.compacted && !shape.has_key)
@@ -177,9 +179,12 @@ impl<'a> Inspector<'a> {
         }
     }
 
-    fn finish(self) -> Result<Findings, ValidationError> {
+    fn finish(self, size_bytes: u64) -> Result<Findings, ValidationError> {
         let Some((index, message)) = self.errors.first() else {
-            return Ok(self.found);
+            return Ok(Findings {
+                size_bytes,
+                ..self.found
+            });
         };
         let error = if self.bad_timestamp {
             ErrorCode::InvalidTimestamp

@@ -61,6 +61,17 @@ fn a_good_batch_passes_as_it_is() {
 }
 
 #[test]
+fn a_validated_batch_reports_its_decompressed_size() {
+    let timestamps = [NOW; 1_000];
+    let expected = batch(&timestamps).len() - HEADER_BYTES;
+    for codec in Compression::ALL {
+        let sent = builder(&timestamps).codec(codec).build().unwrap();
+        let prepared = validate(sent.into(), &rules()).unwrap();
+        assert_eq!(prepared.inspected_bytes(), expected, "{codec:?}");
+    }
+}
+
+#[test]
 fn records_that_are_alike_are_each_refused_and_the_newest_is_found_among_them() {
     let refused = validate(batch(&[NOW + 7_200_000; 70]), &rules()).unwrap_err();
     assert!(refused.record_errors.iter().map(|(at, _)| *at).eq(0..70));
