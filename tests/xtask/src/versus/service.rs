@@ -166,6 +166,7 @@ impl Service<'_> {
                     .iter()
                     .filter(|(owner, _)| *owner != system.cluster());
                 let idle = Vec::from_iter(idle.flat_map(|(_, cluster)| cluster.pids()));
+                run::await_compilers(&idle);
                 let began = Instant::now();
                 let idle_before = cpu_s(&idle);
                 let mut sample = match row.neighbour {

@@ -17,7 +17,10 @@ use crate::versus::stats::{cpu_s, forget_peak, machine_s, peak_mb, threads_cpu_s
 const DELETION_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The threads whose share of the CPU time is reported: Java's JIT compilers, and Odeon's system thread.
-const WATCHED_THREADS: [&str; 2] = ["CompilerThre", "odeon-system"];
+const WATCHED_THREADS: [&str; 2] = [COMPILER_THREADS, "odeon-system"];
+const COMPILER_THREADS: &str = "CompilerThre";
+/// The longest wait for the compilers of idle brokers.
+const COMPILER_TIMEOUT: Duration = Duration::from_secs(20);
 
 type AtStart<'a> = &'a mut dyn FnMut() -> Result<()>;
 
@@ -63,6 +66,20 @@ pub(crate) fn program(package: &str) -> Result<PathBuf> {
     go.args(["build", "-buildvcs=false", "-o"]).arg(&program);
     sh::run(go.current_dir(sh::root().join("tests/bench").join(package)))?;
     Ok(program)
+}
+
+/// Waits until the JIT compilers of these processes are idle: they work through their queues after a load has ended.
+pub(super) fn await_compilers(pids: &[u32]) {
+    let began = Instant::now();
+    let mut before = 0.0;
+    while began.elapsed() < COMPILER_TIMEOUT {
+        let now = threads_cpu_s(pids, &[COMPILER_THREADS]);
+        if now - before < 0.025 {
+            return;
+        }
+        before = now;
+        sleep(Duration::from_millis(400));
+    }
 }
 
 impl Load<'_> {
