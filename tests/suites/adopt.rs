@@ -138,11 +138,11 @@ fn logs_that_no_topic_claims_are_set_aside_and_kept_until_they_are_taken_back() 
     assert_eq!(records(&node, "orders"), before);
     let ghosts = folders(&data, "-stray");
     assert_eq!(ghosts.len(), 1, "{ghosts:?}");
-    assert!(node.log().contains("ghost-0."), "it is said where it is");
     ok("topic delete orders", &["-b", &at], "");
     ok("topic create orders --partitions 1", &["-b", &at], "");
     ok("produce orders", &["-b", &at], "new\n");
     node.stop("TERM");
+    assert!(node.log().contains("ghost-0."), "it is said where it is");
     std::fs::remove_dir_all(data.join("orders-0")).unwrap();
     copy(&node.home().join("kept"), &data.join("orders-0"));
     node.start_again();

@@ -41,8 +41,12 @@ async fn at(bootstrap: &str) -> Client {
 }
 
 async fn create(client: &Client, topic: &str, replicas: i16) {
+    create_with(client, topic, 3, replicas).await;
+}
+
+async fn create_with(client: &Client, topic: &str, partitions: i32, replicas: i16) {
     let new = NewTopic {
-        partitions: Some(3),
+        partitions: Some(partitions),
         replication_factor: Some(replicas),
         ..NewTopic::named(topic)
     };
@@ -107,6 +111,53 @@ fn three_processes_elect_a_controller_and_outlive_the_kill_of_any_one() {
     for node in cluster.nodes() {
         assert!(!node.log().contains("panicked"), "{}", node.log());
     }
+}
+
+#[test]
+fn routine_events_of_many_partitions_are_logged_as_summaries() {
+    const PARTITIONS: i32 = 150;
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let mut cluster = ClusterProcess::start(3, &[]);
+    cluster.until_healthy();
+    runtime.block_on(async { create_with(&client(&cluster).await, "wide", PARTITIONS, 3).await });
+    cluster.node(2).kill();
+    runtime.block_on(async { produce(&client(&cluster).await, "wide", 0, "x").await });
+    cluster.node(2).start_again();
+    cluster.until_healthy();
+    // The node misses a deletion, so it finds stray logs.
+    cluster.node(2).stop("TERM");
+    runtime.block_on(async {
+        let deleted = client(&cluster)
+            .await
+            .admin()
+            .delete_topics(&["wide"])
+            .await;
+        assert!(deleted.expect("a response")[0].1.is_ok());
+    });
+    cluster.node(2).start_again();
+    runtime.block_on(async {
+        let client = client(&cluster).await;
+        create(&client, "last", 3).await;
+        for partition in 0..3 {
+            produce(&client, "last", partition, "x").await;
+        }
+    });
+    // A stop logs the pending summaries.
+    for id in [2, 1, 3] {
+        cluster.node(id).stop("TERM");
+    }
+    let logs: String = cluster.nodes().iter().map(|node| node.log()).collect();
+    let total = |message: &str| -> i32 {
+        let lines = logs.lines().filter(|line| line.contains(message));
+        let counts = lines.filter_map(|line| line.split_once(" count=")?.1.split_once(' '));
+        counts
+            .map(|(count, _)| count.parse::<i32>().expect("a count"))
+            .sum()
+    };
+    assert!(total("ISR change to add replicas") >= PARTITIONS, "{logs}");
+    assert_eq!(total("kept stray logs"), PARTITIONS, "{logs}");
+    let mentions = logs.lines().filter(|line| line.contains("wide"));
+    assert!(mentions.count() < 20, "{logs}");
 }
 
 #[test]
