@@ -3,8 +3,9 @@
 //! Messages are passed as bytes and in separate tasks, so that code cannot work here by accident and then fail between
 //! processes. Faults are set per direction: a request uses the link from caller to callee, and its reply uses the
 //! reverse link. Data calls use a second pair of links, which has the same faults but its own budget and size limit.
+//! As between processes, the data call after a failed one uses the first pair.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -102,6 +103,8 @@ struct Node {
     services: Services,
     /// Becomes true when this incarnation ends.
     down: watch::Sender<bool>,
+    /// The peers and services whose last call on a data connection has failed or is still running.
+    unconnected: Mutex<HashSet<(NodeId, &'static str)>>,
     /// The subscribers to link events.
     listeners: Mutex<Vec<mpsc::UnboundedSender<LinkEvent>>>,
 }
@@ -166,6 +169,7 @@ impl LocalNetwork {
             incarnation,
             services: Services::default(),
             down: watch::Sender::new(false),
+            unconnected: Mutex::default(),
             listeners: Mutex::default(),
         });
         let earlier = self.inner.lock().nodes.insert(id, Arc::clone(&node));

@@ -1,7 +1,8 @@
 //! Finds ranges of a segment's file for zero-copy sends.
 //!
-//! Copying records through this process costs up to three times as much. A part consists of whole batches, of which
-//! only the headers are parsed. They must be in the page cache, so that the send does not wait for the disk.
+//! Copying records through this process costs up to three times as much. A part consists of whole batches of one
+//! leader epoch, of which only the headers are parsed. They must be in the page cache, so that the send does not wait
+//! for the disk.
 
 use std::io;
 use std::ops::Range;
@@ -9,7 +10,7 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
 use odeon_kernel::disk::DiskFile;
-use odeon_model::Offset;
+use odeon_model::{LeaderEpoch, Offset};
 use odeon_records::{BatchHeader, HEADER_BYTES};
 
 use crate::error::{At, Result};
@@ -90,8 +91,9 @@ impl LogReader {
                 return Ok(None);
             }
             let offsets = offset..upper_bound.min(self.view().log_end());
-            let (end, next_offset) = whole_batches(&*file, position..limit, offsets)
-                .at("reading", &segment.log.path())?;
+            let (end, next_offset) =
+                whole_batches(&*file, position..limit, offsets, self.epoch_at(offset))
+                    .at("reading", &segment.log.path())?;
             if end < position + PART_BYTES_MIN {
                 return Ok(None);
             }
@@ -113,6 +115,7 @@ fn whole_batches(
     file: &dyn DiskFile,
     places: Range<u64>,
     offsets: Range<Offset>,
+    epoch: Option<LeaderEpoch>,
 ) -> io::Result<(u64, Offset)> {
     let (mut end, mut next_offset) = (places.start, offsets.start);
     let mut before = (end, next_offset);
@@ -124,6 +127,7 @@ fn whole_batches(
         let behind = end + header.size_bytes() as u64;
         let fits = behind <= places.end
             && header.size_bytes() >= BATCH_BYTES_MIN
+            && epoch.is_none_or(|epoch| header.partition_leader_epoch == epoch)
             && header.base_offset >= next_offset
             && header.last_offset() < offsets.end;
         if !fits || !is_cached(file, end..behind)? {
@@ -214,8 +218,14 @@ mod tests {
             (50, 0),
         ] {
             file.warm = warm;
-            let found = whole_batches(&file, 0..all, 0..3).unwrap();
+            let found = whole_batches(&file, 0..all, 0..3, None).unwrap();
             assert_eq!(found, (one * batches, batches as Offset), "{warm}");
         }
+        file.warm = all;
+        for (batch, epoch) in [5_i32, 5, 6].into_iter().enumerate() {
+            file.bytes[batch * one as usize + 12..][..4].copy_from_slice(&epoch.to_be_bytes());
+        }
+        let found = whole_batches(&file, 0..all, 0..3, Some(5)).unwrap();
+        assert_eq!(found, (one * 2, 2), "a part ends with its epoch");
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odeon_kernel::clock::timeout;
+use odeon_kernel::locks::lock;
 use odeon_model::NodeId;
 use tokio::sync::oneshot;
 
@@ -90,7 +91,19 @@ impl Mesh for LocalMesh {
         request: Bytes,
         deadline: Duration,
     ) -> CallFuture {
-        self.call_on(Path::Data, to, service, request, deadline)
+        let mesh = self.clone();
+        Box::pin(async move {
+            let unconnected = &mesh.node.unconnected;
+            if lock(unconnected).remove(&(to, service)) {
+                return mesh.call(to, service, request, deadline).await;
+            }
+            lock(unconnected).insert((to, service));
+            let reply = mesh
+                .call_on(Path::Data, to, service, request, deadline)
+                .await?;
+            lock(unconnected).remove(&(to, service));
+            Ok(reply)
+        })
     }
 
     fn register_data(&self, name: &'static str, service: DataService) {

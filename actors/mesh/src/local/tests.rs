@@ -239,3 +239,29 @@ async fn typed_services_refuse_what_they_cannot_read() {
         "{large:?}"
     );
 }
+
+#[tokio::test]
+async fn a_fault_of_the_data_connections_fails_only_every_second_data_call() {
+    let bed = Bed::new(Cut::Silent);
+    let size = |_, _, limits: crate::ReplyLimits| async move {
+        Ok(vec![crate::Chunk::Memory(vec![0; limits.max_bytes].into())])
+    };
+    let service = crate::DataService::new(tokio::runtime::Handle::current(), size);
+    bed.mesh(2).register_data("data", service);
+    let call = async || {
+        let reply = bed
+            .mesh(1)
+            .call_data(2, "data", Bytes::new(), Duration::from_secs(1));
+        reply.await.map(|reply| reply.len())
+    };
+    assert_eq!(call().await, Ok(crate::MAX_DATA_BYTES));
+    let stalled = LinkFault {
+        cut: Some(Cut::Silent),
+        ..LinkFault::default()
+    };
+    bed.network.set_data_fault(2, 1, stalled);
+    assert_eq!(call().await, Err(MeshError::DeadlineExceeded));
+    assert_eq!(call().await, Ok(MAX_MESSAGE_BYTES));
+    bed.network.heal_all();
+    assert_eq!(call().await, Ok(crate::MAX_DATA_BYTES));
+}

@@ -12,8 +12,8 @@
 //! - An `acks=all` append is acknowledged only after the high watermark has passed it.
 //! - The high watermark never decreases, and does not advance while the ISR is below `min.insync.replicas`.
 //!
-//! Writes are batched through the mailbox: the first append sends `Flush` to the actor itself, so one write covers all
-//! appends queued until then. Likewise, one sync covers all writes made during the previous sync.
+//! Writes are batched through the mailbox: if more appends are queued, the first sends `Flush` to the actor itself, so
+//! one write covers them all. Likewise, one sync covers all writes made during the previous sync.
 
 mod actor;
 mod handle;

@@ -24,7 +24,7 @@ use super::host::Entry;
 pub(super) const ASK: &str = "actor-ask";
 const STATUS: &str = "actor-status";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// The largest encoded request or reply. It is a quarter of a link's byte budget, which replication also needs.
+/// The largest encoded request or reply. It is a quarter of a link's byte budget, which Raft also needs.
 pub(super) const MAX_BODY_BYTES: usize = 256 << 10;
 /// The most requests in flight from a node, and to a node. It is a quarter of a link's calls, which Raft also needs.
 pub(super) const MAX_NODE_REQUESTS: usize = 1_024;

@@ -197,6 +197,7 @@ impl Fetching {
         if !self.state.is_behind(key) || !self.is_throttled(key) {
             return;
         }
+        self.state.throttle();
         if let Some(wait) = self.arguments.quota.wait() {
             self.state.hold(key);
             self.later(myself, wait, FetcherMsg::Again(vec![key]));

@@ -20,6 +20,9 @@ const PIPELINED_AFTER_SLOW_SYNC: Duration = Duration::from_millis(100);
 const LARGE_BYTES: usize = MIN_REPLY_BYTES / 2;
 /// The size of responses is limited to what the connection has recently carried in this time, far within the timeout.
 const REPLY_TIME: Duration = Duration::from_millis(250);
+/// While followers hold parts of this many responses, as on a stalled disk, further responses have the smallest size.
+/// Each part keeps its whole response in memory.
+const MAX_LATE: usize = 16;
 
 /// When a follower in `fsync` mode reports the records that it has received. The next fetch waits for that report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +60,8 @@ pub(super) struct FetcherState<H> {
     high_watermarks: BTreeMap<Key, Offset>,
     /// The followers that have not reported since they received a part of the last response.
     awaited: BTreeSet<Key>,
+    /// The same for earlier responses, for which the next fetch did not wait. None is empty.
+    late: Vec<BTreeSet<Key>>,
     /// When [`Reporting::Pipelined`] ends, in monotonic time.
     pipelined_until: Duration,
     /// The most bytes of records that the next fetch requests.
@@ -78,6 +83,7 @@ impl<H> FetcherState<H> {
             is_reporting: false,
             high_watermarks: BTreeMap::new(),
             awaited: BTreeSet::new(),
+            late: Vec::new(),
             pipelined_until: Duration::ZERO,
             max_bytes: MIN_REPLY_BYTES,
         }
@@ -113,7 +119,7 @@ impl<H> FetcherState<H> {
         self.changed.insert(key);
         // If it were sent later, it would remove the new follower.
         self.forgotten.remove(&key);
-        self.awaited.remove(&key);
+        self.stop_awaiting(key);
     }
 
     pub(super) fn moved(&mut self, key: Key, at: Position) {
@@ -122,8 +128,21 @@ impl<H> FetcherState<H> {
         {
             *known = at;
             self.changed.insert(key);
-            self.awaited.remove(&key);
+            self.stop_awaiting(key);
         }
+    }
+
+    fn stop_awaiting(&mut self, key: Key) {
+        self.awaited.remove(&key);
+        self.late.retain_mut(|keys| {
+            keys.remove(&key);
+            !keys.is_empty()
+        });
+    }
+
+    /// Keeps the next response small, so that throttled followers receive no large bursts.
+    pub(super) fn throttle(&mut self) {
+        self.max_bytes = MIN_REPLY_BYTES;
     }
 
     /// Withholds a follower's position until [`Self::again`].
@@ -147,7 +166,7 @@ impl<H> FetcherState<H> {
             self.followed.remove(&key);
             self.high_watermarks.remove(&key);
             self.changed.remove(&key);
-            self.awaited.remove(&key);
+            self.stop_awaiting(key);
             self.forgotten.insert(key);
         }
     }
@@ -164,6 +183,9 @@ impl<H> FetcherState<H> {
     }
 
     pub(super) fn max_bytes(&self) -> usize {
+        if self.late.len() == MAX_LATE {
+            return MIN_REPLY_BYTES;
+        }
         self.max_bytes
     }
 
@@ -221,6 +243,9 @@ impl<H> FetcherState<H> {
     pub(super) fn overdue(&mut self, now: Duration, mut request_report: impl FnMut(&H)) {
         if self.is_awaiting() && now >= self.pipelined_until {
             self.pipelined_until = now + PIPELINED_AFTER_SLOW_SYNC;
+        }
+        if self.is_awaiting() && self.late.len() < MAX_LATE {
+            self.late.push(self.awaited.clone());
         }
         for key in std::mem::take(&mut self.awaited) {
             if let Some((follower, _)) = self.followed.get(&key) {

@@ -226,3 +226,18 @@ fn the_inbox_wakes_the_fetcher_once_for_the_awaited_positions_and_immediately_fo
         assert_eq!(inbox.take(awaited).len(), 1);
     }
 }
+
+#[test]
+fn responses_are_small_while_stalled_followers_hold_many() {
+    let mut state = FetcherState::new(1);
+    state.measured(MIN_REPLY_BYTES, Duration::ZERO);
+    for partition in 0..16 {
+        assert_eq!(state.max_bytes(), MAX_REPLY_BYTES);
+        state.follow((Uuid::ONE, partition), (), at(0, -1));
+        state.awaits((Uuid::ONE, partition));
+        state.overdue(Duration::ZERO, |()| ());
+    }
+    assert_eq!(state.max_bytes(), MIN_REPLY_BYTES);
+    state.moved(ONE, at(1, 5));
+    assert_eq!(state.max_bytes(), MAX_REPLY_BYTES);
+}
