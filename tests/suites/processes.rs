@@ -114,6 +114,19 @@ fn three_processes_elect_a_controller_and_outlive_the_kill_of_any_one() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_node_grows_its_descriptor_table_before_it_needs_it() {
+    let node = odeon_tests::process::NodeProcess::start(&[]);
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("a status");
+    let size = status.lines().find_map(|line| line.strip_prefix("FDSize:"));
+    let size: usize = size.expect("a size").trim().parse().expect("a number");
+    assert!(
+        size >= odeon_kernel::system::descriptor_limit().min(1 << 16),
+        "{size}"
+    );
+}
+
+#[test]
 fn routine_events_of_many_partitions_are_logged_as_summaries() {
     const PARTITIONS: i32 = 150;
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
