@@ -34,7 +34,7 @@ const TELLING: &[&str] = &[
     "no longer the active controller",
     "fenced brokers",
     "a broker's process has exited",
-    "requesting an ISR change",
+    "leader is requesting an ISR change",
     "registered",
     "follower failed to append",
     "panicked",
@@ -114,6 +114,9 @@ fn a_cluster_under_full_load_elects_and_fences_nobody() {
         assert!(begun.elapsed() < Duration::from_secs(60), "nothing is read");
         sleep(Duration::from_millis(50));
     }
+    // The summary of ISR changes at info level is delayed.
+    let logger = "odeon_actors_partition::partition::leader::actor::insync";
+    cluster.says(&["cluster", "log-level", "debug", "--logger", logger]);
     let before = standing(&runtime, &cluster);
     let (begun, mut told) = (Instant::now(), Instant::now());
     let mut blocked = 0;

@@ -170,7 +170,9 @@ impl Plan {
             ..NewTopic::named("marked")
         };
         client.admin().create_topics(&[topic], false).await.unwrap();
-        round_trip(&client, "marked", &[RECORD.repeat(10_000).into_bytes()]).await;
+        // The first fetch uses the link, and the later ones a data connection.
+        let records = vec![RECORD.repeat(10_000).into_bytes(); 3];
+        round_trip(&client, "marked", &records).await;
     }
 
     /// Returns whether `text` crossed a link, after checking that the recorders saw enough bytes for the record.

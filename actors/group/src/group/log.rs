@@ -30,11 +30,17 @@ pub(crate) async fn load(
         skipped,
         ..
     } = replayed;
+    if skipped > 0 {
+        tracing::warn!(
+            partition,
+            skipped,
+            "group coordinator skipped unknown or invalid records in __consumer_offsets"
+        );
+    }
     tracing::debug!(
         partition,
         groups = groups.len(),
         records,
-        skipped,
         "group coordinator loaded a partition of __consumer_offsets"
     );
     Ok(groups)

@@ -141,6 +141,7 @@ impl Steps<'_> {
         }
 
         sleep(IDLE);
+        service::await_compilers(&pids);
         let before = cpu_s(&pids);
         sleep(IDLE);
         column.add(
@@ -150,7 +151,12 @@ impl Steps<'_> {
         let memory_mb = resident_mb(&pids);
         let replicas = f64::from(self.arguments.partitions) * NODES as f64;
         column.add("Idle memory, MB", Ok(memory_mb));
-        column.add(REPLICA_MEMORY, Ok((memory_mb - empty_mb) * 1e3 / replicas));
+        let replica_kb = match column.system {
+            // The growth of Java's resident memory is mostly garbage.
+            System::Kafka => Err("unknown".to_owned()),
+            _ => Ok((memory_mb - empty_mb) * 1e3 / replicas),
+        };
+        column.add(REPLICA_MEMORY, replica_kb);
         self.move_logs(&log("creation"))?;
 
         self.nodes.kill(KILLED_NODE);

@@ -20,8 +20,8 @@ mod run;
 use report::Measured;
 pub(super) use report::System;
 pub(super) use rows::{Row, named};
-pub(super) use run::program;
 use run::{Load, Sample};
+pub(super) use run::{await_compilers, program};
 
 /// How often each row is measured on each system, and for how many seconds, unless the command line says otherwise.
 pub(super) const ROUNDS: usize = 3;
@@ -166,7 +166,7 @@ impl Service<'_> {
                     .iter()
                     .filter(|(owner, _)| *owner != system.cluster());
                 let idle = Vec::from_iter(idle.flat_map(|(_, cluster)| cluster.pids()));
-                run::await_compilers(&idle);
+                await_compilers(&idle);
                 let began = Instant::now();
                 let idle_before = cpu_s(&idle);
                 let mut sample = match row.neighbour {

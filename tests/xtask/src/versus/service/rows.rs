@@ -141,7 +141,7 @@ const fn row(
 const fn beside(neighbour: Neighbour) -> Row {
     Row {
         neighbour: Some(neighbour),
-        ..row(1, FranzGo, 6, 1_000, &[P99])
+        ..row(1, FranzGo, 6, 1_000, &[P99, Cpu(0.5)])
     }
 }
 
@@ -158,15 +158,15 @@ use Goal::{Cpu, P99, Pause, Rate, SystemThread};
 /// Full speed comes last: it leaves the most behind.
 const ROWS: &[Row] = &[
     row(1, FranzGo, 6, 1_000, &[P99]),
-    row(1, FranzGo, 500, 10_000, &[P99]),
+    row(1, FranzGo, 500, 10_000, &[P99, Cpu(0.7)]),
     row(1, Librdkafka, 48, 10_000, &[P99, Cpu(0.7)]),
     row(1, Librdkafka, 500, 10_000, &[P99, Cpu(0.7)]),
     row(1, FranzGo, 48, 0, &[Cpu(1.0), SystemThread]),
     beside(Neighbour::Backfill),
     beside(Neighbour::ColdReader),
     beside(Neighbour::Deletion),
-    row(3, FranzGo, 24, 3_000, &[Cpu(0.3)]),
-    row(3, FranzGo, 48, 10_000, &[Cpu(0.45)]),
+    row(3, FranzGo, 24, 3_000, &[P99, Cpu(0.3)]),
+    row(3, FranzGo, 48, 10_000, &[P99, Cpu(0.45)]),
     row(3, FranzGo, 48, 0, &[Rate, Cpu(0.8), SystemThread]),
     failover(Librdkafka, 6, 1_000),
     failover(Librdkafka, 1, 100),

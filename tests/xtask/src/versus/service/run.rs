@@ -69,7 +69,7 @@ pub(crate) fn program(package: &str) -> Result<PathBuf> {
 }
 
 /// Waits until the JIT compilers of these processes are idle: they work through their queues after a load has ended.
-pub(super) fn await_compilers(pids: &[u32]) {
+pub(crate) fn await_compilers(pids: &[u32]) {
     let began = Instant::now();
     let mut before = 0.0;
     while began.elapsed() < COMPILER_TIMEOUT {

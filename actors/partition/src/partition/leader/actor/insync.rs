@@ -110,19 +110,16 @@ impl Leading {
     fn log_isr_change(&self, wanted: &WantedIsr) {
         let (partition, isr) = (self.arguments.log.partition(), self.decide.isr());
         let new: Vec<NodeId> = wanted.isr.iter().map(|(id, _)| *id).collect();
-        if !wanted.lost.is_empty() {
-            tracing::warn!(
-                %partition,
-                ?isr,
-                wanted = ?new,
-                lost = ?wanted.lost,
-                "leader is requesting an ISR change to remove replicas that lost records, or are corrupt or full"
-            );
-            return;
-        }
-        tracing::debug!(%partition, ?isr, wanted = ?wanted.isr, "leader is requesting an ISR change");
-        let event = if isr.iter().all(|id| new.contains(id)) {
-            Event::Info("leaders are requesting an ISR change to add replicas")
+        let lost = &wanted.lost;
+        tracing::debug!(%partition, ?isr, wanted = ?wanted.isr, ?lost, "leader is requesting an ISR change");
+        let event = if !wanted.lost.is_empty() {
+            Event::Warn(
+                "leaders are requesting an ISR change to remove incomplete, corrupt or full replicas",
+            )
+        } else if isr.iter().all(|id| new.contains(id)) {
+            Event::Info(
+                "leaders are requesting an ISR change to add replicas, or to confirm the ISR",
+            )
         } else {
             Event::Info("leaders are requesting an ISR change to remove lagging replicas")
         };
