@@ -29,10 +29,13 @@ use connection::Connection;
 /// The most connections that a node serves for one peer. A further one replaces the oldest, which the peer may have
 /// abandoned without this node noticing.
 const MAX_SERVED: usize = 8;
-/// The backoff between dials, until a call succeeds on a connection.
-const REDIAL: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
-/// The number of such dials after which a warning is logged. A starting peer rejects the first ones.
-const WARN_AFTER: u32 = 8;
+/// The backoff between dials, until a connection is stable.
+const REDIAL: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
+/// A connection is stable if a call succeeds at this age. Earlier calls prove little: a network with a wrong MTU
+/// carries small replies and loses large ones.
+const STABLE_AFTER: Duration = Duration::from_secs(30);
+/// The number of dials without a stable connection after which a warning is logged. A starting peer rejects some.
+const WARN_AFTER: u32 = 7;
 
 /// The data connections of one link.
 #[derive(Debug, Default)]
@@ -52,8 +55,18 @@ struct Outgoing {
     idle: Option<Connection>,
     /// The last dial, including the backoff before it.
     dial: Option<TaskGuard<()>>,
-    /// The number of dials since the last call that succeeded on a connection.
+    /// The number of dials since a connection was stable.
     failures: u32,
+    /// When the last connection was established, in monotonic time.
+    connected_at: Duration,
+}
+
+impl Outgoing {
+    fn note_success(&mut self, now: Duration) {
+        if now >= self.connected_at + STABLE_AFTER {
+            self.failures = 0;
+        }
+    }
 }
 
 impl Connections {
@@ -113,7 +126,7 @@ pub(super) async fn call(
     };
     link.data.outgoing(service, |outgoing| {
         outgoing.idle = Some(connection);
-        outgoing.failures = 0;
+        outgoing.note_success(inner.clock.monotonic());
     });
     gate::decode(reply)
 }
@@ -134,23 +147,26 @@ fn take(inner: &Arc<Inner>, link: &Arc<Link>, service: &'static str) -> Option<C
 /// Dials a connection on the current runtime, after a backoff for the earlier `failures`.
 async fn connect(inner: Arc<Inner>, link: Arc<Link>, service: &'static str, failures: u32) {
     let node = link.peer;
+    let address = || inner.peer(node).address.borrow().clone();
     if failures >= WARN_AFTER && inner.may_warn(&format!("data {node}")) {
         tracing::warn!(
             node,
-            "data connections to a cluster node keep failing; replication from it uses the slower control link"
+            address = address(),
+            "data connections to a cluster node keep failing, so replication from it stalls or uses the slower \
+             control link; check the firewall, the MTU and the certificates"
         );
     }
     if failures > 0 {
         inner.clock.sleep(REDIAL.delay(failures)).await;
     }
-    let address = inner.peer(node).address.borrow().clone();
-    if let Some(address) = address
+    if let Some(address) = address()
         && let Outcome::Linked(incarnation, _, wire, _) =
             dial(&inner, node, &address, Purpose::Data, || ()).await
         && incarnation == link.life
     {
         link.data.outgoing(service, |outgoing| {
-            outgoing.idle = Some(Connection::new(wire))
+            outgoing.idle = Some(Connection::new(wire));
+            outgoing.connected_at = inner.clock.monotonic();
         });
     }
 }
@@ -224,4 +240,22 @@ async fn respond(
         .map_err(MeshError::Refused)?;
     crate::check_size(chunks.iter().map(Chunk::size_bytes).sum(), limits.max_bytes)?;
     Ok(chunks)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_success_on_a_stable_connection_ends_the_backoff() {
+        let mut outgoing = Outgoing {
+            failures: 5,
+            connected_at: Duration::from_secs(100),
+            ..Outgoing::default()
+        };
+        outgoing.note_success(Duration::from_secs(129));
+        assert_eq!(outgoing.failures, 5);
+        outgoing.note_success(Duration::from_secs(130));
+        assert_eq!(outgoing.failures, 0);
+    }
 }
