@@ -8,7 +8,6 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use odeon_connect::Plugin;
-use odeon_kernel::system;
 
 mod acl;
 mod bench;
@@ -154,15 +153,6 @@ fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
     Cli::try_parse_from(spellings::translate(words)).map_err(spellings::without_value_tip)
 }
 
-/// Makes space for 65,536 file descriptors, which takes 0.5 MB of kernel memory. Call it before any thread is started.
-/// Linux doubles the table on demand, and each doubling blocks the threads that open a file for 10 ms or more.
-fn grow_descriptor_table() {
-    system::raise_descriptor_limit();
-    let last = system::descriptor_limit().min(1 << 16) as i32 - 1;
-    // After a failure, the table still grows on demand.
-    let _ = rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), last);
-}
-
 fn run_command(plugins: Vec<Plugin>) -> ExitCode {
     let cli = match parse(std::env::args_os().collect()) {
         Ok(cli) => cli,
@@ -175,7 +165,7 @@ fn run_command(plugins: Vec<Plugin>) -> ExitCode {
     let command = cli.command.unwrap_or(Command::Start(cli.start));
     let is_node = matches!(command, Command::Start(_) | Command::Connect(_));
     if is_node {
-        grow_descriptor_table();
+        odeon_kernel::system::grow_descriptor_table();
     }
     if let Err(failure) = logging::start(is_node) {
         return failure.report();

@@ -91,6 +91,15 @@ pub fn raise_descriptor_limit() {
     }
 }
 
+/// Makes space for 65,536 file descriptors, which takes 0.5 MB of kernel memory. Call it before any thread is started.
+/// Linux doubles the table on demand, and each doubling blocks the threads that open a file for 10 ms or more.
+pub fn grow_descriptor_table() {
+    raise_descriptor_limit();
+    let last = descriptor_limit().min(1 << 16) as i32 - 1;
+    // After a failure, the table still grows on demand.
+    let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), last);
+}
+
 /// How many files and sockets the process may have open.
 pub fn descriptor_limit() -> usize {
     let limit = getrlimit(Resource::Nofile).current;
