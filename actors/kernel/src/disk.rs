@@ -195,6 +195,10 @@ pub trait DiskFile: Send + Sync + Debug {
     fn reserved_bytes(&self) -> io::Result<u64> {
         Ok(0)
     }
+    /// Whether the file takes less space than its length, because it has holes or is compressed.
+    fn is_sparse(&self) -> io::Result<bool> {
+        Ok(false)
+    }
     /// Last modification, milliseconds since the Unix epoch.
     fn modified_ms(&self) -> io::Result<i64>;
     /// Sets the time of the last modification. A disk may ignore it.

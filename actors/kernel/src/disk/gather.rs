@@ -195,6 +195,9 @@ impl DiskFile for GatheredFile {
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
         self.file.allocate(offset, len)
     }
+    fn is_sparse(&self) -> io::Result<bool> {
+        self.file.is_sparse()
+    }
     fn reserved_bytes(&self) -> io::Result<u64> {
         self.file.reserved_bytes()
     }

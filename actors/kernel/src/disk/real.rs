@@ -263,6 +263,11 @@ impl DiskFile for RealFile {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    fn is_sparse(&self) -> io::Result<bool> {
+        let metadata = self.file.metadata()?;
+        Ok(metadata.blocks() * 512 < metadata.len())
+    }
+
     fn reserved_bytes(&self) -> io::Result<u64> {
         let metadata = self.file.metadata()?;
         Ok((metadata.blocks() * 512).saturating_sub(metadata.len()))

@@ -4,11 +4,13 @@
 //! inodes. A reserve therefore owns its space, as files named `.reserve-N`. Removing one frees blocks and an inode.
 //! The files hold no data, are never synced, and are recreated when they are missing.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, IoSlice};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use super::{OpenMode, SharedDisk};
+use crate::Rng;
 
 #[cfg(test)]
 mod tests;
@@ -26,6 +28,13 @@ pub fn is_out_of_space(error: &io::Error) -> bool {
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
     )
+}
+
+/// Returns content for a file that a file system can neither compress nor share with another file.
+fn noise(path: &Path, size_bytes: u64) -> Vec<u8> {
+    let rng = Rng::from_seed(BuildHasherDefault::<DefaultHasher>::default().hash_one(path));
+    let blocks = std::iter::repeat_with(|| rng.bytes16());
+    blocks.flatten().take(size_bytes as usize).collect()
 }
 
 /// The reserved space of one directory. All calls block.
@@ -96,23 +105,26 @@ impl SpaceReserve {
     }
 
     fn fill_file(&self, index: usize, size_bytes: u64) -> io::Result<()> {
-        let file = self.disk.open(&self.path(index), OpenMode::Create)?;
-        if file.len()? >= size_bytes {
-            return Ok(());
-        }
-        let filled = match file.allocate(0, size_bytes) {
-            Ok(()) => file.set_len(size_bytes),
-            Err(error) if is_out_of_space(&error) => Err(error),
-            // The file system cannot preallocate.
-            Err(_) => {
-                let bytes = vec![0xff; usize::try_from(size_bytes).unwrap_or(0)];
-                file.write_all_at(&[IoSlice::new(&bytes)], 0)
+        let path = self.path(index);
+        let file = self.disk.open(&path, OpenMode::Create)?;
+        let write = || file.write_all_at(&[IoSlice::new(&noise(&path, size_bytes))], 0);
+        if file.len()? < size_bytes {
+            let filled = match file.allocate(0, size_bytes) {
+                Ok(()) => file.set_len(size_bytes),
+                Err(error) if is_out_of_space(&error) => Err(error),
+                // The file system cannot preallocate.
+                Err(_) => write(),
+            };
+            if filled.is_err() {
+                file.set_len(0)?;
+                return filled;
             }
-        };
-        if filled.is_err() {
-            file.set_len(0)?;
         }
-        filled
+        // On ZFS, preallocation only checks the free space.
+        if file.is_sparse()? {
+            write()?;
+        }
+        Ok(())
     }
 
     /// Runs `operation`. While it fails with an error for which `is_full` holds, releases one file and runs it

@@ -32,7 +32,17 @@ impl DiskTree for RealTree {
     }
 }
 
+/// Whether `syncfs` reports failed writes in a kernel release such as `5.15.0-91-generic`. It does since Linux 5.8.
+fn syncfs_reports_errors(release: &str) -> bool {
+    let mut parts = release.split(|letter: char| !letter.is_ascii_digit());
+    let mut number = || parts.next()?.parse::<u32>().ok();
+    number().zip(number()) >= Some((5, 8))
+}
+
 pub(super) fn tree(path: &Path) -> io::Result<Option<Arc<dyn DiskTree>>> {
+    if !syncfs_reports_errors(&rustix::system::uname().release().to_string_lossy()) {
+        return Ok(None);
+    }
     for entry in std::fs::read_dir(path)? {
         let entry = entry?;
         if entry.file_type()?.is_symlink() && entry.path().is_dir() {
@@ -169,5 +179,15 @@ mod tests {
         let mut read = [0; 2];
         assert_eq!(read_cached_at(&file, &mut read, 1).unwrap(), Some(2));
         assert_eq!(&read, b"bc");
+    }
+
+    #[test]
+    fn syncfs_is_trusted_only_from_linux_5_8_on() {
+        for release in ["5.8.0", "5.10-rc1", "6.1.0-18-amd64", "10.0"] {
+            assert!(syncfs_reports_errors(release), "{release}");
+        }
+        for release in ["5.7.19", "4.18.0-553.el8_10.x86_64", "6", "", "unknown"] {
+            assert!(!syncfs_reports_errors(release), "{release}");
+        }
     }
 }

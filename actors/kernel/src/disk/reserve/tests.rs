@@ -37,3 +37,22 @@ fn an_operation_that_cannot_succeed_leaves_the_reserve_complete() {
     assert!(reserve.is_complete());
     assert_eq!(disk.space_bytes(Path::new("/")).unwrap().0, 0);
 }
+
+/// These are the files that preallocation leaves on ZFS.
+#[test]
+fn sparse_files_are_filled_with_blocks_that_all_differ() {
+    let dir = tempfile::tempdir().unwrap();
+    let disk: SharedDisk = Arc::new(crate::RealDisk);
+    let reserve = SpaceReserve::new(disk.clone(), dir.path().to_owned());
+    for index in 0..FILES {
+        let file = disk.open(&reserve.path(index), OpenMode::Create).unwrap();
+        file.set_len(FILE_BYTES).unwrap();
+    }
+    assert!(reserve.fill());
+    let mut blocks = std::collections::HashSet::new();
+    for index in 0..FILES {
+        let content = disk.read(&reserve.path(index)).unwrap();
+        blocks.extend(content.chunks(512).map(<[u8]>::to_vec));
+    }
+    assert_eq!(blocks.len() as u64 * 512, SpaceReserve::MAX_BYTES);
+}
