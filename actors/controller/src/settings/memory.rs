@@ -25,6 +25,14 @@ pub fn usable_memory_bytes() -> u64 {
     *USABLE
 }
 
+/// The files that have a cgroup's limits, each with the text before the number.
+const CGROUP_V2: [(&str, &str); 2] = [("memory.max", ""), ("memory.high", "")];
+/// Only `memory.stat` has the limit of an ancestor that a container cannot see, such as that of an ECS task.
+const CGROUP_V1: [(&str, &str); 2] = [
+    ("memory.limit_in_bytes", ""),
+    ("memory.stat", "hierarchical_memory_limit "),
+];
+
 /// A missing file sets no limit, and neither does `max` or `unlimited`.
 fn smallest_limit(read: &dyn Fn(&Path) -> Option<String>) -> u64 {
     let number = |path: &Path, key: &str| -> Option<u64> {
@@ -40,18 +48,16 @@ fn smallest_limit(read: &dyn Fn(&Path) -> Option<String>) -> u64 {
     let groups = read(Path::new("/proc/self/cgroup"));
     for line in groups.iter().flat_map(|text| text.lines()) {
         let (mount, files, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-            [_, "", group] => ("/sys/fs/cgroup", &["memory.max", "memory.high"][..], group),
-            [_, "memory", group] => (
-                "/sys/fs/cgroup/memory",
-                &["memory.limit_in_bytes"][..],
-                group,
-            ),
+            [_, "", group] => ("/sys/fs/cgroup", CGROUP_V2, group),
+            [_, controllers, group] if controllers.split(',').any(|one| one == "memory") => {
+                ("/sys/fs/cgroup/memory", CGROUP_V1, group)
+            }
             _ => continue,
         };
         // The last ancestor is the mount point, where a container finds its own group.
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
             let folder = Path::new(mount).join(group);
-            limits.extend(files.iter().map(|file| number(&folder.join(file), "")));
+            limits.extend(files.map(|(file, key)| number(&folder.join(file), key)));
         }
     }
     limits.into_iter().flatten().min().unwrap_or(u64::MAX)
@@ -72,6 +78,11 @@ mod tests {
             ("/sys/fs/cgroup/memory.max", "6000\n", 6000),
             ("/sys/fs/cgroup/pod/node/memory.high", "5000\n", 5000),
             ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "50\n", 50),
+            (
+                "/sys/fs/cgroup/memory/memory.stat",
+                "rss 1\nhierarchical_memory_limit 45\n",
+                45,
+            ),
             ("/proc/self/limits", "Max data size  40  unlimited", 40),
         ] {
             files.push((path, text));
