@@ -15,7 +15,7 @@ pub struct Limit(Arc<Counters>);
 struct Counters {
     used: AtomicU64,
     max: AtomicU64,
-    /// The part of `used` that this maximum did not admit: it was loaded, or it existed when the maximum was set.
+    /// The lowest use since state was last loaded or the maximum was changed.
     inherited: AtomicU64,
 }
 
@@ -60,8 +60,18 @@ impl Limit {
     /// Whether something that exists may grow, as a group does by a member. The use may exceed the maximum by
     /// half, or inherited state by half if that is larger.
     pub fn admits_growth(&self) -> bool {
-        let base = self.max().max(self.0.inherited.load(Relaxed));
+        let base = self.base();
         self.used() < base.saturating_add(base / 2)
+    }
+
+    /// Whether something may regain what it had, as a group does when a member restarts. This has another half to
+    /// itself, which growth cannot take.
+    pub fn admits_return(&self) -> bool {
+        self.used() < self.base().saturating_mul(2)
+    }
+
+    fn base(&self) -> u64 {
+        self.max().max(self.0.inherited.load(Relaxed))
     }
 
     /// Returns a charge of zero.
@@ -98,11 +108,11 @@ impl Charge {
         }
     }
 
-    /// As [`Charge::set`], for state that is loaded from a log. It does not take the headroom for growth.
+    /// As [`Charge::set`], for state that is loaded from a log. The headroom for growth then starts above
+    /// all that the node has, because a failover adds to the state that is already there.
     pub fn set_loaded(&mut self, amount: u64) {
-        let growth = amount.saturating_sub(self.amount);
-        self.limit.0.inherited.fetch_add(growth, Relaxed);
         self.set(amount);
+        self.limit.0.inherited.store(self.limit.used(), Relaxed);
     }
 }
 
@@ -145,5 +155,23 @@ mod tests {
         charge.set(0);
         charge.set(15);
         assert!(!limit.admits_growth());
+    }
+
+    #[test]
+    fn a_failover_of_any_size_leaves_headroom_until_its_state_moves_back() {
+        for (own, moved) in [(100, 50), (99, 100), (149, 1), (60, 500)] {
+            let limit = Limit::new(100);
+            let (mut first, mut second) = (limit.charge(), limit.charge());
+            first.set(own);
+            second.set_loaded(moved);
+            first.set(own + 49);
+            assert!(limit.admits_growth() && !limit.admits_new());
+            first.set(100);
+            drop(second);
+            first.set(150);
+            assert!(!limit.admits_growth() && limit.admits_return());
+            first.set(200);
+            assert!(!limit.admits_return());
+        }
     }
 }

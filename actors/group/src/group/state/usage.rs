@@ -18,6 +18,8 @@ pub(super) struct Usage {
     records: Footprint,
     /// The number and the memory of the classic members, which have no records of their own. `None` after a JoinGroup.
     classic: Option<(usize, u64)>,
+    /// The most members that the group has had while the limit admitted growth.
+    peak_members: usize,
     charge: Charge,
 }
 
@@ -26,6 +28,7 @@ impl Usage {
         Self {
             records: Footprint::default(),
             classic: None,
+            peak_members: 0,
             charge: limit.charge(),
         }
     }
@@ -40,7 +43,18 @@ impl Group {
     pub(super) fn charge(&mut self, records: &[CoordinatorRecord]) {
         self.usage.records.note_all(records);
         let bytes = self.estimate_bytes();
+        if self.usage.charge.limit().admits_growth() {
+            self.note_peak();
+        }
         self.usage.charge.set(bytes);
+    }
+
+    fn charged_members(&self) -> usize {
+        self.classic.known_ids() + self.managed().map_or(0, |group| group.member_count())
+    }
+
+    fn note_peak(&mut self) {
+        self.usage.peak_members = self.usage.peak_members.max(self.charged_members());
     }
 
     fn estimate_bytes(&mut self) -> u64 {
@@ -68,7 +82,11 @@ impl Groups {
     /// As [`Self::admit_group`], for a request that also adds to an existing group.
     pub(super) fn admit_member(&self, id: &str) -> Result<(), ErrorCode> {
         self.admit_group(id)?;
-        let is_admitted = self.config.limit.admits_growth();
+        // One more than the peak, because a member that restarts may join before its predecessor has left.
+        let returns = |group: &Group| group.charged_members() <= group.usage.peak_members;
+        let limit = &self.config.limit;
+        let is_admitted = limit.admits_growth()
+            || (limit.admits_return() && self.groups.get(id).is_some_and(returns));
         is_admitted.then_some(()).ok_or(ErrorCode::PolicyViolation)
     }
 
@@ -77,6 +95,7 @@ impl Groups {
         if let Some(group) = self.groups.get_mut(id) {
             group.usage.records.note(key, value);
             let bytes = group.estimate_bytes();
+            group.note_peak();
             group.usage.charge.set_loaded(bytes);
         }
     }

@@ -76,3 +76,38 @@ fn groups_load_above_the_limit_with_the_same_estimate_and_still_take_members() {
         Err(ErrorCode::PolicyViolation)
     );
 }
+
+#[test]
+fn groups_that_fail_over_to_a_full_node_take_members() {
+    let (full, failed) = (&mut bench(30_000), &mut bench(30_000));
+    commit_as(failed, GROUP).unwrap();
+    for bench in [&mut *full, &mut *failed] {
+        assert!((0..100).any(|number| commit_as(bench, &format!("g{number}")).is_err()));
+    }
+    failed.config.limit = full.config.limit.clone();
+    let mut moved = failed.reloaded();
+    for _ in 0..5 {
+        assert_eq!(
+            moved.join_now(new_style()).error,
+            ErrorCode::MemberIdRequired
+        );
+    }
+    assert_eq!(
+        commit_as(&mut moved, "new"),
+        Err(ErrorCode::PolicyViolation)
+    );
+}
+
+#[test]
+fn a_group_regains_its_members_after_another_has_taken_all_headroom() {
+    let bench = &mut bench(100_000);
+    commit_as(bench, GROUP).unwrap();
+    for member in bench.stable_group(3) {
+        assert_eq!(bench.leave(&member, None), ErrorCode::None);
+    }
+    let mut other = bench.config.limit.charge();
+    other.set(150_000);
+    let errors = (0..100).map(|_| bench.join_now(new_style()).error);
+    let admitted = errors.take_while(|code| *code == ErrorCode::MemberIdRequired);
+    assert_eq!(admitted.count(), 4);
+}
