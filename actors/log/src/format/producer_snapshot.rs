@@ -23,8 +23,15 @@ const ENTRY_BYTES: usize = 46;
 pub(crate) fn encode(states: &ProducerStates) -> Vec<u8> {
     let mut entries: Vec<_> = states.iter().collect();
     entries.sort_unstable_by_key(|(id, _)| *id);
-    let mut body = vec![0; 4];
-    let mut count = 0u32;
+    let rows = entries
+        .iter()
+        .map(|(_, entry)| entry.batches().len().max(1));
+    let count: usize = rows.sum();
+    // One buffer of the exact size, because a single log may have all of the node's producers.
+    let mut file = Vec::with_capacity(HEAD_BYTES + count * ENTRY_BYTES);
+    file.extend_from_slice(&VERSION.to_be_bytes());
+    file.extend_from_slice(&[0; 4]);
+    file.extend_from_slice(&(count as u32).to_be_bytes());
     let none = BatchMeta {
         last_sequence: NO_SEQUENCE,
         last_offset: -1,
@@ -47,24 +54,20 @@ pub(crate) fn encode(states: &ProducerStates) -> Vec<u8> {
             } else {
                 batch.timestamp
             };
-            body.extend_from_slice(&id.to_be_bytes());
-            body.extend_from_slice(&entry.epoch.to_be_bytes());
-            body.extend_from_slice(&batch.last_sequence.to_be_bytes());
-            body.extend_from_slice(&batch.last_offset.to_be_bytes());
-            body.extend_from_slice(&batch.offset_delta.to_be_bytes());
-            body.extend_from_slice(&timestamp.to_be_bytes());
-            body.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
-            body.extend_from_slice(&entry.current_txn_first_offset.unwrap_or(-1).to_be_bytes());
-            count += 1;
+            file.extend_from_slice(&id.to_be_bytes());
+            file.extend_from_slice(&entry.epoch.to_be_bytes());
+            file.extend_from_slice(&batch.last_sequence.to_be_bytes());
+            file.extend_from_slice(&batch.last_offset.to_be_bytes());
+            file.extend_from_slice(&batch.offset_delta.to_be_bytes());
+            file.extend_from_slice(&timestamp.to_be_bytes());
+            file.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
+            file.extend_from_slice(&entry.current_txn_first_offset.unwrap_or(-1).to_be_bytes());
         }
     }
-    if let Some(place) = body.get_mut(..4) {
-        place.copy_from_slice(&count.to_be_bytes());
+    let crc = crc32c(file.get(6..).unwrap_or_default());
+    if let Some(place) = file.get_mut(2..6) {
+        place.copy_from_slice(&crc.to_be_bytes());
     }
-    let mut file = Vec::with_capacity(6 + body.len());
-    file.extend_from_slice(&VERSION.to_be_bytes());
-    file.extend_from_slice(&crc32c(&body).to_be_bytes());
-    file.extend_from_slice(&body);
     file
 }
 

@@ -15,6 +15,9 @@ use crate::format::txn_index::{AbortedTxn, TxnStep};
 pub(crate) const REMEMBERED_BATCHES: usize = 5;
 pub(crate) const NO_SEQUENCE: i32 = -1;
 pub(crate) const NO_EPOCH: ProducerEpoch = -1;
+const NOT_IDLE: i64 = i64::MAX;
+// The default of `odeon.limit.producers` depends on this size. The allocator would round a larger one up to 192 bytes.
+const _: () = assert!(size_of::<ProducerEntry>() <= 160);
 
 /// The metadata of one of a producer's latest batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -61,8 +64,8 @@ pub struct ProducerEntry {
     pub last_timestamp: i64,
     /// The first offset of its open transaction.
     pub current_txn_first_offset: Option<Offset>,
-    /// A time at or after its last batch, in milliseconds; `None` until the next expiry check.
-    idle_since: Option<i64>,
+    /// A time at or after its last batch, in milliseconds; [`NOT_IDLE`] until the next expiry check.
+    idle_since: i64,
     batches: [BatchMeta; REMEMBERED_BATCHES],
     count: u8,
 }
@@ -74,7 +77,7 @@ impl Default for ProducerEntry {
             coordinator_epoch: -1,
             last_timestamp: -1,
             current_txn_first_offset: None,
-            idle_since: None,
+            idle_since: NOT_IDLE,
             batches: Default::default(),
             count: 0,
         }
@@ -104,6 +107,10 @@ impl ProducerEntry {
     /// Whether a transaction of this epoch is open.
     pub fn is_in_transaction(&self, epoch: ProducerEpoch) -> bool {
         self.current_txn_first_offset.is_some() && self.epoch == epoch
+    }
+
+    fn idle_since(&self) -> Option<i64> {
+        (self.idle_since != NOT_IDLE).then_some(self.idle_since)
     }
 
     pub(crate) fn push(&mut self, epoch: ProducerEpoch, batch: BatchMeta) {
@@ -284,7 +291,7 @@ impl ProducerStates {
     /// Applies a data batch without checking it. Returns a step if the batch starts a transaction.
     pub(crate) fn apply(&mut self, header: &BatchHeader) -> Option<TxnStep> {
         let entry = self.entry_mut(header.producer_id);
-        entry.idle_since = None;
+        entry.idle_since = NOT_IDLE;
         if header.base_sequence >= 0 {
             entry.push(header.producer_epoch, BatchMeta::of(header));
         } else {
@@ -308,7 +315,7 @@ impl ProducerStates {
         let (producer_id, last_offset) = (header.producer_id, header.base_offset);
         let entry = self.entry_mut(producer_id);
         entry.raise_epoch(header.producer_epoch);
-        entry.idle_since = None;
+        entry.idle_since = NOT_IDLE;
         entry.coordinator_epoch = coordinator_epoch;
         entry.last_timestamp = header.max_timestamp;
         let first_offset = entry.current_txn_first_offset.take()?;
@@ -334,9 +341,11 @@ impl ProducerStates {
     pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
         let before = self.producers.len();
         self.producers.retain(|_, entry| {
-            let since = *entry.idle_since.get_or_insert(now_ms);
+            let since = entry.idle_since().unwrap_or(now_ms);
+            entry.idle_since = since;
             entry.current_txn_first_offset.is_some() || now_ms.saturating_sub(since) < expiration_ms
         });
+        self.producers.shrink_to(2 * self.producers.len());
         before - self.producers.len()
     }
 
@@ -348,7 +357,7 @@ impl ProducerStates {
             let batch_ms = last.map(|batch| time_of(batch.last_offset).unwrap_or(now_ms));
             let marker_ms = (entry.coordinator_epoch >= 0).then_some(entry.last_timestamp);
             let last_ms = batch_ms.max(marker_ms).unwrap_or(now_ms);
-            entry.idle_since = Some(last_ms.min(entry.idle_since.unwrap_or(now_ms)));
+            entry.idle_since = last_ms.min(entry.idle_since().unwrap_or(now_ms));
         }
     }
 
@@ -356,7 +365,7 @@ impl ProducerStates {
     pub(crate) fn needs_expiry(&self, now_ms: i64, expiration_ms: i64) -> bool {
         let is_due = |since| now_ms.saturating_sub(since) >= expiration_ms;
         let mut entries = self.producers.values();
-        entries.any(|entry| entry.idle_since.is_none_or(is_due))
+        entries.any(|entry| entry.idle_since().is_none_or(is_due))
     }
 
     /// The first offsets of the open transactions, in no order.

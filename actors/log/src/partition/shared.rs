@@ -10,7 +10,7 @@ use odeon_kernel::disk::DiskFile;
 use odeon_kernel::locks::{lock, read, write};
 use odeon_kernel::{Charge, SharedClock};
 use odeon_model::{LeaderEpoch, Offset, ProducerId, TopicPartition, Uuid};
-use odeon_records::PreparedBatch;
+use odeon_records::{BatchHeader, PreparedBatch};
 
 use crate::config::LogConfig;
 use crate::error::{At, LogError, Result};
@@ -139,11 +139,14 @@ impl Core {
         self.producer_charge.set(self.producers.len() as u64);
     }
 
-    /// Whether the producer is known, or the node's limit admits it.
-    pub(crate) fn admits_producer(&self, id: ProducerId) -> bool {
+    /// Whether a batch's producer is known, or the node's limit admits it. A transactional one already exists at its
+    /// coordinator.
+    pub(crate) fn admits_producer(&self, header: &BatchHeader) -> bool {
+        let limit = self.producer_charge.limit();
         self.producers.len() < GUARANTEED_PRODUCERS
-            || self.producers.get(id).is_some()
-            || self.producer_charge.limit().admits_new()
+            || self.producers.get(header.producer_id).is_some()
+            || limit.admits_new()
+            || (header.is_transactional() && limit.admits_growth())
     }
 
     /// Hands all unsynced work to a new sync. Returns its ticket and the work.

@@ -149,7 +149,7 @@ impl LogWriter {
             return Ok(original);
         }
         let is_client = matches!(origin, Origin::Client | Origin::Verified);
-        if is_client && header.has_producer_id() && !core.admits_producer(header.producer_id) {
+        if is_client && header.has_producer_id() && !core.admits_producer(&header) {
             return Err(LogError::TooManyProducers {
                 partition: self.shared.partition.clone(),
                 max: core.producer_charge.limit().max(),

@@ -114,3 +114,24 @@ fn append_to(path: &Path, more: &[u8]) {
     let bytes = std::fs::read(path).unwrap();
     std::fs::write(path, [&bytes, more].concat()).unwrap();
 }
+
+#[test]
+fn at_the_producer_limit_only_transactions_add_producers_and_only_by_half() {
+    let bed = Bed::simulated();
+    bed.manager().producer_limit().set_max(20);
+    let log = bed.create(LogConfig::default());
+    let mut writer = log.take_lease(lease(0)).unwrap();
+    let mut is_rejected = |batch| {
+        matches!(
+            writer.stage(batch, Origin::Verified),
+            Err(LogError::TooManyProducers { .. })
+        )
+    };
+    assert!(!(0..20).any(|id| is_rejected(data(id, 0, 0, 1))));
+    assert!(is_rejected(idempotent(0, 0, 1)));
+    assert_eq!(
+        (20..40).find(|id| is_rejected(data(*id, 0, 0, 1))),
+        Some(30)
+    );
+    assert!(!is_rejected(data(0, 0, 1, 1)));
+}
