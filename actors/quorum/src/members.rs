@@ -28,8 +28,10 @@ use crate::role::{self, CaughtUp, Metrics, QuorumRole, QuorumStatus};
 use crate::types::{Endpoint, Membership, ReplicaId};
 
 mod attend;
+mod failures;
 
 pub(crate) use attend::Attendant;
+use failures::JoinFailures;
 
 /// The timeout for committing a membership change.
 const CHANGE: Duration = Duration::from_secs(5);
@@ -89,6 +91,7 @@ struct Shared {
     caught_up: watch::Receiver<CaughtUp>,
     /// Held while a change is decided and committed.
     change: tokio::sync::Mutex<()>,
+    failures: Mutex<JoinFailures>,
 }
 
 impl Members {
@@ -112,6 +115,7 @@ impl Members {
                 role,
                 caught_up,
                 change,
+                failures: Mutex::default(),
             }),
         }
     }
@@ -153,6 +157,8 @@ impl Members {
         );
         // A leader that has lost contact with the majority is not reported as the leader.
         status.leader_id = shared.role.borrow().leader.unwrap_or(-1);
+        status.join_failures =
+            lock(&shared.failures).current(shared.own.node_id, shared.clock.monotonic());
         status
     }
 
@@ -213,11 +219,22 @@ impl Members {
             return self.not_leader();
         }
         let metrics = self.metrics();
-        match decide(&question, &metrics) {
+        let answer = match decide(&question, &metrics) {
             Ok(None) => Answer::Done,
             Ok(Some((change, retain))) => self.commit(change, retain).await,
             Err(error) => Answer::No(error),
+        };
+        if let Question::Follow { replica, .. } | Question::Join { replica } = question {
+            let failure = match &answer {
+                Answer::No(error) => Some(error.clone()),
+                _ => caught_up(&metrics, replica).err(),
+            };
+            if let Some(error) = failure {
+                let now = self.shared.clock.monotonic();
+                lock(&self.shared.failures).note(replica.node_id, error.to_string(), now);
+            }
         }
+        answer
     }
 
     /// Proposes a change and waits until it is committed.
@@ -328,6 +345,7 @@ fn caught_up(metrics: &Metrics, replica: ReplicaId) -> Result<(), MemberError> {
     if held.is_some_and(|held| held + MAX_LAG >= end) {
         return Ok(());
     }
-    let text = format!("{replica} has not caught up: it has entries up to {held:?} of {end}");
+    let held = held.unwrap_or(0);
+    let text = format!("{replica} has not caught up: it has entries up to {held} of {end}");
     Err(MemberError::NotNow(text))
 }

@@ -64,6 +64,9 @@ pub struct QuorumStatus {
     pub observers: Vec<ReplicaProgress>,
     /// The last entry covered by a snapshot on this node.
     pub snapshot_index: Option<u64>,
+    /// Why the recent attempts of nodes to join have failed, by node id. Only a leader knows those of other nodes.
+    #[serde(default)]
+    pub join_failures: BTreeMap<i32, String>,
 }
 
 pub(crate) fn is_leader_in(metrics: &Metrics, own: ReplicaId) -> bool {
@@ -227,5 +230,6 @@ pub(crate) fn status(
         voters: membership.voter_ids().map(progress).collect(),
         observers: membership.learner_ids().map(progress).collect(),
         snapshot_index: metrics.snapshot.map(|id| id.index),
+        join_failures: BTreeMap::new(),
     }
 }

@@ -16,6 +16,7 @@ use super::NodeError;
 use super::disk_watchdog::HungDirs;
 use super::probes::{linked_nodes, links};
 
+pub(super) mod joining;
 mod rejection;
 
 /// How long a problem lasts before it is logged. Starts and elections are usually faster.

@@ -275,6 +275,12 @@ fn monitors(
     }
     let watchdogs = super::disk_watchdog::start(&tree.handle, disk, &health.hung_dirs, system);
     let reporter = TaskGuard::spawn(health.clone().report(tree.status.clone()));
+    let node = &tree.handle;
+    let joining = super::health::joining::monitor(
+        node.quorum.clone(),
+        node.stalls.clone(),
+        node.clock.clone(),
+    );
     let locator = cluster.map(|mesh| Locator {
         config: tree.handle.config.clone(),
         mesh,
@@ -285,7 +291,7 @@ fn monitors(
     let locator = locator.map(|locator| TaskGuard::spawn(locator.run()));
     locator
         .into_iter()
-        .chain([reporter])
+        .chain([reporter, TaskGuard::spawn(joining)])
         .chain(watchdogs)
         .collect()
 }

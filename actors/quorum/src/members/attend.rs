@@ -7,7 +7,7 @@ use odeon_kernel::locks::lock;
 use odeon_kernel::watch;
 use openraft::{ChangeMembers, Instant};
 
-use super::{GONE, Members};
+use super::{GONE, MemberError, Members};
 use crate::network::{Answer, Question};
 use crate::role::{Metrics, QuorumStatus};
 use crate::types::ReplicaId;
@@ -44,8 +44,10 @@ impl Attendant {
         let clock = self.members.shared.clock.clone();
         loop {
             let step = async {
-                let pause = self.step().await;
-                clock.sleep(pause).await;
+                let result = self.step().await;
+                lock(&self.members.shared.failures).own =
+                    result.as_ref().err().map(ToString::to_string);
+                clock.sleep(result.unwrap_or(RETRY)).await;
             };
             tokio::select! {
                 biased;
@@ -55,8 +57,8 @@ impl Attendant {
         }
     }
 
-    /// Performs one check and returns the delay until the next.
-    async fn step(&mut self) -> Duration {
+    /// Performs one check and returns the delay until the next, or why the replica could not join.
+    async fn step(&mut self) -> Result<Duration, MemberError> {
         let metrics = self.members.metrics();
         self.tell(&metrics);
         let own = self.members.shared.own;
@@ -75,7 +77,7 @@ impl Attendant {
             if has_moved && let Answer::No(why) = self.members.answer(follow).await {
                 tracing::debug!(%why, "failed to record this node's new address; retrying");
             }
-            return IDLE;
+            return Ok(IDLE);
         }
         self.heard.clear();
         if members.voter_ids().any(|voter| voter == own) {
@@ -88,14 +90,16 @@ impl Attendant {
             let is_current = metrics.cluster_committed.is_some()
                 && metrics.last_applied >= metrics.cluster_committed;
             return if self.is_known && !is_current {
-                RETRY
+                Ok(RETRY)
             } else {
-                IDLE
+                Ok(IDLE)
             };
         }
         if !self.history_checked && members.voter_ids().next().is_some() {
-            let Answer::Status(leader) = self.members.ask(Question::Describe).await else {
-                return RETRY;
+            let leader = match self.members.ask(Question::Describe).await {
+                Answer::Status(leader) => leader,
+                Answer::No(why) => return Err(why),
+                Answer::Done => return Ok(RETRY),
             };
             if is_other_history(&metrics, self.stored_term, &leader) {
                 let text = format!(
@@ -105,27 +109,23 @@ impl Attendant {
                     self.members.shared.cluster_id
                 );
                 self.failed.send_replace(Some(text));
-                return IDLE;
+                return Ok(IDLE);
             }
             self.history_checked = true;
         }
         // Another directory id has this node's vote if the disk was lost, replaced or restored.
         let is_earlier = |voter: ReplicaId| voter.node_id == own.node_id;
         let joins = self.joins || members.voter_ids().any(is_earlier);
-        match self.members.ask(follow).await {
-            Answer::Done if !joins => IDLE,
-            Answer::Done => {
-                if let Answer::No(why) = self.members.ask(Question::Join { replica: own }).await {
-                    tracing::debug!(%why, "this node could not become a quorum voter yet; retrying");
-                }
-                RETRY
-            }
-            Answer::No(why) => {
-                self.history_checked = false;
-                tracing::debug!(%why, "this node could not become a quorum observer yet; retrying");
-                RETRY
-            }
-            Answer::Status(_) => RETRY,
+        if let Answer::No(why) = self.members.ask(follow).await {
+            self.history_checked = false;
+            return Err(why);
+        }
+        if !joins {
+            return Ok(IDLE);
+        }
+        match self.members.ask(Question::Join { replica: own }).await {
+            Answer::No(why) => Err(why),
+            Answer::Done | Answer::Status(_) => Ok(RETRY),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use odeon_kernel::clock::{Clock, SystemClock};
+use odeon_mesh::{Cut, LinkFault};
 use odeon_model::Uuid;
 
 use super::directory;
@@ -173,4 +174,23 @@ async fn the_last_voter_cannot_be_removed() {
         [(1, directory(1))]
     );
     quorum.shutdown().await;
+}
+
+#[tokio::test]
+async fn every_node_learns_of_one_that_requests_to_join_and_receives_nothing() {
+    let mut cluster = Cluster::start(|_| {}).await;
+    let leader = cluster.write("entry 0", &[]).await;
+    let lost = LinkFault {
+        cut: Some(Cut::Silent),
+        ..LinkFault::default()
+    };
+    cluster.network.set_fault(leader, 4, lost);
+    cluster.boot_as(4, directory(4), &[]).await;
+    for node in NODES {
+        let status = cluster
+            .described(node, |status| status.join_failures.contains_key(&4))
+            .await;
+        assert!(status.join_failures[&4].contains("has not caught up"));
+    }
+    cluster.stop().await;
 }
