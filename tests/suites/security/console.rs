@@ -238,7 +238,8 @@ async fn the_overview_and_the_trees_show_a_node_that_is_down_or_of_an_older_rele
     let overview = api
         .until("/overview", "/health/problems/0/kind", json!("node_down"))
         .await;
-    assert_eq!(overview["health"]["summary"], "Node 3 is down.");
+    let summary = overview["health"]["summary"].as_str().unwrap();
+    assert!(summary.starts_with("Node 3 is down."), "{summary}");
     assert_eq!(overview["nodes"][2]["state"], "down");
     let trees = api.get("/actors").await;
     assert_eq!(

@@ -55,7 +55,11 @@ impl Observations<'_> {
         }
         let down = self.down_nodes();
         if !down.is_empty() {
-            let message = format!("{} down.", subject("Node", &down));
+            let message = format!(
+                "{} down.{}",
+                subject("Node", &down),
+                self.quorum_margin(&down)
+            );
             problems.push(problem(ProblemKind::NodeDown, message, down.clone()));
         }
         for (node, dirs) in self.log_dirs {
@@ -72,8 +76,9 @@ impl Observations<'_> {
         behind.retain(|voter| !down.contains(voter));
         if !behind.is_empty() {
             let message = format!(
-                "{} not keeping up with the metadata log, so the quorum tolerates fewer failures.",
-                subject("Voter", &behind)
+                "{} not keeping up with the metadata log.{}",
+                subject("Voter", &behind),
+                self.quorum_margin(&behind)
             );
             problems.push(problem(ProblemKind::VoterBehind, message, behind));
         }
@@ -98,6 +103,28 @@ impl Observations<'_> {
             nodes.remove(&live.broker.id);
         }
         nodes.into_iter().collect()
+    }
+
+    /// If one of `nodes` is a failed voter, returns a sentence to append on how many more may fail.
+    fn quorum_margin(&self, nodes: &[NodeId]) -> String {
+        let Some(quorum) = self.quorum.filter(|_| self.has_controller) else {
+            return String::new();
+        };
+        let suspects = [self.down_nodes(), self.voters_behind()].concat();
+        let mut failed: Vec<NodeId> = quorum.voters.iter().map(|one| one.node).collect();
+        failed.retain(|id| *id != quorum.leader && suspects.contains(id));
+        if !nodes.iter().any(|id| failed.contains(id)) {
+            return String::new();
+        }
+        let all = quorum.voters.len();
+        let working = all - failed.len();
+        let margin = match working.saturating_sub(all / 2 + 1) {
+            1 => "1 more failure".to_owned(),
+            count => format!("{count} more failures"),
+        };
+        format!(
+            " The metadata quorum has {working} of its {all} voters, so the cluster survives {margin} of a voter."
+        )
     }
 
     fn voters_behind(&self) -> Vec<NodeId> {

@@ -186,6 +186,48 @@ fn a_voter_that_has_stopped_fetching_is_behind_although_it_has_the_whole_log() {
 }
 
 #[test]
+fn a_failed_voter_is_reported_with_the_failures_that_the_cluster_still_survives() {
+    let mut facts = Facts::new(&[]);
+    facts.brokers[2].fenced = true;
+    for (count, behind, expected) in [
+        (2, 0, "Node 3 is down."),
+        (
+            3,
+            3,
+            "2 of its 3 voters, so the cluster survives 0 more failures of a voter.",
+        ),
+        (4, 0, "survives 0 more failures of a voter."),
+        (5, 0, "survives 1 more failure of a voter."),
+        (
+            7,
+            7,
+            "5 of its 7 voters, so the cluster survives 1 more failure of a voter.",
+        ),
+    ] {
+        let voter = |node| QuorumReplica {
+            node,
+            log_end_offset: 7,
+            last_caught_up_ms: if node == behind { 0 } else { 60_000 },
+        };
+        let quorum = QuorumState {
+            leader: 1,
+            leader_epoch: 1,
+            high_watermark: 7,
+            voters: (1..=count).map(voter).collect(),
+            observers: Vec::new(),
+            addresses: Vec::new(),
+        };
+        let observations = Observations {
+            quorum: Some(&quorum),
+            last_fetch_ms: (1..=count).map(|node| (node, 60_000)).collect(),
+            ..facts.observations()
+        };
+        let message = observations.problems().pop().unwrap().message;
+        assert!(message.ends_with(expected), "{message}");
+    }
+}
+
+#[test]
 fn the_balancer_is_suggested_only_where_another_mode_would_help() {
     let hints = |facts: &Facts, mode: &str, excluded: &[NodeId]| {
         let status = odeon_model::BalancerStatus {
