@@ -154,6 +154,13 @@ fn assert_warns(node: &NodeProcess, kind: Kind) {
 async fn each_kind_is_rejected_at_a_low_limit_and_the_node_serves_and_restarts_above_it() {
     let mut node = NodeProcess::start(&SETTINGS);
     prepare(&node).await;
+    let listed = says(&node.address().to_string(), &["cluster", "config", "list"]).unwrap();
+    for kind in Kind::ALL {
+        let mut rows = listed.as_array().unwrap().iter();
+        let row = rows.find(|row| row["key"] == kind.setting()).unwrap();
+        let in_force = row["value"].as_str().unwrap().parse::<f64>().unwrap();
+        assert_eq!(in_force as u64, metric(&node, "odeon_limit_max", kind));
+    }
     for kind in Kind::ALL {
         let headroom = match kind {
             Kind::Topics => 10,

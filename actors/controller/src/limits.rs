@@ -62,11 +62,11 @@ pub const GROUPS: LimitKind = kind(
     8,
     "delete unused groups",
 );
-/// The producers of a node's logs. Each takes about 200 bytes.
+/// The producers of a node's logs. Each takes about 200 bytes, so the default gives them a fifth of the memory.
 pub const PRODUCERS: LimitKind = kind(
     "odeon.limit.producers",
     "producer ids",
-    4 << 10,
+    1 << 10,
     "lower producer.id.expiration.ms",
 );
 /// The transactional ids of a node's coordinators.
@@ -98,6 +98,8 @@ pub const CONNECTORS: LimitKind = kind(
 const WARNING_PERCENT: u64 = 80;
 /// A broker does not start replicas for which it has less memory than this each, unless its limit allows them.
 const MIN_REPLICA_BYTES: u64 = 32 << 10;
+/// The reserve for deny rules is an eighth of the limit on metadata, and at least this.
+const MIN_DENY_RESERVE_BYTES: u64 = 1 << 20;
 
 impl LimitKind {
     /// The limit of this process, without dynamic settings.
@@ -119,6 +121,14 @@ impl LimitKind {
     pub fn max_here(&self, image: &MetadataImage, node: NodeId, statics: &ConfigMap) -> u64 {
         self.dynamic(image, node)
             .unwrap_or_else(|| self.own(statics))
+    }
+
+    /// The limit that applies on this process, which is `node`. Another node may set it for state that all have.
+    pub fn in_force(&self, image: &MetadataImage, node: NodeId, statics: &ConfigMap) -> u64 {
+        let is_everywhere = [METADATA.setting, SCHEMAS.setting].contains(&self.setting);
+        let smallest = is_everywhere.then(|| self.smallest(image)).flatten();
+        let own = self.max_here(image, node, statics);
+        smallest.map_or(own, |(max, _)| max.min(own))
     }
 
     /// The feature with which this process registers its limit.
@@ -208,6 +218,27 @@ pub(crate) fn check_change(before: &MetadataImage, after: &MetadataImage) -> Res
     Ok(())
 }
 
+/// As [`check_change`], for a change that adds only deny rules. They have a reserve above the limit, so that an
+/// operator can lock out the client that has filled it, however far other metadata exceeds the limit.
+pub(crate) fn check_deny_rules(
+    before: &MetadataImage,
+    after: &MetadataImage,
+) -> Result<(), Refusal> {
+    let Some((max, _)) = METADATA.smallest(after) else {
+        return Ok(());
+    };
+    let reserve = (max / 8).max(MIN_DENY_RESERVE_BYTES);
+    if after.estimated_bytes().saturating_sub(max) <= reserve || after.deny_rule_bytes() <= reserve
+    {
+        return Ok(());
+    }
+    check_change(before, after).map_err(|refusal| {
+        let reason = refusal.message.unwrap_or_default();
+        let message = format!("Deny rules have used their reserve of {reserve} bytes. {reason}");
+        Refusal::new(refusal.code, message)
+    })
+}
+
 /// How many replicas a broker with this limit runs at most. Any more would exhaust its memory, and then it could not
 /// even delete them.
 pub fn runnable_replicas(max: u64) -> u64 {
@@ -261,10 +292,7 @@ impl Limits {
     /// Sets the maxima of this process, which is `node`.
     pub fn configure(&self, image: &MetadataImage, node: NodeId, statics: &ConfigMap) {
         for (kind, limit) in self.all() {
-            let is_everywhere = [METADATA.setting, SCHEMAS.setting].contains(&kind.setting);
-            let smallest = is_everywhere.then(|| kind.smallest(image)).flatten();
-            let own = kind.max_here(image, node, statics);
-            limit.set_max(smallest.map_or(own, |(max, _)| max.min(own)));
+            limit.set_max(kind.in_force(image, node, statics));
         }
     }
 

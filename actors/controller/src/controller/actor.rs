@@ -34,7 +34,7 @@ use super::handle::ControllerHandle;
 use super::message::Refusal;
 use super::state::{ControllerSettings, Decisions, Draft};
 use super::vocabulary::{Command, ControllerMsg, Message, Now, Reply};
-use super::voters;
+use super::voters::{self, Voters};
 use crate::shell::{Shell, Ticket};
 
 /// The interval between checks of broker sessions, leader balance and token expiry.
@@ -329,7 +329,7 @@ impl ControllerState {
             }
             Phase::Active(active) => {
                 let mut draft = Draft::new(active.shell.state());
-                let voters = || voters::others(&self.arguments);
+                let voters = Voters(&self.arguments);
                 let decided = decide(&mut active.decisions, &mut draft, now, command, voters);
                 self.stage(myself, draft.records, defer_reply(reply, decided));
             }
@@ -432,6 +432,7 @@ impl ControllerState {
                 "moved partition leadership back to preferred replicas"
             );
         }
+        Decisions::unregister_former_voters(&mut draft, || Voters(&self.arguments).all());
         let now_ms = self.arguments.clock.now_ms();
         active
             .decisions

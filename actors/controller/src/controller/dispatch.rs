@@ -2,11 +2,12 @@
 //!
 //! A rejection waits for the commit like any other decision, because it may depend on uncommitted records.
 
-use odeon_model::{ErrorCode, NodeId};
+use odeon_model::ErrorCode;
 
 use super::message::Refusal;
 use super::state::{Decisions, Draft};
 use super::vocabulary::{Command, Decided, Now, Outcome, Reply};
+use super::voters::Voters;
 
 /// A deferred reply. It is called once, with the committed log index or with the error of the write.
 pub(super) type PendingReply = Box<dyn FnOnce(Result<u64, Refusal>) + Send>;
@@ -52,7 +53,7 @@ pub(super) fn decide(
     draft: &mut Draft,
     now: Now,
     command: Command,
-    voters: impl FnOnce() -> Vec<NodeId>,
+    voters: Voters<'_>,
 ) -> Result<Outcome, Refusal> {
     Ok(match command {
         Command::CreateTopics {
@@ -70,16 +71,14 @@ pub(super) fn decide(
             validate_only,
         } => Outcome::Quotas(Decisions::alter_quotas(draft, alterations, validate_only)),
         Command::AlterScram(changes) => {
-            let alter = |change| draft.within_limits(|draft| Decisions::alter_scram(draft, change));
+            let alter = |change| Decisions::alter_scram(draft, change);
             Outcome::Scram(changes.into_iter().map(alter).collect())
         }
         Command::ChangeToken(command) => Outcome::TokenExpiry(
             draft.within_limits(|draft| Decisions::change_token(draft, command))?,
         ),
         Command::Acls(change) => {
-            let decide =
-                |draft: &mut Draft| Decisions::change_acls(draft, change, now.committed_index);
-            Outcome::Acls(draft.within_limits(decide)?)
+            Outcome::Acls(Decisions::change_acls(draft, change, now.committed_index)?)
         }
         Command::RegisterBroker(request) => {
             Outcome::Registered(decisions.register_broker(draft, *request, now)?)
@@ -135,14 +134,14 @@ pub(super) fn decide(
             Outcome::Done
         }
         Command::RegisterController { id, features } => {
-            Decisions::register_controller(draft, id, features)?;
+            Decisions::register_controller(draft, id, features, &voters.all())?;
             Outcome::Done
         }
         Command::UpdateFeatures {
             updates,
             validate_only,
         } => {
-            decisions.update_features(draft, &updates, &voters(), validate_only)?;
+            decisions.update_features(draft, &updates, &voters.others(), validate_only)?;
             Outcome::Done
         }
     })

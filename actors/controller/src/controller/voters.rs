@@ -8,7 +8,7 @@ use odeon_model::NodeId;
 
 use super::actor::ControllerArguments;
 
-/// The time between attempts. They fail for as long as the active controller runs an older release.
+/// The time between attempts. They fail while this node has no vote, or the active controller runs an older release.
 const BACKOFF: Duration = Duration::from_secs(1);
 
 /// On a node without a broker, registers its feature levels and its limit whenever the metadata lacks them.
@@ -36,9 +36,19 @@ pub(super) fn register(arguments: &ControllerArguments) -> Option<TaskGuard<()>>
     }))
 }
 
-/// Returns the voters other than this node.
-pub(super) fn others(arguments: &ControllerArguments) -> Vec<NodeId> {
-    let voters = arguments.quorum.status().voters;
-    let ids = voters.iter().map(|voter| voter.node_id);
-    ids.filter(|id| *id != arguments.mesh.node_id()).collect()
+/// Looks up the quorum's voters, for the few decisions that need them.
+#[derive(Clone, Copy)]
+pub(super) struct Voters<'a>(pub(super) &'a ControllerArguments);
+
+impl Voters<'_> {
+    pub(super) fn all(self) -> Vec<NodeId> {
+        let voters = self.0.quorum.status().voters;
+        voters.iter().map(|voter| voter.node_id).collect()
+    }
+
+    /// Returns the voters other than this node.
+    pub(super) fn others(self) -> Vec<NodeId> {
+        let ids = self.all().into_iter();
+        ids.filter(|id| *id != self.0.mesh.node_id()).collect()
+    }
 }

@@ -103,9 +103,9 @@ pub fn values_in_force(statics: &ConfigMap) -> Vec<(&'static str, String)> {
 /// Puts the values in force into a broker's description. The synonyms keep a value that was set.
 pub fn with_values_in_force(
     mut described: Vec<DescribedConfig>,
-    statics: &ConfigMap,
+    values: impl IntoIterator<Item = (&'static str, String)>,
 ) -> Vec<DescribedConfig> {
-    for (key, value) in values_in_force(statics) {
+    for (key, value) in values {
         let Some(config) = described.iter_mut().find(|config| config.name == key) else {
             continue;
         };

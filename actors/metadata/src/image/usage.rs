@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use odeon_model::acl::AclPermission;
 use odeon_model::{NodeId, PartitionId, TopicId};
 
 use super::apply::quota_entity;
@@ -46,6 +47,16 @@ impl MetadataImage {
     /// The estimated memory of all topics, partitions, settings, ACLs, credentials, quotas and tokens, in bytes.
     pub fn estimated_bytes(&self) -> u64 {
         self.usage.bytes.unsigned_abs()
+    }
+
+    /// The part of [`Self::estimated_bytes`] that deny rules take. This passes over all ACLs.
+    pub fn deny_rule_bytes(&self) -> u64 {
+        let rules = self
+            .acls()
+            .filter(|acl| acl.permission_type == AclPermission::Deny.code());
+        rules
+            .filter_map(|acl| self.acl_bytes(acl.id))
+            .sum::<usize>() as u64
     }
 
     /// How many replicas are assigned to a node, including those that a reassignment adds or removes.

@@ -208,7 +208,14 @@ impl BrokerState {
     /// Whether a replica must wait until others are deleted. Internal topics and running replicas never wait.
     pub(super) fn lacks_memory_for(&self, wanted: &Wanted<'_>, which: &Which) -> bool {
         let arguments = &self.arguments;
-        let running = arguments.routing.replica_count() as u64;
+        let mut running = arguments.routing.replica_count() as u64;
+        // A replica can move away only while its leader runs, so such leaders may exceed the number by an eighth.
+        let partition = wanted
+            .image
+            .partition_by_id(which.topic_id, which.partition);
+        if partition.is_some_and(|one| one.leader == arguments.node_id && one.is_reassigning()) {
+            running -= running / 9;
+        }
         running >= runnable_replicas(0)
             && running >= REPLICAS.max_here(wanted.image, arguments.node_id, &arguments.properties)
             && odeon_model::is_user_topic(&which.topic)

@@ -11,7 +11,9 @@
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
 
-use odeon_actors::settings::{config_map, dynamic_layers, topic_overrides, with_values_in_force};
+use odeon_actors::settings::{
+    config_map, dynamic_layers, topic_overrides, values_in_force, with_values_in_force,
+};
 use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 use odeon_model::ErrorCode;
 use odeon_model::config::{
@@ -190,10 +192,12 @@ fn describe(
                 );
                 return Err((ErrorCode::InvalidRequest, message));
             }
-            Ok(with_values_in_force(
-                describe_broker(layers),
-                layers.statics,
-            ))
+            let mut values = values_in_force(layers.statics);
+            for (kind, _) in node.limits.all() {
+                let max = kind.in_force(image, node.node_id, layers.statics);
+                values.push((kind.setting, max.to_string()));
+            }
+            Ok(with_values_in_force(describe_broker(layers), values))
         }
         Some(kind @ ConfigResourceType::ClientMetrics) => {
             if !context.allows_cluster(Operation::DescribeConfigs) {

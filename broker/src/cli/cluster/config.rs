@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use odeon_actors::limits::Limits;
 use odeon_client::{Admin, ConfigChange, ConfigDetails, ConfigResource, ConfigSource};
 use odeon_model::NodeId;
 use odeon_model::config::{find_broker_or_listener, review_setting};
@@ -45,7 +46,7 @@ struct CommonArgs {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ListArgs {
-    /// The settings to show [default: those that are set].
+    /// The settings to show [default: those that are set, and the limits in force].
     #[arg(value_name = "KEY")]
     keys: Vec<String>,
     /// Also show the settings that have their defaults.
@@ -215,8 +216,11 @@ fn check_found(kind: &str, names: &[String], merged: &Merged) -> Result<(), Fail
 
 async fn list(args: ListArgs) -> Result<(), Failure> {
     let (admin, nodes) = args.common.nodes().await?;
+    let limits = Limits::default().all().map(|(kind, _)| kind.setting);
     let is_shown = |one: &ConfigDetails| match args.keys.is_empty() {
-        true => args.all || one.source != ConfigSource::Default,
+        true => {
+            args.all || one.source != ConfigSource::Default || limits.contains(&one.name.as_str())
+        }
         false => args.keys.contains(&one.name),
     };
     let (merged, failure) = describe(&admin, &nodes, ConfigResource::Broker, is_shown).await;

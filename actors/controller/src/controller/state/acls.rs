@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use odeon_metadata::{acl_of_record, filter_selects, record_of_acl};
-use odeon_model::acl::{Acl, AclFilter, AclPatternFilter};
+use odeon_model::acl::{Acl, AclFilter, AclPatternFilter, AclPermission};
 use odeon_model::{ErrorCode, Uuid};
 use odeon_schema::metadata::RemoveAccessControlEntryRecord;
 use twox_hash::XxHash3_64;
@@ -11,6 +11,7 @@ use twox_hash::XxHash3_64;
 use super::{Decisions, Draft};
 use crate::controller::acls::{AclChange, AclOutcome, PackedAcl, SizeLimit};
 use crate::controller::message::Refusal;
+use crate::limits::{check_change, check_deny_rules};
 
 /// The most comparisons of a filter with an ACL in one request, so that it cannot stall the controller.
 const MAX_COMPARISONS: usize = 10_000_000;
@@ -27,7 +28,14 @@ impl Decisions {
                 let acls = acls.into_iter().map(PackedAcl::unpack);
                 let acls: Vec<Acl> = acls.collect::<Result<_, _>>()?;
                 acls.iter().try_for_each(Acl::validate)?;
-                acls.into_iter().for_each(|acl| create(draft, acl));
+                let only_denies = acls.iter().all(|acl| acl.permission == AclPermission::Deny);
+                let mut next = Draft::new(&draft.image);
+                acls.into_iter().for_each(|acl| create(&mut next, acl));
+                match only_denies {
+                    true => check_deny_rules(&draft.image, &next.image)?,
+                    false => check_change(&draft.image, &next.image)?,
+                }
+                draft.adopt(next);
                 Vec::new()
             }
             AclChange::Delete(filters) => {

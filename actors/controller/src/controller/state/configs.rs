@@ -157,7 +157,7 @@ fn check_limits(
     resource: &ConfigResource,
     proposed: ConfigMap,
 ) -> Result<ConfigMap, Refusal> {
-    if !is_exempt_config(resource, &proposed) {
+    if !is_exempt_config(image, resource, &proposed) {
         let mut trial = Draft::new(image);
         write(&mut trial, resource, &proposed);
         crate::limits::check_change(image, &trial.image)?;

@@ -20,6 +20,8 @@ const MAX_TOKENS_PER_REQUESTER: usize = 10_000;
 const MAX_TOKENS: usize = 100_000;
 /// The most expired tokens that one check removes.
 const MAX_REMOVALS: usize = 1_000;
+/// A password can be changed above the limit on metadata if its salt is at most this long.
+const GUARANTEED_SALT_BYTES: usize = 128;
 
 impl Decisions {
     /// Sets or deletes one SCRAM credential.
@@ -27,6 +29,18 @@ impl Decisions {
         draft: &mut Draft,
         change: ScramChange,
     ) -> Result<(), Refusal> {
+        let exists = draft
+            .image
+            .scram_credential(change.mechanism, &change.user)
+            .is_some();
+        let salt_bytes = change.credential.as_ref().map_or(0, |one| one.salt.len());
+        if exists && salt_bytes <= GUARANTEED_SALT_BYTES {
+            return Self::write_scram(draft, change);
+        }
+        draft.within_limits(|draft| Self::write_scram(draft, change))
+    }
+
+    fn write_scram(draft: &mut Draft, change: ScramChange) -> Result<(), Refusal> {
         let (name, mechanism) = (change.user, change.mechanism);
         match change.credential {
             Some(credential) => draft.push(UserScramCredentialRecord {

@@ -13,7 +13,7 @@ use odeon_metadata::{
 };
 use odeon_model::config::BrokerLayers;
 use odeon_model::{ErrorCode, NodeId, Uuid, mirror};
-use odeon_schema::metadata::FeatureLevelRecord;
+use odeon_schema::metadata::{FeatureLevelRecord, UnregisterControllerRecord};
 
 use super::{ControllerSettings, Decisions, Draft, min_insync};
 use crate::controller::message::{FeatureUpdate, Refusal, UpdateType};
@@ -86,12 +86,17 @@ fn current_use(image: &MetadataImage, name: &str) -> Option<&'static str> {
 }
 
 impl Decisions {
-    /// Records the feature levels that a controller supports.
+    /// Records the feature levels that a voter supports, and its limits.
     pub(in crate::controller) fn register_controller(
         draft: &mut Draft,
         id: NodeId,
         features: Vec<FeatureRange>,
+        voters: &[NodeId],
     ) -> Result<(), Refusal> {
+        if !voters.contains(&id) {
+            let message = format!("Node {id} is not a voter");
+            return Err(Refusal::new(ErrorCode::InvalidRegistration, message));
+        }
         if features.len() > MAX_FEATURES
             || features.iter().any(|one| one.name.len() > MAX_NAME_BYTES)
         {
@@ -107,6 +112,22 @@ impl Decisions {
         };
         draft.push(controller.to_record());
         Ok(())
+    }
+
+    /// Removes the registrations of controllers that have left the quorum, so that their limits no longer apply.
+    pub(in crate::controller) fn unregister_former_voters(
+        draft: &mut Draft,
+        voters: impl FnOnce() -> Vec<NodeId>,
+    ) {
+        let voters = std::cell::LazyCell::new(voters);
+        let ids = draft.image.controllers().map(|controller| controller.id);
+        let former: Vec<NodeId> = ids.filter(|id| !voters.contains(id)).collect();
+        for controller_id in former {
+            draft.push(UnregisterControllerRecord {
+                controller_id,
+                ..Default::default()
+            });
+        }
     }
 
     /// Applies all updates or none. `voters` are the quorum's voters other than the active controller.

@@ -14,6 +14,10 @@ use crate::schemas_topic;
 
 /// A topic's settings can always be changed if their text is at most this long.
 const GUARANTEED_CONFIG_BYTES: usize = 1_024;
+/// A setting of a topic, or any other that is already set, can always get a value of this length, such as a number.
+const SHORT_VALUE_BYTES: usize = 32;
+/// A list of throttled replicas can always have this length for each partition of its topic.
+const THROTTLE_BYTES: usize = 128;
 
 impl Draft {
     /// Keeps the records of `decide` only if it succeeds and stays within the limits.
@@ -36,14 +40,31 @@ pub(super) fn is_exempt_topic(topic: &NewTopic) -> bool {
     is_adopted || is_internal(&topic.name) || topic.name == schemas_topic::NAME
 }
 
-/// Whether settings are stored even above the limits, so that an operator can raise a limit or shorten a retention.
-pub(super) fn is_exempt_config(resource: &ConfigResource, configs: &ConfigMap) -> bool {
+/// Whether settings are stored even above the limits, so that an operator can raise a limit, shorten a retention or
+/// throttle a move.
+pub(super) fn is_exempt_config(
+    image: &MetadataImage,
+    resource: &ConfigResource,
+    configs: &ConfigMap,
+) -> bool {
+    let existing = image.config_map(resource);
+    let is_topic = resource.kind == ConfigResourceType::Topic;
+    let topic = image.topic(&resource.name).filter(|_| is_topic);
+    let throttle_bytes = topic.map_or(0, |topic| topic.partitions.len() * THROTTLE_BYTES);
+    let is_small = |(key, value): (&String, &String)| {
+        let max_bytes = match key.ends_with(".replication.throttled.replicas") {
+            true => throttle_bytes,
+            false => SHORT_VALUE_BYTES,
+        };
+        match existing.get(key) {
+            Some(old) => value.len() <= old.len().max(max_bytes),
+            None => is_topic && value.len() <= max_bytes,
+        }
+    };
     let sizes = configs.iter().map(|(key, value)| key.len() + value.len());
-    match resource.kind {
-        ConfigResourceType::Broker => true,
-        ConfigResourceType::Topic => sizes.sum::<usize>() <= GUARANTEED_CONFIG_BYTES,
-        _ => false,
-    }
+    resource.kind == ConfigResourceType::Broker
+        || (is_topic && sizes.sum::<usize>() <= GUARANTEED_CONFIG_BYTES)
+        || configs.iter().all(is_small)
 }
 
 impl Decisions {

@@ -146,8 +146,9 @@ fn a_new_level_needs_the_registration_of_every_current_voter() {
         min: 0,
         max: 1,
     };
-    let mut register =
-        |features| cluster.decide(|_, draft, _| Decisions::register_controller(draft, 9, features));
+    let mut register = |features| {
+        cluster.decide(|_, draft, _| Decisions::register_controller(draft, 9, features, &[9]))
+    };
     assert_eq!(
         register(vec![x.clone(); 101]).unwrap_err().code,
         ErrorCode::InvalidRegistration

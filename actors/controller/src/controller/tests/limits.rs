@@ -1,8 +1,11 @@
 //! The limits on replicas and metadata.
 
 use odeon_metadata::snapshot;
+use odeon_model::acl::{Acl, AclOperation, AclResourceType};
 
 use super::*;
+use crate::controller::acls::{AclChange, PackedAcl};
+use crate::controller::credentials::{ScramChange, ScramCredential};
 use crate::limits::{LimitKind, METADATA, REPLICAS};
 
 /// Starts a broker that registers a limit.
@@ -129,7 +132,7 @@ fn the_smallest_node_limits_the_metadata_but_not_the_operators_remedies() {
     let statics = ConfigMap::from([(METADATA.setting.to_owned(), "1".to_owned())]);
     let features = vec![METADATA.feature(&statics)];
     cluster
-        .decide(|_, draft, _| Decisions::register_controller(draft, 9, features))
+        .decide(|_, draft, _| Decisions::register_controller(draft, 9, features, &[9]))
         .unwrap();
     let set_group = |cluster: &mut Cluster| {
         cluster.set(
@@ -165,4 +168,119 @@ fn the_totals_survive_a_snapshot_and_return_to_their_start_after_a_deletion() {
     delete(cluster, "t");
     assert_eq!(cluster.image.estimated_bytes(), before);
     assert_eq!(cluster.image.replica_count(2), 0);
+}
+
+fn limit_metadata(cluster: &mut Cluster, max: u64) {
+    let result = cluster.set(
+        ConfigResource::default_broker(),
+        METADATA.setting,
+        &max.to_string(),
+    );
+    assert_eq!(result.error, ErrorCode::None);
+}
+
+#[test]
+fn a_removed_controller_or_broker_sets_no_limit() {
+    let cluster = &mut Cluster::of(1);
+    start(cluster, 2, None, &METADATA, 2);
+    let statics = ConfigMap::from([(METADATA.setting.to_owned(), "1".to_owned())]);
+    for (voters, smallest) in [(vec![1, 9], (1, 9)), (vec![1], (2, 2))] {
+        let features = vec![METADATA.feature(&statics)];
+        let registered = cluster
+            .decide(|_, draft, _| Decisions::register_controller(draft, 9, features, &voters));
+        assert_eq!(registered.is_ok(), voters.contains(&9));
+        cluster.decide(|_, draft, _| Decisions::unregister_former_voters(draft, || voters));
+        assert_eq!(METADATA.smallest(&cluster.image), Some(smallest));
+    }
+    cluster
+        .decide(|d, draft, _| d.unregister_broker(draft, 2))
+        .unwrap();
+    assert_eq!(create(cluster, "t", 1, 1).error, ErrorCode::None);
+}
+
+#[test]
+fn deny_rules_have_a_reserve_at_the_limit_and_far_above_it() {
+    let allow = |number: i32| {
+        Acl::allow(
+            format!("User:{number:0100}"),
+            AclOperation::Read,
+            AclResourceType::Topic,
+            "t",
+        )
+    };
+    let deny = |number| allow(number).denied();
+    let add = |cluster: &mut Cluster, acls: Vec<Acl>| {
+        let change = AclChange::Create(acls.into_iter().map(PackedAcl::pack).collect());
+        cluster.decide(|_, draft, _| Decisions::change_acls(draft, change, 0))
+    };
+    for is_far_above in [false, true] {
+        let cluster = &mut Cluster::of(1);
+        let earlier = |number| {
+            if is_far_above {
+                allow(number)
+            } else {
+                deny(number)
+            }
+        };
+        add(cluster, (2_000..4_000).map(earlier).collect()).unwrap();
+        let used = cluster.image.estimated_bytes();
+        limit_metadata(cluster, if is_far_above { 1 } else { used });
+        let mixed = add(cluster, vec![deny(0), allow(0)]);
+        assert_eq!(mixed.unwrap_err().code, ErrorCode::PolicyViolation);
+        add(cluster, (0..1_200).map(deny).collect()).unwrap();
+        let beyond = add(cluster, (1_200..1_400).map(deny).collect()).unwrap_err();
+        assert!(beyond.to_string().contains("reserve of 1048576 bytes"));
+    }
+}
+
+#[test]
+fn a_broker_above_all_limits_sheds_replicas_with_a_throttle() {
+    let cluster = &mut Cluster::of(1);
+    create(cluster, "t", 400, 1);
+    start(cluster, 2, None, &REPLICAS, 400);
+    cluster.set(ConfigResource::broker(1), REPLICAS.setting, "1");
+    limit_metadata(cluster, 1);
+    let replicas: Vec<_> = (0..400).map(|index| format!("{index}:1")).collect();
+    let (topic, replicas) = (ConfigResource::topic("t"), replicas.join(","));
+    for (key, value) in [
+        ("leader.replication.throttled.replicas", &*replicas),
+        ("follower.replication.throttled.replicas", &*replicas),
+        ("retention.ms", "1000"),
+    ] {
+        assert_eq!(
+            cluster.set(topic.clone(), key, value).error,
+            ErrorCode::None,
+            "{key}"
+        );
+    }
+    reassign(cluster, "t", Some(&[2])).unwrap();
+}
+
+#[test]
+fn existing_passwords_and_group_settings_can_be_changed_above_the_limit() {
+    let change = |cluster: &mut Cluster, name: &str, value: &str| {
+        let credential = ScramCredential {
+            salt: value.into(),
+            stored_key: vec![1; 32],
+            server_key: vec![2; 32],
+            iterations: 4_096,
+        };
+        let change = ScramChange {
+            user: name.to_owned(),
+            mechanism: 1,
+            credential: Some(credential),
+        };
+        let password = cluster.decide(|_, draft, _| Decisions::alter_scram(draft, change));
+        let setting = cluster.set(
+            ConfigResource::group(name),
+            "share.auto.offset.reset",
+            value,
+        );
+        [password.is_ok(), setting.error.is_none()]
+    };
+    let cluster = &mut Cluster::of(1);
+    assert_eq!(change(cluster, "old", "latest"), [true; 2]);
+    limit_metadata(cluster, 1);
+    assert_eq!(change(cluster, "old", "earliest"), [true; 2]);
+    assert_eq!(change(cluster, "new", "earliest"), [false; 2]);
 }
