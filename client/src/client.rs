@@ -281,6 +281,25 @@ impl Client {
         self.inner.pool.get(self.cluster().reach(id)?).await
     }
 
+    /// Explains an unreachable address that the user did not configure, if the cluster is reachable at another.
+    pub(crate) fn advertised_address_note(&self, address: &HostPort) -> Option<String> {
+        let (cluster, bootstrap) = (self.cluster(), &self.inner.config.bootstrap);
+        let broker = cluster
+            .brokers
+            .values()
+            .find(|one| one.address == *address)?;
+        if bootstrap.contains(address) || self.inner.pool.any_open().is_none() {
+            return None;
+        }
+        let bootstrap = Vec::from_iter(bootstrap.iter().map(ToString::to_string));
+        Some(format!(
+            "the client reached the bootstrap address {}, but broker {} advertises {address}. If that broker is \
+             running, correct its advertised.listeners",
+            bootstrap.join(","),
+            broker.id
+        ))
+    }
+
     /// A connection to any broker that responds. It prefers an open connection, then the known brokers, then the
     /// bootstrap addresses.
     #[inline(never)]

@@ -70,7 +70,13 @@ impl Pool {
         *connection = None;
         match Connection::open(address, &self.options).await {
             Ok(opened) => Ok(connection.insert(opened).clone()),
-            Err(error) => {
+            Err(mut error) => {
+                if let ClientError::Connect { reason, .. } = &mut error
+                    && let Some(client) = self.options.departures.client()
+                    && let Some(note) = client.advertised_address_note(address)
+                {
+                    *reason = format!("{reason}; {note}").into();
+                }
                 let mut failures = slot.failures();
                 *failures = (failures.0 + 1, Some(error.clone()));
                 Err(error)

@@ -56,6 +56,11 @@ impl Departures {
 pub(crate) struct DepartureWatch(pub(super) Weak<Inner>);
 
 impl DepartureWatch {
+    /// The client, unless it has been dropped.
+    pub(crate) fn client(&self) -> Option<Client> {
+        self.0.upgrade().map(|inner| Client { inner })
+    }
+
     /// Runs `work`, which waits for the broker at `address`. Returns a reason instead if that broker leaves first.
     pub(crate) async fn guard<T>(
         &self,
@@ -67,8 +72,8 @@ impl DepartureWatch {
         let departed = async {
             loop {
                 clock.sleep(CHECK_INTERVAL).await;
-                if let Some(inner) = self.0.upgrade()
-                    && has_departed(Client { inner }, address, api).await
+                if let Some(client) = self.client()
+                    && has_departed(client, address, api).await
                 {
                     return;
                 }
