@@ -50,6 +50,7 @@ pub(crate) use adopt::{SHARE_STATE_TOPIC, SourceCluster, TopicSettings};
 pub use application::{ActorContext, ActorSpec, AskError, NamedRef};
 pub use builder::NodeBuilder;
 pub(crate) use connect::ConnectOptions;
+pub(crate) use directories::Contents;
 pub(crate) use directories::recovery::Survivor;
 pub use error::NodeError;
 pub use mesh::MeshSource;

@@ -300,7 +300,7 @@ fn random_hex<const BYTES: usize>() -> String {
 }
 
 /// Quotes a path for a shell, if it needs that.
-fn quoted(path: &str) -> String {
+pub(super) fn quoted(path: &str) -> String {
     match path
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c))

@@ -26,10 +26,16 @@ use crate::{
 };
 
 mod environment;
+mod health_file;
+mod mounts;
+mod permissions;
 mod ports;
 mod settings;
+mod topics;
+mod volumes;
 
 use environment::Environment;
+pub(super) use permissions::user_and_group;
 use ports::DefaultPorts;
 use settings::settings;
 pub(super) use settings::{address_with_default_port, console_address, read as read_properties};
@@ -112,7 +118,7 @@ pub(super) struct StartArgs {
     #[arg(long, conflicts_with_all = ["config", "data", "cluster"])]
     ephemeral: bool,
     /// Use the defaults of the container image: listen on every interface and advertise 127.0.0.1:9092, unless
-    /// KAFKA_* environment variables set the listeners.
+    /// KAFKA_* environment variables set the listeners. The variables and data volumes of Kafka's images apply.
     #[arg(long, conflicts_with_all = ["config", "listen", "cluster", "ephemeral"])]
     container: bool,
     /// Log every request.
@@ -121,6 +127,9 @@ pub(super) struct StartArgs {
     /// When the node is ready, print one line of JSON instead of text.
     #[arg(long)]
     json: bool,
+    /// Whether a command works on the node's data without serving clients.
+    #[arg(skip)]
+    is_offline: bool,
 }
 
 /// The settings of a node that a command works on without serving clients.
@@ -146,6 +155,7 @@ pub(super) fn node_config(
         container: false,
         request_log: false,
         json: false,
+        is_offline: true,
     };
     Ok(settings(&args, &Environment::of_process()?)?.config)
 }
@@ -153,8 +163,13 @@ pub(super) fn node_config(
 /// Runs a node until it is told to stop, or fails.
 pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Failure> {
     let parent = parent_process();
+    let environment = Environment::of_process()?;
+    let reports_health = environment.is_image && !args.ephemeral;
+    if reports_health {
+        health_file::starting();
+    }
     // Before the signals are caught, so that Ctrl-C ends a wait for a pipe.
-    let settings = settings(&args, &Environment::of_process()?)?;
+    let settings = settings(&args, &environment)?;
     let mut interrupts = Interrupts::new()?;
     super::warn_if_unoptimized();
     if let Some(dir) = &args.tiered_storage {
@@ -183,6 +198,8 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
         rest,
         registry,
     };
+    let metadata_dir = settings.config.metadata_log_dir.clone();
+    let log_dirs = settings.config.log_dirs.clone();
     let options = NodeOptions {
         mesh: MeshSource::of_process(&settings.config),
         console: settings.console.map(|one| (one.host, one.port)),
@@ -190,13 +207,29 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
         memory_bytes: args.ephemeral.then_some(MEMORY_BYTES),
         ..NodeOptions::new(settings.config)
     };
+    let starting = Box::pin(async {
+        let started = Box::pin(start(options, connect, args.console.is_some())).await;
+        let node = started.map_err(|error| {
+            let is_image = environment.is_image || args.container;
+            permissions::explain(&error, &metadata_dir, &log_dirs, is_image)
+                .unwrap_or_else(|| failed_start(error))
+        })?;
+        if let Err(failure) = Box::pin(topics::create(&node, &settings.topics)).await {
+            node.stop().await;
+            return Err(failure.prefix(topics::VARIABLE));
+        }
+        Ok(node)
+    });
     let mut node = tokio::select! {
-        node = Box::pin(start(options, connect, args.console.is_some())) => node.map_err(failed_start)?,
+        node = starting => node?,
         signal = interrupts.next() => {
             tracing::info!(signal, "node stopped before it was ready");
             return Err(Failure::interrupted());
         }
     };
+    if reports_health {
+        health_file::started(node.console());
+    }
     if args.json || args.ephemeral {
         output::json(&ready_json(&node))?;
     } else {

@@ -59,6 +59,30 @@ pub(super) enum State {
     LostMetadata(String),
 }
 
+/// Whose data a directory holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Contents {
+    /// It has no data, or does not exist.
+    Empty,
+    Odeon,
+    Kafka,
+    /// It cannot be read, or has partitions of unknown origin. A start on it reports the details.
+    Unknown,
+}
+
+impl Contents {
+    /// Inspects a directory without changing it. Blocks.
+    pub(crate) fn of(disk: &SharedDisk, path: &Path) -> Self {
+        match survey::directory(disk, path) {
+            Ok(dir) if check::check_not_kafka(&dir, false).is_err() => Self::Kafka,
+            _ if disk.exists(&path.join(roster::FILE)) => Self::Odeon,
+            Ok(dir) if dir.metadata_log != survey::MetadataLog::Empty => Self::Odeon,
+            Ok(dir) if dir.partition.is_none() => Self::Empty,
+            _ => Self::Unknown,
+        }
+    }
+}
+
 /// Inspects the directories without changing them. Blocks.
 pub(super) fn inspect(config: &BrokerConfig, disk: &SharedDisk) -> Result<Stored, NodeError> {
     recovery::check_not_interrupted(config, disk)?;

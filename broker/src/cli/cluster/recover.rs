@@ -1,8 +1,6 @@
 //! `odeon cluster recover`: reports what a stopped node may lack, and moves it to a new cluster.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -119,10 +117,7 @@ fn node_config(args: &RecoverArgs, disk: &SharedDisk) -> Result<BrokerConfig, Fa
     if let (None, Ok(Some(meta))) = (&args.config, MetaProperties::read(disk, dir)) {
         config.node_id = meta.node_id;
     }
-    // A new pipe has the owner that new files get.
-    let user = File::from(OwnedFd::from(std::io::pipe()?.0))
-        .metadata()?
-        .uid();
+    let (user, _) = start::user_and_group()?;
     if let Ok(file) = dir.join("meta.properties").metadata()
         && args.execute
         && file.uid() != user

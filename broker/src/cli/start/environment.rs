@@ -8,6 +8,8 @@ use odeon_model::parse_properties;
 
 use crate::cli::{Failure, text_file};
 
+mod conventions;
+
 /// Where the image looks for the stores and password files that variables name.
 const SECRETS: &str = "/etc/kafka/secrets";
 /// The image's variables that name a store in [`SECRETS`], and the setting that takes its path.
@@ -30,15 +32,27 @@ const OPEN_PREFIXES: [&str; 2] = ["config.providers.", "odeon.connect."];
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 const JAAS_FILE: &str = "odeon.sasl.jaas.file";
+/// The variables without the prefix `KAFKA_` that an image reads.
+const UNPREFIXED: [&str; 7] = [
+    "ALLOW_PLAINTEXT_LISTENER",
+    "BROKER_ID_COMMAND",
+    "CLUSTER_ID",
+    "CUSTOM_INIT_SCRIPT",
+    "HOSTNAME_COMMAND",
+    "ODEON_IMAGE",
+    "RACK_COMMAND",
+];
 
 /// What the environment says about a node.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Environment {
     pub(super) settings: ConfigMap,
     /// The variable that each setting came from.
     sources: BTreeMap<String, String>,
-    /// The `KAFKA_*` variables that name no broker setting.
-    ignored: Vec<String>,
+    /// The variables that name no broker setting, with their values.
+    ignored: BTreeMap<String, String>,
+    /// Whether the process runs in Odeon's container image.
+    pub(super) is_image: bool,
 }
 
 impl Environment {
@@ -47,7 +61,7 @@ impl Environment {
         let mut variables = BTreeMap::new();
         for (name, value) in std::env::vars_os() {
             let name = name.to_string_lossy().into_owned();
-            if name.starts_with("KAFKA_") || name == "CLUSTER_ID" {
+            if name.starts_with("KAFKA_") || UNPREFIXED.contains(&name.as_str()) {
                 let value = text_file::decode(value.as_encoded_bytes());
                 variables.insert(name, value);
             }
@@ -56,12 +70,22 @@ impl Environment {
     }
 
     pub(super) fn new(mut variables: BTreeMap<String, String>) -> Result<Self, Failure> {
-        let mut environment = Self::default();
+        let mut environment = Self {
+            is_image: variables
+                .remove("ODEON_IMAGE")
+                .is_some_and(|value| value == "true"),
+            ..Self::default()
+        };
+        if environment.is_image {
+            // The image sets it, for scripts that look for Kafka's tools.
+            variables.remove("KAFKA_HOME");
+        }
         let derived = derived(&mut variables)?;
         for (variable, value) in variables {
             check_honoured(&variable, &value)?;
             let bitnami = variable.strip_prefix(BITNAMI_PREFIX);
             let Some(key) = bitnami.or(variable.strip_prefix("KAFKA_")).map(key_of) else {
+                environment.ignored.insert(variable, value);
                 continue;
             };
             if bitnami.is_some()
@@ -78,7 +102,7 @@ impl Environment {
                 }
                 environment.set(&variable, &key, value);
             } else {
-                environment.ignored.push(variable);
+                environment.ignored.insert(variable, value);
             }
         }
         for (variable, key, value) in derived {
@@ -165,7 +189,7 @@ impl Environment {
                 None => variable.clone(),
             }
         };
-        self.ignored.iter().map(describe).collect()
+        self.ignored.keys().map(describe).collect()
     }
 }
 

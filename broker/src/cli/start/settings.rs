@@ -1,7 +1,11 @@
 //! From arguments, the environment and a file to a node's settings.
 
+use odeon_client::NewTopic;
+
+use super::volumes::{self, Volumes};
 use super::*;
 use crate::cli::text_file;
+use crate::defaults::replica_properties;
 
 /// The settings that `--cluster` or `--join`, and `--node`, decide.
 const CLUSTER_KEYS: [&str; 7] = [
@@ -20,6 +24,8 @@ pub(super) struct Settings {
     pub(super) config: BrokerConfig,
     pub(super) console: Option<HostPort>,
     pub(super) ports: DefaultPorts,
+    /// The topics of `KAFKA_CREATE_TOPICS`.
+    pub(super) topics: Vec<NewTopic>,
 }
 
 /// Returns the settings. From the weakest source to the strongest: the file or the defaults, the environment,
@@ -33,6 +39,20 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
     let address = listen
         .clone()
         .map_or_else(|| parse_address(default_listen), Ok)?;
+    let is_image = (args.container || environment.is_image) && !args.ephemeral;
+    let has_defaults = args.config.is_none() && args.node.is_none();
+    let mut environment = environment.clone();
+    let (mut topics, mut unsupported) = (Vec::new(), Vec::new());
+    if is_image {
+        if has_defaults && listen.is_none() {
+            unsupported = environment.apply_conventions()?;
+            unsupported.extend(volumes::unsupported_files());
+        }
+        match environment.take_topics() {
+            Ok(listed) => topics = listed,
+            Err(problem) => unsupported.push(problem),
+        }
+    }
     let mut wanted = environment.settings.clone();
     let names_quorum = [
         "controller.quorum.voters",
@@ -87,20 +107,48 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
         wanted.remove("log.dirs");
     }
     wanted.extend(set.clone());
+    let volumes = is_image.then(Volumes::of_process).transpose()?;
+    if let Some(volumes) = &volumes
+        && has_defaults
+        && !wanted.contains_key("log.dirs")
+        && !wanted.contains_key("log.dir")
+    {
+        let dir = volumes.choose(args.is_offline)?;
+        wanted.insert("log.dirs".to_owned(), dir.display().to_string());
+    }
     set_over(&mut properties, wanted);
     read_piped_secret(&mut properties)?;
     add_first_users(&mut properties, &args.add_scram)?;
     environment.report(&properties);
-    let (config, _) = crate::resolve_config(&properties).map_err(|error| {
-        let failure = Failure::usage(error.to_string());
-        match (environment.variable(&error.key), &args.config) {
-            _ if set.contains_key(&error.key) => failure,
-            (Some(variable), _) => failure.prefix(variable),
-            (None, Some(file)) => failure.prefix(&file.display().to_string()),
-            (None, None) => failure,
-        }
-    })?;
+    let resolve = |properties: &ConfigMap| {
+        crate::resolve_config(properties).map_err(|error| {
+            let failure = Failure::usage(error.to_string());
+            match (environment.variable(&error.key), &args.config) {
+                _ if set.contains_key(&error.key) => failure,
+                (Some(variable), _) => failure.prefix(variable),
+                (None, Some(file)) => failure.prefix(&file.display().to_string()),
+                (None, None) => failure,
+            }
+        })
+    };
+    let (mut config, _) = resolve(&properties)?;
     environment.check_sasl(&config)?;
+    if let Some(volumes) = &volumes {
+        volumes.check(&config.log_dirs)?;
+    }
+    if has_defaults && !names_quorum && !args.ephemeral {
+        unsupported.extend(environment.zookeeper_cluster(&config, &topics));
+    }
+    // No broker can join such a node, so a topic with more than one replica could never be created.
+    if matches!(MeshSource::of_process(&config), MeshSource::Alone) {
+        unsupported.extend(super::topics::remove_replicated(&mut topics));
+        if has_defaults && names_quorum {
+            let mut single = replica_properties(1);
+            single.extend(properties);
+            (config, _) = resolve(&single)?;
+        }
+    }
+    reject_if_new(&config, &unsupported)?;
     let nodes = args.cluster.as_deref().or(args.join.as_deref());
     let nodes = nodes.map(parse_addresses).transpose()?.unwrap_or_default();
     let ports = DefaultPorts::new(&nodes, args.node.unwrap_or(1), &address);
@@ -109,7 +157,20 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
         config,
         console: console(args.console.as_deref(), console_port)?,
         ports,
+        topics,
     })
+}
+
+/// Stops a new node whose container asks for something unsupported. Earlier releases ignored these requests, so a
+/// node that has data only warns.
+fn reject_if_new(config: &BrokerConfig, unsupported: &[String]) -> Result<(), Failure> {
+    if !unsupported.is_empty() && !volumes::has_odeon_data(&config.log_dirs) {
+        return Err(Failure::usage(unsupported.join(". ")));
+    }
+    for problem in unsupported {
+        tracing::warn!("this node starts only because it already has data: {problem}");
+    }
+    Ok(())
 }
 
 /// As in Kafka's image, a broker without `listeners` listens on every interface at the advertised ports.

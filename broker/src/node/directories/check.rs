@@ -65,7 +65,7 @@ impl Directory {
 }
 
 /// A directory that Kafka has only formatted is accepted, with its cluster id.
-fn check_not_kafka(dir: &Directory, is_member: bool) -> Result<(), String> {
+pub(super) fn check_not_kafka(dir: &Directory, is_member: bool) -> Result<(), String> {
     let has_kafka_partitions =
         !is_member && dir.formatted_by_kafka && dir.partition.is_some() && dir.roster.is_none();
     let mode = match dir.metadata_log {

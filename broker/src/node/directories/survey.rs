@@ -99,7 +99,7 @@ pub(super) fn all(config: &BrokerConfig, disk: &SharedDisk) -> Result<Survey, No
     })
 }
 
-fn directory(disk: &SharedDisk, path: &Path) -> Result<Directory, NodeError> {
+pub(super) fn directory(disk: &SharedDisk, path: &Path) -> Result<Directory, NodeError> {
     let mut found = Directory {
         path: absolute(path),
         ..Directory::default()

@@ -273,3 +273,90 @@ fn a_node_that_joins_is_only_a_broker_and_has_the_defaults_of_the_cluster() {
     assert_eq!(config.network.listeners.len(), 1);
     assert!(join("3").unwrap_err().to_string().contains("higher than 3"));
 }
+
+#[test]
+fn a_container_derives_its_listeners_as_kafkas_images_do() {
+    for (variables, port, advertised) in [
+        ("KAFKA_ADVERTISED_HOST_NAME=a", 9092, "a:9092"),
+        (
+            "KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ADVERTISED_PORT=1",
+            9092,
+            "a:1",
+        ),
+        ("KAFKA_ADVERTISED_HOST_NAME=a KAFKA_PORT=2", 2, "a:2"),
+        (
+            "KAFKA_ADVERTISED_HOST_NAME=a KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:3",
+            3,
+            "a:3",
+        ),
+        (
+            "KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://b:4",
+            4,
+            "b:4",
+        ),
+        (
+            "KAFKA_PORT=tcp://127.0.0.1:5 KAFKA_BROKER_ID=-1",
+            9092,
+            "127.0.0.1:9092",
+        ),
+        ("ALLOW_PLAINTEXT_LISTENER=yes", 9092, ":9092"),
+        (
+            "KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://a:6",
+            9092,
+            "a:6",
+        ),
+        ("KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://a:6", 6, "a:6"),
+    ] {
+        let settings = start_in(&variables.replace(' ', "\n"), &["--container"]).unwrap();
+        let network = &settings.config.network;
+        assert!(
+            network.listeners.iter().any(|one| one.port == port),
+            "{variables}"
+        );
+        for one in &network.advertised_listeners {
+            assert_eq!(
+                format!("{}:{}", one.host, one.port),
+                advertised,
+                "{variables}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_new_broker_of_a_zookeeper_cluster_does_not_start() {
+    let empty = tempfile::tempdir().unwrap();
+    let line = ["--container", "--data", empty.path().to_str().unwrap()];
+    for (variable, has_peers) in [
+        ("KAFKA_BROKER_ID=1", false),
+        ("KAFKA_ADVERTISED_HOST_NAME=127.0.0.2", false),
+        ("KAFKA_BROKER_ID=2", true),
+        ("KAFKA_CFG_OFFSETS_TOPIC_REPLICATION_FACTOR=3", true),
+        ("KAFKA_CREATE_TOPICS=a:1:2", true),
+        ("KAFKA_ADVERTISED_HOST_NAME=kafka-2", true),
+    ] {
+        for prefix in ["KAFKA", "KAFKA_CFG"] {
+            let failure =
+                start_in(&format!("{prefix}_ZOOKEEPER_CONNECT=z\n{variable}"), &line).err();
+            let names_kraft = failure.map(|failure| failure.to_string().contains("QUORUM_VOTERS"));
+            assert_eq!(names_kraft, has_peers.then_some(true), "{variable}");
+        }
+    }
+}
+
+#[test]
+fn a_single_voter_has_one_replica_unless_brokers_can_join_it() {
+    for (variable, replicas) in [
+        ("", 1),
+        ("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=2", 2),
+        (
+            "KAFKA_ODEON_CLUSTER_SECRET=0123456789abcdef0123456789abcdef",
+            3,
+        ),
+    ] {
+        let variables =
+            format!("KAFKA_CFG_NODE_ID=0\nKAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@a:9093\n{variable}");
+        let config = start_in(&variables, &["--container"]).unwrap().config;
+        assert_eq!(config.offsets.topic_replication_factor, replicas);
+    }
+}
