@@ -7,10 +7,6 @@ x-node: &node
   restart: unless-stopped
   # A node hands over its partitions and syncs its logs before it exits.
   stop_grace_period: 1m
-  healthcheck:
-    test: [CMD, odeon, cluster, status]
-    interval: 10s
-    start_period: 1m
 
 x-settings: &settings
   KAFKA_PROCESS_ROLES: broker,controller
