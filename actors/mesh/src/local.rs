@@ -123,6 +123,14 @@ struct Link {
     breaks: watch::Sender<u64>,
     bytes: ByteBudget,
     calls: Arc<Semaphore>,
+    bandwidth: Mutex<Option<Bandwidth>>,
+}
+
+/// The speed of a slow link, which sends its messages one after the other.
+struct Bandwidth {
+    bytes_per_second: u64,
+    /// When the last queued message will have been sent, in monotonic time.
+    busy_until: Duration,
 }
 
 /// Whether, and when, a message arrives.
@@ -200,6 +208,17 @@ impl LocalNetwork {
         self.inner.link(from, to, Path::Data).set_fault(fault);
     }
 
+    /// Limits the speed of the link, and of the data connections, in the direction `from` → `to`.
+    pub fn set_bandwidth(&self, from: NodeId, to: NodeId, bytes_per_second: Option<u64>) {
+        for path in [Path::Control, Path::Data] {
+            let bandwidth = bytes_per_second.map(|rate| Bandwidth {
+                bytes_per_second: rate.max(1),
+                busy_until: Duration::ZERO,
+            });
+            *locks::lock(&self.inner.link(from, to, path).bandwidth) = bandwidth;
+        }
+    }
+
     /// Partitions two nodes from each other, in both directions.
     pub fn cut(&self, a: NodeId, b: NodeId, cut: Cut) {
         let fault = LinkFault {
@@ -223,11 +242,12 @@ impl LocalNetwork {
         self.set_fault(b, a, LinkFault::default());
     }
 
-    /// Removes all link faults. Crashed nodes stay down.
+    /// Removes all link faults and bandwidth limits. Crashed nodes stay down.
     pub fn heal_all(&self) {
         let links: Vec<_> = self.inner.lock().links.values().cloned().collect();
         for link in links {
             *locks::lock(&link.fault) = LinkFault::default();
+            *locks::lock(&link.bandwidth) = None;
         }
         self.inner.look_around();
     }
@@ -264,6 +284,7 @@ impl Inner {
                 breaks: watch::Sender::new(0),
                 bytes: ByteBudget::new(self.options.link_budget_bytes),
                 calls: Arc::new(Semaphore::new(self.options.max_calls_per_link)),
+                bandwidth: Mutex::default(),
             })
         };
         Arc::clone(
@@ -329,6 +350,16 @@ impl Node {
 }
 
 impl Link {
+    /// Queues a message, and returns the time until its last byte is sent.
+    fn transmit(&self, size_bytes: u64, now: Duration) -> Duration {
+        let Some(bandwidth) = &mut *locks::lock(&self.bandwidth) else {
+            return Duration::ZERO;
+        };
+        let own = Duration::from_micros(size_bytes * 1_000_000 / bandwidth.bytes_per_second);
+        bandwidth.busy_until = bandwidth.busy_until.max(now) + own;
+        bandwidth.busy_until - now
+    }
+
     fn set_fault(&self, fault: LinkFault) {
         *locks::lock(&self.fault) = fault;
         if fault.cut == Some(Cut::Known) {

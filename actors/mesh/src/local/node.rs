@@ -173,7 +173,7 @@ impl Call {
             Passage::Lost => drop(reply),
             Passage::After(delay) => {
                 odeon_kernel::spawn(async move {
-                    self.network.travel(delay).await;
+                    self.travel(&self.there, request.len() as u64, delay).await;
                     drop(bytes);
                     self.deliver(callee, request, reply).await;
                     drop(slot);
@@ -204,7 +204,7 @@ impl Call {
             let size = answer.as_ref().map_or(0, Bytes::len) as u64;
             let _bytes = self.back.bytes.acquire(size + OVERHEAD_BYTES).await;
             if let Passage::After(delay) = self.network.passage(&self.back) {
-                self.network.travel(delay).await;
+                self.travel(&self.back, size, delay).await;
                 drop(reply.send(answer));
             }
         };
@@ -233,12 +233,12 @@ impl Call {
         check_size(reply.len(), max_bytes)?;
         Ok(reply)
     }
-}
 
-impl Inner {
-    async fn travel(&self, delay: Duration) {
-        if !delay.is_zero() {
-            self.clock.sleep(delay).await;
+    async fn travel(&self, link: &Link, size_bytes: u64, delay: Duration) {
+        let clock = &self.network.clock;
+        let sending = link.transmit(size_bytes + OVERHEAD_BYTES, clock.monotonic());
+        if !(sending + delay).is_zero() {
+            clock.sleep(sending + delay).await;
         }
     }
 }
