@@ -21,6 +21,7 @@ mod elections;
 mod first_batches;
 mod full_disk;
 mod lost_leaders;
+mod moves;
 mod removed_replicas;
 mod stalls;
 mod zero_timeout;

@@ -32,8 +32,8 @@ pub use credentials::{NewToken, ScramChange, ScramCredential, TokenCommand};
 pub use election_counts::ElectionCounts;
 pub use handle::ControllerHandle;
 pub use link::{ControllerLink, serve};
-pub use log_report::LOG_REPORTS_FEATURE;
 pub use log_report::LogReport;
+pub use log_report::{HANDOFF_FEATURE, LOG_REPORTS_FEATURE};
 pub use machine::{ImageObserver, ImageStateMachine};
 pub use message::{
     AlterConfigs, AlterPartition, AlteredPartition, AssignDirectories, BrokerHeartbeat,

@@ -21,6 +21,7 @@ mod config;
 mod delta;
 mod partition;
 mod quota;
+mod reassignment;
 mod records;
 mod removals;
 mod topic;
@@ -33,6 +34,7 @@ pub use config::{ConfigResource, ConfigResourceType, Configs};
 pub use delta::{MetadataDelta, TopicDelta};
 pub use partition::{LeaderRecoveryState, NO_LEADER, PartitionImage, directory};
 pub use quota::{ClientQuota, QUOTA_KINDS, QuotaEntity, QuotaFilter, QuotaMatch};
+pub use reassignment::ReplicaChanges;
 pub use removals::Removal;
 pub use topic::TopicImage;
 

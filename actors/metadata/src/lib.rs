@@ -27,8 +27,8 @@ pub use image::{
     AclDelta, BrokerImage, ClientQuota, ConfigResource, ConfigResourceType, Configs,
     ControllerImage, Effect, Endpoint, FeatureRange, LeaderRecoveryState, MetadataDelta,
     MetadataImage, NO_LEADER, PartitionImage, Position, QUOTA_KINDS, QuotaEntity, QuotaFilter,
-    QuotaMatch, Removal, TopicDelta, TopicImage, acl_of_record, directory, filter_selects,
-    record_of_acl,
+    QuotaMatch, Removal, ReplicaChanges, TopicDelta, TopicImage, acl_of_record, directory,
+    filter_selects, record_of_acl,
 };
 pub use record::{MetadataRecord, RecordError};
 

@@ -40,7 +40,6 @@ mod manifests;
 mod strays;
 mod wanted;
 
-use hosting::set_replicas;
 use wanted::Wanted;
 
 /// Why a replica does not run.
@@ -280,6 +279,7 @@ impl BrokerState {
         self.manifests.retain(&retries);
         self.retries = retries;
         self.forget_failed_starts();
+        self.hand_off_failed_leaders();
         self.forget_offsets(&image);
         let joins = |broker: &BrokerImage| {
             let before = acted_on.broker(broker.id);
@@ -401,11 +401,12 @@ impl BrokerState {
             Action::SetReplicas(which, partition) => {
                 let routing = &self.arguments.routing;
                 if let Some(route) = routing.get(which.topic_id, which.partition) {
-                    set_replicas(&route, partition);
+                    route.leader.set_replicas(partition.clone());
                 }
             }
             Action::Configure { topic, topic_id } => self.configure(wanted, topic, *topic_id),
             Action::Delete(which) => self.remove(wanted.image, which, false).await,
+            Action::SetAside(which) => self.remove(wanted.image, which, true).await,
         }
         None
     }

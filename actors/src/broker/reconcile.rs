@@ -2,6 +2,7 @@
 //!
 //! The result has at most one action for each partition, and changes of settings come first.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -47,6 +48,8 @@ pub enum Action {
     },
     /// This node holds no replica any more: stop it and delete its log.
     Delete(Which),
+    /// Like `Delete`, but keep the log as a stray, because it may have records that the other replicas lack.
+    SetAside(Which),
 }
 
 /// Returns the actions that take `node` from `before` to `after`.
@@ -65,6 +68,7 @@ pub fn actions(node: NodeId, before: &MetadataImage, after: &MetadataImage) -> V
             }
         }
     }
+    let removed = LazyCell::new(|| removals(node, after));
     for changed in &delta.topics {
         for partition in &changed.partitions {
             let was = changed
@@ -79,7 +83,17 @@ pub fn actions(node: NodeId, before: &MetadataImage, after: &MetadataImage) -> V
                 topic_id: changed.topic.id,
                 partition: *partition,
             };
-            actions.extend(partition_action(node, which, was, is));
+            let is_redundant = |which: &Which| {
+                was.is_some_and(|was| is_superseded(node, was, is))
+                    || is.has_all_records()
+                        && (*removed).contains_key(&(which.topic_id, &which.name()))
+            };
+            actions.extend(match partition_action(node, which, was, is) {
+                Some(Action::Delete(which)) if !is_redundant(&which) => {
+                    Some(Action::SetAside(which))
+                }
+                other => other,
+            });
         }
     }
     actions
@@ -122,6 +136,15 @@ pub fn removals(node: NodeId, image: &MetadataImage) -> BTreeMap<(TopicId, &Topi
     let own = image.removals().filter(|one| one.broker == node);
     own.map(|one| ((one.topic_id, &one.partition), one.index))
         .collect()
+}
+
+/// Whether the replica was in sync or an unfinished copy, and its removal was the only election since, and a clean one.
+fn is_superseded(node: NodeId, was: &PartitionImage, is: &PartitionImage) -> bool {
+    (was.isr.contains(&node) || was.is_unfinished_copy(node))
+        && was.has_leader()
+        && is.has_leader()
+        && is.leader_epoch == was.leader_epoch + 1
+        && is.unclean_epoch != Some(is.leader_epoch)
 }
 
 fn partition_action(

@@ -11,7 +11,9 @@ use odeon_model::{BrokerEpoch, ErrorCode, Uuid};
 
 use super::actor::{BrokerArguments, BrokerStatus};
 use super::directories::report_losses;
-use crate::controller::{BrokerHeartbeat, BrokerRegistration};
+use crate::controller::{
+    BrokerHeartbeat, BrokerRegistration, HANDOFF_FEATURE, LOG_REPORTS_FEATURE,
+};
 use crate::limits::{METADATA, REPLICAS, SCHEMAS};
 use crate::settings::liveness;
 
@@ -75,11 +77,13 @@ impl Session {
     async fn register(&mut self) -> bool {
         let arguments = &self.arguments;
         let mut features = odeon_metadata::broker_features(arguments.tiering.is_some());
-        features.push(odeon_metadata::FeatureRange {
-            name: crate::controller::LOG_REPORTS_FEATURE.to_owned(),
-            min: 0,
-            max: 1,
-        });
+        features.extend([LOG_REPORTS_FEATURE, HANDOFF_FEATURE].map(|name| {
+            odeon_metadata::FeatureRange {
+                name: name.to_owned(),
+                min: 0,
+                max: 1,
+            }
+        }));
         features
             .extend([REPLICAS, METADATA, SCHEMAS].map(|kind| kind.feature(&arguments.properties)));
         let registration = BrokerRegistration {

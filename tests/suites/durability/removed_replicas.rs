@@ -10,7 +10,7 @@ use odeon_tests::{ClusterBuilder, TestCluster};
 use super::elections::copy;
 use super::{delete_topic, orders_on, pass, simulate};
 
-fn builder() -> ClusterBuilder {
+pub(super) fn builder() -> ClusterBuilder {
     ClusterBuilder::new(3)
         .voters(1)
         .set("log.segment.delete.delay.ms", "0")
@@ -36,7 +36,7 @@ async fn restart(cluster: &TestCluster, id: NodeId) -> Vec<String> {
     folders(cluster, id)
 }
 
-async fn reassign(cluster: &TestCluster, replicas: &[NodeId]) {
+pub(super) async fn reassign(cluster: &TestCluster, replicas: &[NodeId]) {
     cluster
         .client("admin")
         .reassign(1, "orders", 0, replicas)

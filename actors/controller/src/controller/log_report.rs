@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 /// A broker that sends reports lists this feature in its registration. The cluster has no level for it.
 pub const LOG_REPORTS_FEATURE: &str = "odeon.log.reports";
+/// Likewise for a broker whose leaders request the completion of a reassignment that removes them.
+pub const HANDOFF_FEATURE: &str = "odeon.leader.handoff";
 
 /// The state of a replica's log.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -112,6 +112,26 @@ impl IsrChanger {
         spawn(async move { changer.send().await });
     }
 
+    /// Requests the completion of a reassignment that waits only for a leader which cannot start on this node.
+    pub fn hand_off(&self, topic_id: TopicId, index: i32, partition: &PartitionImage) {
+        if partition
+            .replica_changes()
+            .can_complete(partition.replicas.len(), &partition.isr)
+        {
+            let alteration = PartitionAlteration {
+                topic_id,
+                partition: index,
+                leader_epoch: partition.leader_epoch,
+                partition_epoch: partition.partition_epoch,
+                new_isr: partition.isr.iter().map(|id| (*id, -1)).collect(),
+                lost: Vec::new(),
+                resigns: false,
+                recovering: false,
+            };
+            self.alter(alteration, drop);
+        }
+    }
+
     fn queue(&self) -> MutexGuard<'_, Queue> {
         locks::lock(&self.inner.queue)
     }

@@ -50,6 +50,8 @@ pub struct PartitionView {
     sync_to: AtomicI64,
     closed: AtomicBool,
     is_short: AtomicBool,
+    /// Whether the leader is the only replica, not counting unfinished copies.
+    is_alone: AtomicBool,
     /// The replicas that the leader counts.
     replicas: RwLock<Vec<NodeId>>,
     /// Whether this replica is throttled as a leader, and as a follower.
@@ -89,6 +91,7 @@ impl PartitionView {
             high_watermark: AtomicI64::new(0),
             sync_to: AtomicI64::new(0),
             closed: AtomicBool::new(false),
+            is_alone: AtomicBool::new(false),
             is_short: AtomicBool::new(false),
             replicas: RwLock::default(),
             throttled: [AtomicBool::new(false), AtomicBool::new(false)],
@@ -222,7 +225,8 @@ impl PartitionView {
         self.leader_starts.load(Ordering::Acquire)
     }
 
-    pub(crate) fn publish_replicas(&self, all: &[NodeId]) {
+    pub(crate) fn publish_replicas(&self, all: &[NodeId], is_replicated: bool) {
+        self.is_alone.store(!is_replicated, Ordering::Relaxed);
         let mut replicas = locks::write(&self.replicas);
         all.clone_into(&mut replicas);
     }
@@ -247,11 +251,7 @@ impl PartitionView {
     /// otherwise miss that write. Cancel safe.
     pub async fn until_readable(&self) {
         let end = self.log_end_offset();
-        let is_alone = || {
-            let replicas = locks::read(&self.replicas);
-            replicas.len() == 1
-        };
-        if self.high_watermark() >= end || !is_alone() {
+        if self.high_watermark() >= end || !self.is_alone.load(Ordering::Relaxed) {
             return;
         }
         let mut waiter = Waiter::new();

@@ -63,7 +63,7 @@ impl Registry {
         // The caller should not wait for replicas that may never return.
         let required = node.topic_config(NAME).min_insync_replicas.max(0) as usize;
         let partition = image.partition(NAME, 0);
-        if partition.is_some_and(|one| one.isr.len() < required.min(one.replicas.len())) {
+        if partition.is_some_and(|one| one.isr.len() < required.min(one.replication_factor())) {
             return Err(format!(
                 "{NAME} has fewer in-sync replicas than min.insync.replicas"
             ));

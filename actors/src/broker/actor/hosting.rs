@@ -43,7 +43,7 @@ impl BrokerState {
         &self,
         wanted: &Wanted<'_>,
         which: &Which,
-        partition: &PartitionImage,
+        partition: &Arc<PartitionImage>,
     ) -> Result<(), ReplicaError> {
         let arguments = &self.arguments;
         let (topic_id, leader_epoch) = (which.topic_id, partition.leader_epoch);
@@ -51,7 +51,7 @@ impl BrokerState {
             && route.view.leader_epoch == leader_epoch
         {
             // The BrokerActor has restarted, and the leader is still running.
-            set_replicas(&route, partition);
+            route.leader.set_replicas(partition.clone());
             let coordinators = &arguments.coordinators;
             if coordinators.misses(&which.topic, which.partition) {
                 coordinators.lead(&route, &self.summaries).await;
@@ -69,10 +69,8 @@ impl BrokerState {
             leader_epoch,
             leases: arguments.leases.clone(),
             node_id: arguments.node_id,
-            replicas: partition.replicas.clone(),
+            partition: partition.clone(),
             view: view.clone(),
-            isr: partition.isr.clone(),
-            partition_epoch: partition.partition_epoch,
             changer: arguments.changer.clone(),
             handle: None,
             restarts: Arc::default(),
@@ -312,6 +310,17 @@ impl BrokerState {
             .fail(partition, error);
     }
 
+    /// Lets reassignments remove the leaders that cannot start.
+    pub(super) fn hand_off_failed_leaders(&self) {
+        for action in &self.retries {
+            if let Action::Lead(which, partition) = action {
+                self.arguments
+                    .changer
+                    .hand_off(which.topic_id, which.partition, partition);
+            }
+        }
+    }
+
     /// Ends the stalls of the replicas that are no longer retried.
     pub(super) fn forget_failed_starts(&self) {
         let mut failing = lock(&self.failing);
@@ -322,12 +331,4 @@ impl BrokerState {
             }
         }
     }
-}
-
-pub(super) fn set_replicas(route: &Route, partition: &PartitionImage) {
-    route.leader.set_replicas(
-        partition.replicas.clone(),
-        partition.isr.clone(),
-        partition.partition_epoch,
-    );
 }

@@ -75,7 +75,7 @@ impl Manifests {
             leader_epoch: partition.leader_epoch,
             keeps_expired: arguments.config.logs.retention_check_interval_ms
                 > DEFAULT_RETENTION_CHECK_MS,
-            is_replicated: partition.replicas.len() > 1,
+            is_replicated: partition.is_replicated(),
             may_have_lost: may_lack_records(log, partition)
                 || (writer.is_none() && log.view().log_end() == 0),
             // The store may have records of epochs that the backup had not reached.

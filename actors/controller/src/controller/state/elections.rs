@@ -5,15 +5,18 @@
 
 use std::sync::Arc;
 
-use odeon_metadata::{ConfigResource, MetadataImage, PartitionImage, TopicImage, directory};
+use odeon_metadata::{
+    ConfigResource, MetadataImage, PartitionImage, TopicImage, directory, levels_of,
+};
 use odeon_model::{ErrorCode, NodeId, PartitionId, Uuid};
 use odeon_schema::metadata::PartitionChangeRecord;
 
-use super::log_reports::compares_logs;
+use super::log_reports::{Trigger, compares_logs};
 use super::min_insync::topics_of;
 use super::partitions::{PartitionChange, Reach};
 use super::reassignments::Assignment;
 use super::{Decisions, Draft};
+use crate::controller::HANDOFF_FEATURE;
 use crate::controller::message::{Election, ElectionResult, Refusal};
 
 /// The config that lets any replica lead.
@@ -105,7 +108,8 @@ impl Decisions {
             return Err(ErrorCode::ElectionNotNeeded.into());
         }
         let change = || self.change_of(image, topic, partition, current);
-        let record = match (election, self.compare_logs(image, topic, partition)) {
+        let best = self.compare_logs(image, topic, partition, Trigger::Operator);
+        let record = match (election, best) {
             (Election::Preferred, _) => PartitionChange {
                 reach: Reach::Preferred,
                 ..change()
@@ -131,6 +135,18 @@ impl Decisions {
                 Ok(())
             }
             (Election::Preferred, _) => Err(ErrorCode::PreferredLeaderNotAvailable.into()),
+            (Election::Unclean, _)
+                if current
+                    .adding_replicas
+                    .iter()
+                    .any(|id| image.is_active(*id)) =>
+            {
+                Err(Refusal::new(
+                    ErrorCode::EligibleLeadersNotAvailable,
+                    "Only the unfinished copy of a reassignment is available. Start the brokers of the original \
+                 replicas, with empty disks if their data is lost, or unregister them.",
+                ))
+            }
             (Election::Unclean, _) => Err(ErrorCode::EligibleLeadersNotAvailable.into()),
         }
     }
@@ -153,6 +169,7 @@ impl Decisions {
             may_lead: |id| may_lead(image, current, id),
             elr_min_isr: self.elr_min_isr(image, &topic.name),
             compares_logs: compares_logs(image, current),
+            awaits_leader: hands_off(image, current),
             lost: &[],
             recovery: None,
         }
@@ -219,6 +236,7 @@ impl Decisions {
             may_lead: |id| id != removed && may_lead(image, current, id),
             elr_min_isr: self.elr_min_isr(image, &topic.name),
             compares_logs: compares_logs(image, current),
+            awaits_leader: hands_off(image, current),
             lost: if is_lost { &lost } else { &[] },
             recovery: None,
         }
@@ -297,6 +315,12 @@ fn may_lead(image: &MetadataImage, partition: &PartitionImage, id: NodeId) -> bo
     image
         .broker(id)
         .is_some_and(|broker| broker.is_active() && (broker.is_online(log_dir) || is_whole))
+}
+
+/// Whether the partition's leader requests its own removal. Those of releases up to 0.1.2 do not.
+fn hands_off(image: &MetadataImage, partition: &PartitionImage) -> bool {
+    let leader = image.broker(partition.leader);
+    leader.is_some_and(|broker| levels_of(&broker.features, HANDOFF_FEATURE).contains(&1))
 }
 
 /// Whether no other replica is in sync or eligible.

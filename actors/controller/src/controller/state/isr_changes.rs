@@ -49,6 +49,7 @@ impl Decisions {
             target_isr: alteration.new_isr.iter().map(|(id, _)| *id).collect(),
             recovery: Some(recovery),
             lost: &alteration.lost,
+            awaits_leader: false,
             ..self.change_of(image, topic, alteration.partition, current)
         };
         let (epoch, min_isr) = (current.leader_epoch, change.elr_min_isr);
@@ -78,7 +79,7 @@ impl Decisions {
             isr: after.isr.clone(),
             partition_epoch: after.partition_epoch,
             recovering: after.leader_recovery_state == LeaderRecoveryState::Recovering,
-            min_isr,
+            min_isr: min_isr.map(|min| min.min(after.replication_factor())),
         })
     }
 }

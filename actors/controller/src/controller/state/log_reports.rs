@@ -27,6 +27,14 @@ pub(super) struct BrokerReports {
     logs: BTreeMap<(TopicId, PartitionId), (LogReport, Duration)>,
 }
 
+/// The cause of an election.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trigger {
+    Report,
+    /// A request for an unclean election. It gives up the logs on the failed disks of running brokers.
+    Operator,
+}
+
 /// Whether a partition's logs can be compared. They cannot while a replica is on a broker of an older release.
 pub(super) fn compares_logs(image: &MetadataImage, partition: &PartitionImage) -> bool {
     let mut brokers = partition.replicas.iter().filter_map(|id| image.broker(*id));
@@ -90,17 +98,22 @@ impl Decisions {
         let since = earlier.map_or(now.monotonic, |(_, since)| *since);
         reports.logs.insert((topic.id, index), (report, since));
 
-        let choice = self.compare_logs(image, topic, index)?;
+        let choice = self.compare_logs(image, topic, index, Trigger::Report)?;
         let replicas = current.replicas.iter();
         let absent = replicas.filter(|id| self.log_of(image, topic, index, **id).is_none());
         // A broker that was unregistered will not return.
-        let absent: Vec<_> = absent.filter_map(|id| image.broker(*id)).collect();
+        let mut absent: Vec<_> = absent.filter_map(|id| image.broker(*id)).collect();
         let (_, since) = self
             .log_reports
             .get(&choice.leader)?
             .logs
             .get(&(topic.id, index))?;
         let timed_out = now.monotonic.saturating_sub(*since) >= self.settings.election_wait;
+        // An unfinished copy delays the election only if it is about to report, and may have what the choice lacks.
+        let may_help = choice.wait == Wait::Indefinitely && !timed_out;
+        absent.retain(|broker| {
+            !current.is_unfinished_copy(broker.id) || may_help && broker.is_active()
+        });
         let is_due = match choice.wait {
             Wait::No => true,
             _ if absent.is_empty() => true,
@@ -173,16 +186,35 @@ impl Decisions {
         is_valid.then_some(report)
     }
 
-    /// The best leader among the replicas that have reported so far.
+    /// The best leader among the replicas that have reported so far. An unfinished copy counts only if no other
+    /// replica can still return, and wins only if it is better.
     pub(super) fn compare_logs(
         &self,
         image: &MetadataImage,
         topic: &TopicImage,
         index: PartitionId,
+        trigger: Trigger,
     ) -> Option<Choice> {
         let current = topic.partition(index)?;
         let candidate = |id: &NodeId| Some((*id, self.log_of(image, topic, index, *id)?));
-        let candidates: Vec<_> = current.replicas.iter().filter_map(candidate).collect();
+        let can_return = |id: &NodeId| {
+            let home = current.directory(*id).unwrap_or(directory::UNASSIGNED);
+            image.broker(*id).is_some_and(|broker| {
+                trigger == Trigger::Report || !broker.is_active() || broker.is_online(home)
+            })
+        };
+        let (copies, mut replicas): (Vec<NodeId>, Vec<NodeId>) = current
+            .replicas
+            .iter()
+            .copied()
+            .partition(|id| current.is_unfinished_copy(*id));
+        if replicas
+            .iter()
+            .all(|id| candidate(id).is_some() || !can_return(id))
+        {
+            replicas.extend(copies);
+        }
+        let candidates: Vec<_> = replicas.iter().filter_map(candidate).collect();
         choose(current, &candidates)
     }
 

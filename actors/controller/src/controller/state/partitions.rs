@@ -20,7 +20,7 @@ pub(super) enum Reach {
     Preferred,
     /// Any eligible replica.
     Online,
-    /// Any live replica.
+    /// Any live replica that is not being added.
     Unclean,
     /// The replica that a comparison of the logs has chosen.
     Chosen { leader: NodeId, is_unclean: bool },
@@ -42,6 +42,8 @@ pub(super) struct PartitionChange<'a, F> {
     pub(super) elr_min_isr: Option<usize>,
     /// Whether a partition without a live in-sync replica stays offline until its logs have been compared.
     pub(super) compares_logs: bool,
+    /// Whether a reassignment removes a working leader only at that leader's request.
+    pub(super) awaits_leader: bool,
     /// Replicas that lost records and are no longer eligible.
     pub(super) lost: &'a [NodeId],
     /// The recovery state that the leader has reported.
@@ -57,7 +59,9 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
     /// The record of the change, or `None` if nothing changes.
     pub(super) fn build(mut self) -> Option<PartitionChangeRecord> {
         let current = self.current;
-        self.assignment.complete(&mut self.target_isr);
+        if !self.keeps_leader() {
+            self.assignment.complete(&mut self.target_isr);
+        }
         let mut eligible = self.eligible();
         let mut isr = self.target_isr.clone();
         let mut recovery = self.recovery.unwrap_or(current.leader_recovery_state);
@@ -122,6 +126,16 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         (change != unchanged).then_some(change)
     }
 
+    /// Whether the leader is being removed, but may still have the only copy of records written with `acks=1`.
+    fn keeps_leader(&self) -> bool {
+        let leader = self.current.leader;
+        self.awaits_leader
+            && self.reach != Reach::Preferred
+            && self.assignment.changes.removing.contains(&leader)
+            && self.target_isr.contains(&leader)
+            && (self.may_lead)(leader)
+    }
+
     fn assign(&self, change: &mut PartitionChangeRecord, replicas: Vec<NodeId>) {
         let (current, target) = (self.current, &self.assignment);
         if replicas != current.replicas {
@@ -129,11 +143,11 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
             change.directories = Some(directories.collect());
             change.replicas = Some(replicas);
         }
-        if target.adding != current.adding_replicas {
-            change.adding_replicas = Some(target.adding.clone());
+        if target.changes.adding != current.adding_replicas {
+            change.adding_replicas = Some(target.changes.adding.clone());
         }
-        if target.removing != current.removing_replicas {
-            change.removing_replicas = Some(target.removing.clone());
+        if target.changes.removing != current.removing_replicas {
+            change.removing_replicas = Some(target.changes.removing.clone());
         }
     }
 
@@ -159,8 +173,9 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
 
     /// Whether this ISR is too small to commit records, so that the replicas that left it stay eligible.
     fn is_small(&self, isr: &[NodeId]) -> bool {
+        let originals = self.assignment.replicas.len() - self.assignment.changes.adding.len();
         match self.elr_min_isr {
-            Some(min_isr) => isr.len() < min_isr.min(self.assignment.replicas.len()),
+            Some(min_isr) => isr.len() < min_isr.min(originals),
             // If the feature was disabled while the ISR was empty, only the remaining ELR can lead.
             None => self.current.isr.is_empty() && isr.is_empty(),
         }
@@ -217,8 +232,9 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
             // No replica is eligible, and the last leader is the most likely to have all records.
             return (last, true);
         }
+        let is_original = |id: &NodeId| !self.assignment.changes.adding.contains(id);
         if self.reach == Reach::Unclean
-            && let Some(leader) = in_order().find(|id| (self.may_lead)(*id))
+            && let Some(leader) = in_order().find(|id| is_original(id) && is_able(id))
         {
             return (leader, true);
         }

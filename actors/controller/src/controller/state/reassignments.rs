@@ -1,7 +1,7 @@
 //! Replicas move to other brokers (KIP-455): new ones are added first, and when all of them are in
 //! sync the old ones go. Kafka: `PartitionReassignmentReplicas`, `PartitionReassignmentRevert`.
 
-use odeon_metadata::{MetadataImage, PartitionImage, TopicImage};
+use odeon_metadata::{MetadataImage, PartitionImage, ReplicaChanges, TopicImage};
 use odeon_model::{ErrorCode, NodeId, Uuid};
 
 use super::assignment::{check_assignment, default_directory};
@@ -15,10 +15,7 @@ use crate::controller::message::{Reassignment, Refusal};
 pub(super) struct Assignment {
     /// All replicas with their directories: those to be first, then those that will go.
     pub(super) replicas: Vec<(NodeId, Uuid)>,
-    /// Those that must be in sync before any goes.
-    pub(super) adding: Vec<NodeId>,
-    /// Those that will go.
-    pub(super) removing: Vec<NodeId>,
+    pub(super) changes: ReplicaChanges,
 }
 
 impl Assignment {
@@ -27,12 +24,11 @@ impl Assignment {
         let ids = partition.replicas.iter().copied();
         Self {
             replicas: ids.zip(partition.directories.iter().copied()).collect(),
-            adding: partition.adding_replicas.clone(),
-            removing: partition.removing_replicas.clone(),
+            changes: partition.replica_changes(),
         }
     }
 
-    /// On the way from what is to `target`.
+    /// The assignment during a move to `target`. Unfinished copies that it does not name are removed immediately.
     fn towards(image: &MetadataImage, partition: &PartitionImage, target: &[NodeId]) -> Self {
         let current = Self::of(partition);
         let directory = |id: NodeId| {
@@ -44,19 +40,23 @@ impl Assignment {
         let leaving = current
             .replicas
             .iter()
-            .filter(|(id, _)| !target.contains(id));
+            .filter(|(id, _)| !target.contains(id) && !partition.is_unfinished_copy(*id));
         let leaving: Vec<(NodeId, Uuid)> = leaving.copied().collect();
         let removing = leaving.iter().map(|(id, _)| *id).collect();
         replicas.extend(leaving);
-        let is_new = |id: &&NodeId| !partition.replicas.contains(id);
-        let adding = target.iter().filter(is_new).copied();
-        // What was on its way already still is.
-        let awaited = |id: &&NodeId| partition.adding_replicas.contains(id);
-        let still = target.iter().filter(awaited).copied();
+        let is_added = |id: &NodeId| {
+            !partition
+                .original_replicas()
+                .any(|original| original == *id)
+        };
+        let adding = replicas
+            .iter()
+            .map(|(id, _)| *id)
+            .filter(is_added)
+            .collect();
         Self {
             replicas,
-            adding: still.chain(adding).collect(),
-            removing,
+            changes: ReplicaChanges { adding, removing },
         }
     }
 
@@ -69,50 +69,13 @@ impl Assignment {
         self.ids().any(|replica| replica == id)
     }
 
-    /// Ends the reassignment if `isr` allows it: everybody who was added is in sync, and somebody
-    /// in sync stays.
+    /// Completes the reassignment if `isr` allows it.
     pub(super) fn complete(&mut self, isr: &mut Vec<NodeId>) {
-        if self.adding.is_empty() && self.removing.is_empty() {
-            return;
+        if self.changes.can_complete(self.replicas.len(), isr) {
+            let removed = std::mem::take(&mut self.changes).removing;
+            isr.retain(|id| !removed.contains(id));
+            self.replicas.retain(|(id, _)| !removed.contains(id));
         }
-        let stays = |id: &NodeId| !self.removing.contains(id);
-        let is_ready = self.adding.iter().all(|id| isr.contains(id)) && isr.iter().any(stays);
-        if is_ready {
-            isr.retain(|id| !self.removing.contains(id));
-            self.replicas.retain(|(id, _)| !self.removing.contains(id));
-            self.adding.clear();
-            self.removing.clear();
-        }
-    }
-}
-
-/// A reassignment taken back: who was added goes, at once.
-struct Revert {
-    assignment: Assignment,
-    isr: Vec<NodeId>,
-    /// Nobody in sync was there before: the first one that was leads, whatever it lacks.
-    is_unclean: bool,
-}
-
-impl Revert {
-    fn of(partition: &PartitionImage) -> Option<Self> {
-        let was_there = |id: &NodeId| !partition.adding_replicas.contains(id);
-        let mut assignment = Assignment::of(partition);
-        assignment.replicas.retain(|(id, _)| was_there(id));
-        assignment.adding.clear();
-        assignment.removing.clear();
-        let first = assignment.ids().next()?;
-        let isr = partition.isr.iter().copied();
-        let mut isr: Vec<NodeId> = isr.filter(was_there).collect();
-        let is_unclean = isr.is_empty() && !partition.elr.iter().any(was_there);
-        if is_unclean {
-            isr.push(first);
-        }
-        Some(Self {
-            assignment,
-            isr,
-            is_unclean,
-        })
     }
 }
 
@@ -155,12 +118,8 @@ impl Decisions {
                 change.assignment = Assignment::towards(image, current, target);
             }
             None => {
-                let revert = self.revert(image, topic, current)?;
-                (change.assignment, change.target_isr) = (revert.assignment, revert.isr);
-                if revert.is_unclean {
-                    change.reach = Reach::Unclean;
-                    change.recovery = Some(odeon_metadata::LeaderRecoveryState::Recovering);
-                }
+                let originals = self.revert(image, topic, current)?;
+                change.assignment = Assignment::towards(image, current, &originals);
             }
         }
         let key = (topic.id, index);
@@ -177,26 +136,32 @@ impl Decisions {
         Ok(())
     }
 
+    /// Returns the target of a cancellation. Like any other, it is reached only when one of its replicas is in sync.
     fn revert(
         &self,
         image: &MetadataImage,
         topic: &TopicImage,
         current: &PartitionImage,
-    ) -> Result<Revert, Refusal> {
+    ) -> Result<Vec<NodeId>, Refusal> {
         if !current.is_reassigning() {
             return Err(ErrorCode::NoReassignmentInProgress.into());
         }
         let invalid = |message: &str| Refusal::new(ErrorCode::InvalidReplicaAssignment, message);
-        let revert = Revert::of(current).ok_or_else(|| {
-            invalid("Cancelling the reassignment would leave the partition without replicas.")
-        })?;
-        if revert.is_unclean && self.reach(image, &topic.name) != Reach::Unclean {
+        let originals: Vec<NodeId> = current.original_replicas().collect();
+        if originals.is_empty() {
+            return Err(invalid(
+                "Cancelling the reassignment would leave the partition without replicas.",
+            ));
+        }
+        let has_eligible = |ids: &[NodeId]| ids.iter().any(|id| current.is_eligible(*id));
+        let needs_added = has_eligible(&current.adding_replicas) && !has_eligible(&originals);
+        if needs_added && self.reach(image, &topic.name) != Reach::Unclean {
             return Err(invalid(
                 "None of the original replicas is in sync: cancelling the reassignment would \
                      require an unclean leader election.",
             ));
         }
-        Ok(revert)
+        Ok(originals)
     }
 }
 

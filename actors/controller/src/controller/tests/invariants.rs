@@ -140,9 +140,11 @@ fn check_move(now: &odeon_metadata::PartitionImage) {
         all.into_iter().all(|id| now.replicas.contains(id)),
         "{now:?}"
     );
-    assert!(adding.iter().all(|id| !removing.contains(id)), "{now:?}");
-    let stays = |id: &i32| !removing.contains(id);
-    let is_ready = adding.iter().all(|id| now.isr.contains(id)) && now.isr.iter().any(stays);
+    assert!(now.replication_factor() > 0, "{now:?}");
+    let is_ready = now
+        .replicas
+        .iter()
+        .all(|id| removing.contains(id) || now.isr.contains(id));
     assert!(!is_ready || !now.is_reassigning(), "{now:?}");
 }
 

@@ -125,18 +125,12 @@ fn a_reassignment_is_taken_back_or_replaced_by_another() {
     reassign(&mut cluster, Some(&[4, 5]), true).unwrap();
     assert_eq!(
         shape(&cluster),
-        (
-            vec![4, 5, 3, 1, 2],
-            vec![4, 5],
-            vec![3, 1, 2],
-            vec![1, 2],
-            1
-        )
+        (vec![4, 5, 1, 2], vec![4, 5], vec![1, 2], vec![1, 2], 1)
     );
 }
 
 #[test]
-fn a_move_is_not_taken_back_to_replicas_that_lack_records_unless_the_topic_allows_it() {
+fn a_cancellation_without_an_original_in_sync_is_rejected_or_waits_for_one() {
     let mut cluster = Cluster::of(4);
     cluster.create_on("t", &[1, 2]);
     reassign(&mut cluster, Some(&[3, 4]), true).unwrap();
@@ -153,7 +147,44 @@ fn a_move_is_not_taken_back_to_replicas_that_lack_records_unless_the_topic_allow
         "true",
     );
     reassign(&mut cluster, None, true).unwrap();
+    // The added replica leads until an original one has its records.
+    assert_eq!(
+        shape(&cluster),
+        (vec![1, 2, 3], vec![3], vec![3], vec![3], 3)
+    );
+    assert_eq!(isr(&mut cluster, &[2, 3]), Err(ErrorCode::NewLeaderElected));
     assert_eq!(shape(&cluster), (vec![1, 2], vec![], vec![], vec![2], 2));
+    assert_eq!(partition(&cluster).unclean_epoch, None);
+}
+
+#[test]
+fn an_in_sync_replica_is_not_removed_in_favour_of_a_lagging_one() {
+    let mut cluster = Cluster::of(3);
+    cluster.create_on("t", &[1, 2, 3]);
+    isr(&mut cluster, &[1, 2]).unwrap();
+    reassign(&mut cluster, Some(&[1, 3]), true).unwrap();
+    assert_eq!(partition(&cluster).isr, [1, 2]);
+    assert_eq!(
+        isr(&mut cluster, &[1, 2, 3]),
+        Err(ErrorCode::NewLeaderElected)
+    );
+    assert_eq!(shape(&cluster), (vec![1, 3], vec![], vec![], vec![1, 3], 1));
+}
+
+#[test]
+fn the_copies_of_a_replaced_reassignment_never_count_as_original_or_stay_eligible() {
+    let mut cluster =
+        Cluster::with_settings(ControllerSettings::new(Arc::default()).with_own_features());
+    (1..=4).for_each(|id| cluster.start(id));
+    cluster.create_on("t", &[1]);
+    cluster.set(ConfigResource::topic("t"), "min.insync.replicas", "2");
+    reassign(&mut cluster, Some(&[2, 3]), true).unwrap();
+    isr(&mut cluster, &[1, 2]).unwrap();
+    reassign(&mut cluster, Some(&[4]), true).unwrap();
+    assert_eq!(isr(&mut cluster, &[1]).unwrap().min_isr, Some(1));
+    assert_eq!(partition(&cluster).elr, [0; 0]);
+    reassign(&mut cluster, None, true).unwrap();
+    assert_eq!(shape(&cluster), (vec![1], vec![], vec![], vec![1], 1));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::time::Duration;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{Blocking, SharedClock};
 use odeon_log::{Lease, Log, LogWriter};
+use odeon_metadata::PartitionImage;
 use odeon_model::config::TopicConfig;
 use odeon_model::{ErrorCode, LeaderEpoch, NodeId};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -46,14 +47,10 @@ pub struct LeaderArguments {
     pub leases: Arc<AtomicU64>,
     /// This node.
     pub node_id: NodeId,
-    /// All replicas.
-    pub replicas: Vec<NodeId>,
+    /// The partition's metadata when the leader was first started.
+    pub partition: Arc<PartitionImage>,
     /// The view that fetches read. It outlives a restart.
     pub view: Arc<PartitionView>,
-    /// The in-sync replicas.
-    pub isr: Vec<NodeId>,
-    /// The partition epoch of `replicas` and `isr`.
-    pub partition_epoch: i32,
     /// Sends ISR changes to the controller.
     pub changer: IsrChanger,
     /// The actor's own handle, which [`child`](super::child) sets.
@@ -202,9 +199,7 @@ impl Actor for PartitionLeader {
         }
         let mut replicas = Replicas::new(
             arguments.node_id,
-            arguments.replicas.clone(),
-            arguments.isr.clone(),
-            arguments.partition_epoch,
+            &arguments.partition,
             offsets.log_end(),
             now,
         );
@@ -222,7 +217,9 @@ impl Actor for PartitionLeader {
             high_watermark: offsets.high_watermark(),
         };
         let decide = LeaderState::new(replicas, Rules::from(&*arguments.config), begins);
-        let lost = match !is_restart && arguments.leader_epoch > 0 && arguments.replicas.len() > 1 {
+        // A sole replica can have had a predecessor too, before a reassignment.
+        let has_peers = arguments.changer.image().brokers().nth(1).is_some();
+        let lost = match !is_restart && arguments.leader_epoch > 0 && has_peers {
             true => DroppedBatches::after_election(now),
             false => DroppedBatches::new(is_restart, now),
         };
@@ -307,13 +304,9 @@ impl Actor for PartitionLeader {
                 state.arguments.producer_id_expiration_ms = producer_id_expiration_ms;
                 state.configure(&myself, config);
             }
-            LeaderMsg::SetReplicas {
-                all,
-                isr,
-                partition_epoch,
-            } => {
-                state.set_replicas(all, isr, partition_epoch);
-                state.decide.caught_up(partition_epoch);
+            LeaderMsg::SetReplicas(partition) => {
+                state.set_replicas(&partition);
+                state.decide.caught_up(partition.partition_epoch);
                 state.publish();
                 state.check_isr(&myself);
             }

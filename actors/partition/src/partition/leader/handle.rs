@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use odeon_kernel::Slot;
+use odeon_metadata::PartitionImage;
 use odeon_model::config::TopicConfig;
 use odeon_model::{ErrorCode, NodeId, Offset, Uuid};
 use odeon_records::PreparedBatch;
@@ -159,12 +160,8 @@ impl LeaderHandle {
     }
 
     /// Reports the replicas and the ISR that the controller has committed.
-    pub fn set_replicas(&self, all: Vec<NodeId>, isr: Vec<NodeId>, partition_epoch: i32) {
-        let _ = self.0.slot.cast(LeaderMsg::SetReplicas {
-            all,
-            isr,
-            partition_epoch,
-        });
+    pub fn set_replicas(&self, partition: Arc<PartitionImage>) {
+        let _ = self.0.slot.cast(LeaderMsg::SetReplicas(partition));
     }
 
     /// Makes the leader check whether its ISR should change.

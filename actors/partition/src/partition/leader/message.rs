@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use odeon_log::ProducerStates;
+use odeon_metadata::PartitionImage;
 use odeon_model::config::TopicConfig;
 use odeon_model::{ErrorCode, NodeId, Offset};
 use odeon_records::PreparedBatch;
@@ -137,11 +138,7 @@ pub(super) enum LeaderMsg {
         producer_id_expiration_ms: i64,
     },
     /// The replicas or the ISR have changed.
-    SetReplicas {
-        all: Vec<NodeId>,
-        isr: Vec<NodeId>,
-        partition_epoch: i32,
-    },
+    SetReplicas(Arc<PartitionImage>),
     /// A follower's position.
     Report(NodeId, Report, Ticket),
     /// The result of the ISR change that was requested at this partition epoch.

@@ -16,8 +16,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use odeon_kernel::sim::{Bug, is_planted};
+use odeon_metadata::{PartitionImage, ReplicaChanges};
 use odeon_model::config::Durability;
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, Offset};
+
+mod handoff;
+
+use handoff::Handoff;
+pub(super) use handoff::JOIN_TIME;
 
 /// A follower's reported offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +62,7 @@ pub(super) struct IsrCheck {
     /// Monotonic time.
     pub(super) now: Duration,
     pub(super) health: LogHealth,
-    /// `min.insync.replicas`, capped at the number of replicas.
+    /// `min.insync.replicas`, capped at the number of original replicas.
     pub(super) min_insync: usize,
 }
 
@@ -86,6 +92,14 @@ pub(super) struct Replicas {
     all: Vec<NodeId>,
     isr: Vec<NodeId>,
     partition_epoch: i32,
+    changes: ReplicaChanges,
+    /// Whether the metadata has eligible leader replicas.
+    has_elr: bool,
+    handoff: Option<Handoff>,
+    /// A follower outside the ISR for which the high watermark waits, so that it can join.
+    joining: Option<NodeId>,
+    /// When the last such wait began.
+    joining_since: Option<Duration>,
     /// The members of requested ISRs whose outcome is not known yet.
     asked: Vec<NodeId>,
     /// An ISR change is in flight.
@@ -104,17 +118,20 @@ pub(super) struct Replicas {
 impl Replicas {
     pub(super) fn new(
         own: NodeId,
-        all: Vec<NodeId>,
-        isr: Vec<NodeId>,
-        partition_epoch: i32,
+        partition: &PartitionImage,
         epoch_start: Offset,
         since: Duration,
     ) -> Self {
         Self {
             own,
-            all,
-            isr,
-            partition_epoch,
+            all: partition.replicas.clone(),
+            isr: partition.isr.clone(),
+            partition_epoch: partition.partition_epoch,
+            changes: partition.replica_changes(),
+            has_elr: !partition.elr.is_empty(),
+            handoff: None,
+            joining: None,
+            joining_since: None,
             asked: Vec::new(),
             is_change_in_flight: false,
             is_unknown: false,
@@ -137,21 +154,49 @@ impl Replicas {
         self.partition_epoch
     }
 
-    /// `min.insync.replicas`, capped at the number of replicas.
+    /// Whether a replica is being added, and cannot be eligible to lead.
+    fn is_unfinished_copy(&self, id: NodeId) -> bool {
+        self.changes.adding.contains(&id) && !self.isr.contains(&id) && !self.has_elr
+    }
+
+    /// Whether there is another replica, not counting unfinished copies.
+    pub(super) fn is_replicated(&self) -> bool {
+        self.all
+            .iter()
+            .any(|id| *id != self.own && !self.is_unfinished_copy(*id))
+    }
+
+    /// `min.insync.replicas`, capped at the number of original replicas.
     pub(super) fn min_insync(&self, configured: usize) -> usize {
-        configured.min(self.all.len())
+        // A controller of release 0.1.2 counts added replicas too, and its ELR must not fall behind.
+        let added = if self.has_elr {
+            0
+        } else {
+            self.changes.adding.len()
+        };
+        configured.min(self.all.len().saturating_sub(added))
     }
 
     /// Applies the metadata, unless a newer partition epoch is known.
-    pub(super) fn set(&mut self, all: Vec<NodeId>, isr: Vec<NodeId>, partition_epoch: i32) {
+    pub(super) fn set(&mut self, partition: &PartitionImage) {
+        if partition.partition_epoch >= self.partition_epoch {
+            self.followers
+                .retain(|id, _| partition.replicas.contains(id));
+            self.all.clone_from(&partition.replicas);
+            (self.changes, self.has_elr) = (partition.replica_changes(), !partition.elr.is_empty());
+            self.set_isr(partition.isr.clone(), partition.partition_epoch);
+        }
+    }
+
+    /// Applies an ISR, unless a newer partition epoch is known.
+    pub(super) fn set_isr(&mut self, isr: Vec<NodeId>, partition_epoch: i32) {
         if partition_epoch < self.partition_epoch {
             return;
         }
         if partition_epoch > self.partition_epoch {
             self.settled();
         }
-        self.followers.retain(|id, _| all.contains(id));
-        (self.all, self.isr, self.partition_epoch) = (all, isr, partition_epoch);
+        (self.isr, self.partition_epoch) = (isr, partition_epoch);
     }
 
     /// Records a follower's position. Returns false if it is not a replica.
@@ -204,6 +249,7 @@ impl Replicas {
             .isr
             .iter()
             .chain(&self.asked)
+            .chain(&self.joining)
             .filter(|id| **id != self.own);
         let mut slowest = own;
         for id in others {
@@ -225,11 +271,15 @@ impl Replicas {
         self.log_start = log_start;
     }
 
-    /// The least log start of the replicas that are live or may be in the ISR; `own` is the leader's.
+    /// The least log start of the replicas that may be in the ISR, or are live and no unfinished copies; `own` is the
+    /// leader's.
     pub(super) fn low_watermark(&self, own: Offset, is_alive: impl Fn(NodeId) -> bool) -> Offset {
         let others = self.all.iter().filter(|id| **id != self.own);
-        let counts =
-            |id: &NodeId| self.isr.contains(id) || self.asked.contains(id) || is_alive(*id);
+        let counts = |id: &NodeId| {
+            self.isr.contains(id)
+                || self.asked.contains(id)
+                || is_alive(*id) && !self.is_unfinished_copy(*id)
+        };
         let starts = others.filter(|id| counts(id)).map(|id| {
             let follower = self.followers.get(id);
             follower.map_or(0, |known| known.report.log_start)
@@ -243,6 +293,7 @@ impl Replicas {
         check: &IsrCheck,
         may_join: impl Fn(NodeId, BrokerEpoch) -> bool,
     ) -> Option<WantedIsr> {
+        self.choose_joining(check);
         if self.is_change_in_flight {
             return None;
         }
@@ -273,7 +324,7 @@ impl Replicas {
             };
             !lost.contains(id) && keeps_up && (is_member || joins())
         };
-        let wanted: Vec<NodeId> = self
+        let mut wanted: Vec<NodeId> = self
             .all
             .iter()
             .copied()
@@ -282,10 +333,11 @@ impl Replicas {
                 false => in_sync(id),
             })
             .collect();
+        let completes = self.prepare_handoff(&mut wanted, check);
         let is_same =
             wanted.len() == self.isr.len() && wanted.iter().all(|id| self.isr.contains(id));
         // Requesting the current ISR again resolves earlier requests with an unknown outcome.
-        if is_same && !self.is_unknown {
+        if is_same && !self.is_unknown && !completes {
             return None;
         }
         for id in &wanted {

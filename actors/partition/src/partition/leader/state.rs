@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use odeon_kernel::sim::{Bug, is_planted};
+use odeon_metadata::PartitionImage;
 use odeon_model::config::{Durability, TopicConfig};
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, Offset};
 
@@ -16,6 +17,8 @@ use super::replicas::{IsrCheck, LogHealth, Replicas, Report, WantedIsr};
 #[derive(Debug)]
 pub(super) struct Pending<R> {
     pub(super) last_offset: Offset,
+    /// Whether this is an `acks=1` write, which waits only while the leader is being removed.
+    is_held: bool,
     pub(super) reply: R,
 }
 
@@ -88,8 +91,8 @@ impl<R> LeaderState<R> {
         self.pending.len()
     }
 
-    pub(super) fn replicas(&self) -> &[NodeId] {
-        self.replicas.all()
+    pub(super) fn replicas(&self) -> &Replicas {
+        &self.replicas
     }
 
     pub(super) fn isr(&self) -> &[NodeId] {
@@ -104,13 +107,8 @@ impl<R> LeaderState<R> {
         self.rules = rules;
     }
 
-    pub(super) fn set_replicas(
-        &mut self,
-        all: Vec<NodeId>,
-        isr: Vec<NodeId>,
-        partition_epoch: i32,
-    ) {
-        self.replicas.set(all, isr, partition_epoch);
+    pub(super) fn set_replicas(&mut self, partition: &PartitionImage) {
+        self.replicas.set(partition);
     }
 
     /// Notes that the metadata, and with it the topic's settings, has reached this partition epoch.
@@ -120,11 +118,10 @@ impl<R> LeaderState<R> {
         }
     }
 
-    /// `min.insync.replicas`, capped at the number of replicas.
+    /// `min.insync.replicas`, capped at the number of original replicas.
     fn min_insync(&self) -> usize {
-        let configured = self.rules.min_insync_replicas;
-        self.replicas
-            .min_insync(configured.max(self.decided_min_isr))
+        let configured = self.replicas.min_insync(self.rules.min_insync_replicas);
+        configured.max(self.decided_min_isr.min(self.replicas.all().len()))
     }
 
     /// Applies the ISR that the controller accepted, and the `min.insync.replicas` that it used. The topic's settings
@@ -138,8 +135,7 @@ impl<R> LeaderState<R> {
         if partition_epoch > self.replicas.partition_epoch() {
             self.decided_min_isr = min_isr.unwrap_or(0);
         }
-        let all = self.replicas.all().to_vec();
-        self.replicas.set(all, isr, partition_epoch);
+        self.replicas.set_isr(isr, partition_epoch);
     }
 
     /// Records a follower's position. Returns false if it is not a replica.
@@ -236,7 +232,24 @@ impl<R> LeaderState<R> {
 
     /// A producer waits for the batch that ends at `last_offset`.
     pub(super) fn wait(&mut self, last_offset: Offset, reply: R) {
-        self.pending.push_back(Pending { last_offset, reply });
+        self.pending.push_back(Pending {
+            last_offset,
+            is_held: false,
+            reply,
+        });
+    }
+
+    /// Returns the acknowledgement of an `acks=1` write, unless it must wait because the leader is being removed.
+    pub(super) fn acknowledge(&mut self, last_offset: Offset, reply: R) -> Option<R> {
+        if !self.replicas.is_leaving() {
+            return Some(reply);
+        }
+        self.pending.push_back(Pending {
+            last_offset,
+            is_held: true,
+            reply,
+        });
+        None
     }
 
     /// Whether a sync must start now.
@@ -276,12 +289,14 @@ impl<R> LeaderState<R> {
     /// Advances the high watermark, and returns the acknowledgements that are due, in order.
     pub(super) fn advance(&mut self) -> impl Iterator<Item = R> + '_ {
         self.raise_high_watermark();
-        let high_watermark = self.high_watermark;
+        let (high_watermark, stays) = (self.high_watermark, !self.replicas.is_leaving());
         // A duplicate waits for its original's offset, so the queue is not sorted. Scanning it is cheap, because it
         // holds only the requests in flight.
         let (done, waiting) = std::mem::take(&mut self.pending)
             .into_iter()
-            .partition::<Vec<_>, _>(|pending| pending.last_offset < high_watermark);
+            .partition::<Vec<_>, _>(|pending| {
+                pending.last_offset < high_watermark || pending.is_held && stays
+            });
         self.pending = waiting.into();
         done.into_iter().map(|pending| pending.reply)
     }

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use odeon_log::LogError;
+use odeon_metadata::PartitionImage;
 use odeon_model::config::Durability;
 use odeon_model::{ErrorCode, TopicPartition};
 use proptest::prelude::*;
@@ -9,6 +10,8 @@ use super::lost::DroppedBatches;
 use super::message::Acks;
 use super::replicas::{LogHealth, Replicas, Report};
 use super::state::{InitialOffsets, LeaderState, Rules};
+
+mod moves;
 
 fn leader(durability: Durability, log_end: i64, flushed: i64) -> LeaderState<i64> {
     LeaderState::new(
@@ -22,7 +25,16 @@ const NOW: Duration = Duration::from_secs(100);
 const LAG: Duration = Duration::from_secs(30);
 
 fn replicas(all: &[i32], isr: &[i32]) -> Replicas {
-    Replicas::new(1, all.to_vec(), isr.to_vec(), 0, 0, NOW)
+    Replicas::new(1, &partition(all, isr, 0), 0, NOW)
+}
+
+fn partition(all: &[i32], isr: &[i32], partition_epoch: i32) -> PartitionImage {
+    PartitionImage {
+        replicas: all.to_vec(),
+        isr: isr.to_vec(),
+        partition_epoch,
+        ..Default::default()
+    }
 }
 
 fn begins(log_end: i64, flushed: i64, high_watermark: i64) -> InitialOffsets {
@@ -133,7 +145,7 @@ fn too_few_in_sync_replicas_refuse_only_acks_all() {
     assert_eq!(state.admit(Acks::All), Err(ErrorCode::NotEnoughReplicas));
     assert_eq!(state.admit(Acks::Leader), Ok(()));
     assert_eq!(state.admit(Acks::None), Ok(()));
-    state.set_replicas(vec![1, 2, 3], vec![1, 2], 1);
+    state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
     assert_eq!(state.admit(Acks::All), Ok(()));
     state.configure(rules(3, Durability::Fsync));
     assert_eq!(state.admit(Acks::All), Err(ErrorCode::NotEnoughReplicas));
@@ -271,7 +283,7 @@ fn a_lagging_follower_holds_the_watermark_until_its_removal_is_accepted() {
         None,
         "one alteration at a time"
     );
-    state.set_replicas(vec![1, 2, 3], vec![1, 2], 1);
+    state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
     assert_eq!(answered(&mut state), [9]);
 }
 
@@ -349,7 +361,7 @@ fn a_sequence_gap_is_retriable_after_a_dropped_batch_or_a_recent_restart() {
 #[test]
 fn a_follower_that_would_leave_immediately_does_not_join() {
     let mut state = three(Durability::Fsync, &[1, 2, 3]);
-    state.set_replicas(vec![1, 2, 3], vec![1, 2], 1);
+    state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
     state.written(10, NOW);
     let late = NOW + LAG + Duration::from_millis(1);
     // The watermark stands still, so that this follower has reached it; its syncs have not advanced.
@@ -377,14 +389,14 @@ fn a_leader_whose_sync_hangs_keeps_the_followers_that_have_all_it_has_synced() {
 #[test]
 fn the_watermark_stands_still_below_min_insync_replicas() {
     let mut state = three(Durability::PageCache, &[1, 2, 3]);
-    state.set_replicas(vec![1, 2, 3], vec![1], 1);
+    state.set_replicas(&partition(&[1, 2, 3], &[1], 1));
     state.written(10, NOW);
     answered(&mut state);
     assert_eq!(state.high_watermark(), 0);
     assert_eq!(state.admit(Acks::All), Err(ErrorCode::NotEnoughReplicas));
     state.report(2, at(10, 10), NOW);
     assert!(wanted(&mut state, NOW, |_, _| true).is_some());
-    state.set_replicas(vec![1, 2, 3], vec![1, 2], 2);
+    state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 2));
     answered(&mut state);
     assert_eq!(state.high_watermark(), 10);
 }
@@ -428,7 +440,7 @@ fn a_leader_with_a_full_disk_resigns_if_enough_others_are_in_sync() {
     let asked = state.wanted_isr(LAG, NOW, LogHealth::Full, |_, _| true);
     let asked = asked.expect("others are in sync");
     assert_eq!((asked.isr, asked.lost), (vec![(2, 7), (3, 7)], vec![1]));
-    state.set_replicas(vec![1, 2, 3], vec![1, 2], 1);
+    state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
     let nobody = |_, _| false;
     let asked = state.wanted_isr(LAG, NOW, LogHealth::Full, nobody);
     assert_eq!(asked, None, "one alone is below min.insync.replicas");
@@ -449,7 +461,7 @@ fn a_replica_that_lacks_committed_records_is_lost_and_a_corrupt_leader_resigns()
         .wanted_isr(LAG, NOW, LogHealth::Healthy, |_, _| true)
         .unwrap();
     assert_eq!((asked.isr, asked.lost), (vec![(1, -1), (2, 7)], vec![3]));
-    state.set_replicas(vec![1, 2, 3], vec![1, 2], 1);
+    state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
     assert_eq!(
         state.wanted_isr(LAG, NOW, LogHealth::Healthy, |_, _| true),
         None
@@ -458,7 +470,7 @@ fn a_replica_that_lacks_committed_records_is_lost_and_a_corrupt_leader_resigns()
         .wanted_isr(LAG, NOW, LogHealth::Corrupt, |_, _| true)
         .unwrap();
     assert_eq!((asked.isr, asked.lost), (vec![(2, 7)], vec![1]));
-    state.set_replicas(vec![1, 2, 3], vec![1], 2);
+    state.set_replicas(&partition(&[1, 2, 3], &[1], 2));
     let nobody = |_, _| false;
     let asked = state.wanted_isr(LAG, NOW, LogHealth::Corrupt, nobody);
     assert_eq!(asked, None, "no other replica can lead");

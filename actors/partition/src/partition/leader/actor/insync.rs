@@ -5,13 +5,14 @@
 use std::time::Duration;
 
 use odeon_kernel::spawn;
+use odeon_metadata::PartitionImage;
 use odeon_model::NodeId;
 use ractor::ActorRef;
 
 use super::{LeaderArguments, LeaderMsg, Leading};
 use crate::controller::PartitionAlteration;
 use crate::partition::isr::Altered;
-use crate::partition::leader::replicas::{LogHealth, Report, WantedIsr};
+use crate::partition::leader::replicas::{JOIN_TIME, LogHealth, Report, WantedIsr};
 use crate::partition::summaries::Event;
 
 /// The backoff after a failed ISR change.
@@ -86,6 +87,8 @@ impl Leading {
         };
         let lag_max = arguments.lag_max;
         self.decide.set_log_start(arguments.log.view().log_start());
+        let had_joining = self.decide.replicas().has_joining();
+        let handoff = self.decide.replicas().handoff_offset();
         if let Some(wanted) = self.decide.wanted_isr(lag_max, now, health, may_join) {
             self.log_isr_change(&wanted);
             let alteration = PartitionAlteration {
@@ -103,6 +106,16 @@ impl Leading {
             changer.alter(alteration, move |altered| {
                 let _ = myself.cast(LeaderMsg::Altered(asked_epoch, altered));
             });
+        }
+        match (had_joining, self.decide.replicas().has_joining()) {
+            (false, true) => self.schedule_isr_check(myself, JOIN_TIME),
+            (true, false) => self.publish(),
+            _ => {}
+        }
+        match (handoff, self.decide.replicas().handoff_offset()) {
+            (None, Some(offset)) => self.arguments.view.request_sync(offset),
+            (Some(_), None) => self.publish(),
+            _ => {}
         }
         self.schedule_lag_check(myself);
     }
@@ -134,19 +147,21 @@ impl Leading {
         if let Some(now) = arguments.changer.partition(topic_id, partition)
             && now.leader_epoch == arguments.leader_epoch
         {
-            let (all, isr) = (now.replicas.clone(), now.isr.clone());
-            self.set_replicas(all, isr, now.partition_epoch);
+            self.set_replicas(&now);
         }
     }
 
-    pub(super) fn set_replicas(&mut self, all: Vec<NodeId>, isr: Vec<NodeId>, epoch: i32) {
-        self.decide.set_replicas(all, isr, epoch);
+    pub(super) fn set_replicas(&mut self, partition: &PartitionImage) {
+        self.decide.set_replicas(partition);
         self.publish_replicas();
     }
 
     /// Publishes the replicas whose reports the leader accepts. Other nodes get `NotLeader` and retry.
     pub(super) fn publish_replicas(&self) {
-        self.arguments.view.publish_replicas(self.decide.replicas());
+        let replicas = self.decide.replicas();
+        self.arguments
+            .view
+            .publish_replicas(replicas.all(), replicas.is_replicated());
     }
 
     pub(super) fn altered(
@@ -178,9 +193,10 @@ impl Leading {
         }
     }
 
-    /// Schedules an ISR check if a member is behind and no check is scheduled.
+    /// Schedules an ISR check if a member is behind or a handoff is in progress, and no check is scheduled.
     pub(super) fn schedule_lag_check(&mut self, myself: &ActorRef<LeaderMsg>) {
-        if !self.isr_check_scheduled && self.decide.has_lagging_member() {
+        let hands_off = self.decide.replicas().handoff_offset().is_some();
+        if !self.isr_check_scheduled && (hands_off || self.decide.has_lagging_member()) {
             let wait = (self.arguments.lag_max / 2).max(Duration::from_millis(10));
             self.schedule_isr_check(myself, wait);
         }

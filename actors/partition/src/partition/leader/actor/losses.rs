@@ -20,12 +20,12 @@ pub(super) async fn record_election(
         log.damage().is_some(),
         log.view().log_end(),
     );
-    if lost_tail && arguments.isr.len() > 1 {
+    if lost_tail && arguments.partition.isr.len() > 1 {
         // It has caught up, or it would not be in an ISR with other replicas.
         return blocking.run(move || log.mark_repaired()).await;
     }
     if lost_tail && !is_corrupt && !arguments.is_copy()
-        || is_corrupt && arguments.replicas.len() == 1
+        || is_corrupt && !arguments.partition.is_replicated()
     {
         return blocking.run(move || writer.accept_loss()).await;
     }
@@ -63,7 +63,7 @@ impl Leading {
         let is_accepted =
             self.arguments.view.loss.take_acceptance() && self.decide.isr().len() == 1;
         if self.arguments.log.damage().is_some()
-            && (is_accepted || (self.decide.replicas().len() == 1 && !awaits_manifest))
+            && (is_accepted || (!self.decide.replicas().is_replicated() && !awaits_manifest))
         {
             self.flush(myself).await?;
             let mut writer = self.writer.clone();

@@ -185,7 +185,9 @@ impl Leading {
             match acks {
                 Acks::All => self.decide.wait(ack.appended.last_offset, ack),
                 Acks::None | Acks::Leader => {
-                    let _ = ack.reply.send(Ok(ack.appended));
+                    if let Some(ack) = self.decide.acknowledge(ack.appended.last_offset, ack) {
+                        let _ = ack.reply.send(Ok(ack.appended));
+                    }
                 }
             }
         }
