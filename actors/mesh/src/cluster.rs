@@ -293,16 +293,18 @@ impl Mesh for ClusterMesh {
         deadline: Duration,
     ) -> CallFuture {
         let inner = Arc::clone(&self.inner);
-        Box::pin(async move {
-            let reply = data::call(&inner, to, service, request, deadline);
-            let reply = timeout(&*inner.clock, deadline, reply).await;
-            reply.unwrap_or_else(|_| {
-                if let Some(link) = inner.link_to(to) {
-                    data::note_failure(&inner, &link, service, "no response before the deadline");
-                }
-                Err(MeshError::DeadlineExceeded)
-            })
-        })
+        Box::pin(async move { data::call(&inner, to, service, request, deadline).await })
+    }
+
+    fn transfer(
+        &self,
+        to: NodeId,
+        service: &'static str,
+        request: Bytes,
+        deadline: Duration,
+    ) -> CallFuture {
+        let inner = Arc::clone(&self.inner);
+        Box::pin(async move { call::transfer(&inner, to, service, request, deadline).await })
     }
 
     fn register_data(&self, name: &'static str, service: DataService) {

@@ -14,6 +14,7 @@
 //! - The bytes in flight on a link are bounded. Further calls wait in arrival order, within their deadlines.
 //! - A peer's confirmed exit is distinguished from a lost link: see [`LinkEvent`].
 //!
+//! The deadline of a [`Mesh::transfer`] does not run while its bytes move.
 //! Large replies can bypass the links: see [`Mesh::call_data`].
 //!
 //! [`LocalNetwork`] connects any number of nodes within one process, and can inject faults. [`ClusterMesh`] connects
@@ -35,6 +36,7 @@ pub mod contract;
 mod data;
 mod local;
 mod services;
+mod window;
 
 pub use cluster::channel::{Channel, Destination, Keys, LinkSecurity, Opening, Wire};
 pub use cluster::lineage::{is_recovered, is_successor, successor_id};
@@ -45,6 +47,7 @@ pub use cluster::{
 pub use codec::{CodecError, MAX_NESTING, call, decode, encode, payload, serve};
 pub use data::{Chunk, DataService, FileRange, MAX_DATA_BYTES, ReplyLimits};
 pub use local::{Cut, LinkFault, LocalMesh, LocalNetwork, LocalOptions};
+pub use window::Window;
 
 /// The largest request or reply, unless configured otherwise: 1 MiB.
 pub const MAX_MESSAGE_BYTES: usize = 1 << 20;
@@ -167,10 +170,22 @@ pub trait Mesh: Send + Sync + Debug + 'static {
         deadline: Duration,
     ) -> CallFuture;
 
+    /// Like [`Mesh::call`], for a large request or reply. The time that a slow network needs to carry them does not
+    /// count towards `deadline`.
+    fn transfer(
+        &self,
+        to: NodeId,
+        service: &'static str,
+        request: Bytes,
+        deadline: Duration,
+    ) -> CallFuture {
+        self.call(to, service, request, deadline)
+    }
+
     /// Registers `handler` for requests to `service`, replacing any earlier handler.
     fn register(&self, service: &'static str, handler: Handler);
 
-    /// Like [`Mesh::call`], for a [`DataService`]. If possible, the call uses a data connection, so that it neither
+    /// Like [`Mesh::transfer`], for a [`DataService`]. If possible, the call uses a data connection, so that it neither
     /// delays the calls on the link nor waits for them. Each service has one such connection to each node: concurrent
     /// calls may use the link, which allows only smaller replies. A lost connection can cancel the handler.
     fn call_data(

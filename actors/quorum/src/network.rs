@@ -53,6 +53,16 @@ pub trait Peers: Send + Sync + Debug + 'static {
         deadline: Duration,
     ) -> CallFuture<Result<Bytes, CallError>>;
 
+    /// Like [`Peers::call`], but the time that a slow network needs for the request does not count.
+    fn transfer(
+        &self,
+        to: i32,
+        request: Bytes,
+        deadline: Duration,
+    ) -> CallFuture<Result<Bytes, CallError>> {
+        self.call(to, request, deadline)
+    }
+
     /// Has requests that reach this node answered by `handler`, from now on.
     fn serve(&self, handler: Handler);
 

@@ -115,6 +115,7 @@ impl Quorum {
         );
         let engine = engine_config(&cluster_id, &config.timers, &config.limits)?;
         let network = Network {
+            clock: config.clock.clone(),
             cluster_id: cluster_id.clone(),
             own,
             peers: Arc::clone(&config.peers),

@@ -57,6 +57,7 @@ mod power_tests;
 mod tests;
 
 use hard_state::HardState;
+pub(crate) use index::weight;
 use index::{Index, Located};
 pub use verify::verify;
 use writer::{Change, Desk, Writer, lock};

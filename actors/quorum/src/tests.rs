@@ -6,6 +6,7 @@ mod power;
 mod rollback;
 mod simulated;
 mod single;
+mod slow_links;
 mod three;
 
 use std::path::Path;

@@ -179,3 +179,16 @@ fn a_power_loss_after_a_move_keeps_what_the_original_had_on_disk() {
         },
     );
 }
+
+#[test]
+fn a_move_completes_over_a_link_that_has_become_slow() {
+    simulate(builder(), |cluster| async move {
+        let (orders, value) = (orders_on(&cluster, &[2, 3]).await, "x".repeat(600_000));
+        orders.produce(0, &value).await;
+        reassign(&cluster, &[2]).await;
+        cluster.network().set_bandwidth(2, 3, Some(40_000));
+        reassign(&cluster, &[3]).await;
+        assert_eq!(leader(&cluster), 3);
+        assert!(orders.fetch(0, 0).await == [value]);
+    });
+}

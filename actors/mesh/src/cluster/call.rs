@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use odeon_kernel::clock::timeout;
 use odeon_model::NodeId;
 use tokio::sync::oneshot;
 
@@ -13,6 +14,49 @@ use super::link::{BULK_BYTES, Link};
 use crate::MeshError;
 
 type Answer = Result<Bytes, MeshError>;
+
+/// No node offers this service, so every release rejects a call to it immediately.
+const PROBE: &str = "probe";
+/// A request of this size may take a noticeable time to arrive.
+const PROBED_BYTES: usize = 4 << 10;
+/// The longest time for one transfer on a link: 1 MiB at 28 kbit/s.
+const TRANSFER_MAX: Duration = Duration::from_secs(300);
+
+/// Performs a call whose deadline does not run while the link is busy.
+///
+/// A link keeps the order of its messages, and closes if no bytes arrive. So while a probe has no reply, earlier
+/// messages are making progress.
+pub(super) async fn transfer(
+    inner: &Arc<Inner>,
+    to: NodeId,
+    service: &'static str,
+    request: Bytes,
+    deadline: Duration,
+) -> Answer {
+    let (clock, limit) = (&*inner.clock, deadline.saturating_add(TRANSFER_MAX));
+    let probe = || async move {
+        let started = clock.monotonic();
+        drop(Box::pin(call(inner, to, PROBE, Bytes::new(), limit)).await);
+        clock.monotonic().saturating_sub(started)
+    };
+    let is_large = request.len() >= PROBED_BYTES;
+    let stalled = async {
+        if is_large {
+            probe().await;
+        }
+        loop {
+            clock.sleep(deadline).await;
+            if probe().await <= deadline / 2 {
+                break;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        answer = call(inner, to, service, request, limit) => answer,
+        _ = timeout(clock, limit, stalled) => Err(MeshError::DeadlineExceeded),
+    }
+}
 
 /// Performs a call. The caller enforces the deadline by dropping the future.
 pub(super) async fn call(

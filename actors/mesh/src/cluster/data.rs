@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ const REDIAL: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_
 const STABLE_AFTER: Duration = Duration::from_secs(30);
 /// The number of dials without a stable connection after which a warning is logged. A starting peer rejects some.
 const WARN_AFTER: u32 = 7;
+/// The rate that is assumed for a request, whose progress is hidden by the socket's buffer.
+const REQUEST_BYTES_PER_SECOND: usize = 8 << 10;
 
 static FAILING: StallKind = StallKind {
     symptom: "cannot keep a data connection to another node, so replication stalls or is slow",
@@ -103,7 +106,7 @@ impl Connections {
     }
 }
 
-/// Performs a call. The caller enforces the deadline by dropping the future.
+/// Performs a call, which fails after a whole `deadline` in which none of its reply arrives.
 pub(super) async fn call(
     inner: &Arc<Inner>,
     to: NodeId,
@@ -115,9 +118,18 @@ pub(super) async fn call(
     let link = inner.link_to(to).filter(|link| link.is_open());
     let taken = link.and_then(|link| Some((take(inner, &link, service)?, link)));
     let Some((mut connection, link)) = taken else {
-        return Box::pin(call::call(inner, to, service, request, deadline)).await;
+        return Box::pin(call::transfer(inner, to, service, request, deadline)).await;
     };
     let request = gate::request(link.number, service, &request);
+    let sending = Duration::from_secs((request.len() / REQUEST_BYTES_PER_SECOND) as u64);
+    let has_progress = connection.has_progress.clone();
+    has_progress.store(false, Ordering::Relaxed);
+    let stalled = async {
+        inner.clock.sleep(deadline.saturating_add(sending)).await;
+        while has_progress.swap(false, Ordering::Relaxed) {
+            inner.clock.sleep(deadline).await;
+        }
+    };
     let exchange = async {
         connection
             .send(&[], vec![Chunk::Memory(request.into())])
@@ -132,6 +144,10 @@ pub(super) async fn call(
             MeshError::LinkLost(to)
         })?,
         () = link.interrupted() => return Err(MeshError::LinkLost(to)),
+        () = stalled => {
+            note_failure(inner, &link, service, MeshError::DeadlineExceeded);
+            return Err(MeshError::DeadlineExceeded);
+        }
     };
     link.data.outgoing(service, |outgoing| {
         outgoing.idle = Some(connection);
@@ -141,12 +157,7 @@ pub(super) async fn call(
 }
 
 /// Records a failed dial or call for health checks.
-pub(super) fn note_failure(
-    inner: &Inner,
-    link: &Link,
-    service: &'static str,
-    error: impl std::fmt::Display,
-) {
+fn note_failure(inner: &Inner, link: &Link, service: &'static str, error: impl std::fmt::Display) {
     let Some(stalls) = &inner.options.stalls else {
         return;
     };

@@ -1,7 +1,7 @@
 //! One node of a local network, and the delivery of its calls.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,7 +31,8 @@ impl LocalMesh {
         Self { network, node }
     }
 
-    fn call_on(
+    /// Makes a call whose deadline is extended by the time that slow links need for its messages.
+    fn transfer_on(
         &self,
         path: Path,
         to: NodeId,
@@ -47,11 +48,23 @@ impl LocalMesh {
             path,
             to,
             service,
+            sending: Arc::default(),
         };
         Box::pin(async move {
             let clock = Arc::clone(&call.network.clock);
-            let answer = timeout(clock.as_ref(), deadline, call.run(request)).await;
-            answer.unwrap_or(Err(MeshError::DeadlineExceeded))
+            let sending = Arc::clone(&call.sending);
+            let stalled = async {
+                let mut left = deadline;
+                while !left.is_zero() {
+                    clock.sleep(left).await;
+                    left = std::mem::take(&mut *lock(&sending));
+                }
+            };
+            tokio::select! {
+                biased;
+                answer = call.run(request) => answer,
+                () = stalled => Err(MeshError::DeadlineExceeded),
+            }
         })
     }
 }
@@ -81,7 +94,24 @@ impl Mesh for LocalMesh {
         request: Bytes,
         deadline: Duration,
     ) -> CallFuture {
-        self.call_on(Path::Control, to, service, request, deadline)
+        let (call, clock) = (
+            self.transfer(to, service, request, deadline),
+            Arc::clone(&self.network.clock),
+        );
+        Box::pin(async move {
+            let answer = timeout(&*clock, deadline, call).await;
+            answer.unwrap_or(Err(MeshError::DeadlineExceeded))
+        })
+    }
+
+    fn transfer(
+        &self,
+        to: NodeId,
+        service: &'static str,
+        request: Bytes,
+        deadline: Duration,
+    ) -> CallFuture {
+        self.transfer_on(Path::Control, to, service, request, deadline)
     }
 
     fn call_data(
@@ -95,11 +125,11 @@ impl Mesh for LocalMesh {
         Box::pin(async move {
             let unconnected = &mesh.node.unconnected;
             if lock(unconnected).remove(&(to, service)) {
-                return mesh.call(to, service, request, deadline).await;
+                return mesh.transfer(to, service, request, deadline).await;
             }
             lock(unconnected).insert((to, service));
             let reply = mesh
-                .call_on(Path::Data, to, service, request, deadline)
+                .transfer_on(Path::Data, to, service, request, deadline)
                 .await?;
             lock(unconnected).remove(&(to, service));
             Ok(reply)
@@ -144,6 +174,8 @@ struct Call {
     path: Path,
     to: NodeId,
     service: &'static str,
+    /// The time on slow links that has not been added to the deadline yet.
+    sending: Arc<Mutex<Duration>>,
 }
 
 impl Call {
@@ -237,6 +269,7 @@ impl Call {
     async fn travel(&self, link: &Link, size_bytes: u64, delay: Duration) {
         let clock = &self.network.clock;
         let sending = link.transmit(size_bytes + OVERHEAD_BYTES, clock.monotonic());
+        *lock(&self.sending) += sending;
         if !(sending + delay).is_zero() {
             clock.sleep(sending + delay).await;
         }

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use odeon_kernel::SharedClock;
+use odeon_mesh::Window;
 use openraft::OptionalSend;
 use openraft::errors::Unreachable;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout};
@@ -17,12 +19,13 @@ use openraft::raft::{
 use super::wire::{Ballot, Chunk, Envelope, Message, Reply, Request, decode, encode};
 use super::{Peers, ask};
 use crate::rollback::Report;
+use crate::store::weight;
 use crate::types::{Endpoint, ReplicaId, StoredSnapshotMeta, Types, Vote};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Bytes>;
 type CallError = RPCError<Types>;
 
-/// Bytes of a snapshot sent in one message.
+/// The most bytes of a snapshot in one message.
 pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
 /// The backoff for an unreachable node.
 const RETRY: Duration = Duration::from_millis(100);
@@ -30,6 +33,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// Creates clients.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
+    pub(crate) clock: SharedClock,
     pub(crate) cluster_id: Arc<str>,
     pub(crate) own: ReplicaId,
     pub(crate) peers: Arc<dyn Peers>,
@@ -43,9 +47,10 @@ impl Network {
             node_id: node,
             directory_id: standing.directory_id,
         };
-        let client = Client {
+        let mut client = Client {
             network: self.clone(),
             target,
+            window: Window::default(),
         };
         // A pre-vote changes nothing, and every release responds to it with its vote and its last entry.
         let ballot = Ballot {
@@ -72,6 +77,7 @@ impl RaftNetworkFactory<Types> for Network {
         Client {
             network: self.clone(),
             target,
+            window: Window::default(),
         }
     }
 }
@@ -81,6 +87,8 @@ impl RaftNetworkFactory<Types> for Network {
 pub(crate) struct Client {
     network: Network,
     target: ReplicaId,
+    /// Limits appends and snapshot chunks on a slow network.
+    window: Window,
 }
 
 fn unreachable(why: impl ToString) -> CallError {
@@ -89,11 +97,15 @@ fn unreachable(why: impl ToString) -> CallError {
 
 impl Client {
     async fn call(
-        &self,
+        &mut self,
         request: Request,
         action: RPCTypes,
         deadline: Duration,
     ) -> Result<Reply, CallError> {
+        let is_bulk = match &request {
+            Request::Append { entries, .. } => !entries.is_empty(),
+            other => matches!(other, Request::Snapshot(_)),
+        };
         let message = Message::Replica(Envelope {
             cluster_id: self.network.cluster_id.to_string(),
             from: self.network.own,
@@ -101,11 +113,18 @@ impl Client {
             request,
         });
         let bytes = encode(&message).map_err(unreachable)?;
-        let answer = self
-            .network
-            .peers
-            .call(self.target.node_id, bytes, deadline)
-            .await;
+        let Network { peers, clock, .. } = &self.network;
+        let (size_bytes, started) = (bytes.len(), clock.monotonic());
+        let answer = match is_bulk {
+            true => peers.transfer(self.target.node_id, bytes, deadline).await,
+            false => peers.call(self.target.node_id, bytes, deadline).await,
+        };
+        match answer {
+            Ok(_) => self
+                .window
+                .measured(size_bytes, clock.monotonic().saturating_sub(started)),
+            Err(_) => self.window = Window::default(),
+        }
         let bytes = answer.map_err(|error| {
             let (id, target) = (self.network.own, self.target);
             match error.timed_out {
@@ -125,7 +144,7 @@ impl Client {
     }
 
     async fn ballot(
-        &self,
+        &mut self,
         request: Request,
         deadline: Duration,
     ) -> Result<VoteResponse<Types>, CallError> {
@@ -145,7 +164,7 @@ impl Client {
 
     /// Sends the chunks, resuming at the offset that the receiver requests.
     async fn send_snapshot(
-        &self,
+        &mut self,
         vote: Vote,
         snapshot: Snapshot,
         deadline: Duration,
@@ -155,7 +174,9 @@ impl Client {
         let mut offset = 0;
         let mut restarts = 0;
         loop {
-            let end = data.len().min(offset + CHUNK_BYTES);
+            let end = data
+                .len()
+                .min(offset + CHUNK_BYTES.min(self.window.size_bytes()));
             let chunk = Chunk {
                 vote: vote.into(),
                 meta: meta.clone(),
@@ -196,15 +217,30 @@ impl RaftNetworkV2<Types> for Client {
 
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<Types>,
+        mut rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, CallError> {
+        let mut size_bytes = 0;
+        let fitting = rpc.entries.iter().take_while(|entry| {
+            let fits = size_bytes < self.window.size_bytes();
+            size_bytes += weight(entry);
+            fits
+        });
+        let count = fitting.count();
+        let is_partial = count < rpc.entries.len();
+        rpc.entries.truncate(count);
+        let last = rpc.entries.last().map(|entry| entry.log_id);
         let deadline = option.soft_ttl();
         match self
             .call(rpc.into(), RPCTypes::AppendEntries, deadline)
             .await?
         {
-            Reply::Appended(reply) => Ok(reply.into()),
+            Reply::Appended(reply) => Ok(match AppendEntriesResponse::<Types>::from(reply) {
+                AppendEntriesResponse::Success if is_partial => {
+                    AppendEntriesResponse::PartialSuccess(last)
+                }
+                response => response,
+            }),
             other => Err(unexpected(&other)),
         }
     }

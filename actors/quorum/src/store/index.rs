@@ -53,7 +53,8 @@ pub(super) enum Located {
     },
 }
 
-fn weight(entry: &Entry) -> usize {
+/// The approximate size of an entry, in bytes.
+pub(crate) fn weight(entry: &Entry) -> usize {
     match &entry.payload {
         openraft::EntryPayload::Normal(proposal) => 128 + proposal.entry.len(),
         openraft::EntryPayload::Blank => 128,

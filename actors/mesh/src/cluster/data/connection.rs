@@ -2,6 +2,8 @@
 
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, Interest};
@@ -21,6 +23,8 @@ pub(super) struct Connection {
     wire: BufReader<Wire>,
     /// The allocation of the last large frame, which the next one reuses if the receiver has released it.
     buffer: BytesMut,
+    /// Set whenever a part of a frame arrives.
+    pub(super) has_progress: Arc<AtomicBool>,
 }
 
 impl Connection {
@@ -28,6 +32,7 @@ impl Connection {
         Self {
             wire: BufReader::with_capacity(READ_BUFFER_BYTES, wire),
             buffer: BytesMut::new(),
+            has_progress: Arc::default(),
         }
     }
 
@@ -43,6 +48,7 @@ impl Connection {
             self.buffer = BytesMut::with_capacity(len.next_power_of_two());
         }
         while self.buffer.len() < len {
+            self.has_progress.store(true, Ordering::Relaxed);
             let left = len - self.buffer.len();
             if self
                 .wire

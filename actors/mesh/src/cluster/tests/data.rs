@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_kernel::{TaskGuard, spawn, watch};
+use odeon_kernel::{Clock, SystemClock, TaskGuard, spawn, watch};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -13,13 +13,16 @@ use crate::{LinkEvent, MAX_DATA_BYTES, MAX_MESSAGE_BYTES, Mesh, MeshError};
 
 const LONG: Duration = Duration::from_secs(30);
 
-/// What the relay does to its open data connections. Later connections are not affected, except by `Reject`.
+/// What the relay does to its open data connections. Later connections are not affected, except by `Reject`
+/// and `Slow`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     None,
     Stall,
     Break,
     Reject,
+    /// Every connection, also the link, needs more than a second for its largest reply.
+    Slow,
 }
 
 /// Node 1, which reaches node 2 through the relay.
@@ -90,6 +93,25 @@ async fn relay(
     }
     let mut to = TcpStream::connect(to).await?;
     to.write_all(&[&head[..], &hello].concat()).await?;
+    if *fault.borrow() == Fault::Slow {
+        let ((mut requests, mut caller), (mut replies, mut callee)) = (from.split(), to.split());
+        let mut step = vec![
+            0;
+            if is_data {
+                MAX_DATA_BYTES
+            } else {
+                MAX_MESSAGE_BYTES
+            } / 128
+        ];
+        let trickle = async {
+            while let count @ 1.. = replies.read(&mut step).await? {
+                caller.write_all(&step[..count]).await?;
+                SystemClock::new().sleep(Duration::from_millis(12)).await;
+            }
+            Ok(())
+        };
+        return tokio::join!(tokio::io::copy(&mut requests, &mut callee), trickle).1;
+    }
     tokio::select! {
         biased;
         _ = fault.changed(), if is_data => {}
@@ -149,4 +171,11 @@ async fn a_data_call_ends_when_its_link_is_lost() {
     pair.fault.send_replace(Fault::Stall);
     pair.two.signal("STOP").await;
     assert_eq!(pair.call(LONG).await, Err(MeshError::LinkLost(2)));
+}
+
+#[tokio::test]
+async fn a_slow_reply_outlasts_its_deadline_on_the_link_and_on_a_data_connection() {
+    let (pair, deadline) = (Pair::start(Fault::Slow).await, Duration::from_secs(1));
+    assert_eq!(pair.call(deadline).await, Ok(MAX_MESSAGE_BYTES));
+    while pair.call(deadline).await.unwrap() != MAX_DATA_BYTES {}
 }

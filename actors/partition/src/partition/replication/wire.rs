@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use odeon_log::Provenance;
-use odeon_mesh::{Chunk, CodecError, decode, encode};
+use odeon_mesh::{Chunk, CodecError, Window, decode, encode};
 use odeon_model::{BrokerEpoch, LeaderEpoch, Offset, PartitionId, TopicId, Uuid};
 use odeon_records::split_batches;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ pub(super) const PROGRESS: &str = "replica-progress";
 pub(super) const MAX_HEAD_BYTES: usize = 640 * 1024;
 /// Positions in one request, so that it stays below [`MAX_HEAD_BYTES`].
 pub(super) const MAX_CHANGES: usize = 3_000;
-/// The lowest value of [`Fetch::max_bytes`], and the only one of releases up to 0.1.1.
+/// The lowest value of [`Fetch::max_bytes`] on a fast network, and the only one of releases up to 0.1.1.
 pub(super) const MIN_REPLY_BYTES: usize = 256 * 1024;
 /// The highest value of [`Fetch::max_bytes`].
 pub(super) const MAX_REPLY_BYTES: usize = 2_000 * 1024;
@@ -95,9 +95,12 @@ impl Fetch {
     /// The most bytes of records in a response of at most `limit_bytes`.
     pub(super) fn records_bytes(&self, limit_bytes: usize) -> usize {
         let fitting = limit_bytes.saturating_sub(4 + MAX_HEAD_BYTES);
-        self.max_bytes
-            .min(fitting)
-            .clamp(MIN_REPLY_BYTES, MAX_REPLY_BYTES)
+        match self.max_bytes {
+            0 => MIN_REPLY_BYTES,
+            requested => requested
+                .min(fitting)
+                .clamp(Window::MIN_BYTES, MAX_REPLY_BYTES),
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_kernel::{Backoff, Rng, SharedClock, Stall, StallKind, Stalls, TaskGuard, Watch, spawn};
-use odeon_mesh::{Mesh, encode};
+use odeon_mesh::{Mesh, Window, encode};
 use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
 use odeon_model::config::Durability;
@@ -25,7 +25,7 @@ use crate::quota::{ReplicaQuota, Throttle};
 
 /// How long a fetch waits at the leaders' node.
 const MAX_WAIT_MS: u32 = 500;
-/// How long a response may take beyond that.
+/// How long a response may make no progress beyond that.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the next fetch waits for the positions of the followers that received records.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(10);
@@ -98,6 +98,8 @@ pub(super) struct Fetching {
     report_timer: Option<TaskGuard<()>>,
     /// When the last fetch was sent.
     fetched_at: Duration,
+    /// Limits the responses on a slow network.
+    window: Window,
     stall: Stall,
 }
 
@@ -126,6 +128,7 @@ impl Actor for ReplicaFetcher {
             backoff: BACKOFF,
             report_timer: None,
             fetched_at: Duration::ZERO,
+            window: Window::default(),
         })
     }
 
@@ -242,7 +245,7 @@ impl Fetching {
         let fetch = Fetch {
             progress,
             max_wait_ms: MAX_WAIT_MS,
-            max_bytes: self.state.max_bytes(),
+            max_bytes: self.state.max_bytes().min(self.window.size_bytes()),
         };
         self.fetched_at = self.arguments.clock.monotonic();
         let deadline = Duration::from_millis(MAX_WAIT_MS.into()) + TIMEOUT;
@@ -297,8 +300,9 @@ impl Fetching {
         self.state.fetched();
         let size_bytes = response.parts.iter().map(|part| part.records.len()).sum();
         let now = self.arguments.clock.monotonic();
-        self.state
-            .measured(size_bytes, now.saturating_sub(self.fetched_at));
+        let elapsed = now.saturating_sub(self.fetched_at);
+        self.state.measured(size_bytes, elapsed);
+        self.window.measured(size_bytes, elapsed);
         let reporting = self.state.reporting(size_bytes, now);
         let _sending = self.arguments.routing.batcher().ticket();
         let mut again = Vec::new();
@@ -353,6 +357,8 @@ impl Fetching {
 
     /// Schedules a new session after a backoff.
     fn fail(&mut self, myself: &ActorRef<FetcherMsg>) {
+        // The next fetch may share the link with the heartbeats.
+        self.window = Window::default();
         let failed = self.state.session();
         let delay = self.backoff.next_delay();
         self.later(myself, delay, FetcherMsg::Begin { failed });
