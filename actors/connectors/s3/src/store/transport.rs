@@ -3,6 +3,7 @@
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::{TryStreamExt, stream};
@@ -29,6 +30,8 @@ const STALL_TIMEOUT: StallTimeout = StallTimeout {
 };
 /// How much of a request's body may wait in the sockets' buffers, where its progress is not visible.
 const MAX_BUFFERED_BYTES: usize = 8 << 20;
+/// How often the assumed drain rate can be halved.
+const MAX_SLOWDOWNS: u32 = 4;
 /// S3 may take minutes to join the parts of a large object.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(300);
 /// Covers the backoff before a retry, so that a request's own error is reported rather than the call's timeout.
@@ -44,13 +47,14 @@ struct StallTimeout {
 }
 
 impl StallTimeout {
-    fn of(self, request: &HttpRequest) -> Duration {
+    fn of(self, request: &HttpRequest, slowdowns: u32) -> Duration {
         let query = request.uri().query().unwrap_or_default();
         if request.method() == reqwest::Method::POST && query.contains("uploadId=") {
             return COMPLETION_TIMEOUT;
         }
         let buffered = request.body().content_length().min(MAX_BUFFERED_BYTES);
-        self.base + Duration::from_secs((buffered / self.drain_bytes_per_second) as u64)
+        self.base
+            + Duration::from_secs(((buffered << slowdowns) / self.drain_bytes_per_second) as u64)
     }
 }
 
@@ -61,6 +65,8 @@ pub(super) struct Transport {
     task: Option<TaskContext>,
     max_response_bytes: usize,
     stall_timeout: StallTimeout,
+    /// How often the drain rate is halved. An upload that timed out may have been moving through the buffers.
+    slowdowns: Arc<AtomicU32>,
 }
 
 impl Transport {
@@ -116,6 +122,7 @@ impl Transport {
             task: None,
             max_response_bytes: MAX_RESPONSE_BYTES,
             stall_timeout: STALL_TIMEOUT,
+            slowdowns: Arc::default(),
         })
     }
 
@@ -182,7 +189,13 @@ fn failed(error: reqwest::Error) -> HttpError {
 #[async_trait::async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let limit = self.stall_timeout.of(&request);
+        let slowdowns = self.slowdowns.load(Ordering::Relaxed);
+        let limit = self.stall_timeout.of(&request, slowdowns);
+        // The time that the body takes at the full drain rate.
+        let drain_seconds =
+            request.body().content_length() / self.stall_timeout.drain_bytes_per_second;
+        #[allow(clippy::disallowed_methods, reason = "no simulation uses this client")]
+        let started = tokio::time::Instant::now();
         let progress = Arc::new(Notify::new());
         let mut exchange = pin!(self.exchange(request, &progress));
         loop {
@@ -191,9 +204,18 @@ impl HttpService for Transport {
             }
             tokio::select! {
                 biased;
-                response = &mut exchange => return response,
+                response = &mut exchange => {
+                    let is_success = response.as_ref().is_ok_and(|response| response.status().is_success());
+                    if is_success && started.elapsed().as_secs() < drain_seconds as u64 {
+                        self.slowdowns.store(0, Ordering::Relaxed);
+                    }
+                    return response;
+                }
                 () = progress.notified() => {}
                 () = tokio::time::sleep(limit) => {
+                    if drain_seconds > 0 {
+                        self.slowdowns.fetch_max(MAX_SLOWDOWNS.min(slowdowns + 2), Ordering::Relaxed);
+                    }
                     let error = io::Error::other(format!("the request made no progress for {} s", limit.as_secs()));
                     return Err(HttpError::new(HttpErrorKind::Timeout, error));
                 }
@@ -273,6 +295,36 @@ mod tests {
         assert_eq!(slow, Ok(bytes));
         assert_eq!(stalled, Err(HttpErrorKind::Timeout));
         assert_eq!(trickling, Err(HttpErrorKind::Timeout));
+    }
+
+    #[tokio::test]
+    async fn an_upload_that_timed_out_in_the_buffers_gets_more_time_when_it_is_repeated() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let mut transport = Transport::direct(&url.parse().unwrap()).unwrap();
+        transport.stall_timeout = StallTimeout {
+            base: Duration::ZERO,
+            drain_bytes_per_second: 1_000,
+        };
+        let upload = || {
+            let mut request = HttpRequest::new(vec![0; 1_000].into());
+            *request.method_mut() = reqwest::Method::PUT;
+            *request.uri_mut() = url.parse().unwrap();
+            transport.call(request)
+        };
+        let (first, _unread) = tokio::join!(upload(), listener.accept());
+        assert_eq!(first.unwrap_err().kind(), HttpErrorKind::Timeout);
+        let server = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            tokio::time::sleep(Duration::from_millis(1_500)).await;
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+                .await
+                .unwrap();
+            stream
+        };
+        let (second, _stream) = tokio::join!(upload(), server);
+        assert!(second.unwrap().status().is_success());
     }
 
     #[tokio::test]
