@@ -164,6 +164,7 @@ pub struct BrokerState {
     _session: TaskGuard<()>,
     _directories: TaskGuard<()>,
     _log_reports: TaskGuard<()>,
+    _loss_reports: TaskGuard<()>,
 }
 
 #[ractor::async_trait]
@@ -207,6 +208,7 @@ impl Actor for BrokerActor {
         let acted_on = View::new(MetadataImage::new(arguments.cluster_id.clone()));
         let log_reports = TaskGuard::spawn(log_reports::run(arguments.clone(), acted_on.watch()));
         Ok(BrokerState {
+            _loss_reports: TaskGuard::spawn(handover::share(arguments.clone())),
             summaries: Summaries::new(arguments.clock.clone()),
             arguments,
             acted_on,

@@ -1,16 +1,17 @@
-//! Passes a moved replica's reports of lost records to its partition's leader, so that they outlive the replica.
+//! Copies reports of lost records to the other replicas of their partition, so that they outlive any one broker.
 //!
-//! The log stays until the leader has stored them. Until then, health checks find them on this broker.
+//! A moved replica's log stays until the leader has stored its reports. Until then, health checks find them here.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use odeon_kernel::{Backoff, StallKind, TaskGuard};
+use odeon_kernel::{Backoff, StallKind, TaskGuard, Waiter};
 use odeon_log::Log;
 use odeon_mesh::MAX_MESSAGE_BYTES;
-use odeon_model::{Offset, PartitionId, TopicId, TopicPartition};
+use odeon_model::{NodeId, Offset, PartitionId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::actor::BrokerArguments;
@@ -18,6 +19,8 @@ use super::actor::BrokerArguments;
 const SERVICE: &str = "lost-records";
 const DEADLINE: Duration = Duration::from_secs(10);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
+/// How often a broker with reports checks for replicas that lack them.
+const SHARE_INTERVAL: Duration = Duration::from_secs(1);
 
 static HANDOVER: StallKind = StallKind {
     symptom: "cannot pass a moved replica's report of lost records to the leader, and keeps the replica's files",
@@ -81,31 +84,81 @@ async fn send(
     log: &Log,
     conflict: Option<Range<Offset>>,
 ) -> Result<(), String> {
-    let request = LostRecords {
-        topic_id: log.topic_id(),
-        partition: log.partition().partition,
-        ranges: log.lost_ranges().into_iter().chain(conflict).collect(),
-    };
-    if request.ranges.is_empty() {
+    let ranges: Vec<_> = log.lost_ranges().into_iter().chain(conflict).collect();
+    if ranges.is_empty() {
         // An operator has accepted the loss.
         return Ok(());
     }
     let image = arguments.image.get();
-    let partition = image.partition_by_id(request.topic_id, request.partition);
+    let partition = image.partition_by_id(log.topic_id(), log.partition().partition);
     let leader = partition
         .filter(|one| one.has_leader())
         .ok_or("the partition has no leader")?
         .leader;
+    send_to(arguments, leader, log, ranges).await
+}
+
+async fn send_to(
+    arguments: &BrokerArguments,
+    node: NodeId,
+    log: &Log,
+    ranges: Vec<Range<Offset>>,
+) -> Result<(), String> {
+    let request = LostRecords {
+        topic_id: log.topic_id(),
+        partition: log.partition().partition,
+        ranges,
+    };
     let sent = odeon_mesh::call(
         &*arguments.mesh,
-        leader,
+        node,
         SERVICE,
         &request,
         DEADLINE,
         MAX_MESSAGE_BYTES,
     );
-    sent.await
-        .map_err(|error| format!("node {leader}: {error}"))
+    sent.await.map_err(|error| format!("node {node}: {error}"))
+}
+
+/// Sends this broker's reports to each other replica: once, and again after they change or its broker restarts.
+pub(super) async fn share(arguments: BrokerArguments) {
+    let mut waiter = Waiter::new();
+    for dir in arguments.logs.directories() {
+        waiter.register(dir.new_losses());
+    }
+    let mut sent = BTreeMap::new();
+    loop {
+        let (image, mut logs) = (arguments.image.get(), arguments.logs.logs());
+        logs.retain(|log| !log.lost_ranges().is_empty());
+        let (earlier, has_reports) = (std::mem::take(&mut sent), !logs.is_empty());
+        for log in logs {
+            let key = (log.topic_id(), log.partition().partition);
+            let Some(partition) = image.partition_by_id(key.0, key.1) else {
+                continue;
+            };
+            for &node in &partition.replicas {
+                let state = (
+                    image.broker(node).map(|broker| broker.epoch),
+                    log.lost_ranges(),
+                );
+                let is_peer = node != arguments.node_id && image.is_active(node);
+                if earlier.get(&(key, node)) == Some(&state)
+                    || is_peer
+                        && send_to(&arguments, node, &log, state.1.clone())
+                            .await
+                            .is_ok()
+                {
+                    sent.insert((key, node), state);
+                }
+            }
+        }
+        drop(image);
+        tokio::select! {
+            biased;
+            () = waiter.wait() => {}
+            () = arguments.clock.sleep(SHARE_INTERVAL), if has_reports => {}
+        }
+    }
 }
 
 /// Accepts the reports of other brokers.
@@ -132,7 +185,13 @@ pub(super) fn serve(arguments: &BrokerArguments) {
                 (log.topic_id() == topic.id).then_some(log)
             };
             let missing = "the broker has no replica of the partition";
-            let (log, ranges) = (find().ok_or(missing)?, request.ranges.clone());
+            let (log, mut ranges) = (find().ok_or(missing)?, request.ranges.clone());
+            let known = log.lost_ranges();
+            // An empty range has an unknown length, so only an equal one covers it.
+            let covers = |one: &Range<Offset>, new: &Range<Offset>| {
+                one == new || !new.is_empty() && one.start <= new.start && new.end <= one.end
+            };
+            ranges.retain(|new| !known.iter().any(|one| covers(one, new)));
             let record = move || {
                 ranges
                     .into_iter()

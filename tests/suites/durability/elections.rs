@@ -184,7 +184,7 @@ fn a_copy_from_an_earlier_clean_shutdown_leads_only_by_an_unclean_election() {
             .unwrap();
         test.start(&[3, 4]).await;
         test.assert_replicated(20).await;
-        assert_eq!(test.losses(3, false), "orders 0 lost 20 21\n");
+        assert!(test.losses(3, false).contains("orders 0 lost 20 21\n"));
     });
 }
 

@@ -141,6 +141,30 @@ fn an_unaccepted_loss_moves_with_its_replica_even_if_the_broker_was_down() {
 }
 
 #[test]
+fn a_loss_is_reported_until_it_is_accepted_even_if_its_broker_never_returns() {
+    simulate(builder(), |cluster| async move {
+        let name = TopicPartition::new("orders", 0);
+        let log = |id| {
+            cluster
+                .with_node(id, |node| node.handle().logs.get(&name).unwrap())
+                .unwrap()
+        };
+        orders_on(&cluster, &[2, 1, 3]).await.produce(0, "a").await;
+        cluster.stop(3).await;
+        log(2).record_loss(0..1).unwrap();
+        pass(&cluster, 1).await;
+        cluster.power_cut(2);
+        restart(&cluster, 3).await;
+        for id in [1, 3] {
+            assert_eq!(log(id).lost_ranges().pop(), Some(0..1));
+            log(id).clear_lost_ranges().unwrap();
+            pass(&cluster, 3).await;
+        }
+        assert!(log(1).lost_ranges().is_empty() && log(3).lost_ranges().is_empty());
+    });
+}
+
+#[test]
 fn a_late_report_of_a_replicas_earlier_directory_is_corrected() {
     simulate(
         ClusterBuilder::new(1).set("log.dirs", "/one,/two"),

@@ -66,6 +66,7 @@ pub struct DirState {
     pub(crate) swaps_are_over: Mutex<bool>,
     /// The compacted logs that may have more to compact since the last [`DirState::take_grown`].
     grown: Mutex<BTreeSet<TopicPartition>>,
+    new_losses: Signal,
 }
 
 impl DirState {
@@ -96,6 +97,7 @@ impl DirState {
             damage_found: Signal::new(),
             swaps_are_over: Mutex::new(false),
             grown: Mutex::default(),
+            new_losses: Signal::new(),
         }
     }
 
@@ -151,6 +153,11 @@ impl DirState {
     /// Returns the number of logs in the directory.
     pub fn logs(&self) -> usize {
         usize::try_from(self.logs.load(Ordering::Relaxed)).unwrap_or(0)
+    }
+
+    /// Notified when a log of this directory records a loss.
+    pub fn new_losses(&self) -> &Signal {
+        &self.new_losses
     }
 
     /// Notes that there may be more to compact in a log.

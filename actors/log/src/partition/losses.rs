@@ -213,6 +213,7 @@ impl Shared {
         self.dir()
             .with_reserve(|| save_lost_ranges(&self.place(), &ranges))?;
         *lock(&self.losses.ranges) = ranges;
+        self.dir().new_losses().notify();
         Ok(())
     }
 }
