@@ -157,16 +157,54 @@ fn find(text: &[u8], part: &[u8]) -> Option<usize> {
 }
 
 /// Records on their way, in the order of their lines.
-struct Run {
+pub(super) struct Run {
     /// Each delivery has the number of its line.
     pending: VecDeque<(u64, Delivery)>,
     lines: u64,
     bytes: u64,
     written: u64,
     bar: ProgressBar,
+    /// Whether each record must be acknowledged before the next is sent.
+    is_sync: bool,
 }
 
+/// Turns a line into a record, or skips it.
+type Convert<'a> = &'a dyn Fn(Vec<u8>) -> Result<Option<Record>, Failure>;
+
 impl Run {
+    pub(super) fn new(bar: ProgressBar, is_sync: bool) -> Self {
+        Self {
+            pending: VecDeque::new(),
+            lines: 0,
+            bytes: 0,
+            written: 0,
+            bar,
+            is_sync,
+        }
+    }
+
+    /// Sends the lines and waits for their acknowledgements. Returns the reason if the input was not read to its end.
+    pub(super) async fn send(
+        &mut self,
+        producer: &Producer,
+        lines: &mut Lines,
+        convert: Convert<'_>,
+        interrupts: &mut Interrupts,
+    ) -> Result<Option<Failure>, Failure> {
+        let cut_short = tokio::select! {
+            result = pump(producer, convert, lines, self) => result?,
+            _ = interrupts.next() => Some(Failure::interrupted()),
+        };
+        // What was read is sent, also after Ctrl-C or an invalid line. A second Ctrl-C abandons it.
+        tokio::select! {
+            () = producer.flush() => {}
+            _ = interrupts.next() => return Err(Failure::interrupted()),
+        }
+        let settled = self.settle(true).await;
+        self.bar.finish_and_clear();
+        settled.map(|()| cut_short)
+    }
+
     /// Looks at what has arrived; waits while too much is on its way, or with `all` for everything.
     async fn settle(&mut self, all: bool) -> Result<(), Failure> {
         while let Some((line, first)) = self.pending.front_mut() {
@@ -210,25 +248,17 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     };
     let producer = client.producer(config(&args))?;
     let started = clock.monotonic();
-    let mut run = Run {
-        pending: VecDeque::new(),
-        lines: 0,
-        bytes: 0,
-        written: 0,
-        bar: output::progress(lines.size_bytes()),
+    let mut run = Run::new(output::progress(lines.size_bytes()), false);
+    let convert = |line| {
+        let mut record = template.record(line);
+        if encoder.skips(&record) {
+            return Ok(None);
+        }
+        encoder.encode(&mut record).map(|()| Some(record))
     };
-    let cut_short = tokio::select! {
-        result = pump(&producer, &template, &encoder, &mut lines, &mut run) => result?,
-        _ = interrupts.next() => Some(Failure::interrupted()),
-    };
-    // What was read is sent, also after Ctrl-C or behind a line that is none; a second one gives it up.
-    tokio::select! {
-        () = producer.flush() => {}
-        _ = interrupts.next() => return Err(Failure::interrupted()),
-    }
-    let settled = run.settle(true).await;
-    run.bar.finish_and_clear();
-    settled?;
+    let cut_short = run
+        .send(&producer, &mut lines, &convert, &mut interrupts)
+        .await?;
     let took = clock.monotonic().saturating_sub(started);
     if args.json {
         let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
@@ -248,8 +278,7 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
 /// Returns what is wrong with the input, if it ends by that.
 async fn pump(
     producer: &Producer,
-    template: &Template,
-    encoder: &Encoder,
+    convert: Convert<'_>,
     lines: &mut Lines,
     run: &mut Run,
 ) -> Result<Option<Failure>, Failure> {
@@ -260,21 +289,22 @@ async fn pump(
         };
         for line in burst.lines {
             let bytes = line.len() as u64;
-            let mut record = template.record(line);
             run.lines += 1;
             run.bar.inc(bytes + 1);
-            if encoder.skips(&record) {
-                continue;
-            }
             let number = run.lines;
-            if let Err(failure) = encoder.encode(&mut record) {
-                return Ok(Some(failure.prefix(&format!("line {number}"))));
-            }
+            let record = match convert(line) {
+                Ok(Some(record)) => record,
+                Ok(None) => continue,
+                Err(failure) => return Ok(Some(failure.prefix(&format!("line {number}")))),
+            };
             match producer.enqueue(record).await {
                 Ok(delivery) => run.pending.push_back((number, delivery)),
                 Err(error) => return Ok(Some(Failure::new(format!("line {number}: {error}")))),
             }
             run.bytes += bytes;
+            if run.is_sync {
+                run.settle(true).await?;
+            }
         }
         run.settle(false).await?;
         if burst.is_last {
