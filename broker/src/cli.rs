@@ -39,6 +39,7 @@ mod profile;
 mod quota;
 mod reassignment;
 mod schema;
+mod scripts;
 mod secure;
 mod selection;
 mod signal;
@@ -146,6 +147,11 @@ enum Command {
     DumpLog(dump_log::DumpLogArgs),
     /// Print a shell completion script.
     Completions(completions::CompletionsArgs),
+    /// Create links named kafka-topics, kafka-console-consumer and so on, by which this binary acts as Kafka's scripts.
+    InstallScripts(scripts::install::InstallArgs),
+    /// The binary was called by the name of a script.
+    #[command(skip)]
+    Script(Box<scripts::Script>),
 }
 
 /// Runs the command line of this process to its end.
@@ -155,7 +161,11 @@ pub fn run() -> ExitCode {
 
 /// As [`run`], with more plugins for the Connect worker of a node or of `odeon connect`.
 pub fn run_with(plugins: impl IntoIterator<Item = Plugin>) -> ExitCode {
-    run_command(plugins.into_iter().collect())
+    match scripts::parse(std::env::args_os().collect()) {
+        Some(Ok(script)) => run_parsed(Command::Script(Box::new(script)), Vec::new()),
+        Some(Err(failure)) => failure.report(),
+        None => run_command(plugins.into_iter().collect()),
+    }
 }
 
 fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
@@ -171,7 +181,10 @@ fn run_command(plugins: Vec<Plugin>) -> ExitCode {
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
-    let command = cli.command.unwrap_or(Command::Start(cli.start));
+    run_parsed(cli.command.unwrap_or(Command::Start(cli.start)), plugins)
+}
+
+fn run_parsed(command: Command, plugins: Vec<Plugin>) -> ExitCode {
     let is_node = matches!(
         command,
         Command::Start(_) | Command::Connect(_) | Command::Mirror(mirror::MirrorCommand::Run(_))
@@ -226,6 +239,8 @@ async fn execute(command: Command, plugins: Vec<Plugin>) -> Result<(), Failure> 
         Command::Secure(command) => secure::run(command),
         Command::DumpLog(args) => dump_log::run(&args),
         Command::Completions(args) => completions::run(&args),
+        Command::InstallScripts(args) => scripts::install::run(&args),
+        Command::Script(script) => Box::pin(scripts::run(*script)).await,
     }
 }
 

@@ -19,7 +19,7 @@ use super::schema::records::{DecodeArgs, Decoder};
 use super::signal::Interrupts;
 use super::{ClusterArgs, Failure, diagnosis};
 
-mod outage;
+pub(super) mod outage;
 mod queue;
 
 use outage::OutageCheck;

@@ -55,6 +55,12 @@ impl Failure {
         }
     }
 
+    /// Gives a usage error the exit code 1, as Kafka's scripts do.
+    pub(crate) fn without_usage_code(self) -> Self {
+        let code = if self.code == 2 { 1 } else { self.code };
+        Self { code, ..self }
+    }
+
     /// Becomes the failure that ends a command with several, and reports the previous one.
     pub(crate) fn supersede(self, last: &mut Option<Self>) {
         if let Some(previous) = last.replace(self) {

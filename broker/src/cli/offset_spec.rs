@@ -84,7 +84,7 @@ fn wrong(text: &str) -> String {
 }
 
 /// Reads `YYYY-MM-DD[Thh:mm[:ss[.fff]][Z|+hh:mm]]`, without a zone as UTC, to ms since 1970.
-fn parse_time(text: &str) -> Option<i64> {
+pub(super) fn parse_time(text: &str) -> Option<i64> {
     let (date, rest) = match text.split_once(['T', ' ']) {
         Some((date, rest)) => (date, rest),
         None => (text, "00:00Z"),

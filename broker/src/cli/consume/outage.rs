@@ -11,7 +11,7 @@ use crate::cli::{Failure, output};
 const QUIET: Duration = Duration::from_secs(1);
 
 /// Checks in the background that the leaders of a consumer's partitions respond within `--timeout`.
-pub(super) struct OutageCheck {
+pub(in crate::cli) struct OutageCheck {
     admin: Admin,
     /// Whether the command has an end to reach. If not, it waits out an outage after one warning.
     is_bounded: bool,
@@ -22,7 +22,7 @@ pub(super) struct OutageCheck {
 }
 
 impl OutageCheck {
-    pub(super) fn new(admin: Admin, is_bounded: bool) -> Self {
+    pub(in crate::cli) fn new(admin: Admin, is_bounded: bool) -> Self {
         let clock = SystemClock::new();
         Self {
             admin,
@@ -35,7 +35,7 @@ impl OutageCheck {
     }
 
     /// To be called after every poll. Does not wait.
-    pub(super) async fn polled(
+    pub(in crate::cli) async fn polled(
         &mut self,
         assignment: impl FnOnce() -> Vec<TopicPartition>,
         is_empty: bool,

@@ -1,0 +1,123 @@
+//! The two readiness checks: `kafka-broker-api-versions` and `cub kafka-ready`.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Subcommand;
+use odeon_client::Client;
+use odeon_protocol::ApiKey;
+use odeon_protocol::messages::ApiVersionsRequest;
+use odeon_protocol::messages::api_versions_response::ApiVersion;
+
+use super::connection::{ConnectionArgs, call, client_config, connect};
+use super::error::check;
+use super::print::line;
+use super::properties::Properties;
+use crate::cli::Failure;
+
+/// Later APIs are listed only if the broker supports them.
+const LAST_OF_KAFKA_4_3: ApiKey = ApiKey::DeleteShareGroupOffsets;
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum Cub {
+    /// Wait until a cluster has enough live brokers.
+    KafkaReady {
+        /// The number of brokers to wait for.
+        brokers: usize,
+        /// How long to wait.
+        seconds: u32,
+        /// Brokers to connect to first.
+        #[arg(
+            short,
+            long,
+            alias = "bootstrap_broker_list",
+            required_unless_present = "config"
+        )]
+        bootstrap_broker_list: Option<String>,
+        /// A Kafka client's properties file.
+        #[arg(short, long)]
+        config: Option<PathBuf>,
+    },
+}
+
+pub(super) async fn await_ready(command: Cub) -> Result<(), Failure> {
+    let Cub::KafkaReady {
+        brokers,
+        seconds,
+        bootstrap_broker_list,
+        config,
+    } = command;
+    let mut properties = Properties::load(config.as_deref(), &[])?;
+    properties.set("bootstrap.servers", bootstrap_broker_list);
+    let mut config = client_config(properties, "adminclient-1")?;
+    config.api_timeout = Duration::from_secs(seconds.into());
+    connect(config, brokers).await.map(drop)
+}
+
+/// Kafka: `BrokerApiVersionsCommand`. It fails immediately if no bootstrap address accepts a connection.
+pub(super) async fn api_versions(args: &ConnectionArgs) -> Result<(), Failure> {
+    let config = args.config()?;
+    let mut client = Client::with_config(config.clone()).await?;
+    if client.cluster().brokers.is_empty() {
+        client = connect(config, 1).await?;
+    }
+    let request = ApiVersionsRequest {
+        client_software_name: "odeon".to_owned(),
+        client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+        ..Default::default()
+    };
+    for (id, broker) in &client.cluster().brokers {
+        let rack = broker.rack.as_deref().unwrap_or("null");
+        let node = format!("{} (id: {id} rack: {rack} isFenced: false)", broker.address);
+        let response = call(&client, Some(*id), 4, &request).await;
+        match response
+            .and_then(|one| check("list API versions", one.error_code, None).map(|()| one.api_keys))
+        {
+            Ok(supported) => print_versions(&node, &supported)?,
+            Err(error) => line(&format!("{node} -> ERROR: {error}"))?,
+        }
+    }
+    Ok(())
+}
+
+/// The versions of Kafka 4.3's client. Odeon's schemas have a later one of three APIs.
+fn usable_versions(key: ApiKey) -> RangeInclusive<i16> {
+    match key {
+        ApiKey::ApiVersions => 0..=4,
+        ApiKey::TxnOffsetCommit => 0..=5,
+        ApiKey::DeleteGroups => 0..=2,
+        _ => key.valid_versions(),
+    }
+}
+
+fn print_versions(node: &str, supported: &[ApiVersion]) -> Result<(), Failure> {
+    let known =
+        ApiKey::all().filter(|key| key.is_broker_api() && key.code() <= LAST_OF_KAFKA_4_3.code());
+    let mut apis: BTreeMap<_, _> = known
+        .map(|key| (key.code(), "UNSUPPORTED".to_owned()))
+        .collect();
+    for api in supported {
+        let (min, max) = (api.min_version, api.max_version);
+        let range = if min == max {
+            min.to_string()
+        } else {
+            format!("{min} to {max}")
+        };
+        let usable = match ApiKey::from_code(api.api_key).map(usable_versions) {
+            None => String::new(),
+            Some(own) if *own.end() < min => " [unusable: node too new]".to_owned(),
+            Some(own) if *own.start() > max => " [unusable: node too old]".to_owned(),
+            Some(own) => format!(" [usable: {}]", max.min(*own.end())),
+        };
+        apis.insert(api.api_key, range + &usable);
+    }
+    line(&format!("{node} -> ("))?;
+    while let Some((code, versions)) = apis.pop_first() {
+        let name = ApiKey::from_code(code).map_or("UNKNOWN", ApiKey::name);
+        let comma = if apis.is_empty() { "" } else { "," };
+        line(&format!("\t{name}({code}): {versions}{comma}"))?;
+    }
+    line(")")
+}
