@@ -26,7 +26,7 @@ pub(crate) enum Level {
     Emergency,
 }
 
-/// A log directory.
+/// A file system with one or more log directories.
 #[derive(Debug, Clone)]
 pub struct Disk {
     total_bytes: u64,
@@ -46,6 +46,14 @@ impl Disk {
         }
     }
 
+    /// Whether two directories seem to be on one file system, which Kafka's protocol does not say. Writes between the
+    /// two measurements change the free space a little. Mistaking two disks for one only makes a plan move less.
+    fn shares_space_with(&self, other: &Self) -> bool {
+        self.total_bytes == other.total_bytes
+            && self.free_bytes.abs_diff(other.free_bytes) <= self.total_bytes / 200
+            && self.replica_bytes + other.replica_bytes <= i128::from(self.total_bytes)
+    }
+
     pub(crate) fn used_percent(&self) -> u64 {
         let used = u128::from(self.total_bytes.saturating_sub(self.free_bytes));
         (used * 100)
@@ -53,7 +61,7 @@ impl Disk {
             .unwrap_or(0) as u64
     }
 
-    pub(super) fn size_of(&self, partition: &TopicPartition) -> Option<u64> {
+    pub(crate) fn size_of(&self, partition: &TopicPartition) -> Option<u64> {
         self.replicas.get(partition).copied()
     }
 
@@ -75,6 +83,25 @@ impl Disk {
     }
 }
 
+/// Merges the directories of one node that share a file system, whose space must count once.
+fn file_systems(directories: Vec<Disk>) -> Vec<Disk> {
+    let mut disks: Vec<Disk> = Vec::new();
+    for directory in directories {
+        match disks
+            .iter_mut()
+            .find(|disk| disk.shares_space_with(&directory))
+        {
+            Some(disk) => {
+                disk.free_bytes = disk.free_bytes.min(directory.free_bytes);
+                disk.replica_bytes += directory.replica_bytes;
+                disk.replicas.extend(directory.replicas);
+            }
+            None => disks.push(directory),
+        }
+    }
+    disks
+}
+
 /// The disks of the nodes, and what is on its way to them. A node without disks has unlimited space.
 #[derive(Debug, Clone)]
 pub struct Space {
@@ -92,7 +119,10 @@ impl Space {
     /// Describes disks that count as full above `max_percent`.
     pub fn new(disks: BTreeMap<NodeId, Vec<Disk>>, max_percent: i64) -> Self {
         Self {
-            disks,
+            disks: disks
+                .into_iter()
+                .map(|(node, all)| (node, file_systems(all)))
+                .collect(),
             max_percent,
             incoming: BTreeMap::new(),
             slots: BTreeMap::new(),
@@ -124,7 +154,7 @@ impl Space {
     }
 
     /// Limits a node that has `count` replicas to `max`. Evening out leaves a quarter of that for new topics.
-    pub(crate) fn limit_replicas(&mut self, node: NodeId, count: u64, max: u64) {
+    pub fn limit_replicas(&mut self, node: NodeId, count: u64, max: u64) {
         self.slots.insert(node, (count, max));
     }
 
