@@ -1,4 +1,4 @@
-//! Balancer: rebuilds the replicas of lost brokers, fills new brokers and relieves full disks.
+//! Balancer: rebuilds the replicas of lost brokers and disks, fills new brokers and relieves full disks.
 //!
 //! - **Supervised by** `Roles`, on every node; permanent. It acts only on the node of the active controller.
 //! - **Owns** when each broker was last up, the moves that are planned but not started, and its published status.
@@ -12,8 +12,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_mesh::{MAX_MESSAGE_BYTES, decode, encode, handler};
 use odeon_model::BalancerStatus;
+use serde::{Deserialize, Serialize};
 
 use crate::node::NodeHandle;
+use crate::restrictions::Restrictions;
 
 mod actor;
 mod cluster;
@@ -30,6 +32,17 @@ use settings::Settings;
 const STATUS_SERVICE: &str = "balancer.status";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// What a client gets when it requests the Balancer's status.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Report {
+    /// The status of the active Balancer, or one that says why there is none.
+    #[serde(flatten)]
+    pub status: BalancerStatus,
+    /// The brokers that plans must avoid. A broker of 0.1.2 reports none.
+    #[serde(default)]
+    pub restrictions: Restrictions,
+}
+
 /// Lets other nodes request this node's disks and the status of its Balancer.
 pub fn serve(node: &NodeHandle) {
     survey::serve(node);
@@ -41,12 +54,17 @@ pub fn serve(node: &NodeHandle) {
     node.mesh.register(STATUS_SERVICE, respond);
 }
 
-/// Returns the status of the active Balancer, or a status that says why there is none. Cancel safe.
-pub async fn status(node: &NodeHandle) -> BalancerStatus {
-    request_status(node).await.unwrap_or_else(|reason| {
+/// Requests the status from the active controller's node. Cancel safe.
+pub async fn report(node: &NodeHandle) -> Report {
+    let status = request_status(node).await.unwrap_or_else(|reason| {
         let summary = format!("The Balancer is not running: {reason}.");
         Settings::read(node).status(summary)
-    })
+    });
+    let restrictions = Restrictions::of(&node.image.get(), &node.properties);
+    Report {
+        status,
+        restrictions,
+    }
 }
 
 async fn request_status(node: &NodeHandle) -> Result<BalancerStatus, String> {

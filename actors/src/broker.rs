@@ -12,6 +12,7 @@
 //! one is stopped before its successor starts.
 
 mod actor;
+mod condition;
 mod directories;
 mod handover;
 mod log_reports;

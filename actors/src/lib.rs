@@ -3,7 +3,7 @@
 //! | Modules | Actors | Crate |
 //! |---|---|---|
 //! | [`internal_topics`], [`schemas_topic`], [`settings`], [`limits`] | | `actors/controller` |
-//! | [`quota`], [`client_metrics`] | | `actors/controller` |
+//! | [`restrictions`], [`quota`], [`client_metrics`] | | `actors/controller` |
 //! | [`controller`], [`producer_ids`] | ClusterController | `actors/controller` |
 //! | [`partition`] | PartitionLeader, PartitionFollower, ReplicaFetcher | `actors/partition` |
 //! | [`storage`], [`cleaner`], [`mover`] | Storage, Cleaner, Mover | `actors/partition` |
@@ -27,7 +27,7 @@ pub mod tiering;
 
 pub use odeon_actors_controller::{
     balancer_moves, client_metrics, controller, internal_topics, limits, producer_ids, quota,
-    schemas_topic, settings, shell,
+    restrictions, schemas_topic, settings, shell,
 };
 pub use odeon_actors_group::{group, transaction};
 pub use odeon_actors_partition::{cleaner, mover, partition, storage};

@@ -40,6 +40,10 @@ pub struct Placement {
     pub bytes: u64,
     /// Whether the partition only counts as load, and must stay as it is.
     pub is_fixed: bool,
+    /// The replicas that are out of sync. They may leave a full disk even if the partition is fixed.
+    pub lagging: Vec<NodeId>,
+    /// The nodes that cannot serve the partition, and gain neither a replica nor its leadership.
+    pub unfit: Vec<NodeId>,
 }
 
 impl Placement {
@@ -51,6 +55,8 @@ impl Placement {
             replicas,
             bytes: 0,
             is_fixed: false,
+            lagging: Vec::new(),
+            unfit: Vec::new(),
         }
     }
 
@@ -75,6 +81,10 @@ pub struct Nodes {
     pub racks: Racks,
     /// Their free space, which a plan uses up.
     pub space: Space,
+    /// The nodes that report that they fail to copy. They get only a replica that must move and has no other place.
+    pub failing: BTreeSet<NodeId>,
+    /// How many recent copies to each node were given up. Replacing a node and relieving a disk prefer the fewest.
+    pub failed_copies: BTreeMap<NodeId, usize>,
 }
 
 impl Nodes {
@@ -87,12 +97,27 @@ impl Nodes {
         level: Level,
     ) -> bool {
         let replicas = &partition.replicas;
-        !partition.is_fixed
+        (!partition.is_fixed || level == Level::Relief && partition.lagging.contains(&from))
             && replicas.contains(&from)
-            && !replicas.contains(&to)
-            && self.ids.contains(&to)
+            && self.can_serve(partition, to)
+            && !self.failing.contains(&to)
             && rack_gain(&self.racks, replicas, from, to) >= 0
             && self.space.fits(to, partition.bytes, level)
+    }
+
+    /// Whether a node could serve another replica of a partition, apart from its space.
+    pub(crate) fn can_serve(&self, partition: &Placement, node: NodeId) -> bool {
+        self.ids.contains(&node)
+            && !partition.replicas.contains(&node)
+            && !partition.unfit.contains(&node)
+    }
+
+    /// Orders nodes by how likely a copy to them is to fail.
+    pub(crate) fn risk(&self, node: NodeId) -> (bool, usize) {
+        (
+            self.failing.contains(&node),
+            self.failed_copies.get(&node).copied().unwrap_or(0),
+        )
     }
 
     fn assign(&mut self, partition: &mut Placement, from: NodeId, to: NodeId) {
@@ -153,8 +178,7 @@ pub(crate) fn spread_racks(partitions: &mut [Placement], nodes: &mut Nodes) -> u
             .filter(|from| nodes.ids.contains(from));
         let pairs = sources.flat_map(|&from| nodes.ids.iter().map(move |&to| (from, to)));
         let gaining = pairs.filter(|&(from, to)| {
-            nodes.racks.get(&to).is_some_and(Option::is_some)
-                && rack_gain(&nodes.racks, &partition.replicas, from, to) > 0
+            rack_gain(&nodes.racks, &partition.replicas, from, to) > 0
                 && nodes.allow(partition, from, to, Level::Spare)
         });
         let rank = |node| totals.rank(node, partition.bytes);
@@ -168,14 +192,28 @@ pub(crate) fn spread_racks(partitions: &mut [Placement], nodes: &mut Nodes) -> u
     moves
 }
 
-/// By how much a move changes the number of a partition's racks. A node without a rack shares one with no other.
+/// The number of racks that replicas are known to be in. A node without a rack may be in any other node's.
+pub fn rack_count(racks: &Racks, replicas: impl IntoIterator<Item = NodeId>) -> usize {
+    let known = replicas
+        .into_iter()
+        .filter_map(|node| racks.get(&node)?.as_ref());
+    BTreeSet::from_iter(known).len().max(1)
+}
+
+/// By how much a move changes the number of a partition's racks.
 pub(crate) fn rack_gain(racks: &Racks, replicas: &[NodeId], from: NodeId, to: NodeId) -> i64 {
     let rack = |node: NodeId| racks.get(&node).and_then(Option::as_ref);
-    let is_alone = |node| {
-        let mut staying = replicas.iter().filter(|replica| **replica != from);
-        rack(node).is_none() || staying.all(|other| rack(*other) != rack(node))
+    let staying = || {
+        replicas
+            .iter()
+            .filter(|id| **id != from)
+            .filter_map(|id| rack(*id))
     };
-    i64::from(is_alone(to)) - i64::from(is_alone(from))
+    let adds_rack = |node| {
+        rack(node)
+            .is_some_and(|own| staying().next().is_some() && staying().all(|other| other != own))
+    };
+    i64::from(adds_rack(to)) - i64::from(adds_rack(from))
 }
 
 /// Makes a node the last choice of the partitions that it leads or is preferred for. `state` returns a partition's
@@ -189,8 +227,8 @@ pub fn drain<'a>(
         let (leader, isr) = state(partition);
         if partition.replicas.first() == Some(&node) || leader == Some(node) {
             // The preferred replica must be able to lead.
-            let replicas = &mut partition.replicas;
-            replicas.sort_by_key(|replica| (*replica == node, !isr.contains(replica)));
+            let (replicas, unfit) = (&mut partition.replicas, &partition.unfit);
+            replicas.sort_by_key(|id| (unfit.contains(id), *id == node, !isr.contains(id)));
         }
     }
 }
@@ -205,14 +243,14 @@ pub fn undrain(partitions: &mut [Placement], node: NodeId) {
 /// Why no node can take a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Shortage {
-    /// The partition is already on all nodes.
+    /// The partition is already on all nodes that can serve it.
     Nodes,
     /// The other nodes lack disk space, or are at their limit of replicas.
     Space,
 }
 
-/// Replaces a node in each of its partitions, by the other node that keeps most racks and has the least load. Returns
-/// the indexes of the partitions that no node can take.
+/// Replaces a node in each of its partitions. Of the nodes that are most likely to finish the copy, it chooses the one
+/// that keeps most racks and has the least load. Returns the indexes of the partitions that no node can take.
 pub fn decommission(
     partitions: &mut [Placement],
     node: NodeId,
@@ -231,13 +269,13 @@ pub fn decommission(
                 .ids
                 .iter()
                 .copied()
-                .filter(|id| !replicas.contains(id))
+                .filter(|id| nodes.can_serve(partition, *id))
         };
         let fitting = free().filter(|id| nodes.space.fits(*id, bytes, Level::Emergency));
         let best = fitting.min_by_key(|id| {
             let gain = rack_gain(&nodes.racks, replicas, node, *id);
             let is_tight = !nodes.space.fits(*id, bytes, Level::Relief);
-            (-gain, is_tight, totals.rank(*id, bytes))
+            (nodes.risk(*id), -gain, is_tight, totals.rank(*id, bytes))
         });
         let Some(next) = best else {
             let shortage = free().next().map_or(Shortage::Nodes, |_| Shortage::Space);

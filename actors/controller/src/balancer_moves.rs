@@ -19,7 +19,7 @@ pub type Key = (TopicId, PartitionId);
 /// Why the Balancer moves a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reason {
-    /// Its broker is lost.
+    /// Its broker is lost, or its disk has failed or is completely full.
     Repair,
     /// Its disk is too full.
     Disk,

@@ -9,6 +9,7 @@ pub mod pattern;
 pub mod producer_ids;
 pub mod quota;
 pub mod refusal;
+pub mod restrictions;
 pub mod schemas_topic;
 pub mod settings;
 pub mod shell;

@@ -15,6 +15,7 @@ use super::state::{Inputs, State};
 use super::survey::{self, Surveys};
 use crate::balancer_moves::{self, BalancerRequest, Step};
 use crate::node::NodeHandle;
+use crate::restrictions::Restrictions;
 
 /// The longest time until the Balancer notices a change of its role or its settings, or the end of a move.
 const TICK: Duration = Duration::from_secs(1);
@@ -81,6 +82,7 @@ impl Balancer {
                 Mode::Off => Surveys::new(),
                 Mode::Repair | Mode::Balance => self.surveys(&image).await,
             },
+            restrictions: Restrictions::of(&image, &node.properties),
             image: image.clone(),
             settings,
             now: node.clock.monotonic(),

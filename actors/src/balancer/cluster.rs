@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odeon_metadata::{PartitionImage, TopicImage};
+use odeon_metadata::{PartitionImage, TopicImage, directory};
 use odeon_model::{NodeId, PartitionId, TopicPartition};
 
 use super::state::Inputs;
 use super::survey::{Replica, Survey};
 use crate::balancer_moves::{self, Key};
 use crate::limits::REPLICAS;
-use crate::placement::{Disk, Nodes, Placement, Space};
+use crate::placement::{Disk, Level, Nodes, Placement, Space};
+use crate::restrictions::Condition;
 
 /// Why the Balancer cannot move any replica of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,10 +40,12 @@ pub(super) struct Cluster<'a> {
     /// One for each of `partitions`. Those with an obstacle or a replica out of sync are fixed.
     pub(super) placements: Vec<Placement>,
     pub(super) indexes: BTreeMap<Key, usize>,
-    /// The live brokers that have reported and are not excluded.
+    /// The live brokers that have reported and are neither excluded nor decommissioned.
     pub(super) nodes: Nodes,
     /// The brokers that are down and have replicas.
     pub(super) down: BTreeSet<NodeId>,
+    /// The replicas of live brokers that are out of sync on a failed or full disk.
+    pub(super) stranded: BTreeSet<(NodeId, Key)>,
 }
 
 impl<'a> Cluster<'a> {
@@ -53,6 +56,7 @@ impl<'a> Cluster<'a> {
             indexes: BTreeMap::new(),
             nodes: inputs.nodes(),
             down: BTreeSet::new(),
+            stranded: BTreeSet::new(),
         };
         for topic in inputs.image.topics() {
             for (index, image) in &topic.partitions {
@@ -78,11 +82,26 @@ impl<'a> Cluster<'a> {
             .replicas
             .iter()
             .filter(|id| !image.adding_replicas.contains(id));
+        let mut lagging = Vec::from_iter(
+            holders
+                .clone()
+                .copied()
+                .filter(|id| !image.isr.contains(id)),
+        );
+        for &id in &lagging {
+            let name = TopicPartition::new(topic.name.clone(), index);
+            if self.has_unusable_disk(inputs, id, &name, image) {
+                self.stranded.insert((id, key));
+            }
+        }
+        lagging.retain(|_| obstacle.is_none());
         self.down
             .extend(holders.filter(|id| !inputs.image.is_active(**id)));
         self.indexes.insert(key, self.partitions.len());
         self.placements.push(Placement {
             is_fixed: obstacle.is_some() || image.isr.len() < image.replicas.len(),
+            lagging,
+            unfit: inputs.restrictions.unfit_for(&topic.name),
             ..Placement::new(topic.name.clone(), index, target)
         });
         self.partitions.push(Partition {
@@ -91,11 +110,39 @@ impl<'a> Cluster<'a> {
             obstacle,
         });
     }
+
+    /// Whether a live broker has a replica on a disk that has failed or is full.
+    fn has_unusable_disk(
+        &self,
+        inputs: &Inputs,
+        node: NodeId,
+        name: &TopicPartition,
+        partition: &PartitionImage,
+    ) -> bool {
+        let Some(broker) = inputs.image.broker(node).filter(|one| one.is_active()) else {
+            return false;
+        };
+        // A replica in `LOST` is copying its records again by itself.
+        let has_failed = |id| id != directory::LOST && !broker.is_online(id);
+        let space = &self.nodes.space;
+        let is_full = |disk: &Disk| space.excess(disk, Level::Emergency) > 0;
+        let disks = space.disks(node);
+        let own = disks.iter().find(|disk| disk.size_of(name).is_some());
+        partition.directory(node).is_some_and(has_failed)
+            // A replica that the broker reports on none of its working disks could not be created or opened.
+            || own.map_or(!disks.is_empty(), is_full)
+            // The free space does not show an exhausted quota.
+            || Condition::of(&inputs.image, node).cannot_append
+    }
 }
 
 impl Inputs {
     pub(super) fn replica(&self, node: NodeId, key: Key) -> Option<&Replica> {
-        self.surveys.get(&node)?.as_ref().ok()?.replicas.get(&key)
+        let survey = self.surveys.get(&node)?.as_ref().ok()?;
+        survey
+            .replicas
+            .get(&key)
+            .filter(|one| survey.disks.contains_key(&one.disk))
     }
 
     fn obstacle(&self, key: Key, partition: &PartitionImage) -> Option<Obstacle> {
@@ -122,7 +169,8 @@ impl Inputs {
         let disks: BTreeMap<_, _> = disks.collect();
         let ids = disks
             .keys()
-            .filter(|id| !self.settings.excluded.contains(id));
+            .filter(|id| !self.settings.excluded.contains(id))
+            .filter(|id| !self.restrictions.decommissioned.contains(id));
         let ids: BTreeSet<NodeId> = ids.copied().collect();
         let mut space = Space::new(disks, self.settings.max_percent);
         for &id in &ids {
@@ -135,6 +183,8 @@ impl Inputs {
             ids,
             racks: racks.collect(),
             space,
+            failing: self.restrictions.failing_to_copy.clone(),
+            failed_copies: BTreeMap::new(),
         }
     }
 

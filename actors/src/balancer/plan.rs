@@ -13,7 +13,7 @@ const NAMED: usize = 5;
 
 pub(super) type Moves = Vec<(Key, Move)>;
 
-/// The moves that replace a lost broker, and why some of its replicas have none.
+/// The moves that replace lost replicas, and why some of those have none.
 #[derive(Debug, Default)]
 pub(super) struct Repair {
     pub(super) moves: Moves,
@@ -21,33 +21,40 @@ pub(super) struct Repair {
 }
 
 impl Cluster<'_> {
-    /// Plans the repair of a broker's partitions, apart from the postponed ones. Those with the fewest replicas in
-    /// sync come first, and then the smallest.
-    pub(super) fn repair(&self, node: NodeId, is_postponed: impl Fn(Key) -> bool) -> Repair {
-        let mut plan = self.placements.clone();
-        let mut left: BTreeMap<&str, Vec<TopicPartition>> = BTreeMap::new();
-        for (one, partition) in plan.iter_mut().zip(&self.partitions) {
-            one.is_fixed = partition.obstacle.is_some() || is_postponed(partition.key);
-            let cause = partition.obstacle.and_then(explain);
-            if let Some(cause) = cause.filter(|_| one.replicas.contains(&node)) {
-                left.entry(cause).or_default().push(one.name());
-            }
-        }
-        for (index, shortage) in placement::decommission(&mut plan, node, &mut self.nodes.clone()) {
-            let cause = match shortage {
-                Shortage::Nodes => "No other live node can take them. Add a node, or undrain one",
-                Shortage::Space => {
-                    "The other nodes lack disk space or are at their limit of replicas. Add a node, or delete data"
+    /// Plans the repair of the replicas on `sources` that are due, one of each partition. The partitions with the fewest
+    /// replicas in sync come first, and then the smallest.
+    pub(super) fn repair(
+        &self,
+        sources: &[NodeId],
+        is_due: impl Fn(NodeId, Key) -> bool,
+    ) -> Repair {
+        let (mut plan, mut nodes) = (self.placements.clone(), self.nodes.clone());
+        let mut left: BTreeMap<(NodeId, &str), Vec<TopicPartition>> = BTreeMap::new();
+        for &node in sources {
+            for ((one, old), partition) in
+                plan.iter_mut().zip(&self.placements).zip(&self.partitions)
+            {
+                let is_next = one.replicas.contains(&node)
+                    && one.replicas == old.replicas
+                    && is_due(node, partition.key);
+                one.is_fixed = partition.obstacle.is_some() || !is_next;
+                if let Some(cause) = partition.obstacle.and_then(explain).filter(|_| is_next) {
+                    left.entry((node, cause)).or_default().push(one.name());
                 }
-            };
-            left.entry(cause).or_default().push(plan[index].name());
+            }
+            for (index, shortage) in placement::decommission(&mut plan, node, &mut nodes) {
+                let cause = explain_shortage(shortage, &plan[index]);
+                left.entry((node, cause))
+                    .or_default()
+                    .push(plan[index].name());
+            }
         }
         let mut moves = self.moves_to(&plan, Reason::Repair);
         moves.sort_by_key(|(key, _)| {
             let index = self.indexes[key];
             (self.partitions[index].image.isr.len(), plan[index].bytes)
         });
-        let problem = |(cause, names): (&str, Vec<TopicPartition>)| {
+        let problem = |((node, cause), names): ((NodeId, &str), Vec<TopicPartition>)| {
             let names = list(names);
             format!(
                 "The Balancer cannot rebuild the replicas of {names} that are on node {node}. {cause}."
@@ -74,6 +81,23 @@ impl Cluster<'_> {
         let mut plan = self.placements.clone();
         placement::relieve(&mut plan, &mut self.nodes.clone());
         self.moves_to(&plan, Reason::Disk)
+    }
+
+    /// The cause and the remedy if [`Self::relief`] moves nothing off a node.
+    pub(super) fn explain_no_relief(&self, node: NodeId) -> &'static str {
+        let mut plan = self.placements.clone();
+        plan.iter_mut().for_each(|one| one.is_fixed = false);
+        placement::relieve(&mut plan, &mut self.nodes.clone());
+        if self
+            .moves_to(&plan, Reason::Disk)
+            .iter()
+            .any(|(_, one)| one.from == node)
+        {
+            return "Its partitions cannot move while they are reassigned or postponed, report lost records, or lack a \
+                    leader or another in-sync replica. Resolve that first";
+        }
+        "No replica there can move to a node that has enough space, can serve it and keeps its racks. Add a node or \
+         disk space, or delete data"
     }
 
     /// Plans to restore racks, or else to even out the nodes. Sizes alone start no plan, because they keep changing.
@@ -147,6 +171,24 @@ impl Cluster<'_> {
             }
         }
         moves
+    }
+}
+
+fn explain_shortage(shortage: Shortage, partition: &Placement) -> &'static str {
+    match shortage {
+        Shortage::Nodes
+            if partition
+                .unfit
+                .iter()
+                .any(|id| !partition.replicas.contains(id)) =>
+        {
+            "The nodes that could take them are decommissioned or cannot use the remote store. Add a node, or see \
+             `odeon cluster balancer`"
+        }
+        Shortage::Nodes => "No other live node can take them. Add a node, or undrain one",
+        Shortage::Space => {
+            "The other nodes lack disk space or are at their limit of replicas. Add a node, or delete data"
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The Balancer's decisions. Pure.
 //!
 //! A round first ends the moves that have finished or should not continue. It then works on the most urgent of these:
-//! repairing a lost broker, relieving full disks, restoring racks, evening out replicas, and evening out leaders. Each
+//! repairing replicas, relieving full disks, restoring racks, evening out replicas, and evening out leaders. Each
 //! goal keeps those before it, so the moves end. Repairs are planned again in each round. The other plans are queued,
 //! and each of their moves is checked again when it starts.
 
@@ -17,9 +17,11 @@ use super::plan::{Moves, list};
 use super::settings::{Mode, Settings};
 use super::survey::Surveys;
 use crate::balancer_moves::{self, BalancerRequest, Key, Move, Reason, Step};
+use crate::restrictions::Restrictions;
 
 mod goals;
 mod moves;
+mod repairs;
 
 /// A move whose replica comes no closer to its leader for this long is cancelled, and retried as long after.
 pub(super) const STALL: Duration = Duration::from_secs(300);
@@ -31,6 +33,7 @@ pub(super) const HOLD: Duration = Duration::from_secs(3_600);
 pub(super) struct Inputs {
     pub(super) image: Arc<MetadataImage>,
     pub(super) surveys: Surveys,
+    pub(super) restrictions: Restrictions,
     pub(super) settings: Settings,
     pub(super) now: Duration,
 }
@@ -80,6 +83,10 @@ struct Term {
     progress: BTreeMap<Key, (Offset, Duration)>,
     /// Why and when moves were given up.
     postponed: BTreeMap<Key, (String, Duration)>,
+    /// When the copy of a partition to a node was given up.
+    failed_at: BTreeMap<(NodeId, Key), Duration>,
+    /// Since when each replica has been out of sync on a failed or full disk.
+    stranded_at: BTreeMap<(NodeId, Key), Duration>,
     /// The moves that the last round ended. Cancelling a move also removes its record.
     ended: BTreeSet<Key>,
     /// When an operator changed the replicas of a partition.
@@ -150,6 +157,7 @@ impl State {
         let off = || "The Balancer is off.".to_owned();
         if settings.mode == Mode::Off && balancer_moves::recorded(&inputs.image).is_empty() {
             self.term.image = None;
+            self.term.stranded_at.clear();
             return Decision {
                 requests: Vec::new(),
                 status: settings.status(off()),
@@ -157,6 +165,10 @@ impl State {
         }
         self.term.follow(inputs);
         let mut round = Round::new(inputs);
+        self.follow_stranded(&round);
+        for (node, _) in self.term.failed_at.keys() {
+            *round.cluster.nodes.failed_copies.entry(*node).or_default() += 1;
+        }
         self.review_moves(&mut round);
         let summary = match settings.mode {
             Mode::Off => off(),
@@ -189,6 +201,7 @@ impl Term {
         let (image, now) = (&inputs.image, inputs.now);
         self.held.retain(|_, at| now < *at + HOLD);
         self.full_at.retain(|_, at| now < *at + HOLD);
+        self.failed_at.retain(|_, at| now < *at + HOLD);
         self.postponed.retain(|_, (_, at)| now < *at + STALL);
         let Some(before) = self.image.replace(Arc::clone(image)) else {
             return;

@@ -6,6 +6,7 @@ use odeon_model::NodeId;
 use crate::balancer_moves::Reason;
 
 mod model;
+mod targets;
 
 use model::{Model, Partition};
 
@@ -273,7 +274,11 @@ fn random_cluster(rng: &Rng) -> Model {
         one.replicas.truncate(1 + rng.below(5) as usize);
     }
     for id in 1..=brokers + rng.below(3) as NodeId {
-        model.broker(id).rack = has_racks.then(|| ['a', 'b', 'c'][rng.below(3) as usize]);
+        model.broker(id).rack = "abc"
+            .chars()
+            .nth(rng.below(4) as usize)
+            .filter(|_| has_racks);
+        model.broker(id).condition.lacks_store = rng.below(10) == 0;
         let capacity = model.used(id, true) + 20 + rng.below(600);
         model.broker(id).capacity = capacity;
     }

@@ -10,6 +10,7 @@ use odeon_log::LogManager;
 use odeon_model::{BrokerEpoch, ErrorCode, Uuid};
 
 use super::actor::{BrokerArguments, BrokerStatus};
+use super::condition::ConditionMonitor;
 use super::directories::report_losses;
 use crate::controller::{
     BrokerHeartbeat, BrokerRegistration, HANDOFF_FEATURE, LOG_REPORTS_FEATURE,
@@ -30,6 +31,7 @@ pub(super) struct Session {
     stopping: watch::Receiver<bool>,
     /// When the controller last responded to a heartbeat.
     last_response_at: Duration,
+    condition: ConditionMonitor,
 }
 
 impl Session {
@@ -39,6 +41,7 @@ impl Session {
             arguments,
             broker_epoch: -1,
             last_response_at: Duration::ZERO,
+            condition: ConditionMonitor::default(),
         }
     }
 
@@ -145,6 +148,7 @@ impl Session {
             metadata_index: arguments.image.get().position().index,
             want_fence: disk_hung,
             disk_hung,
+            condition: self.condition.observe(arguments),
             want_shutdown: stopping,
             offline_log_dirs: offline_dirs(&arguments.logs),
         };

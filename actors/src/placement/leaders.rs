@@ -21,7 +21,9 @@ fn candidates(partition: &Placement) -> Vec<Candidate> {
         rack_gain: 0,
         keeps_leader: false,
     });
-    followers.collect()
+    followers
+        .filter(|one| !partition.unfit.contains(&one.to))
+        .collect()
 }
 
 fn promote(partition: &mut Placement, node: NodeId) {

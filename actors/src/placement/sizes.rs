@@ -88,7 +88,7 @@ fn relieve_disk(
             targets.filter(|to| excess > 0 && nodes.allow(partition, node, *to, Level::Relief));
         let best = targets.min_by_key(|to| {
             let gain = rack_gain(&nodes.racks, &partition.replicas, node, *to);
-            (-gain, totals.rank(*to, partition.bytes))
+            (nodes.risk(*to), -gain, totals.rank(*to, partition.bytes))
         });
         if let Some(to) = best {
             nodes.assign(partition, node, to);

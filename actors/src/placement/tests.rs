@@ -20,7 +20,11 @@ fn no_racks(nodes: NodeId) -> Racks {
 
 fn racks(names: &str) -> Racks {
     (1..)
-        .zip(names.chars().map(|name| Some(name.to_string())))
+        .zip(
+            names
+                .chars()
+                .map(|name| (name != '?').then(|| name.to_string())),
+        )
         .collect()
 }
 
@@ -30,6 +34,8 @@ fn nodes(racks: &Racks) -> Nodes {
         ids: racks.keys().copied().collect(),
         racks: racks.clone(),
         space: Space::new(BTreeMap::new(), 80),
+        failing: BTreeSet::new(),
+        failed_copies: BTreeMap::new(),
     }
 }
 
@@ -248,6 +254,45 @@ fn a_large_disk_that_other_files_fill_still_takes_a_few_replicas() {
     assert!(!space.fits(2, 0, Level::Emergency));
 }
 
+#[test]
+fn directories_on_one_file_system_are_relieved_once_and_equal_disks_each() {
+    let moved = |total_mib: u64| {
+        let mut partitions = topic("t", vec![vec![1]; 324]);
+        let directory = |(index, held): (u64, &[Placement])| {
+            let sizes = held.iter().map(|one| (one.name(), 1 << 20)).collect();
+            Disk::new(
+                total_mib << 20,
+                ((total_mib * 19 / 100) << 20) + index,
+                sizes,
+            )
+        };
+        let directories = (0..).zip(partitions.chunks(81)).map(directory).collect();
+        let mut nodes = nodes(&no_racks(2));
+        nodes.space = Space::new([(1, directories)].into(), 80);
+        nodes.space.measure(&mut partitions);
+        relieve(&mut partitions, &mut nodes);
+        Vec::from_iter(partitions.chunks(81).map(|held| replica_counts(held, 2)[1]))
+    };
+    assert_eq!(moved(400).iter().sum::<usize>(), 44);
+    assert_eq!(moved(100), [11; 4]);
+}
+
+#[test]
+fn no_plan_gives_an_unfit_node_a_replica_or_a_leadership() {
+    let mut partitions = topic("t", vec![vec![1, 2, 3]; 6]);
+    partitions.iter_mut().for_each(|one| one.unfit = vec![2, 4]);
+    rebalance(&mut partitions, &no_racks(4));
+    undrain(&mut partitions, 2);
+    assert_eq!(leader_counts(&partitions, 4), [3, 0, 3, 0]);
+    drain(&mut partitions, 1, |_| (None, &[1, 2, 3]));
+    assert_eq!(leader_counts(&partitions, 4), [0, 0, 6, 0]);
+    assert_eq!(
+        decommission(&mut partitions, 1, &mut nodes(&no_racks(4))).len(),
+        6
+    );
+    assert_eq!(replica_counts(&partitions, 4), [6, 6, 6, 0]);
+}
+
 /// Up to four topics, placed at random on the first of up to eight nodes.
 fn cluster() -> impl Strategy<Value = (NodeId, Vec<Placement>)> {
     (1..=6, 0..=2).prop_flat_map(|(old, new): (NodeId, NodeId)| {
@@ -292,12 +337,12 @@ proptest! {
     }
 
     #[test]
-    fn a_plan_keeps_factors_and_racks_and_is_final((nodes, before) in cluster(), names in "[abc]{8}") {
+    fn a_plan_keeps_factors_and_racks_and_is_final((nodes, before) in cluster(), names in "[abc?]{8}") {
         let racks = racks(&names[..nodes as usize]);
         let mut after = before.clone();
         rebalance(&mut after, &racks);
         for (old, new) in lists(&before).into_iter().zip(lists(&after)) {
-            let rack_count = |ids: &[NodeId]| ids.iter().map(|id| &racks[id]).collect::<BTreeSet<_>>().len();
+            let rack_count = |ids: &[NodeId]| rack_count(&racks, ids.iter().copied());
             prop_assert_eq!(new.len(), old.len());
             prop_assert_eq!(new.iter().collect::<BTreeSet<_>>().len(), old.len());
             prop_assert!(rack_count(new) >= rack_count(old));

@@ -16,6 +16,19 @@ use crate::tiering::TieringContext;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_secs(1);
+/// A store that has not responded this long after the node's start counts as unusable.
+const FIRST_CHECK: Duration = Duration::from_secs(2);
+
+impl RemoteStorage {
+    /// Returns whether the last check has failed, or the first one is overdue.
+    pub(crate) fn is_unusable(&self, image: &MetadataImage) -> bool {
+        let has_failed = lock(&self.0.check).as_ref().map(Result::is_err);
+        has_failed.unwrap_or_else(|| {
+            self.0.clock.monotonic() >= self.0.started_at + FIRST_CHECK
+                && !only_reads(image.cluster_id(), image)
+        })
+    }
+}
 
 /// Checks the store until it passes, and again whenever the set of unfenced brokers changes.
 pub(super) async fn run(node: TieringContext, storage: RemoteStorage) {

@@ -1,6 +1,8 @@
-//! `odeon cluster balancer`, and the list of nodes that the Balancer leaves alone.
+//! `odeon cluster balancer`, and the lists of drained and decommissioned nodes.
 
 use clap::Args;
+use odeon_actors::balancer::Report;
+use odeon_actors::restrictions::DECOMMISSIONED_NODES;
 use odeon_client::{Admin, ClientError, ConfigChange, ConfigResource};
 use odeon_model::{BalancerStatus, ErrorCode, NodeId};
 use serde_json::json;
@@ -26,18 +28,19 @@ pub(super) struct BalancerArgs {
 pub(super) async fn show(args: BalancerArgs) -> Result<(), Failure> {
     let admin = args.cluster.connect().await?.admin();
     let limit = args.cluster.node_timeout();
-    let status = Box::pin(admin.balancer(limit)).await?;
-    let status = status.ok_or_else(|| {
+    let report = Box::pin(admin.balancer_as::<Report>(limit)).await?;
+    let report = report.ok_or_else(|| {
         Failure::new("the cluster has no Balancer, which needs Odeon 0.1.2 or later")
     })?;
     if args.json {
-        return output::json(&json!(status));
+        return output::json(&json!(report));
     }
+    let status = report.status;
     output::line(&printable(&format!(
         "mode {}: {}",
         status.mode, status.summary
     )))?;
-    for problem in &status.problems {
+    for problem in status.problems.iter().chain(&report.restrictions.explain()) {
         output::line(&format!("  {}", printable(problem)))?;
     }
     if !status.excluded.is_empty() {
@@ -70,25 +73,47 @@ pub(super) async fn show(args: BalancerArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Makes the Balancer leave a node alone.
-pub(super) async fn exclude(admin: &Admin, node: NodeId) {
-    let change = ConfigChange::Append(BalancerStatus::EXCLUDED_NODES.to_owned(), node.to_string());
-    let result = admin
-        .alter_configs(&ConfigResource::BrokerDefaults, &[change])
-        .await;
-    warn(
-        result,
-        &format!("the Balancer, if enabled, may still move replicas to and from node {node}"),
-    );
+/// Makes the Balancer leave a node alone. Returns whether it will.
+pub(super) async fn exclude(admin: &Admin, node: NodeId) -> bool {
+    let consequence =
+        format!("the Balancer, if enabled, may still move replicas to and from node {node}");
+    append(admin, BalancerStatus::EXCLUDED_NODES, node, &consequence).await
 }
 
 /// Undoes [`exclude`].
 pub(super) async fn include(admin: &Admin, nodes: impl IntoIterator<Item = NodeId>) {
+    subtract(admin, BalancerStatus::EXCLUDED_NODES, nodes).await;
+}
+
+/// Keeps all new replicas off a node.
+pub(super) async fn decommission(admin: &Admin, node: NodeId) {
+    let consequence = format!("new partitions may still be placed on node {node}");
+    if append(admin, DECOMMISSIONED_NODES, node, &consequence).await {
+        output::note(&format!(
+            "Node {node} gets no new replicas from now on. `odeon node undrain {node}` undoes that."
+        ));
+    }
+}
+
+/// Undoes [`decommission`] and [`exclude`].
+pub(super) async fn recommission(admin: &Admin, node: NodeId) {
+    subtract(admin, DECOMMISSIONED_NODES, [node]).await;
+    include(admin, [node]).await;
+}
+
+async fn append(admin: &Admin, key: &str, node: NodeId, consequence: &str) -> bool {
+    let change = ConfigChange::Append(key.to_owned(), node.to_string());
+    let result = admin
+        .alter_configs(&ConfigResource::BrokerDefaults, &[change])
+        .await;
+    let is_listed = result.is_ok();
+    warn(result, consequence);
+    is_listed
+}
+
+async fn subtract(admin: &Admin, key: &str, nodes: impl IntoIterator<Item = NodeId>) {
     let nodes: Vec<String> = nodes.into_iter().map(|node| node.to_string()).collect();
-    let (key, defaults) = (
-        BalancerStatus::EXCLUDED_NODES,
-        ConfigResource::BrokerDefaults,
-    );
+    let defaults = ConfigResource::BrokerDefaults;
     let result = async {
         let configs = admin.describe_configs(&defaults).await?;
         if configs.iter().all(|one| one.name != key) {
@@ -101,7 +126,7 @@ pub(super) async fn include(admin: &Admin, nodes: impl IntoIterator<Item = NodeI
             )
             .await
     };
-    warn(result.await, &format!("a drained node stays in {key}"));
+    warn(result.await, &format!("a node may stay in {key}"));
 }
 
 /// These commands do not need the permissions for settings, so the failure is only a warning.

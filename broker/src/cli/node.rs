@@ -24,9 +24,11 @@ pub(super) enum NodeCommand {
     /// the least preferred replica of its partitions until `undrain`, and the Balancer leaves it alone even while
     /// it is down.
     Drain(MoveArgs),
-    /// Undo a drain: give a node its fair share of partition leadership again. No data is copied.
+    /// Undo a drain or a decommission: let a node get new replicas, and give it its fair share of partition
+    /// leadership again. No data is copied.
     Undrain(MoveArgs),
-    /// Reassign all replicas of a node to other nodes, and unregister the node once it is stopped.
+    /// Reassign all replicas of a node to other nodes, and unregister the node once it is stopped. The node gets no
+    /// new replicas meanwhile.
     Decommission(DecommissionArgs),
     /// Remove a node from the voters of the metadata quorum. The node may be down; its replicas are not moved.
     RemoveVoter(MoveArgs),
@@ -91,7 +93,11 @@ impl MoveArgs {
     async fn prepare(&self) -> Result<(Mover, Layout, bool), Failure> {
         let mover = Mover::new(self.cluster.connect().await?.admin(), &self.cluster);
         let layout = Layout::fetch(&mover.admin).await?;
-        let is_live = layout.is_live(self.node)?;
+        let is_live = layout.is_live(self.node).map_err(|failure| {
+            failure.hint(
+                "To remove a controller without the broker role, use `odeon node remove-voter`.",
+            )
+        })?;
         Ok((mover, layout, is_live))
     }
 
@@ -112,8 +118,10 @@ impl MoveArgs {
 }
 
 async fn drain(args: MoveArgs) -> Result<(), Failure> {
-    let ((mover, layout, _), node) = (args.prepare().await?, args.node);
-    balancer::exclude(&mover.admin, node).await;
+    let ((mover, mut layout, _), node) = (args.prepare().await?, args.node);
+    if balancer::exclude(&mover.admin, node).await {
+        layout = mover.layout_after_excluding(node).await?;
+    }
     let state = |one: &Placement| {
         let now = layout.state(&one.name());
         now.map_or((None, &[][..]), |now| (now.leader, &now.isr[..]))
@@ -132,22 +140,23 @@ async fn drain(args: MoveArgs) -> Result<(), Failure> {
         .await?;
     match args.report(&mover, plan.len(), "still_leads").await? {
         0 => Ok(()),
-        left => Err(Failure::new(format!(
-            "node {node} still leads {} with no other in-sync replica",
+        left => Err(layout.with_restrictions(Failure::new(format!(
+            "node {node} still leads {} with no other in-sync replica that can take over",
             output::count(left, "partition")
-        ))),
+        )))),
     }
 }
 
 async fn undrain(args: MoveArgs) -> Result<(), Failure> {
-    let ((mover, layout, is_live), node) = (args.prepare().await?, args.node);
+    let ((mover, mut layout, is_live), node) = (args.prepare().await?, args.node);
     if !is_live {
         return Err(Failure::new(format!("node {node} is down")).hint("Start it first."));
     }
-    balancer::include(&mover.admin, [node]).await;
+    balancer::recommission(&mover.admin, node).await;
+    layout.balancer.restrictions.decommissioned.remove(&node);
     let mut plan = layout.placements();
     placement::undrain(&mut plan, node);
-    plan.retain(|one| one.replicas.first() == Some(&node));
+    plan.retain(|one| one.replicas.first() == Some(&node) && !one.unfit.contains(&node));
     let moves = layout.moves_to(&plan);
     let moved = moves.iter().filter(|one| !one.is_started).count();
     mover.reorder(moves).await?;
@@ -177,7 +186,8 @@ async fn replacement(
 ) -> Result<Vec<Placement>, Failure> {
     let (node, limit) = (args.node, args.cluster.node_timeout());
     let (mut plan, mut others) = (layout.placements(), layout.live());
-    others.remove(&node);
+    let excluded = &layout.balancer.restrictions.drained;
+    others.retain(|id| *id != node && !excluded.contains(id));
     let nodes = layout.measure(
         &mover.admin,
         others,
@@ -188,36 +198,57 @@ async fn replacement(
     let mut nodes = nodes.await?;
     let Some(&(index, shortage)) = placement::decommission(&mut plan, node, &mut nodes).first()
     else {
+        layout.warn_of_risks(&plan);
         return Ok(plan);
     };
     let (name, count) = (plan[index].name(), plan[index].replicas.len());
-    Err(match shortage {
+    let mut failure = match shortage {
         Shortage::Nodes => Failure::new(format!(
             "{name} has {count} replicas, and no other live node can take the replica on node {node}"
         )),
         Shortage::Space => {
             let size = HumanBytes(plan[index].bytes);
             Failure::new(format!(
-                "no other live node has the disk space for {name} ({size}); nothing was moved"
+                "no other live node has the disk space for {name} ({size}) and is below its limit of replicas"
             ))
             .hint("Add a node or disk space, or delete data. A disk is filled to at most 95 %.")
         }
-    })
+    };
+    for id in excluded.iter().filter(|id| **id != node) {
+        failure = failure.also_hint(&format!(
+            "Node {id} is drained or excluded; see `odeon node undrain`."
+        ));
+    }
+    Err(layout.with_restrictions(failure))
 }
 
 async fn decommission(args: MoveArgs, throttle: Option<u64>) -> Result<(), Failure> {
-    let (mover, layout, is_live) = args.prepare().await?;
+    let (mover, mut layout, is_live) = args.prepare().await?;
     let (admin, fenced) = (&mover.admin, !is_live);
-    let plan = replacement(&args, &mover, &layout).await?;
-    let mut moves = layout.moves_to(&plan);
-    moves.retain(|one| !one.is_started || one.from.contains(&args.node));
-    let count = moves.len();
-    mover.run(moves, throttle).await?;
+    let mut plan = replacement(&args, &mover, &layout).await?;
+    balancer::decommission(admin, args.node).await;
+    let mut count = 0;
+    loop {
+        let mut moves = layout.moves_to(&plan);
+        moves.retain(|one| !one.is_started || one.from.contains(&args.node));
+        count += moves.len();
+        mover.run(moves, throttle).await?;
+        // Partitions may have been created since the plan was made.
+        layout = Layout::fetch(admin).await?;
+        if layout
+            .placements()
+            .iter()
+            .all(|one| !one.replicas.contains(&args.node))
+        {
+            break;
+        }
+        plan = replacement(&args, &mover, &layout).await?;
+    }
     if fenced {
         admin.unregister_broker(args.node).await?;
         balancer::include(admin, [args.node]).await;
     } else {
-        // The Balancer must not fill the node again. After a failure, it must still be able to repair the node.
+        // A controller of 0.1.2 knows only this list. Until here, the Balancer must be able to repair the node.
         balancer::exclude(admin, args.node).await;
     }
     if args.json {

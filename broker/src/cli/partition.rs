@@ -108,6 +108,7 @@ async fn reassign(args: ReassignArgs) -> Result<(), Failure> {
     let mover = Mover::new(client.admin(), &args.cluster);
     let layout = Layout::fetch(&mover.admin).await?;
     let partitions = check(&plan, &layout)?;
+    layout.warn_of_risks(&plan);
     let result = mover
         .execute(layout.moves_to(&plan), &partitions, &args.execute)
         .await?;
@@ -139,6 +140,7 @@ fn check(plan: &[Placement], layout: &Layout) -> Result<BTreeSet<TopicPartition>
         if one.replicas.is_empty() {
             return invalid("the list of replicas is empty");
         }
+        let unfit = layout.balancer.restrictions.unfit_for(&one.topic);
         let mut seen = BTreeSet::new();
         for node in &one.replicas {
             if !seen.insert(node) {
@@ -146,6 +148,11 @@ fn check(plan: &[Placement], layout: &Layout) -> Result<BTreeSet<TopicPartition>
             }
             match layout.is_live(*node) {
                 _ if now.replicas.contains(node) => {}
+                Ok(true) if unfit.contains(node) => {
+                    let failure =
+                        Failure::new(format!("{partition}: node {node} cannot take a replica"));
+                    return Err(layout.with_restrictions(failure));
+                }
                 Ok(true) => {}
                 Ok(false) => return Err(Failure::new(format!("{partition}: node {node} is down"))),
                 Err(_) => return invalid(&format!("node {node} does not exist")),

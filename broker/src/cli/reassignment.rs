@@ -201,6 +201,25 @@ impl Mover {
         throttle::remove_if_idle(&self.admin, throttle.is_some()).await
     }
 
+    /// Fetches the layout once the Balancer has cancelled its moves to a node that was just excluded. Reordering such a
+    /// partition any earlier would start its copy again, without a throttle.
+    pub(super) async fn layout_after_excluding(&self, node: NodeId) -> Result<Layout, Failure> {
+        let deadline = self.clock.monotonic() + self.timeout;
+        loop {
+            let layout = Layout::fetch(&self.admin).await?;
+            if !layout.is_target(node) || layout.balancer.status.excluded.contains(&node) {
+                return Ok(layout);
+            }
+            if self.clock.monotonic() >= deadline {
+                let failure =
+                    Failure::new(format!("the Balancer has not excluded node {node} yet"));
+                return Err(
+                    failure.hint("Check `odeon cluster balancer`, and run this command again.")
+                );
+            }
+        }
+    }
+
     /// Changes the order of replicas, and waits until the cluster shows it where nothing is being copied.
     pub(super) async fn reorder(&self, mut moves: Vec<Move>) -> Result<(), Failure> {
         self.start(&moves, None).await?;

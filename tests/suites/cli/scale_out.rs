@@ -198,8 +198,22 @@ fn a_fourth_node_takes_its_share_under_load_by_the_manual() {
     let consumed = site.run("consume orders --from beginning --until-end", 0);
     assert_eq!(sorted(&consumed), Vec::from_iter(0..count));
 
+    a_decommissioned_node_stays_empty_until_it_is_undrained(&site);
     an_interrupted_reassignment_is_cancelled_or_finished(&site);
     health_reports_a_killed_node(&site, nodes.pop().unwrap());
+}
+
+fn a_decommissioned_node_stays_empty_until_it_is_undrained(site: &Site) {
+    site.run("node decommission 4", 0);
+    site.run("topic create wide -r 4", 1);
+    site.run("partition reassign orders:0 --replicas 1,2,4", 1);
+    assert_eq!(site.json("cluster rebalance")["replicas_to_copy"], 0);
+    assert!(
+        site.run("cluster balancer", 0)
+            .contains("`odeon node undrain 4`")
+    );
+    site.run("node undrain 4", 0);
+    assert_eq!(site.json("cluster rebalance")["replicas_to_copy"], 9);
 }
 
 fn an_interrupted_reassignment_is_cancelled_or_finished(site: &Site) {

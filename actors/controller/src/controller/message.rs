@@ -11,6 +11,7 @@ use odeon_model::{
 use serde::{Deserialize, Serialize};
 
 pub use crate::refusal::Refusal;
+use crate::restrictions::Condition;
 
 /// The lowest start of a cluster's own range. Kafka and older releases allocate the ids below it, from 0.
 pub(super) const FIRST_RANGE_START: ProducerId = 1 << 40;
@@ -222,6 +223,9 @@ pub struct BrokerHeartbeat {
     /// Whether `want_fence` is due to a hanging disk. The broker then keeps partitions that no other replica can lead.
     #[serde(default)]
     pub disk_hung: bool,
+    /// What the broker cannot do.
+    #[serde(default)]
+    pub condition: Condition,
     /// Whether the broker requests a controlled shutdown.
     pub want_shutdown: bool,
     /// The ids of the broker's failed log directories.

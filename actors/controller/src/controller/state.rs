@@ -9,6 +9,7 @@
 //! | `assignment` | manual replica assignments |
 //! | `names` | which topic names are legal |
 //! | `placement` | which brokers hold a new partition |
+//! | `restrictions` | which brokers get no replicas |
 //! | `limits` | whether the nodes' limits allow a change |
 //! | `configs` | IncrementalAlterConfigs, AlterConfigs |
 //! | `brokers` | registration, heartbeats, fencing, controlled shutdown |
@@ -73,6 +74,7 @@ mod partitions;
 mod placement;
 mod quotas;
 mod reassignments;
+mod restrictions;
 mod sessions;
 mod tiering;
 mod topics;

@@ -24,6 +24,7 @@ mod link;
 mod mirroring;
 mod quotas;
 mod reassignments;
+mod restrictions;
 mod tiering;
 mod topics;
 
@@ -102,6 +103,7 @@ impl Cluster {
             want_shutdown: false,
             offline_log_dirs: Vec::new(),
             disk_hung: false,
+            condition: Default::default(),
         }
     }
 

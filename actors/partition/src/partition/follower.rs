@@ -19,7 +19,7 @@ use std::time::Duration;
 use odeon_kernel::Slot;
 use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
 
-pub use actor::FollowerArguments;
+pub use actor::{APPENDING, FollowerArguments};
 pub use handle::FollowerHandle;
 
 /// Returns a follower's child specification and handle. The follower is restarted indefinitely with exponential

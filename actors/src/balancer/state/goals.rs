@@ -1,7 +1,6 @@
 //! Chooses what a round works on. Each step returns the status's summary if it has something to do or to wait for.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use odeon_model::{BalancerStatus, NodeId};
 
@@ -25,7 +24,7 @@ impl State {
             round.problems.push(problem);
             return "The Balancer has paused.".to_owned();
         }
-        let repair = lost.first().map(|node| self.repair(round, *node));
+        let repair = self.repair(round, lost.first().copied());
         if round.runs(Reason::Repair) || settings.mode == Mode::Repair {
             self.unsettle(round);
             self.term.queue.clear();
@@ -47,12 +46,6 @@ impl State {
             .retain(|(_, one)| one.reason == Reason::Disk);
     }
 
-    /// How much longer a broker must stay down to count as lost.
-    fn until_lost(&self, round: &Round<'_>, node: NodeId) -> Duration {
-        let up_at = self.up_at.get(&node).copied().unwrap_or(self.started_at);
-        (up_at + round.inputs.settings.repair_after).saturating_sub(round.inputs.now)
-    }
-
     fn idle(&self, round: &Round<'_>) -> String {
         if let Some(node) = round.cluster.down.first() {
             return format!(
@@ -68,35 +61,6 @@ impl State {
             ),
             None => "Nothing needs to move.".to_owned(),
         }
-    }
-
-    fn repair(&mut self, round: &mut Round<'_>, node: NodeId) -> String {
-        let wait = self.until_lost(round, node);
-        if !wait.is_zero() {
-            return format!(
-                "Node {node} is down. Its replicas are rebuilt in {} s, unless it returns or is drained.",
-                wait.as_millis().div_ceil(1_000)
-            );
-        }
-        let postponed = &self.term.postponed;
-        let repair = round
-            .cluster
-            .repair(node, |key| postponed.contains_key(&key));
-        round.problems.extend(repair.problems);
-        if !repair.moves.is_empty() {
-            round.yield_to_repairs();
-        }
-        let slots = round.free_slots();
-        round.waiting_repairs = repair.moves.len().saturating_sub(slots);
-        for (key, one) in repair.moves.into_iter().take(slots) {
-            round.start(key, one);
-        }
-        if !round.runs(Reason::Repair) {
-            return format!(
-                "Node {node} is down, and its remaining replicas cannot be rebuilt now."
-            );
-        }
-        format!("Rebuilding the replicas of node {node}, which is down.")
     }
 
     fn relieve(&mut self, round: &mut Round<'_>) -> Option<String> {
@@ -129,10 +93,10 @@ impl State {
         full.retain(|node, _| moves.iter().all(|(_, one)| one.from != *node));
         if let Some((node, percent)) = full.first_key_value() {
             round.problems.push(format!(
-                "The Balancer cannot relieve {} with a disk over {} % full, such as node {node} at {percent} %. No \
-                 replica there can move to a node with enough space. Add a node or disk space, or delete data.",
+                "The Balancer cannot relieve {} with a disk over {} % full, such as node {node} at {percent} %. {}.",
                 if full.len() == 1 { "1 node".to_owned() } else { format!("{} nodes", full.len()) },
-                inputs.settings.max_percent
+                inputs.settings.max_percent,
+                round.cluster.explain_no_relief(*node)
             ));
         }
         let (_, first) = *moves.first()?;
@@ -178,7 +142,8 @@ impl State {
             Some(_) => "Evening out the nodes' replicas.".to_owned(),
             None if !round.cluster.is_uneven(|replicas| replicas) => self.idle(round),
             None if self.term.is_stuck => {
-                "The nodes are as even as racks, free space and the last hour's reassignments allow.".to_owned()
+                "The nodes are as even as racks, free space, their faults and the last hour's reassignments allow."
+                    .to_owned()
             }
             None => "The nodes are uneven. Planning starts once the cluster has been calm for a moment.".to_owned(),
         }

@@ -1,6 +1,7 @@
 //! Starts, follows and cancels moves.
 
-use odeon_model::{BalancerMove, Offset};
+use odeon_kernel::stalls::STALLED_AFTER;
+use odeon_model::{BalancerMove, NodeId, Offset};
 
 use super::{Round, STALL, State};
 use crate::balancer::cluster::Obstacle;
@@ -19,14 +20,21 @@ impl State {
                 Some(one) if round.is_wanted(key, one) && !self.has_stalled(round, key, one) => {
                     round.running.push((key, one));
                 }
-                Some(_) | None => round.request(key, Step::End),
+                Some(_) => round.request(key, Step::End),
+                None => {
+                    if let Some(target) = round.finished_target(key) {
+                        self.term.failed_at.retain(|(node, _), _| *node != target);
+                    }
+                    round.request(key, Step::End);
+                }
             }
         }
         let is_copying = |key: &Key| round.is_moving(*key) && round.has_leader(*key);
         self.term.progress.retain(|key, _| is_copying(key));
     }
 
-    /// Follows a move's progress, and postpones it if it has stalled.
+    /// Follows a move's progress, and gives it up if it has stalled. It is postponed, unless it is a repair that can
+    /// try another node.
     fn has_stalled(&mut self, round: &Round<'_>, key: Key, one: Move) -> bool {
         let (inputs, now) = (round.inputs, round.inputs.now);
         let leader = round.cluster.partitions[round.cluster.indexes[&key]]
@@ -38,8 +46,25 @@ impl State {
         if lag < progress.0 {
             *progress = (lag, now);
         }
-        if now < progress.1 + STALL {
+        let (nodes, partition) = (
+            &round.cluster.nodes,
+            &round.cluster.placements[round.cluster.indexes[&key]],
+        );
+        let has_alternative = nodes.ids.iter().any(|&id| {
+            id != one.from
+                && nodes.can_serve(partition, id)
+                && nodes.space.fits(id, partition.bytes, Level::Emergency)
+                && !nodes.failing.contains(&id)
+                && !self.term.failed_at.contains_key(&(id, key))
+        });
+        let is_repair = one.reason == Reason::Repair;
+        let is_futile = nodes.failing.contains(&one.to) && (has_alternative || !is_repair);
+        if now < progress.1 + if is_futile { STALLED_AFTER } else { STALL } {
             return false;
+        }
+        let is_first = self.term.failed_at.insert((one.to, key), now).is_none();
+        if is_repair && is_first && has_alternative {
+            return true;
         }
         let cause = format!(
             "the copy on node {} did not catch up. Check that node, or raise odeon.balancer.bytes.per.second above \
@@ -82,6 +107,17 @@ impl Round<'_> {
         partition.is_some_and(|one| one.has_leader())
     }
 
+    /// The target of a partition's recorded move, if its copy is in sync.
+    fn finished_target(&self, key: Key) -> Option<NodeId> {
+        let image = &self.inputs.image;
+        let target = balancer_moves::record_of(image, key)?.to;
+        image
+            .partition_by_id(key.0, key.1)?
+            .isr
+            .contains(&target)
+            .then_some(target)
+    }
+
     fn is_moving(&self, key: Key) -> bool {
         self.running.iter().any(|(running, _)| *running == key)
     }
@@ -97,14 +133,16 @@ impl Round<'_> {
 
     fn is_wanted(&self, key: Key, one: Move) -> bool {
         let (settings, image) = (&self.inputs.settings, &self.inputs.image);
-        let partition = self.cluster.partitions[self.cluster.indexes[&key]].image;
+        let index = self.cluster.indexes[&key];
+        let partition = self.cluster.partitions[index].image;
         let has_purpose = match one.reason {
-            // A broker that has returned keeps its replica once that is in sync.
+            // A broker that has recovered keeps its replica once that is in sync.
             Reason::Repair => settings.mode != Mode::Off && !partition.isr.contains(&one.from),
             Reason::Disk | Reason::Rack | Reason::Balance => settings.mode == Mode::Balance,
         };
         has_purpose
             && image.is_active(one.to)
+            && !self.cluster.placements[index].unfit.contains(&one.to)
             && !settings.excluded.contains(&one.to)
             && self
                 .cluster

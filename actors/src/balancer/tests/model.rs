@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_metadata::{ConfigResourceType, MetadataImage, NO_LEADER};
-use odeon_model::config::{BrokerLayers, ConfigMap};
+use odeon_model::config::{BrokerLayers, ConfigMap, REMOTE_OWNER};
 use odeon_model::{BalancerStatus, NodeId, Uuid};
 use odeon_schema::metadata::{ConfigRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord};
 
@@ -13,6 +13,7 @@ use crate::balancer::settings::Settings;
 use crate::balancer::state::{Inputs, State};
 use crate::balancer::survey::{Replica, Survey};
 use crate::balancer_moves::{Move, Reason, Step};
+use crate::restrictions::{Condition, Restrictions};
 
 const TOPIC: Uuid = Uuid([7; 16]);
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -24,6 +25,9 @@ const DELETE_DELAY: Duration = Duration::from_secs(60);
 pub(super) struct Broker {
     pub(super) is_down: bool,
     pub(super) is_old_release: bool,
+    pub(super) condition: Condition,
+    /// Whether copies to it make no progress.
+    pub(super) is_isolated: bool,
     pub(super) rack: Option<char>,
     pub(super) capacity: u64,
     pub(super) other_files: u64,
@@ -42,6 +46,10 @@ pub(super) struct Partition {
     pub(super) record: Option<Move>,
     pub(super) is_stuck: bool,
     pub(super) has_loss: bool,
+    /// A live replica that is out of sync.
+    pub(super) lagging: Option<NodeId>,
+    /// A replica whose disk has failed.
+    pub(super) offline: Option<NodeId>,
 }
 
 #[derive(Debug)]
@@ -54,7 +62,7 @@ pub(super) struct Model {
     pub(super) started: Vec<(usize, Move)>,
     /// The number of all requests.
     pub(super) requests: usize,
-    settings: ConfigMap,
+    pub(super) settings: ConfigMap,
     state: State,
     now: Duration,
 }
@@ -112,7 +120,9 @@ impl Model {
     }
 
     pub(super) fn racks(&self, replicas: &[NodeId]) -> usize {
-        BTreeSet::from_iter(replicas.iter().map(|id| self.brokers[id].rack)).len()
+        BTreeSet::from_iter(replicas.iter().filter_map(|id| self.brokers[id].rack))
+            .len()
+            .max(1)
     }
 
     /// The used space of a disk. With `is_final`, copies count as finished.
@@ -129,7 +139,10 @@ impl Model {
 
     fn isr(&self, partition: &Partition) -> Vec<NodeId> {
         let replicas = partition.replicas.iter().copied();
-        replicas.filter(|id| !self.brokers[id].is_down).collect()
+        replicas
+            .filter(|id| !self.brokers[id].is_down)
+            .filter(|id| ![partition.lagging, partition.offline].contains(&Some(*id)))
+            .collect()
     }
 
     fn image(&self) -> MetadataImage {
@@ -142,6 +155,7 @@ impl Model {
                 ..Default::default()
             };
             image.apply(&record.into());
+            image.apply(&broker.condition.record(*id).into());
             if let Some(limit) = broker.max_replicas {
                 let record = ConfigRecord {
                     resource_type: ConfigResourceType::Broker.code(),
@@ -159,6 +173,14 @@ impl Model {
             ..Default::default()
         };
         image.apply(&topic.into());
+        let tiered = ConfigRecord {
+            resource_type: ConfigResourceType::Topic.code(),
+            resource_name: "t".to_owned(),
+            name: REMOTE_OWNER.to_owned(),
+            value: Some(TOPIC.to_string()),
+            ..Default::default()
+        };
+        image.apply(&tiered.into());
         for (index, one) in (0..).zip(&self.partitions) {
             let isr = self.isr(one);
             let adding = Vec::from_iter(one.moving.map(|(_, to, _)| to));
@@ -196,7 +218,7 @@ impl Model {
         let replica = |(index, one): (i32, &Partition)| {
             let size = one.size_on(id)?;
             let replica = Replica {
-                disk: 0,
+                disk: usize::from(one.offline == Some(id)),
                 bytes: size << 20,
                 end: size as i64,
                 has_loss: one.has_loss,
@@ -219,6 +241,7 @@ impl Model {
             self.state.observe(&image, self.now);
             let live = self.brokers.iter().filter(|(_, broker)| !broker.is_down);
             let inputs = Inputs {
+                restrictions: Restrictions::of(&image, &self.settings),
                 image,
                 surveys: live.map(|(id, _)| (*id, self.survey(*id))).collect(),
                 settings: Settings::of(BrokerLayers::of_statics(&self.settings)),
@@ -241,7 +264,7 @@ impl Model {
             else {
                 continue;
             };
-            if self.brokers[&to].is_down {
+            if self.brokers[&to].is_down || self.brokers[&to].is_isolated {
                 continue;
             }
             one.moving =
@@ -288,7 +311,7 @@ impl Model {
 
     fn check_start(&self, index: usize, new: Move, settings: &Settings) {
         let (one, target) = (&self.partitions[index], &self.brokers[&new.to]);
-        assert!(!target.is_down && !target.is_old_release);
+        assert!(!target.is_down && !target.is_old_release && !target.condition.lacks_store);
         assert!(!settings.excluded.contains(&new.to) && !settings.excluded.contains(&new.from));
         let copying = self.partitions.iter();
         let copying = copying.filter(|one| {
@@ -303,14 +326,14 @@ impl Model {
             "{new:?} fills {target:?}"
         );
         if new.reason == Reason::Repair {
-            assert!(self.brokers[&new.from].is_down && !self.isr(one).is_empty());
+            assert!(!self.isr(one).contains(&new.from) && !self.isr(one).is_empty());
         } else {
             let after = one
                 .replicas
                 .iter()
                 .map(|id| if *id == new.from { new.to } else { *id });
             assert!(self.racks(&Vec::from_iter(after)) >= self.racks(&one.replicas));
-            assert_eq!(self.isr(one), one.replicas);
+            assert!(self.isr(one) == one.replicas || one.lagging == Some(new.from));
         }
     }
 }

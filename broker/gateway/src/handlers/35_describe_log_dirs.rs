@@ -57,8 +57,8 @@ pub async fn handle(
         .iter()
         .any(|one| one.tag == tag)
     {
-        let status = Box::pin(balancer::status(context.node())).await;
-        let value = serde_json::json!(status).to_string().into();
+        let report = Box::pin(balancer::report(context.node())).await;
+        let value = serde_json::json!(report).to_string().into();
         return DescribeLogDirsResponse {
             unknown_tagged_fields: vec![RawTaggedField { tag, value }],
             ..Default::default()

@@ -16,7 +16,7 @@ const MAX_PERCENT: i64 = 80;
 const AFTER_HELP: &str = "\
 The plan moves replicas off disks that are over 80 % full, and evens out the replicas, bytes and
 leaders of the nodes as far as their free space allows. It keeps each partition in as many racks as
-before. It also undoes a drain.
+before, and gives a node nothing that it cannot serve. It undoes a drain, but not a decommission.
 
 Examples:
   odeon cluster rebalance --dry-run
@@ -51,6 +51,9 @@ pub(super) async fn run(args: RebalanceArgs) -> Result<(), Failure> {
     let mut plan = before.clone();
     placement::rebalance(&mut plan, &mut measured);
     note_lack_of_space(&plan, &measured);
+    for restriction in layout.balancer.restrictions.explain() {
+        output::note(&format!("warning: {restriction}"));
+    }
     if !args.execute.dry_run && named.is_empty() {
         balancer::include(&mover.admin, nodes.clone()).await;
     }
@@ -72,9 +75,11 @@ pub(super) async fn run(args: RebalanceArgs) -> Result<(), Failure> {
         output::objects(false, &columns, loads.clone())?;
         output::line("")?;
     }
-    let to_elect = plan
-        .iter()
-        .filter(|one| one.replicas.first().is_some_and(|id| nodes.contains(id)));
+    let to_elect = plan.iter().filter(|one| {
+        one.replicas
+            .first()
+            .is_some_and(|id| nodes.contains(id) && !one.unfit.contains(id))
+    });
     let to_elect = to_elect.map(Placement::name).collect();
     let mut result = mover
         .execute(layout.moves_to(&plan), &to_elect, &args.execute)
@@ -87,7 +92,8 @@ pub(super) async fn run(args: RebalanceArgs) -> Result<(), Failure> {
     }
 }
 
-/// The live nodes that are not excluded. A node that is down and has replicas must be excluded on purpose.
+/// The live nodes that are neither excluded nor decommissioned. A node that is down and has replicas must be
+/// excluded on purpose.
 fn participants(
     layout: &Layout,
     partitions: &[Placement],
@@ -108,7 +114,8 @@ fn participants(
         let hint = format!("Start it, decommission it, or add --exclude {down}.");
         return Err(Failure::new(format!("node {down} is down and has replicas")).hint(hint));
     }
-    nodes.retain(|node| !excluded.contains(node));
+    let decommissioned = &layout.balancer.restrictions.decommissioned;
+    nodes.retain(|node| !excluded.contains(node) && !decommissioned.contains(node));
     Ok(nodes)
 }
 
@@ -123,7 +130,7 @@ fn note_lack_of_space(plan: &[Placement], nodes: &Nodes) {
             .count();
         if count < share && !nodes.space.has_spare_room(*node, largest) {
             output::note(&format!(
-                "warning: node {node} lacks the disk space for its share of replicas"
+                "warning: node {node} lacks the disk space for its share of replicas, or is near its limit of them"
             ));
         }
     }

@@ -4,8 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_actors::placement::{Disk, Nodes, Placement, Space};
-use odeon_client::{Admin, LogDir, Partition, Reassignment, RegisteredBroker, Topic};
+use odeon_actors::balancer::Report;
+use odeon_actors::limits::REPLICAS;
+use odeon_actors::placement::{Disk, Nodes, Placement, Racks, Space, rack_count};
+use odeon_client::{
+    Admin, ConfigResource, LogDir, Partition, Reassignment, RegisteredBroker, Topic,
+};
 use odeon_kernel::{Clock, SystemClock};
 use odeon_model::{ErrorCode, NodeId, TopicPartition};
 
@@ -16,10 +20,14 @@ use crate::cli::{Failure, output};
 const METADATA_LAG: Duration = Duration::from_secs(5);
 /// How often the layout is fetched at most, to get the same one twice.
 const SNAPSHOTS: usize = 10;
+/// How long one broker may take to report the Balancer's status.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A snapshot of the nodes, the partitions and the reassignments in progress.
 pub(in crate::cli) struct Layout {
     pub(in crate::cli) brokers: Vec<RegisteredBroker>,
+    /// Has the nodes that a plan must avoid. Empty for Kafka.
+    pub(in crate::cli) balancer: Report,
     topics: BTreeMap<Arc<str>, Arc<Topic>>,
     reassignments: BTreeMap<TopicPartition, Reassignment>,
 }
@@ -81,6 +89,9 @@ impl Layout {
         let mut previous = None;
         for _ in 0..SNAPSHOTS {
             let layout = Self {
+                balancer: Box::pin(admin.balancer_as(REPORT_TIMEOUT))
+                    .await?
+                    .unwrap_or_default(),
                 brokers: admin.brokers().await?,
                 reassignments: reassignments(admin).await?,
                 topics: by_name(admin.cluster().await?.topics()),
@@ -119,6 +130,7 @@ impl Layout {
         }
         Ok(Self {
             brokers,
+            balancer: Report::default(),
             topics: by_name(described),
             reassignments,
         })
@@ -159,9 +171,63 @@ impl Layout {
         }
         let mut space = Space::new(disks, max_percent);
         space.measure(partitions);
+        for &node in &ids {
+            if let Some(max) = max_replicas(admin, node).await? {
+                let all = self.topics.values().flat_map(|topic| &topic.partitions);
+                space.limit_replicas(
+                    node,
+                    all.filter(|one| one.replicas.contains(&node)).count() as u64,
+                    max,
+                );
+            }
+        }
+        Ok(Nodes {
+            ids,
+            racks: self.racks(),
+            space,
+            failing: self.balancer.restrictions.failing_to_copy.clone(),
+            failed_copies: BTreeMap::new(),
+        })
+    }
+
+    pub(in crate::cli) fn racks(&self) -> Racks {
         let brokers = self.brokers.iter().map(|one| &one.broker);
-        let racks = brokers.map(|one| (one.id, one.rack.clone())).collect();
-        Ok(Nodes { ids, racks, space })
+        brokers.map(|one| (one.id, one.rack.clone())).collect()
+    }
+
+    /// Warns if a plan leaves partitions in fewer racks, or copies to a node that has failed to.
+    pub(in crate::cli) fn warn_of_risks(&self, plan: &[Placement]) {
+        let (racks, mut moves) = (self.racks(), self.moves_to(plan));
+        for node in &self.balancer.restrictions.failing_to_copy {
+            if moves.iter().flat_map(Move::added).any(|id| id == *node) {
+                output::note(&format!(
+                    "warning: node {node} has failed to copy records, so its moves may not finish"
+                ));
+            }
+        }
+        let count = |replicas: &[NodeId]| rack_count(&racks, replicas.iter().copied());
+        moves.retain(|one| count(&one.to) < count(&one.from).min(one.to.len()));
+        if let Some(first) = moves.first() {
+            let (count, first) = (output::count(moves.len(), "partition"), &first.partition);
+            output::note(&format!(
+                "warning: the plan leaves {count} in fewer racks, such as {first}"
+            ));
+        }
+    }
+
+    /// Adds the nodes' restrictions to the failure of a plan.
+    pub(in crate::cli) fn with_restrictions(&self, failure: Failure) -> Failure {
+        let restrictions = self.balancer.restrictions.explain();
+        restrictions
+            .iter()
+            .fold(failure, |failure, one| failure.also_hint(one))
+    }
+
+    /// Whether a reassignment in progress copies a replica to a node.
+    pub(super) fn is_target(&self, node: NodeId) -> bool {
+        self.reassignments
+            .values()
+            .any(|one| one.target().contains(&node) && !one.original().contains(&node))
     }
 
     /// Whether a node is up; a failure if it does not exist.
@@ -186,9 +252,13 @@ impl Layout {
 
     /// The starting point of a plan, which counts the reassignments in progress as finished.
     pub(in crate::cli) fn placements(&self) -> Vec<Placement> {
-        let placements = self.targets().into_iter().map(|(partition, replicas)| {
-            Placement::new(partition.topic, partition.partition, replicas)
-        });
+        let placements = self
+            .targets()
+            .into_iter()
+            .map(|(partition, replicas)| Placement {
+                unfit: self.balancer.restrictions.unfit_for(&partition.topic),
+                ..Placement::new(partition.topic, partition.partition, replicas)
+            });
         placements.collect()
     }
 
@@ -243,6 +313,18 @@ impl Layout {
         let down = needed.find(|node| !self.is_live(*node).unwrap_or(false))?;
         Some(Obstacle::NodeDown(partition, down))
     }
+}
+
+/// A broker's limit of replicas, if it reports one to this user. The controller enforces it in any case.
+async fn max_replicas(admin: &Admin, node: NodeId) -> Result<Option<u64>, Failure> {
+    let configs = match admin.describe_configs(&ConfigResource::Broker(node)).await {
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+            return Ok(None);
+        }
+        configs => configs?,
+    };
+    let limit = configs.into_iter().find(|one| one.name == REPLICAS.setting);
+    Ok(limit.and_then(|one| one.value?.parse().ok()))
 }
 
 async fn reassignments(admin: &Admin) -> Result<BTreeMap<TopicPartition, Reassignment>, Failure> {

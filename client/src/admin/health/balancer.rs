@@ -9,6 +9,7 @@ use bytes::Bytes;
 use odeon_model::{BalancerStatus, NodeId};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::DescribeLogDirsRequest;
+use serde::de::DeserializeOwned;
 
 use super::problems::{Observations, problem};
 use super::{HealthProblem, ProblemKind};
@@ -26,17 +27,26 @@ impl Admin {
     /// Returns the Balancer's status, or `None` if the cluster has no Balancer.
     #[doc(hidden)]
     pub async fn balancer(&self, limit: Duration) -> Result<Option<BalancerStatus>, ClientError> {
+        self.balancer_as(limit).await
+    }
+
+    /// Reads the Balancer's status as a type that has other fields of it than [`BalancerStatus`].
+    #[doc(hidden)]
+    pub async fn balancer_as<T: DeserializeOwned>(
+        &self,
+        limit: Duration,
+    ) -> Result<Option<T>, ClientError> {
         let (cluster, _) = self.client.refresh(Some(&[]), false).await?;
         let brokers = cluster.brokers.keys().copied().collect();
         self.balancer_from(brokers, limit).await
     }
 
     /// Fails only if none of the brokers that were asked responds.
-    pub(super) async fn balancer_from(
+    pub(super) async fn balancer_from<T: DeserializeOwned>(
         &self,
         brokers: Vec<NodeId>,
         limit: Duration,
-    ) -> Result<Option<BalancerStatus>, ClientError> {
+    ) -> Result<Option<T>, ClientError> {
         let (mut has_response, mut failure) = (false, None);
         for broker in brokers.into_iter().take(ATTEMPTS) {
             match self.balancer_at(broker, limit).await {
@@ -48,11 +58,11 @@ impl Admin {
         failure.filter(|_| !has_response).map_or(Ok(None), Err)
     }
 
-    async fn balancer_at(
+    async fn balancer_at<T: DeserializeOwned>(
         &self,
         broker: NodeId,
         limit: Duration,
-    ) -> Result<Option<BalancerStatus>, ClientError> {
+    ) -> Result<Option<T>, ClientError> {
         let request = DescribeLogDirsRequest {
             topics: Some(Vec::new()),
             unknown_tagged_fields: vec![RawTaggedField {
@@ -89,7 +99,7 @@ pub(super) fn problems(status: &BalancerStatus) -> Vec<HealthProblem> {
 }
 
 impl Observations<'_> {
-    /// Says what another mode of the Balancer would fix.
+    /// Says what another mode of the Balancer would fix, and which broker lacks a rack.
     pub(super) fn hints(&self, status: &BalancerStatus) -> Vec<String> {
         let hint = |mode: &str, effect: String| {
             format!("`odeon cluster config set odeon.balancer.mode={mode}` would {effect}.")
@@ -113,6 +123,16 @@ impl Observations<'_> {
         if let Some(node) = repairable.filter(|_| status.mode == "off") {
             let effect = format!("rebuild the replicas of node {node} if it stays down");
             hints.push(hint("repair", effect));
+        }
+        let brokers = self.brokers.iter().map(|one| &one.broker);
+        let (racked, rackless): (Vec<_>, Vec<_>) = brokers.partition(|one| one.rack.is_some());
+        if let Some(broker) = rackless.first().filter(|_| !racked.is_empty()) {
+            hints.push(format!(
+                "Node {} has no broker.rack, so it gets only replicas that cost their partition no rack. Set it, and \
+                 restart the node.",
+                broker.id
+            ));
+            counts.retain(|node, count| *count > 0 || racked.iter().any(|one| one.id == *node));
         }
         if status.mode == "balance" {
             return hints;

@@ -5,6 +5,7 @@ use odeon_model::PartitionId;
 use super::{Decisions, Draft};
 use crate::controller::message::Election;
 use crate::controller::vocabulary::Now;
+use crate::restrictions::{Condition, is_tiered};
 
 /// The most leaders that one look moves; the next look comes at once if there are more.
 const MAX_MOVES: usize = 1_000;
@@ -25,7 +26,11 @@ impl Decisions {
                 let partitions = topic.partitions.iter().filter(|(_, partition)| {
                     let preferred = partition.preferred_leader();
                     preferred.is_some_and(|id| {
-                        id != partition.leader && partition.isr.contains(&id) && image.is_active(id)
+                        id != partition.leader
+                            && partition.isr.contains(&id)
+                            && image.is_active(id)
+                            && !(Condition::of(image, id).lacks_store
+                                && is_tiered(image, &topic.name))
                     })
                 });
                 partitions.map(|(index, _)| (topic.name.to_string(), *index))

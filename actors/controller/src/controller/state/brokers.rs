@@ -172,6 +172,7 @@ impl Decisions {
             now.committed_index,
         );
         self.note_offline_directories(draft, id, &request.offline_log_dirs);
+        draft.set_condition(id, request.condition);
         let broker = match draft.image.broker(id) {
             Some(broker) => broker.clone(),
             None => return Err(ErrorCode::StaleBrokerEpoch.into()),
@@ -344,6 +345,7 @@ impl Decisions {
             let message = format!("Broker {id} is not registered");
             return Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, message));
         };
+        draft.lift_restrictions(id);
         draft.push(UnregisterBrokerRecord {
             broker_id: id,
             broker_epoch: broker.epoch,

@@ -107,7 +107,8 @@ impl Decisions {
                 existing.get(name).map(String::as_str),
                 operation.value.as_deref(),
             );
-            match altered.map_err(|error| Refusal::new(error.code, error.message))? {
+            let altered = altered.map_err(|error| Refusal::new(error.code, error.message))?;
+            match self.alter_node_list(operation, existing.get(name), altered)? {
                 Some(value) => proposed.insert(name.clone(), value),
                 None => proposed.remove(name),
             };

@@ -6,7 +6,7 @@ use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 use odeon_model::config::{ConfigMap, REMOTE_OWNER};
 use odeon_model::{ErrorCode, NodeId, is_internal};
 
-use super::placement::place;
+use super::placement::{candidates, place};
 use super::{Decisions, Draft};
 use crate::controller::message::{NewTopic, Refusal};
 use crate::limits::{REPLICAS, check_change};
@@ -75,17 +75,18 @@ impl Decisions {
         image: &MetadataImage,
         count: i32,
         factor: i16,
+        is_tiered: bool,
     ) -> Result<Vec<Vec<NodeId>>, Refusal> {
         let start = self.rng.next_u64();
-        let mut excluded = Vec::new();
-        let first = place(image, &excluded, count, factor, start).map_err(|reason| {
+        let mut brokers = candidates(image, &self.settings.properties, is_tiered);
+        let first = place(&brokers, count, factor, start).map_err(|reason| {
             let message = format!("Cannot assign {factor} replica(s): {reason}");
             Refusal::new(ErrorCode::InvalidReplicationFactor, message)
         })?;
         let mut full = overfilled(image, &first);
         while !full.is_empty() {
-            excluded.append(&mut full);
-            let other = place(image, &excluded, count, factor, start).ok();
+            brokers.retain(|broker| !full.contains(&broker.id));
+            let other = place(&brokers, count, factor, start).ok();
             let Some(other) = other.filter(|other| spread(image, other) >= spread(image, &first))
             else {
                 break;
@@ -120,8 +121,11 @@ fn spread(image: &MetadataImage, placement: &[Vec<NodeId>]) -> Option<(usize, us
     let of_partition = |replicas: &Vec<NodeId>| {
         let brokers = replicas.iter().filter_map(|id| image.broker(*id));
         let live = brokers.filter(|broker| broker.is_active());
-        let racks: BTreeSet<_> = live.clone().map(|broker| &broker.rack).collect();
-        (racks.len(), live.count())
+        let racks: BTreeSet<_> = live
+            .clone()
+            .filter_map(|broker| broker.rack.as_ref())
+            .collect();
+        (racks.len().max(1), live.count())
     };
     placement.iter().map(of_partition).min()
 }

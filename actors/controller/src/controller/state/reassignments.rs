@@ -112,6 +112,10 @@ impl Decisions {
         match &request.replicas {
             Some(target) => {
                 check_assignment(image, target, None)?;
+                self.check_targets(
+                    image,
+                    target.iter().filter(|id| !current.replicas.contains(id)),
+                )?;
                 if !allow_replication_factor_change {
                     check_factor(current, target)?;
                 }
@@ -123,14 +127,18 @@ impl Decisions {
             }
         }
         let key = (topic.id, index);
+        let is_repeated = change.assignment.ids().eq(current.replicas.iter().copied());
+        let may_be_reordered = !is_repeated && balancer_moves::in_progress(image, key).is_some();
         if let Some(record) = change.build() {
             draft.within_limits(|draft| {
                 draft.push(record);
                 Ok(())
             })?;
         }
-        // The latest request decides whose reassignment this is.
-        if balancer_moves::record_of(&draft.image, key).is_some() {
+        // A request takes the Balancer's move over, unless it only changes the order of the replicas, as a drain does.
+        let is_reordered =
+            may_be_reordered && balancer_moves::in_progress(&draft.image, key).is_some();
+        if !is_reordered && balancer_moves::record_of(&draft.image, key).is_some() {
             draft.push(balancer_moves::record(key, None));
         }
         Ok(())

@@ -95,7 +95,8 @@ impl Decisions {
         }
         check_name(&draft.image, &topic.name)?;
         let overrides = self.check_topic_configs(&draft.image, topic)?;
-        let replicas = self.assign(&draft.image, topic)?;
+        let replicas = self.assign(&draft.image, topic, overrides.contains_key(REMOTE_OWNER))?;
+        self.check_targets(&draft.image, replicas.iter().flatten())?;
         let mut partitions = new_partitions(&draft.image, &replicas)?;
         let num_partitions = i32::try_from(replicas.len()).unwrap_or(i32::MAX);
         let replication_factor = replicas.first().map_or(0, Vec::len);
@@ -191,7 +192,12 @@ impl Decisions {
     }
 
     /// The replicas of each partition of a new topic.
-    fn assign(&self, image: &MetadataImage, topic: &NewTopic) -> Result<Vec<Vec<NodeId>>, Refusal> {
+    fn assign(
+        &self,
+        image: &MetadataImage,
+        topic: &NewTopic,
+        is_tiered: bool,
+    ) -> Result<Vec<Vec<NodeId>>, Refusal> {
         if !topic.assignments.is_empty() {
             return manual(image, topic);
         }
@@ -214,7 +220,7 @@ impl Decisions {
         } else {
             factor
         };
-        self.place(image, count, factor)
+        self.place(image, count, factor, is_tiered)
     }
 
     pub(in crate::controller) fn delete_topics(
@@ -344,7 +350,7 @@ impl Decisions {
         }
         let factor = topic
             .partition(0)
-            .map_or(1, |partition| partition.replicas.len());
+            .map_or(1, |one| one.replicas.len() - one.removing_replicas.len());
         let replicas = match &wanted.assignments {
             Some(assignments) if assignments.len() != additional => {
                 let message = format!(
@@ -361,9 +367,11 @@ impl Decisions {
             }
             None => {
                 let factor = i16::try_from(factor).unwrap_or(i16::MAX);
-                self.place(&draft.image, count - present, factor)?
+                let is_tiered = super::owner_of(&draft.image, &wanted.name).is_some();
+                self.place(&draft.image, count - present, factor, is_tiered)?
             }
         };
+        self.check_targets(&draft.image, replicas.iter().flatten())?;
         for (index, partition) in (present..).zip(new_partitions(&draft.image, &replicas)?) {
             draft.push(partition.to_record(topic.id, index));
         }

@@ -122,6 +122,7 @@ impl Node {
             want_shutdown: false,
             offline_log_dirs: Vec::new(),
             disk_hung: false,
+            condition: Default::default(),
         };
         assert!(
             !self

@@ -69,6 +69,7 @@ impl Three {
                 want_shutdown: false,
                 offline_log_dirs: Vec::new(),
                 disk_hung: false,
+                condition: Default::default(),
             };
             // On a busy machine, a response may arrive after its timeout.
             let reply = node.controller.broker_heartbeat(beat).await;

@@ -290,6 +290,28 @@ mod balancer {
     }
 
     #[test]
+    fn partitions_that_are_added_during_a_move_have_the_topics_replication_factor() {
+        let mut cluster = moving();
+        let more = vec![NewPartitions {
+            name: "t".to_owned(),
+            count: 2,
+            assignments: None,
+        }];
+        cluster.decide(|d, draft, _| d.create_partitions(draft, more, false));
+        assert_eq!(cluster.image.partition("t", 1).unwrap().replicas.len(), 3);
+    }
+
+    #[test]
+    fn a_move_stays_the_balancers_when_its_replicas_are_reordered() {
+        let mut cluster = moving();
+        let key = key(&cluster);
+        reassign(&mut cluster, Some(&[3, 4, 2]), true).unwrap();
+        assert_eq!(balancer_moves::in_progress(&cluster.image, key), Some(MOVE));
+        reassign(&mut cluster, Some(&[3, 4, 5]), true).unwrap();
+        assert_eq!(balancer_moves::recorded(&cluster.image), []);
+    }
+
+    #[test]
     fn an_operators_reassignment_is_never_changed_even_if_it_repeats_a_move() {
         let mut cluster = moving();
         let late = request(&cluster, Step::End);

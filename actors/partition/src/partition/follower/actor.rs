@@ -38,7 +38,8 @@ mod truncating;
 /// The backoff after a failed write or a response that cannot be applied.
 const RETRY: Duration = Duration::from_millis(500);
 
-static APPENDING: StallKind = StallKind {
+/// The stall of a follower that cannot append.
+pub static APPENDING: StallKind = StallKind {
     symptom: "cannot append the leader's records to a replica",
     remedy: "Free space if the disk is full, or reassign the replica.",
 };

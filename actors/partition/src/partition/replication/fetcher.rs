@@ -23,7 +23,7 @@ use odeon_model::config::Durability;
 use odeon_model::{LeaderEpoch, NodeId};
 use ractor::ActorRef;
 
-pub use actor::FetcherArguments;
+pub use actor::{FETCHING, FetcherArguments};
 use actor::{FetcherMsg, ReplicaFetcher};
 use inbox::{Inbox, Update};
 pub(crate) use state::Reporting;

@@ -246,4 +246,9 @@ fn the_balancer_is_suggested_only_where_another_mode_would_help() {
     );
     assert!(!hints(&facts, "off", &[3]).contains("mode=repair"));
     assert_eq!(hints(&facts, "off", &[4]), "");
+    for one in &mut facts.brokers[..3] {
+        one.broker.rack = Some(one.broker.id.to_string());
+    }
+    let text = hints(&facts, "repair", &[]);
+    assert!(text.starts_with("Node 4 has no broker.rack") && !text.contains("its share"));
 }

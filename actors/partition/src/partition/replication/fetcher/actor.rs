@@ -34,7 +34,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_
 /// The backoff for a partition that its leader does not serve yet.
 const PARTITION_RETRY: Duration = Duration::from_millis(20);
 
-static FETCHING: StallKind = StallKind {
+/// The stall of a fetcher, of which a node has one for each broker that it follows.
+pub static FETCHING: StallKind = StallKind {
     symptom: "cannot fetch from a running leader, so its replicas fall behind and reassignments wait",
     remedy: "Check the network between the two nodes, and the leader's log.",
 };
