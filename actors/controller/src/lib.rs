@@ -1,5 +1,6 @@
 //! The lowest layers of `odeon-actors`, which exports them: shared types, settings and the ClusterController.
 
+pub mod balancer_mode;
 pub mod balancer_moves;
 pub mod client_metrics;
 pub mod controller;

@@ -10,7 +10,7 @@ use odeon_metadata::MetadataImage;
 use odeon_model::{BalancerStatus, ErrorCode};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use super::settings::{Mode, Settings};
+use super::settings::Settings;
 use super::state::{Inputs, State};
 use super::survey::{self, Surveys};
 use crate::balancer_moves::{self, BalancerRequest, Step};
@@ -78,9 +78,9 @@ impl Balancer {
         // The image comes first: a partition that changes during the survey fails the controller's check of its epoch.
         let image = node.image.get();
         let inputs = Inputs {
-            surveys: match settings.mode {
-                Mode::Off => Surveys::new(),
-                Mode::Repair | Mode::Balance => self.surveys(&image).await,
+            surveys: match settings.need_surveys(&image) {
+                true => self.surveys(&image).await,
+                false => Surveys::new(),
             },
             restrictions: Restrictions::of(&image, &node.properties),
             image: image.clone(),

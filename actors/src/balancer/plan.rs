@@ -21,7 +21,7 @@ pub(super) struct Repair {
 }
 
 impl Cluster<'_> {
-    /// Plans the repair of the replicas on `sources` that are due, one of each partition. The partitions with the fewest
+    /// Plans the repair of the replicas on `sources` that are due, one of each partition. Those with the fewest
     /// replicas in sync come first, and then the smallest.
     pub(super) fn repair(
         &self,

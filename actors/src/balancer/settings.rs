@@ -7,6 +7,7 @@ use odeon_metadata::{ConfigResourceType, MetadataImage};
 use odeon_model::config::{BrokerLayers, Value};
 use odeon_model::{BalancerStatus, NodeId};
 
+use crate::balancer_mode;
 use crate::node::NodeHandle;
 use crate::settings::dynamic_layers;
 
@@ -47,23 +48,26 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn read(node: &NodeHandle) -> Self {
-        let (dynamic_broker, dynamic_default) = dynamic_layers(&node.image.get(), node.node_id);
-        Self::of(BrokerLayers {
-            dynamic_broker: &dynamic_broker,
-            dynamic_default: &dynamic_default,
-            statics: &node.properties,
-        })
+        let image = node.image.get();
+        let (dynamic_broker, dynamic_default) = dynamic_layers(&image, node.node_id);
+        Self::of(
+            &image,
+            BrokerLayers {
+                dynamic_broker: &dynamic_broker,
+                dynamic_default: &dynamic_default,
+                statics: &node.properties,
+            },
+        )
     }
 
-    pub(super) fn of(layers: BrokerLayers<'_>) -> Self {
+    pub(super) fn of(image: &MetadataImage, layers: BrokerLayers<'_>) -> Self {
         let number = |name| {
             let value = layers.value(name).and_then(|value| value.as_i64());
             value
                 .expect("the setting is a number with a default")
                 .unsigned_abs()
         };
-        let mode = layers.value("odeon.balancer.mode");
-        let mode = mode.as_ref().and_then(Value::as_str);
+        let mode = balancer_mode::in_force(image, layers);
         let entries = layers.value(BalancerStatus::EXCLUDED_NODES);
         let entries = entries
             .as_ref()
@@ -73,7 +77,7 @@ impl Settings {
         Self {
             mode: [Mode::Repair, Mode::Balance]
                 .into_iter()
-                .find(|one| mode == Some(one.name()))
+                .find(|one| mode == one.name())
                 .unwrap_or(Mode::Off),
             interval: Duration::from_millis(number("odeon.balancer.interval.ms")),
             repair_after: Duration::from_millis(number("odeon.balancer.repair.after.ms")),
@@ -83,6 +87,18 @@ impl Settings {
             has_invalid_exclusion: ids.clone().any(|id| id.is_err()),
             excluded: ids.flatten().collect(),
             default_delete_delay_ms: number("log.segment.delete.delay.ms"),
+        }
+    }
+
+    /// Whether a round needs the brokers' disks and sizes. Repairs do not while all replicas are in sync.
+    pub(super) fn need_surveys(&self, image: &MetadataImage) -> bool {
+        let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
+        match self.mode {
+            Mode::Off => false,
+            Mode::Repair => {
+                partitions.any(|one| one.isr.len() < one.replicas.len() || one.is_reassigning())
+            }
+            Mode::Balance => true,
         }
     }
 

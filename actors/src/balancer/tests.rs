@@ -98,6 +98,16 @@ fn two_lost_brokers_pause_it_and_a_drained_one_neither_counts_nor_is_repaired() 
 }
 
 #[test]
+fn in_repair_mode_a_pause_is_a_problem_only_once_a_repair_is_due() {
+    let mut model = Model::new("repair", 6, 6);
+    (1..=2).for_each(|id| model.broker(id).is_down = true);
+    model.run(REPAIR_AFTER - 1);
+    assert_eq!(model.status.problems, [""; 0]);
+    assert_still(&mut model, 1);
+    assert_problem(&model, "nodes 1, 2 are down together");
+}
+
+#[test]
 fn what_cannot_be_repaired_is_named_and_the_rest_is_repaired() {
     let mut model = Model::new("repair", 4, 8);
     model.partitions[0].replicas = vec![1];

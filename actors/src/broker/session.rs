@@ -89,6 +89,7 @@ impl Session {
         }));
         features
             .extend([REPLICAS, METADATA, SCHEMAS].map(|kind| kind.feature(&arguments.properties)));
+        features.extend(crate::balancer_mode::feature(&arguments.properties));
         let registration = BrokerRegistration {
             broker_id: arguments.node_id,
             cluster_id: arguments.cluster_id.to_string(),

@@ -11,8 +11,9 @@ use super::printable::printable;
 use super::{ClusterArgs, Failure, output};
 
 const AFTER_HELP: &str = "\
-The Balancer is off by default. To enable it:
-  odeon cluster config set odeon.balancer.mode=repair    # rebuild the replicas of a lost node
+A new cluster is in repair mode. In one that was created before 0.1.3, the Balancer is off by default.
+  odeon cluster config set odeon.balancer.mode=off       # move nothing
+  odeon cluster config set odeon.balancer.mode=repair    # replace a lost node or disk
   odeon cluster config set odeon.balancer.mode=balance   # also fill new nodes and relieve disks";
 
 #[derive(Debug, Args)]

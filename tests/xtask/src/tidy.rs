@@ -193,7 +193,7 @@ const LAYERS: &[(&[&str], &str)] = &[
             "actors/group/src/",
             "actors/src/",
         ],
-        "refusal schemas_topic internal_topics settings limits balancer_moves restrictions \
+        "refusal schemas_topic internal_topics settings limits balancer_mode balancer_moves restrictions \
          quota pattern client_metrics shell \
          controller producer_ids test_logs partition storage cleaner mover coordinators group transaction routers \
          tiering share_partition quorum_guard peer_links broker node lag placement balancer",

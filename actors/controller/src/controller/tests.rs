@@ -13,6 +13,7 @@ use super::state::{ControllerSettings, Decisions, Draft};
 use super::vocabulary::Now;
 
 mod actor;
+mod balancer_mode;
 mod brokers;
 mod configs;
 mod elections;

@@ -21,6 +21,7 @@ pub(super) fn register(arguments: &ControllerArguments) -> Option<TaskGuard<()>>
     let id = arguments.mesh.node_id();
     let mut features = supported_features();
     features.push(crate::limits::METADATA.feature(&arguments.config.properties));
+    features.extend(crate::balancer_mode::feature(&arguments.config.properties));
     Some(TaskGuard::spawn(async move {
         let is_missing = |image: &MetadataImage| {
             !image

@@ -21,6 +21,13 @@ impl State {
         if let Some(problem) = pause(round, &lost) {
             self.unsettle(round);
             self.term.queue.clear();
+            let is_early = lost
+                .iter()
+                .all(|node| !self.until_lost(round, *node).is_zero());
+            if settings.mode == Mode::Repair && is_early && !settings.has_invalid_exclusion {
+                // The pause holds nothing back yet.
+                return problem;
+            }
             round.problems.push(problem);
             return "The Balancer has paused.".to_owned();
         }

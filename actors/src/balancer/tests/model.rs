@@ -240,11 +240,13 @@ impl Model {
             let image = Arc::new(self.image());
             self.state.observe(&image, self.now);
             let live = self.brokers.iter().filter(|(_, broker)| !broker.is_down);
+            let settings = Settings::of(&image, BrokerLayers::of_statics(&self.settings));
+            let live = live.filter(|_| settings.need_surveys(&image));
             let inputs = Inputs {
                 restrictions: Restrictions::of(&image, &self.settings),
-                image,
                 surveys: live.map(|(id, _)| (*id, self.survey(*id))).collect(),
-                settings: Settings::of(BrokerLayers::of_statics(&self.settings)),
+                settings,
+                image,
                 now: self.now,
             };
             let decision = self.state.decide(&inputs);

@@ -11,6 +11,7 @@
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
 
+use odeon_actors::balancer_mode;
 use odeon_actors::settings::{
     config_map, dynamic_layers, topic_overrides, values_in_force, with_values_in_force,
 };
@@ -197,7 +198,8 @@ fn describe(
                 let max = kind.in_force(image, node.node_id, layers.statics);
                 values.push((kind.setting, max.to_string()));
             }
-            Ok(with_values_in_force(describe_broker(layers), values))
+            let described = balancer_mode::with_default(describe_broker(layers), image);
+            Ok(with_values_in_force(described, values))
         }
         Some(kind @ ConfigResourceType::ClientMetrics) => {
             if !context.allows_cluster(Operation::DescribeConfigs) {

@@ -56,7 +56,7 @@ impl Decisions {
     }
 
     /// Returns the first entry of a controller's term, which is committed before any response. It aborts a metadata
-    /// transaction that the previous controller left open, and gives a new cluster its features and first users.
+    /// transaction that the previous controller left open, and gives a new cluster its features, defaults and users.
     pub(in crate::controller) fn activate(
         settings: &ControllerSettings,
         image: &MetadataImage,
@@ -73,6 +73,7 @@ impl Decisions {
         }
         if image.metadata_version() == 0 {
             settings.bootstrap_features(&mut draft);
+            draft.push(crate::balancer_mode::first_record());
             for user in &settings.first_users {
                 draft.push(user.clone());
             }
